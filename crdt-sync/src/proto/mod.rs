@@ -75,6 +75,7 @@
 // - `persist`: batches for the store
 // - `transfer`: state transfers
 // - `state`: the document with its version vector
+// - `escrow`: transfers and takeovers of the rights of bounded counters
 // - `machine`: the state machine of one document
 // - `engine`: the public, typed wrapper of the state machine
 // - `digest`: finds the documents that differ between two hosts
@@ -96,6 +97,7 @@ pub(crate) mod document;
 pub(crate) mod duties;
 mod engine;
 mod error;
+mod escrow;
 mod event;
 mod frame;
 #[cfg(all(fuzzing, feature = "quic", feature = "redb"))]

@@ -18,10 +18,10 @@ pub(crate) fn inherit(
     (document, is_struct): (&str, bool),
     now: Now,
 ) -> Result<(), StoreError> {
-    let Some(ids) = engine.starting_ids(now) else { return Ok(()) };
+    let Some(ids) = engine.escrow_mut().starting_ids(now) else { return Ok(()) };
     let Some(earlier) = store.begin_start(document, &ids)? else { return Ok(()) };
     let ended = (earlier.len() > MANY_STARTS).then(|| [&earlier[..], &ids[1..]].concat());
-    engine.inherit(earlier, ids[1], store.is_moved(), now);
+    engine.escrow_mut().inherit(earlier, ids[1], store.is_moved(), now);
     if !document.is_empty() {
         engine.await_listing();
     }

@@ -17,7 +17,7 @@
 //! ```
 //!
 //! Subtractions, transfers and takeovers ignore marks. So a crash between the transfer and the mark leaves a misleading
-//! report, but no additional right to spend. `crdt-sync/src/proto/machine/escrow/takeover.rs` has the other crash points.
+//! report, but no additional right to spend. `crdt-sync/src/proto/escrow/takeover.rs` has the other crash points.
 
 use alloc::vec::Vec;
 

@@ -157,7 +157,7 @@ fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {
     hub.reclaims_rights.store(true, Ordering::SeqCst);
     for document in hub.loaded() {
         let _inside = Inside::enter(&document)?;
-        document.input(hub, Machine::reclaim_rights);
+        document.input(hub, |engine, now| engine.escrow_mut().reclaim_rights(now));
     }
     Ok(())
 }

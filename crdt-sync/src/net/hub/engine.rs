@@ -156,7 +156,7 @@ impl Loaded {
         // The root needs no request, because its own task for the store watches all its inputs.
         let store_request = if self.is_root() { None } else { engine.wants_store().map(Urgency::urgent_if) };
         // Every link is already a peer of the root, so there are no more peers to connect.
-        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
+        let lacks_peers = engine.escrow_mut().take_lack_of_peers() && !self.is_root();
         let ready_peers = engine.ready(now);
         let timeout = engine.poll_timeout();
         Effects {

@@ -311,7 +311,7 @@ impl Hub {
             error => tracing::debug!(peer = %name, %address, %error, "not linked"),
         }
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
-            self.root.input(self, |engine, now| engine.refused_as_double(name, now));
+            self.root.input(self, |engine, now| engine.escrow_mut().refused_as_double(name, now));
         }
         if matches!(&error, LinkError::OutdatedStore { name } if *name == self.name) {
             self.note_refused_store();

@@ -181,13 +181,13 @@ async fn load(
         hub.dirty.add(&document, Urgency::Urgent);
     }
     if hub.reclaims_rights.load(Ordering::SeqCst) {
-        document.input(hub, Machine::reclaim_rights);
+        document.input(hub, |engine, now| engine.escrow_mut().reclaim_rights(now));
     }
-    if document.read(Machine::lists_starts) {
-        document.input(hub, Machine::count_stranded);
+    if document.read(|engine| engine.escrow().moves_rights()) {
+        document.input(hub, |engine, now| engine.escrow_mut().count_stranded(now));
     }
-    if hub.is_stopped() && document.read(Machine::may_have_stock) {
-        document.input(hub, Machine::leave_stock);
+    if hub.is_stopped() && document.read(|engine| engine.escrow().may_have_stock()) {
+        document.input(hub, |engine, now| engine.escrow_mut().leave_stock(now));
     }
     hub.documents_changed.notify_one();
     Ok(document)
@@ -235,10 +235,10 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
         return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
     hub.offer(name);
-    if !document.input(hub, |engine, now| engine.give_up(now)) {
+    if !document.input(hub, |engine, now| engine.escrow_mut().give_up(now)) {
         return Ok(());
     }
-    let is_given = |engine: &Machine| !engine.holds_rights() && engine.is_settled();
+    let is_given = |engine: &Machine| !engine.escrow().holds_rights() && engine.is_settled();
     if document.wait(hub, hub.net.drain_timeout, is_given).await? {
         return Ok(());
     }

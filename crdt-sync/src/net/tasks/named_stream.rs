@@ -232,7 +232,7 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     document.attach(hub, peer, substream.clone(), |engine, now| {
         connect(engine, now);
         if !takes_share {
-            engine.withhold_share(peer);
+            engine.escrow_mut().withhold_share(peer);
         }
     });
     let mut mux = link.substreams.mux();

@@ -99,11 +99,9 @@ async fn ids_handed_off(hub: &Hub) {
 /// Announces that peers need not wait for this host, which has no store and has delivered all data. Does nothing while
 /// the host holds or expects escrow rights.
 async fn depart(hub: &Hub) {
-    if hub
-        .loaded()
-        .iter()
-        .any(|document| document.read(|engine| engine.holds_rights() || engine.awaits_rights()))
-    {
+    if hub.loaded().iter().any(|document| {
+        document.read(|engine| engine.escrow().holds_rights() || engine.escrow().awaits_rights())
+    }) {
         return;
     }
     while !hub.input(|engine, _| engine.depart()) {
@@ -149,7 +147,8 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
         left.only_here += 1;
         left.unsaved += usize::from(!hub.read(is_stored) || hub.store_health.has_lost_data());
     }
-    let loses_rights = hub.loaded().iter().any(|document| document.read(Machine::would_lose_rights));
+    let loses_rights =
+        hub.loaded().iter().any(|document| document.read(|engine| engine.escrow().would_lose_rights()));
     if loses_rights {
         tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
     }
@@ -211,7 +210,7 @@ impl Loaded {
             let flushed = within(hub.net.drain_timeout, flush).await.is_some();
             self.is_shut_down.send_replace(self.is_closed.load(Ordering::Acquire));
             self.read(|engine| {
-                let is_copied = is_elsewhere(engine) && !engine.would_lose_rights();
+                let is_copied = is_elsewhere(engine) && !engine.escrow().would_lose_rights();
                 if flushed { is_stored(engine) || is_received(engine) } else { is_copied }
             })
         })

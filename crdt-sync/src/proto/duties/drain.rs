@@ -227,7 +227,7 @@ impl<H: HostEffects> Drain<H> {
 /// Returns whether the engine has left, and no linked peer and no store lacks data. Sent data is not enough: the peer's
 /// process may not have read it when the connection closes, or may need a state transfer first.
 pub(crate) fn is_flushed(engine: &Machine) -> bool {
-    engine.has_stored_owed() && engine.has_left() && engine.is_received_by_all(&engine.owed())
+    engine.has_stored_owed() && engine.escrow().has_left() && engine.is_received_by_all(&engine.owed())
 }
 
 /// Returns whether a persistent store has all updates that this node is responsible for.

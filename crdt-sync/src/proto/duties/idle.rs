@@ -12,7 +12,7 @@ pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, doc
     if !document.as_ref().is_empty() {
         let needs = host.read(document, |engine| engine.needs(&view.departed));
         view.instruct(host, document.as_ref(), needs);
-        if host.read(document, Machine::has_open_deliveries) {
+        if host.read(document, |engine| engine.escrow().has_open_deliveries()) {
             shares::take(host, document.as_ref());
         }
     }
@@ -38,7 +38,7 @@ pub(crate) fn sweep<H: HostEffects>(
     // An active bounded counter keeps all substreams open: the next decrement can reach any host, and need the rights
     // of any other.
     let is_on_sale = !usage.is_full
-        && host.read(document, Machine::lists_starts)
+        && host.read(document, |engine| engine.escrow().moves_rights())
         && host.links().iter().any(|link| is_used(host, link));
     for link in host.links() {
         if usage.closes(is_on_sale || is_used(host, &link)) {
@@ -48,9 +48,9 @@ pub(crate) fn sweep<H: HostEffects>(
             }
         }
     }
-    if usage.evicts() && host.read(document, Machine::lists_starts) {
+    if usage.evicts() && host.read(document, |engine| engine.escrow().moves_rights()) {
         // The status shows this last count while the document is evicted.
-        host.drive(document, Machine::count_stranded);
+        host.drive(document, |engine, now| engine.escrow_mut().count_stranded(now));
     }
     (usage, compared)
 }

@@ -8,7 +8,7 @@ use super::effects::{HostEffects, Outcome};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::{ClusterView, Linked};
 use crate::proto::machine::Machine;
-use crate::proto::machine::escrow::handover::Handover;
+use crate::proto::machine::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};
@@ -220,7 +220,7 @@ impl Departure {
     /// Returns whether no more escrow rights can arrive. Until another former replica host has delivered its documents,
     /// it can have an update that transfers rights to this host.
     fn has_all_rights(&self, engine: &Machine) -> bool {
-        if !engine.lists_starts() {
+        if !engine.escrow().moves_rights() {
             return true;
         }
         let others = engine.others();

@@ -9,7 +9,7 @@ use super::effects::HostEffects;
 use super::idle::name_keepers;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
-use crate::proto::machine::escrow::handover::Handover;
+use crate::proto::machine::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::placement::Placement;
 
@@ -44,7 +44,7 @@ impl StockReview {
             self.is_due = false;
         }
         let mut visit = Visit::new(std::mem::take(&mut self.names));
-        visit.load(host, Machine::may_have_stock).await;
+        visit.load(host, |engine| engine.escrow().may_have_stock()).await;
         let has_ended = visit.step(host, |host, document, _| {
             let view = ClusterView::of(host);
             name_keepers(host, &view, document);
@@ -93,10 +93,10 @@ impl<H: HostEffects> StockHandover<H> {
             self.silent = host.silent_peers(limit).await;
         }
         for document in host.loaded() {
-            if host.read(&document, Machine::may_have_stock) {
+            if host.read(&document, |engine| engine.escrow().may_have_stock()) {
                 host.drive(&document, |engine, now| {
-                    engine.withhold_shares(&self.silent);
-                    engine.leave_stock(now);
+                    engine.escrow_mut().withhold_shares(&self.silent);
+                    engine.escrow_mut().leave_stock(now);
                 });
             }
         }
@@ -104,7 +104,7 @@ impl<H: HostEffects> StockHandover<H> {
 
     /// Returns whether the handover has ended.
     pub(super) async fn poll(&mut self, host: &mut H) -> bool {
-        self.visit.load(host, Machine::may_have_stock).await;
+        self.visit.load(host, |engine| engine.escrow().may_have_stock()).await;
         self.visit.step(host, |host, document, handover| {
             let name = document.as_ref();
             let mut linked = equal_peers(host);
@@ -115,7 +115,7 @@ impl<H: HostEffects> StockHandover<H> {
                 linked.retain(|peer| others.contains(peer));
             }
             let (has_ended, units) = host.drive(document, |engine, now| {
-                (engine.hand_over_stock(handover, &linked, now), engine.own_units(now))
+                (engine.hand_over_stock(handover, &linked, now), engine.escrow_mut().own_units(now))
             });
             if !has_ended {
                 host.offer(name);
@@ -169,7 +169,8 @@ impl<H: HostEffects> Reclaim<H> {
                 name_keepers(host, &view, document);
                 self.begun.insert(name.to_owned());
             }
-            let Some(units) = host.drive(document, Machine::reclaim_stock) else {
+            let Some(units) = host.drive(document, |engine, now| engine.escrow_mut().reclaim_stock(now))
+            else {
                 host.offer(name);
                 self.awaited.insert(name.to_owned(), host.read(document, Machine::awaited));
                 return false;
@@ -249,7 +250,10 @@ pub(super) async fn with_rights<H: HostEffects>(host: &mut H) -> Result<Vec<Stri
     if host.document_count() > 0 {
         names.extend(host.stored_with_rights().await?);
     }
-    let loaded = host.loaded().into_iter().filter(|document| host.read(document, Machine::lists_starts));
+    let loaded = host
+        .loaded()
+        .into_iter()
+        .filter(|document| host.read(document, |engine| engine.escrow().moves_rights()));
     names.extend(loaded.map(|document| document.as_ref().to_owned()));
     Ok(names.into_iter().collect())
 }

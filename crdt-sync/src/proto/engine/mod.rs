@@ -571,7 +571,7 @@ impl<T: Wire> Engine<T> {
     /// peer accepts them.
     #[must_use]
     pub fn has_left(&self) -> bool {
-        self.machine.any().has_left()
+        self.machine.any().escrow().has_left()
     }
 
     /// Returns whether peers have taken the replica ids of this node after [`leave`](Self::leave), or none can. See

@@ -68,10 +68,10 @@ impl AbsenceCheck {
     /// Prepares an attempt to spend escrow rights. Call this before each attempt, because other edits can run between
     /// the attempt and [`poll`](Self::poll).
     pub(crate) fn begin_attempt(&mut self, host: &mut impl HostContext) {
-        if host.input(&self.name, |engine, _| engine.has_open_deliveries()) == Some(true) {
+        if host.input(&self.name, |engine, _| engine.escrow().has_open_deliveries()) == Some(true) {
             shares::take(host, &self.name);
         }
-        self.refusals = host.input(&self.name, |engine, _| engine.refusals());
+        self.refusals = host.input(&self.name, |engine, _| engine.escrow().refusals());
     }
 
     /// Checks that the wait can still succeed. Call this repeatedly during the wait.
@@ -141,7 +141,8 @@ impl AbsenceCheck {
 
     /// Returns whether these members have too few rights for the rejected decrement.
     fn lacks_supply(&mut self, host: &mut impl HostContext, members: &[String]) -> bool {
-        host.input(&self.name, |engine, now| engine.lacks_supply(members, self.refusals, now)) == Some(true)
+        host.input(&self.name, |engine, now| engine.escrow_mut().lacks_supply(members, self.refusals, now))
+            == Some(true)
     }
 }
 

@@ -73,7 +73,9 @@ pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     if is_admitted {
         keepers.extend(hosts.chain([&view.own]).filter(|member| view.placement.holds(member, name)).cloned());
     }
-    host.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
+    host.input(name, |engine, now| {
+        engine.escrow_mut().take_shares(name, view.keeps_all.then_some(&keepers), now)
+    });
 }
 
 /// Returns whether a comparison has completed in which the peer had the same placement and the same hash of retired

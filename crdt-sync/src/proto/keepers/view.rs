@@ -20,7 +20,7 @@ use std::sync::Arc;
 use super::bootstrap::{AWAY_AFTER, Comparison, Stage};
 use super::context::{Dialling, HostContext, LinkParts};
 use crate::proto::machine::Machine;
-use crate::proto::machine::escrow::handover::Needs;
+use crate::proto::machine::handover::Needs;
 use crate::proto::membership::list::MemberState;
 use crate::proto::membership::name_set::{NameSet, hash};
 use crate::proto::multidoc::mux::notes::{Standing, Trust};

@@ -45,7 +45,7 @@ impl Machine {
             peer.repeat_rewind();
             peer.queue.add_digest(DigestKind::Question);
         }
-        self.escrow_after_input(now);
+        self.escrow_mut().after_input(now);
         self.seek_transfer(now);
         false
     }

@@ -7,7 +7,6 @@ use crdt_core::clock::CausalContext;
 
 use super::Machine;
 use super::guest_changes::MAX_RUN_BYTES;
-use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::time::Now;
 
 impl Machine {
@@ -43,12 +42,6 @@ impl Machine {
             || json.has_open_deliveries()
             || json.repeats() > 0 && !json.repair_repeats(&json.context(), 1).is_empty();
         has_work && self.may_repair()
-    }
-
-    /// Schedules an early stability round, because a bounded counter has held units. `is_awaited` means that a sale
-    /// lacks units.
-    pub(super) fn hasten_release(&mut self, is_awaited: bool, now: Now) {
-        self.check_stability_within(if is_awaited { NEXT } else { RETRY }, now);
     }
 
     /// Stages some releases or deduplications for causally stable requests. Returns whether there are any.

@@ -62,7 +62,7 @@ impl Machine {
         }
 
         // These steps also follow an error, because the frame can have valid updates before the invalid part.
-        self.escrow_after_input(now);
+        self.escrow_mut().after_input(now);
         if CAN_BE_MEMBER {
             self.advance_rounds();
             self.void_forks(now);
@@ -463,10 +463,12 @@ impl Machine {
                 self.save_soon(&updates);
                 self.report_directly(id, &updates);
             }
-            Frame::Writer { id: writer, leaving } => self.handle_writer(id, (writer, leaving))?,
+            Frame::Writer { id: writer, leaving } => {
+                self.escrow_mut().handle_writer(id, (writer, leaving), now)?
+            }
             Frame::Want(wants) => {
                 peer.hurry(now.mono);
-                self.handle_wants(id, wants, now)?;
+                self.escrow_mut().handle_wants(id, wants, now)?;
             }
             frame => return self.handle_holdings(id, frame, now),
         }

@@ -137,7 +137,7 @@ impl Machine {
     fn features_for(&self, id: PeerId) -> Option<u64> {
         let peer = self.peers.get(&id)?;
         let of_release = TAKES_GROUPS | REWINDS | LIMITS_EACH_LINK | TAKES_BUCKETS;
-        let of_document = self.escrow_features() | self.format_features() | self.content.feature();
+        let of_document = self.escrow().features() | self.format_features() | self.content.feature();
         let of_node = self.roster_features()
             | flag_if(self.asks_to_save, ASKS_TO_SAVE)
             | flag_if(self.offering.is_some(), OFFERS_CHANGES)
@@ -233,7 +233,7 @@ impl Machine {
         if CAN_BE_MEMBER && is_member {
             self.greet_member(id, &name, hello.features, now);
             self.greet_on_roster(id, &name, hello.features, now);
-            self.escrow_after_hello(id, hello.features, now);
+            self.escrow_mut().after_hello(id, hello.features, now);
         } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Guest) {
             self.roster.admit_guests();
         } else if CAN_BE_MEMBER {

@@ -60,7 +60,7 @@ impl Machine {
     /// Returns whether the document can be evicted: the store has everything, and nothing depends on this machine.
     /// Escrow rights depend on it if the store does not list the incarnations that hold them.
     pub(crate) fn can_evict(&self) -> bool {
-        let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow_needs_memory();
+        let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow().needs_memory();
         let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.generation()));
         let is_stored = has_state && self.is_stored() && self.roster.is_saved();
         !is_busy && self.peers.is_empty() && is_stored
@@ -234,7 +234,7 @@ impl Machine {
             unreadable: self.state.doc().unreadable_len(),
             hidden_records: self.hidden_records,
             partial: self.awaits_state(),
-            store_cloned: self.is_store_cloned(),
+            store_cloned: self.escrow().is_store_cloned(),
             stranded_rights: self.escrow.stranded_rights(),
             frozen: self.state.is_frozen(),
             held,

@@ -240,7 +240,7 @@ impl Machine {
         let was_shared = self.roster.is_shared_with(peer);
         let brought = self.roster.handle(peer, body, &self.config);
         let is_ack = !was_shared && self.roster.is_shared_with(peer);
-        self.escrow_after_roster(peer, now);
+        self.escrow_mut().after_roster(peer, now);
         self.refuse_retired(now);
         // A deployment can stop the next pod before the next regular check.
         if self.absences.as_ref().is_some_and(|absences| {

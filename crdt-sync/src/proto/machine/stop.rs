@@ -16,14 +16,14 @@ impl Machine {
             self.left_with = Some(self.state.held().clone());
             self.handoff_leave();
         }
-        self.escrow_leave(now);
+        self.escrow_mut().leave(now);
     }
 
     /// Cancels [`leave`](Self::leave).
     pub(crate) fn stay(&mut self, now: Now) {
         self.now = now.mono;
         self.left_with = None;
-        self.escrow_stay();
+        self.escrow_mut().stay();
     }
 
     /// Returns whether a shutdown has begun. A host hands over its escrow rights before it calls

@@ -18,12 +18,12 @@ use rand::Rng;
 use rand::rngs::ChaCha12Rng;
 
 use super::Machine;
-use super::escrow::InheritedRights;
 use super::offering::Offering;
 use crate::proto::checked::GuestKey;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
+use crate::proto::escrow::InheritedRights;
 use crate::proto::event::Event;
 use crate::proto::peer::Role;
 use crate::proto::state::Writer;
@@ -182,10 +182,10 @@ impl<T: Wire> Machine<Typed<T>> {
         // node's share.
         if kind == EditKind::Restoring
             && T::GAINS_RIGHTS
-            && let Some(units) = self.any().units_elsewhere(&drawn)
+            && let Some(units) = self.any().escrow().units_elsewhere(&drawn)
         {
             let is_committed = false;
-            self.any_mut().escrow_after_write(drawn, is_committed, now);
+            self.any_mut().escrow_mut().after_write(drawn, is_committed, now);
             return Err(UpdateError::UnitsElsewhere { units });
         }
         self.any_mut().finish_edit(drawn, kind, now)
@@ -204,7 +204,7 @@ impl Machine {
         self.ready_writer(now);
         // Peers transfer rights of bounded counters to the announced id, so they must learn a new one.
         if self.state.replica() != earlier_id {
-            self.announce();
+            self.escrow_mut().announce();
         }
         Ok(())
     }
@@ -248,7 +248,7 @@ impl Machine {
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
         // If this member is retired, its successor takes over the rights of only those ids that the roster lists.
         if self.state.replica() != earlier_id {
-            self.list_ids();
+            self.escrow_mut().list_ids();
         }
         // The state has read the wall clock, and may have found a step back.
         self.tell_step();
@@ -275,7 +275,7 @@ impl Machine {
         }
         // This also follows an edit that wrote nothing, because a lack of rights makes the node ask its peers for them.
         let is_committed = matches!(written, Ok(Some(_)));
-        self.escrow_after_write(drawn, is_committed, now);
+        self.escrow_mut().after_write(drawn, is_committed, now);
         written
     }
 
@@ -311,7 +311,7 @@ impl Machine {
     pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
         let resumes = self.state.resume(parked.writer);
         if resumes {
-            self.escrow_after_rest(parked.inherited);
+            self.escrow_mut().after_rest(parked.inherited);
         }
         resumes
     }

@@ -466,11 +466,11 @@ impl<T: Wire> Host<T> {
         self.loaded.insert(name.to_owned(), loaded);
         let is_stopping = self.is_stopping();
         self.input(name, |engine, now| {
-            if engine.lists_starts() {
-                engine.count_stranded(now);
+            if engine.escrow().moves_rights() {
+                engine.escrow_mut().count_stranded(now);
             }
             if is_stopping {
-                engine.leave_stock(now);
+                engine.escrow_mut().leave_stock(now);
             }
         });
         Ok(self.loaded[name].guard.clone())
@@ -486,7 +486,7 @@ impl<T: Wire> Host<T> {
         while let Some(event) = machine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
         }
-        let lacks_peers = machine.take_lack_of_peers();
+        let lacks_peers = machine.escrow_mut().take_lack_of_peers();
         let missing = machine.take_missing();
         let refused = machine.poll_refused();
         let store = machine.wants_store();
@@ -616,7 +616,7 @@ impl<T: Wire> Host<T> {
 
     fn commit_document(&mut self, name: &str) {
         let mut store = self.disk.store.clone();
-        if self.engine(name).is_some_and(Machine::needs_listing) {
+        if self.engine(name).is_some_and(|engine| engine.escrow().needs_listing()) {
             self.input(name, |engine, now| inherit(engine, &mut store, (name, true), now).expect(FAULTLESS));
         }
         while let Some(engine) = self.loaded.get_mut(name).map(|loaded| loaded.machine.any_mut())

@@ -249,7 +249,7 @@ impl<T: Wire> HostLink<'_, T> {
             self.host.input(name, |machine, now| {
                 connect(machine, now);
                 if !takes_share {
-                    machine.withhold_share(peer);
+                    machine.escrow_mut().withhold_share(peer);
                 }
             });
         }

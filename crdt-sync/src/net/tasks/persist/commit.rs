@@ -40,7 +40,7 @@ pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result
             note(hub, None);
         }
     }
-    if Machine::needs_listing(&*lock(hub, document)?) {
+    if Machine::escrow(&*lock(hub, document)?).needs_listing() {
         list_start(hub, document).await?;
     }
     let is_roster_only = document.is_root() && !hub.has_root;

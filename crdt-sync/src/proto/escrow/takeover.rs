@@ -52,30 +52,38 @@
 //!
 //! If the store is lost, the node's rights are unusable until an operator reclaims them: see `stranded.rs`.
 
+use std::ops::{Deref, DerefMut};
+
 use crdt_core::clock::CausalContext;
 use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
 use super::state::{InheritedRights, RetiredRights};
-use crate::proto::machine::Machine;
+use super::{Context, Escrow, ViewMut};
+use crate::proto::config::Config;
 use crate::proto::rights::CounterPath;
+use crate::proto::state::State;
 use crate::proto::time::Now;
 
 /// Takeover of the rights of earlier incarnations.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Returns the replica id and the transfer id of this incarnation, or `None` if the document has no rights.
     ///
     /// The store must list both before they are used, or the next incarnation would compute a wrong sum.
     pub(crate) fn starting_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
-        self.escrow.lists_later = !self.state.doc().has_rights() && self.state.doc().gains_rights();
-        if !self.state.doc().has_rights() {
+        self.state_mut().lists_later = !self.doc().has_rights() && self.doc().gains_rights();
+        if !self.doc().has_rights() {
             return None;
         }
         self.gain_rights(now);
-        self.ready_writer(now);
-        let mut transfer_id = [0; 16];
-        self.rng.fill_bytes(&mut transfer_id);
-        Some([self.state.replica()?, ReplicaId::from_bytes(transfer_id)])
+        self.node.ready_writer(now);
+        Some([self.replica()?, self.new_transfer_id()])
+    }
+
+    pub(super) fn new_transfer_id(&mut self) -> ReplicaId {
+        let mut id = [0; 16];
+        self.node.view_mut().rng.fill_bytes(&mut id);
+        ReplicaId::from_bytes(id)
     }
 
     /// Takes over the rights of earlier incarnations from the same store, by ordinary transfers.
@@ -89,14 +97,15 @@ impl Machine {
         is_sole: bool,
         now: Now,
     ) {
-        self.now = now.mono;
-        if self.roster.is_disowned() {
+        self.node.set_time(now);
+        let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
+        if roster.is_disowned() {
             // This node was retired. Its successor takes these rights, so a takeover here would duplicate them.
             earlier.clear();
         } else if !earlier.is_empty() {
-            self.roster.succeed(&self.config);
+            roster.succeed(config);
         }
-        self.escrow.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
+        escrow.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
         self.list_ids();
         self.inherit_all(now);
         if self.has_clones() {
@@ -107,8 +116,8 @@ impl Machine {
     /// Takes over the predecessors' rights at all counters whose paths are short enough for a transfer.
     ///
     /// The call is idempotent. The node repeats it, because a peer's transfer to a predecessor can arrive late.
-    pub(super) fn inherit_all(&mut self, now: Now) {
-        let Some(inherited) = &mut self.escrow.inherited else { return };
+    pub(in crate::proto) fn inherit_all(&mut self, now: Now) {
+        let Some(inherited) = &mut self.state_mut().inherited else { return };
         inherited.awaits_release = false;
         let ids = inherited.of.clone();
         let counter_paths = self.places_of(&ids);
@@ -121,26 +130,25 @@ impl Machine {
     pub(super) fn inherit_at(&mut self, counter_paths: Vec<&[u8]>, now: Now) {
         // A node that was rejected as a duplicate has returned its rights to the transfer id, and must leave them there.
         // `begin_write` fails only on a frozen node. The rights then stay with the predecessors.
-        let must_skip = counter_paths.is_empty() || self.escrow.inherited.is_none() || self.escrow.is_double;
-        if must_skip || self.begin_write(now).is_err() {
+        let must_skip =
+            counter_paths.is_empty() || self.state().inherited.is_none() || self.state().is_double;
+        if must_skip || self.node.begin_write(now).is_err() {
             return;
         }
-        let Some(own_id) = self.state.replica() else { return };
-        let Some(inherited) = &mut self.escrow.inherited else { return };
-        let (doc, _) = self.state.writing();
+        let Some(own_id) = self.replica() else { return };
+        let ViewMut { escrow, state, roster, config, .. } = self.node.view_mut();
+        let Some(inherited) = &mut escrow.inherited else { return };
+        let (doc, _) = state.writing();
         let InheritedRights { of: predecessor_ids, transfer_id: transfer_writer, awaits_release, .. } =
             &mut **inherited;
         // A store restored from a backup lacks the ids of later incarnations, which may have taken over the same rights.
         // The roster can still have these ids.
         let mut known_ids: Vec<ReplicaId> =
-            self.roster.own_ids().filter(|id| *id != own_id).chain(predecessor_ids.clone()).collect();
+            roster.own_ids().filter(|id| *id != own_id).chain(predecessor_ids.clone()).collect();
         known_ids.sort_unstable();
         known_ids.dedup();
-        let drawn = doc.edit_rights(
-            transfer_writer,
-            &counter_paths,
-            &self.config.update_limits(),
-            &mut |_, rights| {
+        let drawn =
+            doc.edit_rights(transfer_writer, &counter_paths, &config.update_limits(), &mut |_, rights| {
                 // Take the smaller sum. If the sum with the roster's ids is smaller, a later incarnation has used some of the
                 // rights. If it is larger, the surplus is stranded, and moves only after an operator has confirmed that.
                 let was_used_later = known_ids.len() > predecessor_ids.len()
@@ -148,60 +156,46 @@ impl Machine {
                 // Held units can become rights of a predecessor later, so the takeover must run again.
                 *awaits_release |= rights.held_back() > 0;
                 rights.inherit(if was_used_later { &known_ids } else { predecessor_ids }, own_id);
-            },
-        );
+            });
         // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
         // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
-        if let Ok(Some(_)) = self.finish_write(drawn, now) {
+        if let Ok(Some(_)) = self.node.finish_write(drawn, now) {
             self.await_durable();
         }
-        if let Some(mut inherited) = self.escrow.inherited.take() {
-            self.mark_inherited(&inherited.of, &mut inherited.transfer_id, &counter_paths, now);
-            self.escrow.inherited = Some(inherited);
-        }
+        self.write_marks(now, |ViewMut { escrow, state, config, .. }| {
+            let Some(inherited) = &mut escrow.inherited else { return false };
+            stage_marks(state, config, &inherited.of, &mut inherited.transfer_id, &counter_paths)
+        });
     }
 
-    /// Marks the sorted `ids` as taken over at these counters, so that `BoundedCounter::holders` omits them.
+    /// Commits one update after each call of `stage`, which returns whether more marks must follow.
     ///
-    /// The caller has sized the batch for one transfer per counter, and a mark is no larger than a transfer. So each update
-    /// writes at most one mark per counter. Marks change no balance, so peers may receive them before they are durable.
-    fn mark_inherited(
-        &mut self,
-        ids: &[ReplicaId],
-        transfer_writer: &mut Replica,
-        counter_paths: &[&[u8]],
-        now: Now,
-    ) {
-        let mut has_more = true;
-        while std::mem::take(&mut has_more) {
-            let (doc, _) = self.state.writing();
-            let drawn = doc.edit_rights(
-                transfer_writer,
-                counter_paths,
-                &self.config.update_limits(),
-                &mut |_, rights| {
-                    has_more |= rights.mark_inherited(ids);
-                },
-            );
+    /// Marks change no balance, so peers may receive them before they are durable.
+    fn write_marks(&mut self, now: Now, mut stage: impl FnMut(ViewMut<'_>) -> bool) {
+        loop {
+            let has_more = stage(self.node.view_mut());
             // Stop after an error, because the same write would fail forever. A missing mark affects only the reported
             // rights of old ids, and not the rights that a node can spend.
-            has_more &= self.finish_write(drawn, now).is_ok();
+            if self.node.finish_write(Vec::new(), now).is_err() || !has_more {
+                return;
+            }
         }
     }
 
     /// Lists the ids of this node and its predecessors on the roster. If the node is retired, its successor has no other
     /// source for them.
-    pub(in crate::proto::machine) fn list_ids(&mut self) {
-        if self.state.doc().has_rights() && self.roster.is_kept() {
-            let earlier = self.escrow.inherited.iter().flat_map(|inherited| &inherited.of).copied();
-            let ids: Vec<ReplicaId> = earlier.chain(self.state.replica()).collect();
-            self.roster.list(&ids, &self.config);
+    pub(in crate::proto) fn list_ids(&mut self) {
+        if self.doc().has_rights() && self.view().roster.is_kept() {
+            let earlier = self.state().inherited.iter().flat_map(|inherited| &inherited.of).copied();
+            let ids: Vec<ReplicaId> = earlier.chain(self.replica()).collect();
+            let ViewMut { roster, config, .. } = self.node.view_mut();
+            roster.list(&ids, config);
         }
     }
 }
 
 /// Takeover of the rights of retired members.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Moves the rights of retired members to this node. Call it after a stability round, because this node then has
     /// every update of a retired member that any member has.
     ///
@@ -209,22 +203,21 @@ impl Machine {
     /// sees a transfer of that id counts it for the retired member, and no later successor takes the rights again.
     pub(super) fn take_over_all_retired(&mut self, now: Now) {
         // Otherwise a crash could keep the transfer, but lose the roster entry of its transfer id.
-        if self.disk.is_some() && !self.roster.is_saved() {
+        if self.view().disk.is_some() && !self.view().roster.is_saved() {
             return;
         }
-        for (name, ids) in self.roster.retirements() {
-            if let Some(mut retired_rights) = self.escrow.retirements.remove(&name) {
+        for (name, ids) in self.view().roster.retirements() {
+            if let Some(mut retired_rights) = self.state_mut().retirements.remove(&name) {
                 if retired_rights.moved.is_none() {
                     retired_rights.moved = self.take_over_retired(&ids, &mut retired_rights.transfer_id, now);
                 }
-                self.escrow.retirements.insert(name, retired_rights);
+                self.state_mut().retirements.insert(name, retired_rights);
             } else {
-                let mut transfer_id = [0; 16];
-                self.rng.fill_bytes(&mut transfer_id);
-                let transfer_id = ReplicaId::from_bytes(transfer_id);
-                self.roster.add_transfer_id(&name, transfer_id, &self.config);
+                let transfer_id = self.new_transfer_id();
+                let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
+                roster.add_transfer_id(&name, transfer_id, config);
                 let retired_rights = RetiredRights { transfer_id: Replica::new(transfer_id), moved: None };
-                self.escrow.retirements.insert(name, retired_rights);
+                escrow.retirements.insert(name, retired_rights);
             }
         }
     }
@@ -239,25 +232,26 @@ impl Machine {
         transfer_writer: &mut Replica,
         now: Now,
     ) -> Option<CausalContext> {
-        let doc = self.state.doc();
+        let doc = self.doc();
         let mut counter_paths: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
         counter_paths.sort_unstable();
         counter_paths.dedup();
         let mut moved = CausalContext::default();
         for batch in self.in_updates(&counter_paths) {
-            self.begin_write(now).ok()?;
-            let own_id = self.state.replica()?;
-            let (doc, _) = self.state.writing();
+            self.node.begin_write(now).ok()?;
+            let own_id = self.replica()?;
+            let ViewMut { state, config, .. } = self.node.view_mut();
+            let (doc, _) = state.writing();
             let batch: Vec<&[u8]> = batch.iter().map(|path| &path[..]).collect();
             let drawn =
-                doc.edit_rights(transfer_writer, &batch, &self.config.update_limits(), &mut |_, rights| {
+                doc.edit_rights(transfer_writer, &batch, &config.update_limits(), &mut |_, rights| {
                     rights.inherit(ids, own_id);
                 });
-            if let Some(update) = self.finish_write(drawn, now).ok()? {
+            if let Some(update) = self.node.finish_write(drawn, now).ok()? {
                 moved.insert(update);
                 self.await_durable();
             }
-            self.mark_inherited(ids, transfer_writer, &batch, now);
+            self.write_marks(now, |view| stage_marks(view.state, view.config, ids, transfer_writer, &batch));
         }
         Some(moved)
     }
@@ -266,19 +260,48 @@ impl Machine {
     ///
     /// No node repeats a settled takeover. If it were settled earlier, a crash could lose the transfer and its rights.
     pub(super) fn close_retirements(&mut self) {
-        let has_rights = self.state.doc().has_rights();
-        for (name, _) in self.roster.retirements() {
+        let has_rights = self.doc().has_rights();
+        for (name, _) in self.view().roster.retirements() {
             let moved =
-                self.escrow.retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
+                self.state().retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
             if !has_rights || moved.is_some_and(|moved| self.has_stored_takeover(moved)) {
-                self.escrow.retirements.remove(&name);
-                self.roster.settle(&name, &self.config);
+                let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
+                escrow.retirements.remove(&name);
+                roster.settle(&name, config);
             }
         }
     }
+}
 
+/// Queries.
+impl<N: Deref<Target: Context>> Escrow<N> {
     /// Returns whether the store has the updates that moved rights. A node without a store has nothing to wait for.
     fn has_stored_takeover(&self, moved: &CausalContext) -> bool {
-        self.disk.as_ref().is_none_or(|disk| disk.holds(moved))
+        self.view().disk.is_none_or(|disk| disk.holds(moved))
     }
+}
+
+/// Stages marks that show the sorted `ids` as taken over, so that `BoundedCounter::holders` omits them. Returns whether
+/// unmarked ids remain.
+///
+/// The caller has sized the batch for one transfer per counter, and a mark is no larger than a transfer. So each update
+/// has at most one mark per counter.
+fn stage_marks(
+    state: &mut State,
+    config: &Config,
+    ids: &[ReplicaId],
+    transfer_writer: &mut Replica,
+    counter_paths: &[&[u8]],
+) -> bool {
+    let mut has_more = false;
+    let drawn = state.doc_mut().edit_rights(
+        transfer_writer,
+        counter_paths,
+        &config.update_limits(),
+        &mut |_, rights| {
+            has_more |= rights.mark_inherited(ids);
+        },
+    );
+    debug_assert!(drawn.is_empty(), "a mark uses no rights");
+    has_more
 }

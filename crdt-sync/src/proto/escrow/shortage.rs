@@ -1,17 +1,18 @@
 //! Whether some members can supply the rights that an edit has lacked.
 
 use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut};
 
 use crdt_core::ReplicaId;
 
 use super::rights::held;
 use super::state::Shortage;
+use super::{Context, Escrow};
 use crate::proto::document::Drawn;
-use crate::proto::machine::Machine;
 use crate::proto::rights::clamped;
 use crate::proto::time::Now;
 
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Remembers the counters at which an edit has lacked rights.
     ///
     /// A stock with several counters reports its whole shortage at each. This divides it by the rights of the peers.
@@ -37,30 +38,26 @@ impl Machine {
             }
         }
         let number = self.refusals() + 1;
-        let mark = self.progress_mark();
-        self.escrow.shortage = Some(Box::new(Shortage { number, mark, places, lacking }));
-    }
-
-    /// Returns the number of edits that have lacked rights.
-    pub(crate) fn refusals(&self) -> u64 {
-        self.escrow.shortage.as_ref().map_or(0, |shortage| shortage.number)
+        let mark = self.node.progress_mark();
+        self.state_mut().shortage = Some(Box::new(Shortage { number, mark, places, lacking }));
     }
 
     /// Returns whether these members and earlier incarnations cannot cover the last shortage. Returns `false` if the
     /// document has changed since, or if the shortage is not the first one after this many
     /// [`refusals`](Self::refusals).
     pub(crate) fn lacks_supply(&mut self, members: &[String], refusals: Option<u64>, now: Now) -> bool {
-        let Some(Shortage { number, mark, places, lacking }) = self.escrow.shortage.as_deref().cloned()
+        let Some(Shortage { number, mark, places, lacking }) = self.state().shortage.as_deref().cloned()
         else {
             return false;
         };
         let typed = members.iter().map(String::as_str).filter(|name| !self.has_untyped_peer(name));
-        let takers: Vec<_> = typed.chain([self.roster.own()]).collect();
-        let is_outdated = mark != self.progress_mark() || refusals.is_some_and(|before| number != before + 1);
+        let takers: Vec<_> = typed.chain([self.view().roster.own()]).collect();
+        let is_outdated =
+            mark != self.node.progress_mark() || refusals.is_some_and(|before| number != before + 1);
         if is_outdated || takers.into_iter().any(|name| self.awaits_share_of(name)) {
             return false;
         }
-        let earlier = self.escrow.inherited.iter().map(|inherited| inherited.of.clone());
+        let earlier = self.state().inherited.iter().map(|inherited| inherited.of.clone());
         let owners: Vec<Vec<ReplicaId>> =
             members.iter().map(|name| self.ids_of_member(name)).chain(earlier).collect();
         let mut theirs = 0;
@@ -69,16 +66,24 @@ impl Machine {
         });
         theirs < lacking.into()
     }
+}
+
+/// Queries.
+impl<N: Deref<Target: Context>> Escrow<N> {
+    /// Returns the number of edits that have lacked rights.
+    pub(crate) fn refusals(&self) -> u64 {
+        self.state().shortage.as_ref().map_or(0, |shortage| shortage.number)
+    }
 
     fn has_untyped_peer(&self, name: &str) -> bool {
-        self.peers.values().any(|peer| peer.name == name && peer.capabilities.is_untyped)
+        self.view().peers.values().any(|peer| peer.name == name && peer.capabilities.is_untyped)
     }
 
     /// Returns the replica ids of a member from its connections and from the roster, sorted.
     fn ids_of_member(&self, name: &str) -> Vec<ReplicaId> {
-        let peers = self.peers.values().filter(|peer| peer.name == name);
+        let peers = self.view().peers.values().filter(|peer| peer.name == name);
         let ids: BTreeSet<_> =
-            peers.filter_map(|peer| peer.share.writer).chain(self.roster.ids_of(name)).collect();
+            peers.filter_map(|peer| peer.share.writer).chain(self.view().roster.ids_of(name)).collect();
         Vec::from_iter(ids)
     }
 }

@@ -1,4 +1,4 @@
-//! The handover of a document that its host no longer holds.
+//! The handover of a document to other hosts, at a placement change or a graceful shutdown.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,9 @@ use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
+use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
+use crate::proto::status::Blocker;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 
@@ -15,7 +17,7 @@ use crate::proto::token::Token;
 pub(crate) struct Handover {
     is_announced: bool,
     /// The questions to the holders after the announcement.
-    pub(super) asked: BTreeMap<PeerId, u64>,
+    asked: BTreeMap<PeerId, u64>,
     /// The updates that the holders must store. Later ones come from holders, so a busy document can leave too.
     token: Option<Token>,
 }
@@ -44,12 +46,12 @@ impl Machine {
             handover.token = None;
             return false;
         }
-        if self.moves_rights() {
+        if self.escrow().moves_rights() {
             if !std::mem::replace(&mut handover.is_announced, true) {
-                self.give_up(now);
+                self.escrow_mut().give_up(now);
             }
             // Held units can become rights of an earlier incarnation, which no other host takes over.
-            self.inherit_all(now);
+            self.escrow_mut().inherit_all(now);
             if self.state.doc().json().is_some_and(|json| json.has_held_units()) {
                 return false;
             }
@@ -57,12 +59,31 @@ impl Machine {
             if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) {
                 return false;
             }
-            if self.holds_rights() {
+            if self.escrow().holds_rights() {
                 return false;
             }
         }
         let token = self.store_handover(handover, now);
         ids.into_iter().all(|id| self.has_stored(id, token.updates()) == Some(true))
+    }
+
+    /// Advances the handover at shutdown. Returns whether it has ended: a peer has stored it, or none of the `linked` hosts
+    /// takes the units. The document needs substreams with these hosts.
+    pub(crate) fn hand_over_stock(&mut self, handover: &mut Handover, linked: &[String], now: Now) -> bool {
+        self.escrow_mut().leave_stock(now);
+        if !self.escrow().is_handing_over_stock() {
+            return true;
+        }
+        if self.escrow().holds_rights() {
+            return self.escrow().has_no_recipient(linked);
+        }
+        // A peer can have sent units before it got the announcement.
+        let may_answer = |peer: &Peer| !peer.share.is_withheld || linked.contains(&peer.name);
+        if !self.catch_up_with(may_answer, &mut handover.asked) {
+            return false;
+        }
+        let token = self.store_handover(handover, now);
+        self.replicas_covering(token) > 0 || !self.peers.values().any(Peer::is_member)
     }
 
     /// Returns the first live connection to the member with this name.
@@ -72,7 +93,7 @@ impl Machine {
     }
 
     /// Asks all stores for the updates up to the last one of this incarnation, and returns these.
-    pub(super) fn store_handover<'a>(&mut self, handover: &'a mut Handover, now: Now) -> &'a Token {
+    fn store_handover<'a>(&mut self, handover: &'a mut Handover, now: Now) -> &'a Token {
         handover.token.take_if(|token| self.has_written_since(token));
         let token = handover.token.get_or_insert_with(|| self.token());
         self.flush_store(token, now);
@@ -83,7 +104,7 @@ impl Machine {
     /// Returns whether nothing depends on this machine, after [`deliver_to`](Self::deliver_to) has succeeded.
     pub(crate) fn is_handed_over(&self, handover: &Handover) -> bool {
         let is_complete = handover.token.as_ref().is_some_and(|token| !self.has_written_since(token));
-        is_complete && !self.holds_rights() && !self.awaits_rights()
+        is_complete && !self.escrow().holds_rights() && !self.escrow().awaits_rights()
     }
 
     /// Returns the facts from which the host decides whom the stability rounds of this document need.
@@ -102,6 +123,19 @@ impl Machine {
         }
         self.roster.excused = names;
         self.check_stability_soon(now);
+    }
+
+    /// Returns the members that a takeover waits for.
+    pub(crate) fn awaited(&self) -> Vec<String> {
+        if let Some(round) = &self.stability.round {
+            let open = self.roster.others().filter(|name| !round.agreed.contains(*name));
+            return open.map(str::to_owned).collect();
+        }
+        let absent = self.blockers().into_iter().filter_map(|blocker| match blocker {
+            Blocker::Away { name } | Blocker::OldVersion { name } => Some(name),
+            _ => None,
+        });
+        absent.chain(self.missing_keepers().into_iter().flatten()).collect()
     }
 
     fn has_written_since(&self, token: &Token) -> bool {

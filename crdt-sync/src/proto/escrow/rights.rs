@@ -1,56 +1,50 @@
 //! Rights of bounded counters: requests, grants, and the handover before the node leaves.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 
 use crdt_core::view::Rights;
 use crdt_core::{Dot, ReplicaId};
 use rand::Rng;
 
 use super::state::{LATE_PAUSE, Leaving};
+use super::{Context, Escrow, ViewMut};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::Drawn;
 use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::MOVES_RIGHTS;
-use crate::proto::machine::Machine;
+use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::peer::Peer;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, Want, gift, plan, transfer_bytes};
 use crate::proto::time::Now;
 
-impl Machine {
-    pub(in crate::proto::machine) fn escrow_leave(&mut self, now: Now) {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
+    pub(in crate::proto) fn leave(&mut self, now: Now) {
         // With a store, the next incarnation takes over the rights.
-        if self.moves_rights() && self.escrow.inherited.is_none() {
+        if self.moves_rights() && self.state().inherited.is_none() {
             self.begin_to_leave(Leaving::ToAnybody, now);
         }
     }
 
     pub(super) fn begin_to_leave(&mut self, leaving: Leaving, now: Now) {
-        self.escrow.leaving = Some(leaving);
+        self.state_mut().leaving = Some(leaving);
         self.announce();
         self.hand_over_rights(now);
     }
 
     /// Rights that were handed over stay with their new holders.
-    pub(in crate::proto::machine) fn escrow_stay(&mut self) {
-        if self.escrow.leaving.take().is_some() {
+    pub(in crate::proto) fn stay(&mut self) {
+        if self.state_mut().leaving.take().is_some() {
             self.announce();
         }
     }
 
-    pub(crate) fn has_left(&self) -> bool {
-        if self.escrow.leaving != Some(Leaving::ToAnybody) {
-            return true;
-        }
-        let mut agreed = self.peers.values().filter(|peer| peer.is_live() && peer.share.agreed);
-        agreed.all(|peer| peer.share.writer.is_some()) || !self.holds_rights()
-    }
-
     /// Gives all rights to a peer, because this host forgets the document. Returns `false` if no other host has it.
     pub(crate) fn give_up(&mut self, now: Now) -> bool {
-        self.now = now.mono;
-        let is_shared = self.moves_rights() && self.roster.others().next().is_some();
+        self.node.set_time(now);
+        let is_shared = self.moves_rights() && self.view().roster.others().next().is_some();
         if is_shared {
             self.inherit_all(now);
             self.begin_to_leave(Leaving::ToAnybody, now);
@@ -58,91 +52,53 @@ impl Machine {
         is_shared
     }
 
-    /// Returns whether this node is the successor of a retired member, and has yet to take over its rights.
-    pub(crate) fn awaits_rights(&self) -> bool {
-        self.moves_rights() && !self.roster.retirements().is_empty()
-    }
-
-    pub(crate) fn holds_rights(&self) -> bool {
-        self.state.replica().is_some_and(|own| !self.state.doc().rights_of(own).is_empty())
-    }
-
-    /// Returns whether this incarnation has rights that the next one from its store cannot take over.
-    pub(crate) fn would_lose_rights(&self) -> bool {
-        self.durable().is_some()
-            && self.escrow.inherited.is_none()
-            && self.state.doc().has_rights()
-            && self.holds_rights()
-    }
-
-    pub(super) fn moves_rights(&self) -> bool {
-        CAN_BE_MEMBER && self.state.doc().has_rights() && self.config.move_rights
-    }
-
-    /// Returns the feature flags for the hello.
-    pub(in crate::proto::machine) fn escrow_features(&self) -> u64 {
-        if self.moves_rights() || self.may_have_stock() { MOVES_RIGHTS } else { 0 }
-    }
-
     /// Enables the exchange of rights if the peer's hello has the feature. A node needs a replica id to
     /// receive rights, so this creates one if it has not written yet.
     pub(super) fn agree_on_rights(&mut self, id: PeerId, theirs: u64, now: Now) {
-        if self.escrow_features() & theirs & MOVES_RIGHTS == 0 {
+        if self.features() & theirs & MOVES_RIGHTS == 0 {
             return;
         }
         let takes_rights = self.takes_rights();
         if takes_rights {
-            self.ready_writer(now);
+            self.node.ready_writer(now);
         }
-        if let Some(peer) = self.peers.get_mut(&id) {
+        if let Some(peer) = self.node.view_mut().peers.get_mut(&id) {
             peer.share.agreed = true;
             peer.queue.set(Message::Writer, takes_rights);
         }
     }
 
     /// Tells peers the replica id of this incarnation, and whether the node is leaving.
-    pub(in crate::proto::machine) fn announce(&mut self) {
+    pub(in crate::proto) fn announce(&mut self) {
         if !self.takes_rights() {
             return;
         }
-        for peer in self.peers.values_mut().filter(|peer| peer.share.agreed) {
+        for peer in self.node.view_mut().peers.values_mut().filter(|peer| peer.share.agreed) {
             peer.queue.add(Message::Writer);
         }
     }
 
     /// Records the replica id under which a peer writes.
-    pub(in crate::proto::machine) fn handle_writer(
+    pub(in crate::proto) fn handle_writer(
         &mut self,
         id: PeerId,
         (writer, leaving): (ReplicaId, bool),
+        now: Now,
     ) -> Result<(), PeerError> {
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.share.agreed);
+        let peer = self.node.view_mut().peers.get_mut(&id).filter(|peer| peer.share.agreed);
         let peer = peer.ok_or(PeerError::Unexpected { frame: "writer" })?;
         peer.share.writer = Some(writer);
         peer.share.leaving = leaving;
         // A handover can take several attempts. The peer would hand back a share in each.
         peer.share.is_withheld |= leaving;
         peer.share.brings_earlier = true;
-        self.escrow.may_be_uneven |= self.may_have_stock();
-        self.escrow.share_at = self.escrow.share_at.min(self.now.saturating_add(self.config.rights_pause));
-        self.escrow.grown = true;
-        if let Some(inherited) = &mut self.escrow.inherited {
-            inherited.expect_late(self.now);
-        }
-        self.escrow.look_again();
+        self.state_mut().may_be_uneven |= self.may_have_stock();
+        self.state_mut().share_at =
+            self.state().share_at.min(now.mono.saturating_add(self.view().config.rights_pause));
+        self.state_mut().grown = true;
+        self.state_mut().expect_late(now);
+        self.state_mut().look_again();
         Ok(())
-    }
-
-    /// Returns the replica ids that can give or take rights, each with its first connection.
-    pub(super) fn holders(&self) -> BTreeMap<ReplicaId, PeerId> {
-        let mut holders = BTreeMap::new();
-        let own = self.state.replica();
-        for (id, peer) in self.peers.iter().filter(|(_, peer)| peer.is_live() && !peer.share.leaving) {
-            if let Some(writer) = peer.share.writer.filter(|writer| Some(*writer) != own) {
-                holders.entry(writer).or_insert(*id);
-            }
-        }
-        holders
     }
 }
 
@@ -155,14 +111,14 @@ const SUMMED: usize = 32;
 const VISITED: usize = 4;
 
 /// Requests for rights.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Processes the counters for which a write of this node used rights, or lacked this many.
     pub(super) fn drew(&mut self, mut drawn: Vec<Drawn>, now: Now) {
         if !drawn.is_empty() {
             self.await_durable();
             drawn.retain(|(_, lacking)| *lacking != TRANSFER);
         }
-        if drawn.is_empty() || !self.moves_rights() || self.escrow.is_leaving() {
+        if drawn.is_empty() || !self.moves_rights() || self.state().is_leaving() {
             return;
         }
         // An edit reports its counters in arbitrary order. Sorting keeps the requests deterministic.
@@ -171,7 +127,7 @@ impl Machine {
         let longest = self.longest_place();
         for (place, lacking) in drawn {
             if place.len() <= longest {
-                self.escrow.drew(place, lacking);
+                self.state_mut().drew(place, lacking);
             }
         }
         self.ask_for_rights(now);
@@ -179,19 +135,14 @@ impl Machine {
 
     /// Returns whether a write lacked more rights than the peers could give, since the last call.
     pub(crate) fn take_lack_of_peers(&mut self) -> bool {
-        std::mem::take(&mut self.escrow.lacks_peers)
-    }
-
-    /// Returns the maximum length of a counter's path. With a longer one, a transfer might not fit into an
-    /// update.
-    pub(super) fn longest_place(&self) -> usize {
-        self.config.max_update_bytes / 2
+        std::mem::take(&mut self.state_mut().lacks_peers)
     }
 
     /// Checks the counters whose turn it is, and requests rights if they run low.
     pub(super) fn ask_for_rights(&mut self, now: Now) {
-        let pause = self.config.rights_pause;
-        let looked = self.escrow.look(self.config.rights_batch, now.mono, pause);
+        let ViewMut { escrow, config, .. } = self.node.view_mut();
+        let pause = config.rights_pause;
+        let looked = escrow.look(config.rights_batch, now.mono, pause);
         let short = looked.iter().filter(|looked| looked.lacking(u128::MAX) > 0);
         if !self.has_running_clone() {
             self.inherit_at(short.map(|looked| &looked.place[..]).collect(), now);
@@ -199,10 +150,10 @@ impl Machine {
         if looked.is_empty() {
             return;
         }
-        let Some(own) = self.state.replica() else { return };
+        let Some(own) = self.replica() else { return };
         let places = looked.iter().map(|looked| &looked.place[..]).collect();
         let holders = self.holders();
-        let may_visit = self.config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
+        let may_visit = self.view().config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
         let unlinked = if may_visit { self.unlinked_members(&holders) } else { Vec::new() };
         let mut asked = Vec::new();
         let mut awaits_release = None;
@@ -219,22 +170,23 @@ impl Machine {
             asked.push((at, (held, lacking), peers_to_ask(rights, own, lacking, &holders), far));
         });
         if let Some(is_awaited) = awaits_release {
-            self.hasten_release(is_awaited, now);
+            // Only a stability round releases held units.
+            self.node.check_stability_within(if is_awaited { NEXT } else { RETRY }, now);
         }
-        self.escrow.lacks_peers |= lacks_peers;
+        self.state_mut().lacks_peers |= lacks_peers;
         for (at, (held, lacking), asked, far) in asked {
             let place = &looked[at].place;
             for name in far {
-                self.members.seek(name, now.mono);
+                self.node.view_mut().members.seek(name, now.mono);
             }
             if lacking == 0 {
-                self.escrow.suffices(place);
+                self.state_mut().suffices(place);
             } else {
-                self.escrow.lacks(place, held.saturating_add(lacking.into()), now.mono);
+                self.state_mut().lacks(place, held.saturating_add(lacking.into()), now.mono);
             }
-            let allowances = asked.iter().filter_map(|(id, _)| Some(self.peers.get(id)?.allowance()));
+            let allowances = asked.iter().filter_map(|(id, _)| Some(self.view().peers.get(id)?.allowance()));
             if let Some(allowance) = allowances.max() {
-                self.escrow.asked(place, now.mono + allowance, pause);
+                self.state_mut().asked(place, now.mono + allowance, pause);
             }
             for (peer, levels) in asked {
                 self.want(peer, Want { levels, place: place.clone() });
@@ -245,39 +197,40 @@ impl Machine {
     /// Returns the running members that cannot be asked for rights yet, with their ids. The list begins with a random
     /// one, so that nodes visit different members. It is empty while enough visits are under way.
     fn unlinked_members(&mut self, holders: &BTreeMap<ReplicaId, PeerId>) -> Vec<(String, Vec<ReplicaId>)> {
-        let running = self.roster.ids_of_others().filter(|(name, _)| self.members.is_here(name));
+        let ViewMut { roster, members, rng, .. } = self.node.view_mut();
+        let running = roster.ids_of_others().filter(|(name, _)| members.is_here(name));
         let unlinked = running.filter(|(_, ids)| !ids.iter().any(|id| holders.contains_key(id)));
-        let (sought, mut others): (Vec<_>, Vec<_>) =
-            unlinked.partition(|(name, _)| self.members.is_sought(name));
+        let (sought, mut others): (Vec<_>, Vec<_>) = unlinked.partition(|(name, _)| members.is_sought(name));
         if sought.len() >= 2 * VISITED || others.is_empty() {
             return Vec::new();
         }
-        let first = self.rng.next_u32() as usize % others.len();
+        let first = rng.next_u32() as usize % others.len();
         others.rotate_left(first);
         others.into_iter().map(|(name, ids)| (name.to_owned(), ids.iter().copied().collect())).collect()
     }
 
     /// Adds a counter to the next request to a peer. Skips a peer that is so slow that its request is full.
     fn want(&mut self, peer: PeerId, want: Want) {
-        let Some(peer) = self.peers.get_mut(&peer) else { return };
+        let ViewMut { peers, counters, .. } = self.node.view_mut();
+        let Some(peer) = peers.get_mut(&peer) else { return };
         peer.queue.wants.retain(|other| other.place != want.place);
         if peer.queue.wants.len() < MAX_WANTS {
             peer.queue.wants.push(want);
-            self.counters.rights_asked += 1;
+            counters.rights_asked += 1;
         }
     }
 }
 
 /// Grants of rights.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Processes a peer's request for rights.
-    pub(in crate::proto::machine) fn handle_wants(
+    pub(in crate::proto) fn handle_wants(
         &mut self,
         id: PeerId,
         wants: Vec<(Levels, &[u8])>,
         now: Now,
     ) -> Result<(), PeerError> {
-        if !CAN_BE_MEMBER || self.peers.get(&id).is_none_or(|peer| !peer.share.agreed) {
+        if !CAN_BE_MEMBER || self.view().peers.get(&id).is_none_or(|peer| !peer.share.agreed) {
             return Err(PeerError::Unexpected { frame: "want" });
         }
         let allowed = self.longest_place();
@@ -287,11 +240,12 @@ impl Machine {
                 let allowed = allowed as u64;
                 return Err(PeerError::LimitExceeded { limit: "max_update_bytes", found, allowed });
             }
-            let checked = self.state.doc().check_place(place, &self.config.update_limits());
+            let checked = self.doc().check_place(place, &self.view().config.update_limits());
             checked.map_err(|error| PeerError::undecodable(None, &error))?;
         }
         let wants = wants.into_iter().map(|(levels, place)| (levels, place.to_vec())).collect();
-        self.escrow.requested(id, wants, self.config.max_frame);
+        let ViewMut { escrow, config, .. } = self.node.view_mut();
+        escrow.requested(id, wants, config.max_frame);
         self.give_rights(now);
         Ok(())
     }
@@ -301,18 +255,23 @@ impl Machine {
     /// If two nodes lack the same rights and ask each other, the one with the lower id gets them. Otherwise
     /// they would swap them forever.
     pub(super) fn give_rights(&mut self, now: Now) {
-        let most = self.config.rights_batch;
         let room = self.transfer_room();
-        let served = self.escrow.serve((most, room), now.mono, self.config.rights_pause);
+        let ViewMut { escrow, config, .. } = self.node.view_mut();
+        let served = escrow.serve((config.rights_batch, room), now.mono, config.rights_pause);
         if served.is_empty() {
             return;
         }
-        let Some(own) = self.state.replica() else { return };
+        let Some(own) = self.replica() else { return };
         let named = served.into_iter().filter_map(|(peer, levels, place)| {
             // The request of a leaving peer is outdated. That peer can stop before it has handed the rights back.
-            let to =
-                self.peers.get(&peer).filter(|peer| peer.is_live() && !peer.share.leaving)?.share.writer?;
-            let keeps = own < to && self.escrow.is_lacking(&place, now.mono);
+            let to = self
+                .view()
+                .peers
+                .get(&peer)
+                .filter(|peer| peer.is_live() && !peer.share.leaving)?
+                .share
+                .writer?;
+            let keeps = own < to && self.state().is_lacking(&place, now.mono);
             if keeps { None } else { Some((to, levels, place)) }
         });
         let named: Vec<(ReplicaId, Levels, CounterPath)> = named.collect();
@@ -326,19 +285,13 @@ impl Machine {
 
     /// Hands over all rights to the peer with the oldest connection that is not leaving.
     fn hand_over_rights(&mut self, now: Now) {
-        self.escrow.grown = false;
+        self.state_mut().grown = false;
         let takers = self.holders().into_iter().filter(|(_, peer)| self.may_take_handover(*peer));
         let Some((heir, _)) = takers.min_by_key(|(_, peer)| *peer) else { return };
-        let Some(own) = self.state.replica() else { return };
+        let Some(own) = self.replica() else { return };
         self.give_each(own, now, &mut |rights| {
             rights.give(heir, u128::MAX);
         });
-    }
-
-    /// Returns whether a peer may get the rights of this node, which is leaving.
-    fn may_take_handover(&self, id: PeerId) -> bool {
-        self.escrow.leaving == Some(Leaving::ToAnybody)
-            || self.peers.get(&id).is_some_and(|peer| self.takes_share(peer))
     }
 
     /// Calls `give` for each counter for which this incarnation has rights.
@@ -348,17 +301,6 @@ impl Machine {
             let fitting = fitting.iter().map(|place| &place[..]).collect();
             self.transfer(fitting, now, &mut |_, rights| give(rights));
         }
-    }
-
-    /// Returns the counters for which one of these ids has rights that can move, sorted.
-    pub(super) fn places_of(&self, ids: &[ReplicaId]) -> Vec<CounterPath> {
-        let doc = self.state.doc();
-        let longest = self.longest_place();
-        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
-        places.retain(|place| place.len() <= longest);
-        places.sort_unstable();
-        places.dedup();
-        places
     }
 
     /// Returns the rights of these sorted ids together, over all counters.
@@ -379,25 +321,26 @@ impl Machine {
 
     /// Repeats the handover or takeover of rights if the document may have new ones.
     pub(super) fn hand_on_rights(&mut self, now: Now) {
-        if !CAN_BE_MEMBER || !self.escrow.grown {
+        if !CAN_BE_MEMBER || !self.state().grown {
             return;
         }
-        if self.escrow.is_leaving() {
+        if self.state().is_leaving() {
             self.hand_over_rights(now);
             return;
         }
         let has_clones = self.has_clones();
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
-        let Some(inherited) = &mut self.escrow.inherited else { return };
+        let ViewMut { escrow, peers, state, .. } = self.node.view_mut();
+        let Some(inherited) = &mut escrow.inherited else { return };
         // On a slow link, the updates that a peer had at its hello take any time.
-        if has_clones || inherited.awaits_release || self.peers.values().any(is_catching_up) {
-            for peer in self.peers.values_mut().filter(|peer| peer.share.brings_earlier) {
-                peer.share.brings_earlier = peer.holdings.beyond(self.state.held()) > 0;
+        if has_clones || inherited.awaits_release || peers.values().any(is_catching_up) {
+            for peer in peers.values_mut().filter(|peer| peer.share.brings_earlier) {
+                peer.share.brings_earlier = peer.holdings.beyond(state.held()) > 0;
             }
             inherited.expect_late(now.mono);
         }
         if inherited.looks_for_late(now.mono, pause) {
-            self.escrow.grown = false;
+            escrow.grown = false;
             if has_clones {
                 self.share_with_clones(now);
             } else {
@@ -411,47 +354,19 @@ impl Machine {
     /// Otherwise a crash could lose an update that a peer has, and the next incarnation would take over the same rights
     /// again. If no takeover can follow from this store, the update need not wait.
     pub(super) fn await_durable(&mut self) {
-        let end = self.state.log().end();
-        let may_return =
-            self.escrow.inherited.is_some() || self.escrow.lists_later || !self.escrow.retirements.is_empty();
-        if !may_return {
-            return;
+        let may_return = self.state().inherited.is_some()
+            || self.state().lists_later
+            || !self.state().retirements.is_empty();
+        if may_return {
+            self.node.store_before_sending();
         }
-        if let Some(disk) = &mut self.disk {
-            disk.hold_back(end);
-        }
-    }
-
-    /// Splits the counters into several updates, so that each update has room for its transfers.
-    pub(super) fn in_updates<'a>(&self, mut left: &'a [CounterPath]) -> Vec<&'a [CounterPath]> {
-        let mut updates = Vec::new();
-        while !left.is_empty() {
-            let mut room = self.transfer_room();
-            let mut count = 0;
-            for place in left {
-                room = room.saturating_sub(transfer_bytes(place.len()));
-                if room == 0 {
-                    break;
-                }
-                count += 1;
-            }
-            let (fitting, rest) = left.split_at(count.max(1));
-            updates.push(fitting);
-            left = rest;
-        }
-        updates
-    }
-
-    /// Returns the space for transfers in one update, in bytes.
-    fn transfer_room(&self) -> usize {
-        self.config.max_update_bytes - 128
     }
 
     /// Writes an update that moves rights. The caller has checked that it fits. Peers ask again for rights
     /// that they did not get.
     pub(super) fn transfer(&mut self, places: Vec<&[u8]>, now: Now, give: EachRights<'_>) {
         if let Ok(Some(_)) = self.edit_rights(places, now, give) {
-            self.counters.rights_given += 1;
+            self.node.view_mut().counters.rights_given += 1;
             self.await_durable();
         }
     }
@@ -463,10 +378,11 @@ impl Machine {
         now: Now,
         each: EachRights<'_>,
     ) -> Result<Option<Dot>, UpdateError> {
-        self.begin_write(now)?;
-        let (doc, writer) = self.state.writing();
-        let drawn = doc.edit_rights(writer, &places, &self.config.update_limits(), each);
-        self.finish_write(drawn, now)
+        self.node.begin_write(now)?;
+        let ViewMut { state, config, .. } = self.node.view_mut();
+        let (doc, writer) = state.writing();
+        let drawn = doc.edit_rights(writer, &places, &config.update_limits(), each);
+        self.node.finish_write(drawn, now)
     }
 }
 
@@ -519,26 +435,124 @@ pub(super) fn held(holders: &[(ReplicaId, u128)], of: ReplicaId) -> u128 {
     holders.binary_search_by_key(&of, |(id, _)| *id).map_or(0, |at| holders[at].1)
 }
 
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
+    /// Handles a change of a document that can get rights. Tells the peers an id for the first ones.
+    pub(super) fn gain_rights(&mut self, now: Now) {
+        let has_rights = self.doc().gains_rights() && self.takes_rights();
+        self.state_mut().may_be_uneven = has_rights;
+        let had_rights = std::mem::replace(&mut self.state_mut().has_gained, has_rights);
+        if has_rights && !had_rights {
+            self.node.ready_writer(now);
+            self.list_ids();
+            self.announce();
+        }
+    }
+}
+
+/// Queries.
+impl<N: Deref<Target: Context>> Escrow<N> {
+    pub(crate) fn has_left(&self) -> bool {
+        if self.state().leaving != Some(Leaving::ToAnybody) {
+            return true;
+        }
+        let mut agreed = self.view().peers.values().filter(|peer| peer.is_live() && peer.share.agreed);
+        agreed.all(|peer| peer.share.writer.is_some()) || !self.holds_rights()
+    }
+
+    /// Returns whether this node is the successor of a retired member, and has yet to take over its rights.
+    pub(crate) fn awaits_rights(&self) -> bool {
+        self.moves_rights() && !self.view().roster.retirements().is_empty()
+    }
+
+    pub(crate) fn holds_rights(&self) -> bool {
+        self.replica().is_some_and(|own| !self.doc().rights_of(own).is_empty())
+    }
+
+    /// Returns whether this incarnation has rights that the next one from its store cannot take over.
+    pub(crate) fn would_lose_rights(&self) -> bool {
+        self.node.durable().is_some()
+            && self.state().inherited.is_none()
+            && self.doc().has_rights()
+            && self.holds_rights()
+    }
+
+    /// Returns whether the document has rights, and this node transfers them automatically.
+    pub(crate) fn moves_rights(&self) -> bool {
+        CAN_BE_MEMBER && self.doc().has_rights() && self.view().config.move_rights
+    }
+
+    /// Returns the feature flags for the hello.
+    pub(in crate::proto) fn features(&self) -> u64 {
+        if self.moves_rights() || self.may_have_stock() { MOVES_RIGHTS } else { 0 }
+    }
+
+    /// Returns the replica ids that can give or take rights, each with its first connection.
+    pub(super) fn holders(&self) -> BTreeMap<ReplicaId, PeerId> {
+        let mut holders = BTreeMap::new();
+        let own = self.replica();
+        for (id, peer) in self.view().peers.iter().filter(|(_, peer)| peer.is_live() && !peer.share.leaving) {
+            if let Some(writer) = peer.share.writer.filter(|writer| Some(*writer) != own) {
+                holders.entry(writer).or_insert(*id);
+            }
+        }
+        holders
+    }
+
+    /// Returns the maximum length of a counter's path. With a longer one, a transfer might not fit into an
+    /// update.
+    pub(super) fn longest_place(&self) -> usize {
+        self.view().config.max_update_bytes / 2
+    }
+
+    /// Returns whether a peer may get the rights of this node, which is leaving.
+    fn may_take_handover(&self, id: PeerId) -> bool {
+        self.state().leaving == Some(Leaving::ToAnybody)
+            || self.view().peers.get(&id).is_some_and(|peer| self.takes_share(peer))
+    }
+
+    /// Returns the counters for which one of these ids has rights that can move, sorted.
+    pub(super) fn places_of(&self, ids: &[ReplicaId]) -> Vec<CounterPath> {
+        let doc = self.doc();
+        let longest = self.longest_place();
+        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        places.retain(|place| place.len() <= longest);
+        places.sort_unstable();
+        places.dedup();
+        places
+    }
+
+    /// Splits the counters into several updates, so that each update has room for its transfers.
+    pub(super) fn in_updates<'a>(&self, mut left: &'a [CounterPath]) -> Vec<&'a [CounterPath]> {
+        let mut updates = Vec::new();
+        while !left.is_empty() {
+            let mut room = self.transfer_room();
+            let mut count = 0;
+            for place in left {
+                room = room.saturating_sub(transfer_bytes(place.len()));
+                if room == 0 {
+                    break;
+                }
+                count += 1;
+            }
+            let (fitting, rest) = left.split_at(count.max(1));
+            updates.push(fitting);
+            left = rest;
+        }
+        updates
+    }
+
+    /// Returns the space for transfers in one update, in bytes.
+    fn transfer_room(&self) -> usize {
+        self.view().config.max_update_bytes - 128
+    }
+
     /// Returns whether the store must list this incarnation before it writes the next batch.
     pub(crate) fn needs_listing(&self) -> bool {
-        self.escrow.lists_later && self.state.doc().has_rights()
+        self.state().lists_later && self.doc().has_rights()
     }
 
     /// Returns whether peers may transfer rights to this incarnation.
     pub(super) fn takes_rights(&self) -> bool {
-        self.moves_rights() && !self.escrow.lists_later
-    }
-
-    /// Handles a change of a document that can get rights. Tells the peers an id for the first ones.
-    pub(super) fn gain_rights(&mut self, now: Now) {
-        let has_rights = self.state.doc().gains_rights() && self.takes_rights();
-        self.escrow.may_be_uneven = has_rights;
-        let had_rights = std::mem::replace(&mut self.escrow.has_gained, has_rights);
-        if has_rights && !had_rights {
-            self.ready_writer(now);
-            self.list_ids();
-            self.announce();
-        }
+        self.moves_rights() && !self.state().lists_later
     }
 }

@@ -21,7 +21,7 @@ const LACKING_PAUSES: u32 = 16;
 /// A node requests and gives rights at most once per pause. It handles a limited number of counters at a
 /// time, in turn.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Escrow {
+pub(in crate::proto) struct EscrowState {
     /// The counters from which this node has subtracted. They wait for a check.
     drawn: BTreeMap<CounterPath, Drawn>,
     /// The number of counters ever added to `drawn`. It gives them their order.
@@ -116,7 +116,7 @@ pub(super) struct RetiredRights {
 /// `transfer_id` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
 /// over all ids in `of` is then zero, and the next incarnation counts nothing twice.
 #[derive(Debug)]
-pub(in crate::proto::machine) struct InheritedRights {
+pub(in crate::proto) struct InheritedRights {
     /// The ids of earlier incarnations, and all transfer ids, including this one. Sorted.
     pub(super) of: Vec<ReplicaId>,
     pub(super) transfer_id: Replica,
@@ -212,8 +212,8 @@ impl Looked {
     }
 }
 
-impl Escrow {
-    pub(in crate::proto::machine) fn is_leaving(&self) -> bool {
+impl EscrowState {
+    pub(in crate::proto) fn is_leaving(&self) -> bool {
         self.leaving.is_some()
     }
 
@@ -326,7 +326,7 @@ impl Escrow {
     }
 
     /// Drops the requests of a disconnected peer.
-    pub(in crate::proto::machine) fn forget(&mut self, peer: PeerId) {
+    pub(in crate::proto) fn forget(&mut self, peer: PeerId) {
         self.requests.remove(&peer);
     }
 
@@ -371,7 +371,7 @@ impl Escrow {
     }
 
     /// Returns when there is something to check or to give.
-    pub(in crate::proto::machine) fn due(&self) -> Option<Duration> {
+    pub(in crate::proto) fn due(&self) -> Option<Duration> {
         let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
         let give = (!self.requests.is_empty()).then_some(self.give_at);
         let late = match &self.inherited {
@@ -393,7 +393,7 @@ mod tests {
 
     #[test]
     fn requests_of_a_peer_are_limited_and_the_last_one_counts() {
-        let mut rights = Escrow::default();
+        let mut rights = EscrowState::default();
         let wants = |level| (0..4).map(|name| (levels(level, level), place(name))).collect::<Vec<_>>();
         rights.requested(PeerId(1), wants(1), 3);
         rights.requested(PeerId(1), wants(2), 3);
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn places_that_lack_rights_go_first_and_the_others_in_turn() {
-        let mut rights = Escrow::default();
+        let mut rights = EscrowState::default();
         for (name, lacking) in [(5, 0), (4, 0), (3, 7), (5, 0), (2, 1)] {
             rights.drew(place(name), lacking);
         }
@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn the_number_of_waiting_counters_is_limited() {
-        let mut rights = Escrow::default();
+        let mut rights = EscrowState::default();
         for name in 0..2 * MAX_DRAWN {
             rights.drew(name.to_le_bytes().to_vec(), 1);
         }
@@ -442,7 +442,7 @@ mod tests {
 
     #[test]
     fn refused_sales_wait_for_new_peers_and_the_newest_are_kept() {
-        let mut rights = Escrow::default();
+        let mut rights = EscrowState::default();
         let name = |name: usize| name.to_le_bytes().to_vec();
         (0..MAX_DRAWN).for_each(|at| rights.lacks(&name(at), 9, Duration::ZERO));
         rights.asked(&name(7), Duration::ZERO, PAUSE);
@@ -460,7 +460,7 @@ mod tests {
 
     #[test]
     fn all_requests_for_rights_are_served_in_turn_within_the_limit() {
-        let mut rights = Escrow::default();
+        let mut rights = EscrowState::default();
         let wants = |names: &[u8]| names.iter().map(|name| (levels(1, 1), place(*name))).collect();
         rights.requested(PeerId(1), wants(&[1, 2, 3]), 3);
         rights.requested(PeerId(2), wants(&[9]), 3);

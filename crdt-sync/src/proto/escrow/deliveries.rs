@@ -1,53 +1,43 @@
 //! The shares of deliveries to the stocks of a `Json` document. `crdt-core/src/json/shares.rs` has the rules.
 
+use std::ops::{Deref, DerefMut};
+
 use crdt_core::clock::CausalContext;
 use crdt_core::json::Taker;
 use crdt_core::{Delta, Doc, Json};
 
-use crate::proto::machine::Machine;
+use super::{Context, Escrow};
+use crate::proto::membership::stability::RETRY;
 use crate::proto::time::Now;
 
 /// The estimated size of one share in an update, in bytes.
 const SHARE_BYTES: usize = 512;
 
-impl Machine {
-    pub(crate) fn has_open_deliveries(&self) -> bool {
-        self.state.doc().json().is_some_and(|json| json.has_open_deliveries())
-    }
-
-    /// Returns whether a member may still take a share.
-    pub(super) fn awaits_share_of(&self, member: &str) -> bool {
-        self.state.doc().json().is_some_and(|json| json.awaits_share_of(member))
-    }
-
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the
     /// `keepers`. A device has none.
     pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
-        self.escrow.is_device = keepers.is_none();
+        self.state_mut().is_device = keepers.is_none();
         // A clone, or the next incarnation without a store, would take the share again.
-        let may_take = self.disk.is_some() && !self.is_contested();
+        let may_take = self.view().disk.is_some() && !self.is_contested();
         let keepers = if may_take { keepers.unwrap_or_default() } else { &[] };
         let Some(taker) = self.taker(keepers, now) else { return };
         while self.has_share_for(&taker) {
             if !self.draw(now, &|json, most| json.take_shares(&taker, name, most)) {
                 break;
             }
-            self.check_stability_soon(now);
+            self.node.check_stability_within(RETRY, now);
         }
-    }
-
-    fn has_share_for(&self, taker: &Taker) -> bool {
-        self.state.doc().json().is_some_and(|json| json.has_share_for(taker))
     }
 
     /// Closes some of the deliveries that all members have, or bids for their rest. Returns whether there were any.
-    pub(in crate::proto::machine) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
+    pub(in crate::proto) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
         if !self.has_open_deliveries() || self.is_contested() {
             return false;
         }
-        let mut members = self.others();
-        if !self.escrow.is_device {
-            members.push(self.roster.own().to_owned());
+        let mut members = self.node.others();
+        if !self.state().is_device {
+            members.push(self.view().roster.own().to_owned());
         }
         let Some(taker) = self.taker(&members, now) else { return false };
         self.draw(now, &|json, most| json.close_deliveries(&taker, stable, most))
@@ -55,28 +45,42 @@ impl Machine {
 
     fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
         // A part of a state can have a delivery without its shares.
-        let is_ready = !self.state.has_old_fragment() && self.may_repair() && !self.needs_listing();
+        let is_ready =
+            !self.view().state.has_old_fragment() && self.node.may_repair() && !self.needs_listing();
         if !is_ready {
             return None;
         }
-        self.begin_write(now).ok()?;
-        Some(Taker::new(self.state.replica()?, self.roster.own(), members))
+        self.node.begin_write(now).ok()?;
+        Some(Taker::new(self.replica()?, self.view().roster.own(), members))
     }
 
     /// Writes one update, which no peer gets before the store has it. Returns whether there was a change.
     fn draw(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
-        let mut most = self.config.max_update_bytes.div_ceil(SHARE_BYTES);
-        while most > 0 && self.state.doc_mut().stage_json(&|json| change(json, most)) {
-            if matches!(self.finish_write(Vec::new(), now), Ok(Some(_))) {
-                let end = self.state.log().end();
-                if let Some(disk) = &mut self.disk {
-                    disk.hold_back(end);
-                }
+        let mut most = self.view().config.max_update_bytes.div_ceil(SHARE_BYTES);
+        while most > 0 && self.node.view_mut().state.doc_mut().stage_json(&|json| change(json, most)) {
+            if matches!(self.node.finish_write(Vec::new(), now), Ok(Some(_))) {
+                self.node.store_before_sending();
                 return true;
             }
             // Long paths can make the update exceed its size limit. Retry with fewer shares.
             most /= 4;
         }
         false
+    }
+}
+
+/// Queries.
+impl<N: Deref<Target: Context>> Escrow<N> {
+    pub(crate) fn has_open_deliveries(&self) -> bool {
+        self.doc().json().is_some_and(|json| json.has_open_deliveries())
+    }
+
+    /// Returns whether a member may still take a share.
+    pub(super) fn awaits_share_of(&self, member: &str) -> bool {
+        self.doc().json().is_some_and(|json| json.awaits_share_of(member))
+    }
+
+    fn has_share_for(&self, taker: &Taker) -> bool {
+        self.doc().json().is_some_and(|json| json.has_share_for(taker))
     }
 }

@@ -19,13 +19,14 @@
 //! and each transfer id has -10. The five ids add up to 10, so the incarnation with the higher id gives back all its
 //! rights.
 
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use crdt_core::ReplicaId;
 use crdt_core::view::Rights;
 
 use super::rights::held;
-use crate::proto::machine::Machine;
+use super::{Context, Escrow, ViewMut};
 use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -36,37 +37,37 @@ const PAUSE_PER_ENTRY: Duration = Duration::from_micros(5);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Clones that the roster reveals.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Gives back the rights that a clone holds, too. If no clone runs any more, takes over the rest instead.
     ///
     /// A later update can bring a clone's takeover or sale, so the node repeats this check when the document changes.
     pub(super) fn share_with_clones(&mut self, now: Now) {
-        let Some(own) = self.state.replica() else { return };
-        let Some(inherited) = &mut self.escrow.inherited else { return };
+        let Some(own) = self.replica() else { return };
+        let ViewMut { escrow, roster, .. } = self.node.view_mut();
+        let Some(inherited) = &mut escrow.inherited else { return };
 
         // Only an operator can know that a clone never runs again. An ended clone counts as an earlier incarnation.
         if inherited.is_sole {
-            self.roster.end_clones();
+            roster.end_clones();
         }
-        inherited.add(self.roster.clones.ended.iter().copied());
+        inherited.add(roster.clones.ended.iter().copied());
 
         // The sum needs every id of this node. Without a clone's transfer id, it would count the same rights twice.
         let transfer_id = inherited.transfer_id.id();
-        let mut node_ids: Vec<ReplicaId> =
-            inherited.of.iter().copied().chain(self.roster.own_ids()).collect();
+        let mut node_ids: Vec<ReplicaId> = inherited.of.iter().copied().chain(roster.own_ids()).collect();
         node_ids.push(own);
         node_ids.sort_unstable();
         node_ids.dedup();
         debug_assert!(node_ids.binary_search(&transfer_id).is_ok(), "rights that go back stay in the sum");
 
         // All incarnations order the ids alike, so they need no message to agree on the one that keeps the rights.
-        let lower_clones: Vec<ReplicaId> = self.roster.clones.running.range(..own).copied().collect();
+        let lower_clones: Vec<ReplicaId> = roster.clones.running.range(..own).copied().collect();
         self.give_each(own, now, &mut |rights| {
             rights.give(transfer_id, excess_rights(rights, own, &node_ids, &lower_clones));
         });
 
         // A running clone can still sell, so a takeover beside it could duplicate rights again.
-        if self.roster.clones.running.is_empty() {
+        if self.view().roster.clones.running.is_empty() {
             self.inherit_all(now);
         }
     }
@@ -74,60 +75,36 @@ impl Machine {
     /// Forgets the clones on the roster if this incarnation has no earlier one. It then shares no rights with them.
     pub(super) fn forget_harmless_clones(&mut self) {
         if !self.has_clones() {
-            self.roster.clones = Clones::default();
+            self.node.view_mut().roster.clones = Clones::default();
         }
-    }
-
-    /// Returns whether a clone, running or ended, may have taken over the same rights as this incarnation.
-    pub(super) fn has_clones(&self) -> bool {
-        !self.roster.clones.is_empty()
-            && self.escrow.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
-    }
-
-    /// Returns whether such a clone may still run.
-    pub(super) fn has_running_clone(&self) -> bool {
-        self.has_clones() && !self.roster.clones.running.is_empty()
-    }
-
-    /// Returns whether another process may use the rights of this node: a clone, a process with the same name, or the
-    /// successor of this node after its retirement.
-    pub(super) fn is_contested(&self) -> bool {
-        self.has_running_clone() || self.escrow.is_double || self.roster.is_disowned()
-    }
-
-    /// Returns the pause between two calls of [`share_with_clones`](Self::share_with_clones). It grows with the
-    /// document, because each call searches the document for rights.
-    pub(super) fn pause_beside_clones(&self) -> Duration {
-        let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
-        PAUSE_PER_ENTRY.saturating_mul(entries).min(MAX_PAUSE)
     }
 }
 
 /// The refusal of this node as a double.
-impl Machine {
+impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Gives back all rights, because the member `refuser` reports that another process has this node's name.
     ///
     /// A refused link brings no roster, so this node cannot tell whether that process is a clone.
     pub(crate) fn refused_as_double(&mut self, refuser: &str, now: Now) {
-        self.now = now.mono;
+        self.node.set_time(now);
 
         // A link to another member can bring the roster, which then decides between the incarnations.
         let has_other_link =
-            self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != refuser);
-        if has_other_link || self.escrow.is_double {
+            self.view().peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != refuser);
+        if has_other_link || self.state().is_double {
             return;
         }
 
         // Without an earlier incarnation, this one has taken over nothing that a clone could hold, too.
-        let Some(own) = self.state.replica() else { return };
-        let Some(inherited) = &self.escrow.inherited else { return };
+        let Some(own) = self.replica() else { return };
+        let Some(inherited) = &self.state().inherited else { return };
         if !inherited.has_earlier() {
             return;
         }
 
-        // The flag stops the takeover from earlier incarnations, which would return the rights to this incarnation.
-        self.escrow.is_double = true;
         let transfer_id = inherited.transfer_id.id();
+        // The flag stops the takeover from earlier incarnations, which would return the rights to this incarnation.
+        self.state_mut().is_double = true;
         self.give_each(own, now, &mut |rights| {
             rights.give(transfer_id, u128::MAX);
         });
@@ -135,20 +112,47 @@ impl Machine {
 
     /// Lets a refused node take over its rights again, after the member `peer` has accepted it.
     pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
-        if !self.escrow.is_double {
+        if !self.state().is_double {
             return;
         }
 
         // Wait for equal rosters, because the peer's roster may reveal a clone. `agrees` asks for a comparison, and the
         // answer leads here again. A peer without a roster can reveal nothing.
-        if self.roster.is_supported(peer) && !self.roster.agrees(peer) {
+        if self.view().roster.is_supported(peer) && !self.node.view_mut().roster.agrees(peer) {
             return;
         }
 
         // The rights are with the transfer id, so the search for late transfers to earlier incarnations finds them.
-        self.escrow.is_double = false;
-        self.escrow.grown = true;
-        self.escrow.expect_late(now);
+        self.state_mut().is_double = false;
+        self.state_mut().grown = true;
+        self.state_mut().expect_late(now);
+    }
+}
+
+/// Queries.
+impl<N: Deref<Target: Context>> Escrow<N> {
+    /// Returns whether a clone, running or ended, may have taken over the same rights as this incarnation.
+    pub(super) fn has_clones(&self) -> bool {
+        !self.view().roster.clones.is_empty()
+            && self.state().inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
+    }
+
+    /// Returns whether such a clone may still run.
+    pub(super) fn has_running_clone(&self) -> bool {
+        self.has_clones() && !self.view().roster.clones.running.is_empty()
+    }
+
+    /// Returns whether another process may use the rights of this node: a clone, a process with the same name, or the
+    /// successor of this node after its retirement.
+    pub(super) fn is_contested(&self) -> bool {
+        self.has_running_clone() || self.state().is_double || self.view().roster.is_disowned()
+    }
+
+    /// Returns the pause between two calls of [`share_with_clones`](Self::share_with_clones). It grows with the
+    /// document, because each call searches the document for rights.
+    pub(super) fn pause_beside_clones(&self) -> Duration {
+        let entries = u32::try_from(self.doc().live_len()).unwrap_or(u32::MAX);
+        PAUSE_PER_ENTRY.saturating_mul(entries).min(MAX_PAUSE)
     }
 }
 

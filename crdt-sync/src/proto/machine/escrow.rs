@@ -1,0 +1,88 @@
+//! Connects the machine to the [`Escrow`] component.
+
+use std::time::Duration;
+
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
+
+use super::{Content, Machine};
+use crate::proto::document::Drawn;
+use crate::proto::error::UpdateError;
+use crate::proto::escrow::{Context, Escrow, View, ViewMut};
+use crate::proto::time::Now;
+
+impl Machine {
+    pub(crate) fn escrow(&self) -> Escrow<&Self> {
+        Escrow::new(self)
+    }
+
+    pub(crate) fn escrow_mut(&mut self) -> Escrow<&mut Self> {
+        Escrow::new(self)
+    }
+}
+
+/// Most methods forward to the inherent method of the same name.
+impl Context for Machine {
+    fn view(&self) -> View<'_> {
+        View {
+            escrow: &self.escrow,
+            config: &self.config,
+            state: &self.state,
+            peers: &self.peers,
+            roster: &self.roster,
+            disk: self.disk.as_ref(),
+            is_readable: self.content == Content::Readable,
+        }
+    }
+
+    fn view_mut(&mut self) -> ViewMut<'_> {
+        let Self { escrow, config, state, peers, roster, members, counters, rng, .. } = self;
+        ViewMut { escrow, config, state, peers, roster, members, counters, rng }
+    }
+
+    fn set_time(&mut self, now: Now) {
+        self.now = now.mono;
+    }
+
+    fn ready_writer(&mut self, now: Now) {
+        self.ready_writer(now);
+    }
+
+    fn begin_write(&mut self, now: Now) -> Result<(), UpdateError> {
+        self.begin_write(now)
+    }
+
+    fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
+        self.finish_write(drawn, now)
+    }
+
+    fn may_repair(&self) -> bool {
+        self.may_repair()
+    }
+
+    fn progress_mark(&self) -> (u64, u64) {
+        self.progress_mark()
+    }
+
+    fn store_before_sending(&mut self) {
+        if let Some(disk) = &mut self.disk {
+            disk.hold_back(self.state.log().end());
+        }
+    }
+
+    fn durable(&self) -> Option<&CausalContext> {
+        self.durable()
+    }
+
+    fn is_stored(&self) -> bool {
+        self.is_stored()
+    }
+
+    fn others(&self) -> Vec<String> {
+        self.others()
+    }
+
+    fn check_stability_within(&mut self, delay: Duration, now: Now) {
+        self.check_stability_within(delay, now);
+    }
+}
