@@ -1,4 +1,4 @@
-"""Tests the column for two hosts of "While a host is away" in docs/concepts/promises.md.
+"""Tests the column for two hosts of "While a host is unreachable" in docs/concepts/promises.md.
 
 Usage: `python3 crdt-host/tests/conformance/pair.py PATH/crdt-host [stopped] [frozen] [cut]`. It needs tsc and php.
 """
@@ -46,7 +46,7 @@ def edits_and_the_first_creation_win(site, name):
     site.check_everywhere(name, {"plan": "pro", "by": "first"})
 
 
-row("a call after an own write")(promises.a_session_needs_a_host_with_its_write)
+row("a call after a write in the same session")(promises.a_session_needs_a_host_with_its_write)
 
 
 @row("a write with `copies=2`")
@@ -95,7 +95,7 @@ def a_missing_document_or_unit_is_taken_from_the_other_host(site, name):
         equal([region.get(f"{name}/new"), failure(region.change, name, SALE).status], [None, 409])
 
 
-@row("a repeat after a lost answer")
+@row("a retry after a lost response")
 def a_repeat_counts_once_or_is_unsure(site, name):
     def unlucky():
         lossy = Proxy(site.cluster.oslo, POST=[lose_answer()])

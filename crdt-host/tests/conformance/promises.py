@@ -1,4 +1,4 @@
-"""Tests each row of "While a host is away" in docs/concepts/promises.md. `pair.py` has the column for two hosts.
+"""Tests each row of "While a host is unreachable" in docs/concepts/promises.md. `pair.py` has the column for two hosts.
 
 Usage: `python3 crdt-host/tests/conformance/promises.py PATH/crdt-host [stopped] [frozen] [cut]`. It needs tsc, php and
 nginx. A test is a generator that yields the phase in which it continues, so all tests share one outage.
@@ -115,7 +115,7 @@ def edits_and_the_first_creation_win(site, name):
     site.check_everywhere(name, {"plan": "pro", "by": "first"})
 
 
-@row("a call after an own write")
+@row("a call after a write in the same session")
 def a_session_needs_a_host_with_its_write(site, name):
     yield Phase.LEAVING
     writer = site.driver.visitor(site.cluster.tokyo)
@@ -178,7 +178,7 @@ def only_a_cut_off_region_misses_new_data(site, name):
         equal(region.get(f"{name}/own"), {"n": 1})
 
 
-@row("a repeat after a lost answer")
+@row("a retry after a lost response")
 def a_repeat_counts_once_or_is_unsure(site, name):
     def unlucky():
         lossy = Proxy(site.cluster.oslo, POST=[lose_answer()], PUT=[lose_answer()])
@@ -317,7 +317,7 @@ def check(cluster, adapters, tests):
 
 
 def check_that_each_row_has_a_test(tests):
-    section = (ROOT / "docs/concepts/promises.md").read_text().split("## While a host is away")[1].split("\n## ")[0]
+    section = (ROOT / "docs/concepts/promises.md").read_text().split("## While a host is unreachable")[1].split("\n## ")[0]
     rows = re.findall(r"^\| (.*?) \|", section, re.MULTILINE)[1:]
     for call, beginning in zip(rows, dict(tests), strict=True):
         assert call.startswith(beginning), f"the row {call!r} has no test"
