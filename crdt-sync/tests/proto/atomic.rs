@@ -1,4 +1,4 @@
-//! A state transfer becomes visible in one step, also after a cut, with another donor, and in the store.
+//! A state transfer becomes visible atomically: also after an interruption, with another donor, and in the store.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn sync(lab: &mut SetLab, a: &'static str, b: &'static str) {
     lab.cut(a, b);
 }
 
-/// Cuts a transfer to "new" after this many chunks.
+/// Interrupts a state transfer to "new" after this many chunks.
 fn cut_after(lab: &mut SetLab, donor: &'static str, chunks: usize) {
     lab.link(donor, "new");
     lab.pass_chunks(donor, "new", chunks);
@@ -28,7 +28,8 @@ fn cut_after(lab: &mut SetLab, donor: &'static str, chunks: usize) {
     lab.wait(2 * short_log().walk_retry);
 }
 
-/// Runs one transfer to "new", whose value must stay until the end. Returns the number of the donor's frames.
+/// Runs one transfer to "new", and asserts that its value is unchanged until the end. Returns the number of the donor's
+/// frames.
 fn finish(lab: &mut SetLab, donor: &'static str) -> u64 {
     let counters = |lab: &mut SetLab| lab.engine("new").status().counters;
     let before = counters(lab);
@@ -40,7 +41,7 @@ fn finish(lab: &mut SetLab, donor: &'static str) -> u64 {
     counters(lab).frames_in - before.frames_in
 }
 
-/// Runs a transfer to "new" until it is refused.
+/// Runs a transfer until "new" rejects a frame. Returns the error.
 fn refusal(lab: &mut SetLab, donor: &'static str) -> PeerError {
     loop {
         while lab.one("new", donor) {}
@@ -53,7 +54,7 @@ fn refusal(lab: &mut SetLab, donor: &'static str) -> PeerError {
     }
 }
 
-/// The receiver's own state is the larger part once, and the smaller part once.
+/// Covers a receiver whose local state is larger than the transferred part, and one whose state is smaller.
 #[test]
 fn additions_and_removals_appear_together_beside_local_writes() {
     for end in [130, 400] {
@@ -99,7 +100,7 @@ fn another_donor_continues_and_brings_only_its_own_state() {
     assert_eq!(lab.pending_bytes("new"), 0);
 }
 
-/// With so many runs of removed dots, the nodes compare hashes of their blocks.
+/// With this many runs of removed dots, the nodes compare block hashes.
 #[test]
 fn entries_that_are_removed_between_two_attempts_do_not_appear() {
     let mut config = short_log();

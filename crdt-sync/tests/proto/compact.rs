@@ -1,4 +1,4 @@
-//! Logs that merge their older updates into groups.
+//! Log compaction, which merges older updates into groups.
 //!
 //! The tests compute the expected value from the writes alone.
 
@@ -22,7 +22,7 @@ fn full() -> Config {
     config
 }
 
-/// Adds one, this many times.
+/// Increments the counter `times` times. Returns the update ids.
 fn add(lab: &mut Counter, name: &str, times: u64) -> Vec<Dot> {
     let now = lab.now;
     let mut add = || lab.engine(name).update(now, |counter| counter.add(1)).expect("a small write");
@@ -303,7 +303,7 @@ fn an_older_peer_gets_a_walk_in_the_place_of_groups_and_none_are_made_while_it_i
     assert!(counters(&mut lab, "a").compacted > before);
 }
 
-/// The node has no single update to send to the older peer if it received the group later.
+/// A node that receives a group has no individual updates to forward to an older peer.
 #[test]
 fn a_group_that_comes_later_is_a_gap_for_an_older_peer() {
     let mut lab = SetLab::new(&["a", "b", "c"], &full());
@@ -371,12 +371,12 @@ fn a_conflict_in_a_group_is_told_once_and_names_an_update_that_was_told() {
     assert!(events.iter().any(told));
 }
 
-/// Returns numbers without any regularity.
+/// Returns a pseudorandom number.
 fn scattered(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Returns long values without any regularity.
+/// Returns a long pseudorandom string.
 fn blob(number: u64) -> String {
     (1..8).map(|part| format!("{:016x}", scattered(number * 8 + part))).collect()
 }

@@ -1,4 +1,4 @@
-//! Reports about concurrent writes to the same key.
+//! Conflict events for concurrent writes to the same key.
 
 use crdt_core::{Dot, LwwMap};
 use crdt_sync::proto::Event;

@@ -1,4 +1,4 @@
-//! The memory and the traffic of a node follow its data, and not the number of its writes.
+//! A node's memory and traffic scale with its data, not with the number of writes.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn absent(lab: &mut Lab<Map>, name: &str) -> AbsentPeer {
     lab.engine(name).status().absent.remove(0)
 }
 
-/// In a mesh of six or more, the reports reach most nodes by confirmations.
+/// In a mesh of six or more, most nodes learn of acks indirectly, through confirmations.
 #[test]
 fn no_log_keeps_more_than_a_few_megabytes_of_delivered_updates() {
     for (nodes, writers) in [(2, 1), (7, 1), (7, 7)] {
@@ -97,7 +97,7 @@ fn bytes_to_catch_up(peers: usize, writes: u64, is_empty: bool) -> usize {
         lab.link(name, "back");
     }
     let mut bytes = 0;
-    // All peers send before the first report can reach them.
+    // All peers send before the first ack can reach them.
     for _ in 0..10 {
         for name in names {
             bytes += (0..100).map(|_| lab.send(name, "back", 1 << 20)).sum::<usize>();
@@ -122,7 +122,7 @@ fn a_return_costs_about_one_state_whatever_the_number_of_writes_and_peers() {
     }
 }
 
-/// A frozen node takes no state, but it stores and forwards updates.
+/// A frozen node accepts no state transfer, but it stores and forwards updates.
 #[test]
 fn a_short_backlog_and_that_of_a_frozen_node_come_from_the_log() {
     for (writes, is_frozen) in [(10, false), (1_000, true)] {

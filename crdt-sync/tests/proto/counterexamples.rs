@@ -344,8 +344,8 @@ fn parts_of_a_cut_walk_are_no_divergence_but_do_not_stay_unequal() {
     assert!(lab.shows("other", 100));
 }
 
-/// The wrong design uses one replica id for two starts. If peers already know an update id, they drop the new
-/// update under it.
+/// The wrong design uses one replica id for two incarnations. If peers already know an update id, they drop the new
+/// update with that id.
 #[test]
 fn a_node_that_starts_again_writes_under_a_new_id_and_pulls_its_own_past() {
     let mut lab = SetLab::new(&["i", "peer"], &config());
@@ -370,7 +370,7 @@ fn a_node_that_starts_again_writes_under_a_new_id_and_pulls_its_own_past() {
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The wrong design refuses an update with a wrong timestamp. The update is then missing forever.
+/// The wrong design rejects an update with a wrong timestamp. The update is then missing forever.
 #[test]
 fn a_stamp_far_ahead_is_merged_and_reported_and_does_not_move_the_clock() {
     let mut lab = Lab::<LwwMap<u64, u64>>::new(&["a", "b"], &config());

@@ -1,4 +1,4 @@
-//! Stored data that no engine writes.
+//! Recovery from corrupt stored data.
 
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};

@@ -1,4 +1,4 @@
-//! Stores: their content, the data that they may drop, and the reports about durable updates to peers.
+//! Durability: the content of a store, the data that it may drop, and acks for durable updates.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -238,7 +238,7 @@ fn a_start_alone_writes_nothing() {
     assert_eq!(persist(&mut lab, "kept", &disk), 0);
 }
 
-/// The store keeps only the latest records from before its state.
+/// Of the records older than its snapshot, the store keeps only the latest.
 #[test]
 fn after_a_restart_only_a_peer_that_is_far_behind_needs_a_state_transfer() {
     for (behind, transfers) in [(3, 0), (150, 1)] {
@@ -258,7 +258,8 @@ fn after_a_restart_only_a_peer_that_is_far_behind_needs_a_state_transfer() {
     }
 }
 
-/// The last batch of a state reaches the store, but its commit fails. The process may end after any later batch.
+/// The last batch of a snapshot reaches the store, but its commit reports failure. The process may crash after any
+/// later batch.
 #[test]
 fn a_state_with_an_unknown_result_leaves_no_gap_in_the_records() {
     let mut config = config();

@@ -14,8 +14,7 @@ fn strict() -> Config {
     strict
 }
 
-/// Floods b until it refuses the peer, no faster than b reads. Returns the number of frames sent and the time
-/// that this took.
+/// Floods b, no faster than b reads, until it rejects the peer. Returns the number of frames sent and the elapsed time.
 fn flood(lab: &mut SetLab, mut send: impl FnMut(&mut SetLab) -> Result<(), PeerError>) -> (u64, Duration) {
     let (peer, begun) = (lab.peer("b", "a"), lab.now.mono);
     for sent in 1..10_000 {
@@ -92,8 +91,8 @@ fn a_peer_that_sends_new_data_is_not_slowed() {
     assert!(counters.frames_in > 2_000 && counters.chatter_in < 20, "{counters:?}");
 }
 
-/// Each question costs a scan of the document. The receiver must give up a donor that asks forever and sends
-/// nothing.
+/// Each range hash request costs a scan of the document. The receiver must abandon a donor that sends endless requests
+/// and no data.
 #[test]
 fn a_donor_that_asks_without_end_is_given_up() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());

@@ -1,4 +1,4 @@
-//! A test bench that delivers, delays or loses every single frame as the test says.
+//! A test harness in which the test delivers, delays or loses each frame.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -20,6 +20,7 @@ pub(crate) struct Lab<T: Wire> {
     links: BTreeMap<(&'static str, &'static str), PeerId>,
     /// Frames in flight, by (from, to).
     wires: BTreeMap<(&'static str, &'static str), VecDeque<Vec<u8>>>,
+    /// The last number used for a seed or a peer id.
     next: u64,
 }
 
@@ -62,7 +63,7 @@ impl<T: Wire> Lab<T> {
         lab
     }
 
-    /// Starts a node without stored data. Every start has its own seed.
+    /// Starts a node without stored data. Each incarnation has its own seed.
     pub(crate) fn start(&mut self, name: &'static str, config: &Config) {
         let seed = self.restart(name);
         let engine = Engine::new(config.clone(), seed, self.now).expect("a configuration that works");
@@ -90,6 +91,7 @@ impl<T: Wire> Lab<T> {
         }
     }
 
+    /// Stops the node if it is running. Returns the seed for its next incarnation.
     fn restart(&mut self, name: &'static str) -> [u8; 32] {
         self.stop(name);
         self.next += 1;
@@ -98,7 +100,7 @@ impl<T: Wire> Lab<T> {
         seed
     }
 
-    /// Stops a node. Its links are cut, and its memory is lost.
+    /// Stops a node. Its links close, and its memory is lost.
     pub(crate) fn stop(&mut self, name: &'static str) {
         let others: Vec<_> = self.links.keys().filter(|(a, _)| *a == name).map(|(_, b)| *b).collect();
         others.into_iter().for_each(|other| self.cut(name, other));
@@ -136,7 +138,7 @@ impl<T: Wire> Lab<T> {
         }
     }
 
-    /// Connects a guest that may write.
+    /// Connects a client replica with write permission.
     pub(crate) fn attach(&mut self, guest: &'static str, node: &'static str) {
         self.next += 1;
         let peer = PeerId(self.next);
@@ -146,7 +148,7 @@ impl<T: Wire> Lab<T> {
         self.engine(guest).connected(peer, node, now);
     }
 
-    /// Cuts a link. Both sides notice at once, and frames in flight are lost.
+    /// Closes a link. Both sides notice at once, and frames in flight are lost.
     pub(crate) fn cut(&mut self, a: &'static str, b: &'static str) {
         let now = self.now;
         for (here, there) in [(a, b), (b, a)] {
@@ -269,7 +271,7 @@ impl<T: Wire> Lab<T> {
         true
     }
 
-    /// Lets time pass and wakes the engines when they ask for it. All frames arrive.
+    /// Advances time and fires each engine's timers when they are due. All frames arrive.
     pub(crate) fn run_for(&mut self, duration: Duration) {
         let end = self.now.mono + duration;
         self.settle();
@@ -359,7 +361,8 @@ impl SetLab {
         let batch = self.engine(donor).poll_persist().expect("a new store needs a snapshot");
         let mut state = batch.snapshot.expect("this is that snapshot").pieces;
         state.truncate(4);
-        // The head ends with the number of updates, the version vector and no parts. That vector becomes the parts.
+        // The header ends with the number of updates, the version vector and an empty fragment vector. Swap the two
+        // vectors.
         let end = 2 + short_log().cluster.len();
         state[0][end] = 0;
         state[0][end + 1..].rotate_right(1);

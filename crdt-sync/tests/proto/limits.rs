@@ -1,4 +1,4 @@
-//! Limits. Each link has its own, and none of them refuses honest traffic.
+//! Limits apply per link, and never reject valid traffic.
 
 use std::time::Duration;
 
@@ -113,8 +113,7 @@ fn data_above_the_limit_of_a_peer_waits_for_that_peer_alone() {
     assert!(has(&mut lab, "low", &large) && has(&mut lab, "low", "later"));
 }
 
-/// Nodes of the first release do not announce separate limits for each link. They refuse peers with other
-/// limits.
+/// Nodes of the first release do not announce per-link limits. They reject peers with different limits.
 #[test]
 fn a_peer_that_insists_on_equal_limits_is_told_its_own() {
     let mut lab = SetLab::new(&["old"], &low());

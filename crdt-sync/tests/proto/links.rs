@@ -83,8 +83,8 @@ fn a_second_hello_is_refused() {
     assert_eq!(refused.map_err(|error| error.fault()), Err(Fault::Peer));
 }
 
-/// Only the connection with the bad frame fails. Its earlier updates stay applied, and the refused update
-/// does not count as applied.
+/// Only the connection with the bad frame fails. Its earlier updates stay applied, and the rejected update does not
+/// count as applied.
 #[test]
 fn a_bad_frame_ends_its_connection_and_nothing_else() {
     let mut lab = SetLab::new(&["a", "bad", "good"], &config());
@@ -147,8 +147,8 @@ fn frames_over_the_limit_are_refused() {
     assert_eq!(refused, Err(PeerError::LimitExceeded { limit: "max_frame", found: 4097, allowed: 4096 }));
 }
 
-/// Changes bytes in the frames of a real exchange. The engine accepts or refuses such frames, but never
-/// panics. Afterwards it still serves an honest peer.
+/// Mutates bytes in the frames of a real exchange. The engine accepts or rejects such frames, but never panics.
+/// Afterwards it still serves an honest peer.
 #[test]
 fn no_changed_frame_makes_an_engine_panic() {
     let mut rng = SimRng::seed_from_u64(1);

@@ -1,4 +1,4 @@
-//! The table of members, with new, moved and missed nodes.
+//! The member list, with new, moved and unreachable nodes.
 
 use std::time::Duration;
 
@@ -156,7 +156,7 @@ fn a_member_that_died_before_anybody_else_was_linked_to_it_is_missed_in_the_end(
     assert_eq!(table(&mut lab, "a"), "b missed c missed");
 }
 
-/// Returns a frame of members: kind 24, no address, no hash, and these lines.
+/// Returns a membership frame: kind 24, no address, no hash, and these entries.
 fn frame(lines: &[Vec<u8>]) -> Vec<u8> {
     let mut frame = vec![1, 24, 0, 0];
     let mut count = lines.len();
@@ -221,7 +221,7 @@ fn a_claim_about_a_node_is_corrected_by_the_node_itself() {
     assert_eq!(table(&mut lab, "b"), "a=a:1");
 }
 
-/// All nodes write before any report arrives. Each update comes from its writer alone.
+/// All nodes write before any ack arrives. Each update comes only from its writer.
 #[test]
 fn nodes_that_are_linked_to_all_members_forward_no_copies_of_new_writers() {
     let names = ["a", "b", "c", "d"];
@@ -242,7 +242,7 @@ fn nodes_that_are_linked_to_all_members_forward_no_copies_of_new_writers() {
     }
 }
 
-/// An heir that has a sale of a retired member, but not its line of the roll, would sell the unit again.
+/// A successor that has a retired member's sale, but not its roster entry, would sell the unit again.
 #[test]
 fn changes_of_a_large_roll_gather_but_no_update_overtakes_them() {
     let mut lab = lab(&["seed", "heir", "new"]);

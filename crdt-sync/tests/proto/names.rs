@@ -1,4 +1,4 @@
-//! Writers that a frame names by the first bytes of their ids.
+//! Replica ids that a frame abbreviates to a prefix.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ fn alike(lab: &SetLab) -> [Engine<OrSet<u64>>; 2] {
     unreachable!("hundreds of ids have two alike among 65,536")
 }
 
-/// Returns a lab with a writer `a`, a `reader` that has reported the first write, and `like`, whose id starts
-/// like that of `a`.
+/// Returns a lab with a writer `a`, a `reader` that has acknowledged the first write, and a node `like` with the same
+/// id prefix as `a`.
 fn lab() -> SetLab {
     let mut lab = Lab::new(&["reader"], &config());
     let [a, like] = alike(&lab);
@@ -42,7 +42,7 @@ fn unresolved(lab: &mut SetLab) -> u64 {
     lab.engine("reader").status().counters.unresolved
 }
 
-/// Returns the length of the frame with one more element.
+/// Inserts an element on `a` and delivers it to `reader`. Returns the length of the frame.
 fn sent(lab: &mut SetLab, element: u64) -> usize {
     lab.insert("a", element);
     let frame = lab.lose("a", "reader");

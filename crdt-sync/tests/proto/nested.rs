@@ -1,4 +1,4 @@
-//! Documents that contain a `Json` or a required field have the order and the stock of a `Json`.
+//! Nested types: a `Json` or a required field needs causal order at any depth, and escrow works in a nested `Json`.
 
 use std::time::Duration;
 

@@ -174,7 +174,7 @@ fn the_writes_of_a_guest_delay_no_write_of_its_node() {
         assert!(lab.shows("c", element) && lab.shows("c", 200 + element));
         lab.run_for(SECOND);
     }
-    // The updates of a went along with those of the guest. That was no sign of late reports.
+    // The updates of a were forwarded with those of the client. That must not count as a sign of late acks.
     lab.cut("a", "c");
     lab.insert("a", 10);
     lab.run_for(named("b").relay_delay);
@@ -229,7 +229,7 @@ fn a_frozen_node_defers_updates_in_causal_order() {
     assert_eq!(lab.engine("c").held().len(), 2);
 }
 
-/// Returns a frame that names one update of each of these writers, by twice its sequence number.
+/// Wraps `inner` in a frame that depends on one update of each writer. `header` is twice that update's sequence number.
 fn after(writers: &[u8], head: u8, inner: &[u8]) -> Vec<u8> {
     let mut frame = [&AFTER[..], &[writers.len() as u8]].concat();
     for writer in writers {
@@ -317,7 +317,7 @@ fn no_update_builds_on_an_abandoned_transfer() {
     }
 }
 
-/// Returns a lab whose `reader` was frozen, and had room for only some of the elements 0 to 9 of `a`.
+/// Returns a lab whose `reader` was frozen, and could defer only some of the elements 0 to 9 of `a`.
 fn thawed() -> SetLab {
     let mut config = config();
     config.held_bytes = 300;
@@ -371,7 +371,7 @@ fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer(
             let now = lab.now;
             lab.engine(name).try_update(now, |json| json.set_at(path, true)).expect("a small write");
         };
-        // From then on, b forwards the updates of its guest at once.
+        // From then on, b forwards the updates of its client at once.
         set(&mut lab, "guest", "/visited");
         lab.run_for(3 * SECOND);
         lab.cut("a", "c");

@@ -1,4 +1,4 @@
-//! The work of one call of an engine does not grow with the document. The tests count entries, and measure no time.
+//! The work per engine call does not grow with the document. The tests count entries instead of measuring time.
 
 use std::time::Duration;
 

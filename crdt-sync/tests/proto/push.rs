@@ -1,4 +1,4 @@
-//! The delivery of updates: push, reports, and the exchange that repairs losses.
+//! Update delivery: push, acks, and the anti-entropy exchange that repairs losses.
 
 use std::time::Duration;
 
@@ -437,7 +437,7 @@ fn updates_that_a_peer_was_sent_are_not_reported_to_it() {
     assert_eq!(lab.engine("b").replicas_covering(&token), 1, "b knows it all the same");
 }
 
-/// One digest and its answer inform both sides.
+/// One digest and its response inform both sides.
 #[test]
 fn a_digest_is_answered_once() {
     let mut lab = SetLab::new(&["a", "b"], &config());
@@ -465,7 +465,7 @@ fn a_peer_whose_frame_was_refused_vouches_for_nothing() {
     assert_eq!(lab.engine("a").replicas_covering(&token), 0);
 }
 
-/// Two equal and idle nodes exchange less and less, down to a digest and its answer about every 15 s.
+/// Two converged, idle nodes back off to one digest and its response about every 15 s.
 #[test]
 fn an_idle_cluster_is_quiet_and_wakes_at_a_write() {
     let mut lab = SetLab::new(&["a", "b"], &config());

@@ -1,4 +1,4 @@
-//! State transfers between nearly equal states: the questions and their cost.
+//! State transfers between nearly equal states: range hash requests and their cost.
 
 use std::time::Duration;
 

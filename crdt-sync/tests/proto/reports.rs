@@ -1,4 +1,4 @@
-//! The reports of a store to guests, and the snapshot of a large first write.
+//! Durability acks to client replicas, and the snapshot of a large first write.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::lab::Lab;
 
 type Set = Engine<OrSet<u8>>;
 
-/// A node with a store, and two guests.
+/// A node with a store, and two client replicas.
 struct Site {
     host: Set,
     guests: [Set; 2],
@@ -48,7 +48,7 @@ impl Site {
         }
     }
 
-    /// The first guest writes, and the host commits.
+    /// Writes on the first client, and commits on the host.
     fn write(&mut self, element: u8) {
         self.guests[0].update(self.now, |set| set.insert(element)).expect("the engine accepts it");
         self.wait(1);
@@ -69,7 +69,7 @@ impl Site {
         self.exchange();
     }
 
-    /// Returns for each guest whether it knows that the store has all updates.
+    /// Returns for each client whether it knows that the store has all updates.
     fn told(&self) -> [bool; 2] {
         self.guests.each_ref().map(|guest| guest.replicas_covering(&self.host.token()) > 0)
     }

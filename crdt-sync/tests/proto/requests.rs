@@ -1,4 +1,4 @@
-//! JSON requests with a key: members release delivered units, and repair later runs.
+//! JSON requests with an idempotency key: members release added escrow rights, and repair duplicate executions.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::proto::lab::{Lab, config, named};
 
 const STEP: Duration = Duration::from_millis(100);
 
-/// Returns three members, of which "c" is cut off.
+/// Returns three members, of which "c" is partitioned from the others.
 fn with_one_away() -> Lab<Json> {
     let mut lab = Lab::new(&[], &config());
     ["a", "b", "c"].into_iter().for_each(|name| lab.start(name, &named(name)));
@@ -97,7 +97,7 @@ fn units_that_were_held_at_a_crash_reach_other_members_after_the_next_start() {
         written.expect("the node runs").value.is_ok()
     };
     cluster.run_for(20 * STEP);
-    // This simulation lists the ids of a start only if the document has a stock by then.
+    // This simulation lists the ids of an incarnation only if the document already has a bounded counter.
     assert!(change(&mut cluster, 1, 1));
     for node in 0..3 {
         cluster.crash(node);
@@ -107,7 +107,7 @@ fn units_that_were_held_at_a_crash_reach_other_members_after_the_next_start() {
     assert!(change(&mut cluster, 1, 100));
     cluster.crash(1);
     cluster.restart(1).expect("a good disk");
-    // The new start has long been linked to all members when the agreement becomes possible.
+    // The new incarnation has long been linked to all members when the stability round can complete.
     cluster.run_for(600 * STEP);
     assert!(!change(&mut cluster, 2, -100));
     cluster.fail_disk(0, None);

@@ -1,4 +1,4 @@
-//! Members that an operator has retired, and the agreement of all others.
+//! Members that an operator has retired, and causal stability among the remaining ones.
 
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ fn the_rights_of_retired_members_return_when_all_others_agree() {
     let now = lab.now;
     assert!(lab.engine("b").try_update(now, |stock| stock.sub(100)).is_err(), "c may have seen sales");
 
-    // The heir is retired before it has the rights. Its heir gets them.
+    // The successor is retired before it has the rights, so its own successor gets them.
     lab.stop("b");
     assert_eq!(retire(&mut lab, "d", "b"), Ok(()));
     assert_eq!(retire(&mut lab, "d", "c"), Ok(()));
@@ -182,7 +182,7 @@ fn a_map_takes_no_more_memory_and_bytes_than_a_new_one_when_its_removals_are_for
     }
 }
 
-/// Nodes of version 0.1.0 keep no list of members. So an unlisted member may be away.
+/// Nodes of version 0.1.0 keep no roster, so an unlisted member may exist and be unreachable.
 #[test]
 fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decides() {
     let mut lab = lab::<Settings>(&["a", "b"]);
@@ -215,7 +215,7 @@ fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decid
     assert_eq!((lab.engine("a").status().blockers, lab.engine("a").doc().stats().live), (vec![], 0));
 }
 
-/// A browser can be offline for long, and nobody knows whether it returns.
+/// A browser client can stay offline for a long time, and may never reconnect.
 #[test]
 fn removals_stay_beside_guests_unless_the_configuration_allows_otherwise() {
     for frees in [false, true] {

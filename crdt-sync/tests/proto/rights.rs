@@ -1,4 +1,4 @@
-//! The rights of bounded counters. They move only to nodes that use them.
+//! The escrow rights of bounded counters, which move only to nodes that use them.
 
 // The items that the derive macro generates are as public as the struct.
 #![allow(unreachable_pub, reason = "the derive's items follow the visibility of the struct")]
@@ -298,7 +298,7 @@ fn buy_all(lab: &mut Lab<Shop>, name: &str) -> usize {
     bought.expect("not too much at once").value
 }
 
-/// One round asks for the rights of 64 products. No answer exceeds the size limit of an update.
+/// One round requests the rights of 64 products. No response exceeds the size limit of an update.
 #[test]
 fn many_counters_are_served_in_turn_by_updates_of_limited_size() {
     // The node requests rights for the first ten products at once.
@@ -330,7 +330,7 @@ fn many_counters_are_served_in_turn_by_updates_of_limited_size() {
     }
 }
 
-/// The order of the scratches of an edit in a map is random.
+/// A map keeps the scratch state of an edit in random order, which must not affect the trace.
 #[test]
 fn equal_seeds_move_the_same_rights() {
     let trace = || {
@@ -417,13 +417,13 @@ fn a_leaving_node_passes_on_arriving_rights_and_waits_for_an_heir() {
     assert_eq!(lab.engine("a").doc().holders(), [(b, 100)]);
 }
 
-/// The node can stop as soon as its heir has the handover, so rights that came back would be lost.
+/// The node can stop as soon as its successor has the handover, so rights that came back would be lost.
 #[test]
 fn a_leaving_node_gets_no_rights_back_for_its_failed_sales() {
     let mut lab = Lab::<Stock>::new(&["a", "b"], &config());
     lab.link("a", "b");
     let now = lab.now;
-    // The request for the second sale waits for the end of a pause.
+    // The request for the second sale waits for the end of a backoff.
     for _ in 0..2 {
         assert!(lab.engine("a").try_update(now, |stock| stock.sub(1)).is_err());
     }
@@ -436,7 +436,7 @@ fn a_leaving_node_gets_no_rights_back_for_its_failed_sales() {
     assert_eq!(lab.engine("b").doc().holders(), [(heir.replica.expect("an id"), 7)]);
 }
 
-/// This is documented behaviour. No node knows that the crashed start is gone forever, so none may take its
+/// This is documented behaviour. No node knows that the crashed incarnation is gone forever, so none may take its
 /// rights.
 #[test]
 fn a_crash_strands_the_rights_of_its_start() {

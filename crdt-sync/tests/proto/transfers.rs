@@ -1,4 +1,4 @@
-//! Places for state transfers.
+//! The allocation of a donor's state transfer slots.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::proto::lab::{BUDGET, short_log};
 type Set = OrSet<u64>;
 
 const ELEMENTS: usize = 400;
-/// Seconds that outlast the first turn of a guest.
+/// A time in seconds that outlasts a client's first turn in a slot.
 const LONG: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Habit {
     /// Reads all frames at once.
     Reads,
-    /// Reads nothing, and asks again every two seconds.
+    /// Reads nothing, and repeats its request every two seconds.
     Asks,
     /// Reads one frame every five seconds, so its transfer never times out.
     Trickles,
@@ -45,7 +45,7 @@ impl Donor {
         Now::default().after(Duration::from_secs(self.seconds))
     }
 
-    /// Connects a guest, or a member if the name is "member". Returns its number.
+    /// Connects a client replica, or a member if the name is "member". Returns its index.
     fn join(&mut self, name: &str, habit: Habit) -> usize {
         let (number, now) = (self.peers.len(), self.now());
         let link = PeerId(number as u64);
@@ -60,7 +60,7 @@ impl Donor {
             .expect("a valid frame");
         self.peers.push((peer, habit));
         if habit == Habit::Trickles {
-            // The transfer starts at once, if there is a place.
+            // The transfer starts at once if a slot is free.
             self.exchange(number, 8);
         }
         number

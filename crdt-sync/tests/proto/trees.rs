@@ -246,7 +246,7 @@ fn an_old_peer_gets_small_updates_in_its_format_and_large_ones_by_a_state_transf
 #[test]
 fn a_store_becomes_compact_with_its_next_change_and_goes_back_on_request() {
     let (mut lab, mut stored) = (Lab::<Json>::new(&[], &config()), Stored::default());
-    // The version of the head, and whether a piece or a record is in version 6.
+    // The version of the header, and whether a piece or a record is in version 6.
     let formats = |stored: &Stored| {
         let mut deltas = stored.state[1..]
             .iter()

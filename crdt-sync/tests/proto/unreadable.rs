@@ -27,7 +27,7 @@ fn engine<T: Wire>(seed: u8, config: &Config) -> Engine<T> {
     Engine::new(config.clone(), [seed; 32], Now::default()).expect("a configuration that works")
 }
 
-/// Links two engines until both are silent.
+/// Connects two engines until neither has more to send.
 fn meet<A: Wire, B: Wire>(a: &mut Engine<A>, b: &mut Engine<B>, link: u64) {
     let (link, now) = (PeerId(link), Now::default());
     a.connected(link, "b", now);

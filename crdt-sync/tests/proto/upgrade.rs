@@ -1,4 +1,4 @@
-//! Nodes of one cluster with different versions of a struct.
+//! Schema evolution: nodes of one cluster with different versions of a struct.
 
 // The items that the derive macro generates are as public as the struct.
 #![allow(unreachable_pub, reason = "the derive's items follow the visibility of the struct")]

@@ -9,7 +9,7 @@ use crate::proto::lab::{BUDGET, SetLab, config};
 /// The whole vector takes 11 kB.
 const STARTS: u64 = 600;
 
-/// Returns two nodes without a link. Both have stored one write of each of many starts.
+/// Returns two nodes without a link. Both have stored one write from each of many incarnations.
 fn old_cluster() -> SetLab {
     let mut lab = SetLab::new(&[], &config());
     lab.recover("a", &config(), &Stored::default());

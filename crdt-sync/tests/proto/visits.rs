@@ -1,4 +1,4 @@
-//! The costs that the visit of a guest leaves in a JSON document.
+//! Client replicas of a JSON document: the data that they receive, and their effect on garbage collection.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
@@ -21,7 +21,8 @@ fn members() -> Lab<Json> {
     lab
 }
 
-/// Lets a new guest load the document from "a". Shows its copy to `each` after each message, and returns the messages.
+/// Loads the document from "a" into a new client. Calls `inspect` on its copy after each message, and returns the
+/// messages.
 fn visit(lab: &mut Lab<Json>, number: u8, each: impl Fn(&Doc<Json>)) -> Vec<Vec<u8>> {
     let (link, now) = (PeerId(1_000 + u64::from(number)), lab.now);
     let mut config = config();

@@ -1,4 +1,4 @@
-//! Removed keys give back their memory, and no history brings one back.
+//! Garbage collection frees the memory of removed keys, and no history resurrects one.
 //!
 //! The oracle knows all writes, and which writes each writer had seen. It finds the value of a key by definition: the
 //! latest write that no other write of the key has seen. It knows nothing of tombstones.
@@ -81,7 +81,7 @@ impl History {
                     self.linked[node] = 0;
                 }
                 80..90 => self.cluster.restart(node).expect("its own disk"),
-                // Long enough for an agreement of all members.
+                // Long enough for a stability round.
                 _ => self.cluster.run_for(25 * SECOND),
             }
             let pause = Duration::from_millis(self.rng.random_range(0..1_500));
@@ -97,7 +97,7 @@ impl History {
         self.cluster.disk(node).expect("nodes have disks").commits()
     }
 
-    /// Returns whether a node has forgotten a removal that the oracle knows.
+    /// Returns whether the first running node has collected the tombstone of a removal that the oracle knows.
     fn has_collected(&self) -> bool {
         let removals = self.writes.iter().filter(|write| write.value.is_none());
         let mut engines = self.cluster.engines();
@@ -137,7 +137,7 @@ fn removed_keys_are_forgotten_and_stay_removed_in_random_histories() {
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
-        // Without faults, no removal is left.
+        // Without faults, no tombstone is left.
         history.cluster.run_for(90 * SECOND);
         history.check(seed);
         for (node, engine) in history.cluster.engines() {

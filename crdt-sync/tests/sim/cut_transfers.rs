@@ -1,4 +1,4 @@
-//! Hosts whose donor goes away in the middle of a state transfer.
+//! Hosts whose donor disconnects during a state transfer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,12 +33,12 @@ fn donor_and_receiver() -> Cluster {
 fn write_and_slow_down(hosts: &mut Cluster) {
     hosts.write(0, NAME, |set| elements().for_each(|element| set.insert(element))).expect("a valid update");
     hosts.close(0, NAME);
-    // The document leaves memory, and its log with it.
+    // The document is evicted, together with its log.
     hosts.run_for(MINUTE);
     hosts.set_speed(0, 1, LinkSpeed::new(500_000, Duration::from_millis(100)));
 }
 
-/// Links the hosts for about 240 kB. No half update may show meanwhile.
+/// Links the hosts for about 240 kB. Asserts that no partial update is visible meanwhile.
 fn link_briefly(hosts: &mut Cluster) {
     hosts.link(0, 1);
     for _ in 0..430 {

@@ -1,4 +1,4 @@
-//! Hosts that delete documents, with cuts and restarts. An oracle knows the history of each element.
+//! Hosts that delete documents, with partitions and restarts. An oracle knows the history of each element.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

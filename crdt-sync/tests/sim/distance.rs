@@ -1,4 +1,4 @@
-//! Links with a bandwidth. The oracle knows the values, and the time and the bytes that the link needs for them.
+//! Links with limited bandwidth. The oracle knows the values, and the time and bytes needed to transfer them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ struct World {
     expected: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// The text gives it the format of a `Json` document.
+/// A document whose `Text` field gives it the wire format of a `Json` document.
 #[derive(Crdt)]
 struct Page {
     fields: LwwMap<String, String>,
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Returns the number of documents that a host lacks of these peers.
+    /// Returns the largest number of documents that a host lacks from any of these peers.
     fn missing(&self, host: usize, peers: &[usize]) -> usize {
         let missing =
             |peer: &usize| self.hosts.backlog(host, *peer).map_or(usize::MAX, |(missing, _)| missing);

@@ -1,4 +1,4 @@
-//! Hosts with many documents, with cuts and crashes. An oracle knows every write.
+//! Hosts with many documents, with partitions and crashes. An oracle knows every write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -126,7 +126,7 @@ fn sell(hosts: &mut Hosts<BoundedCounter>, host: usize, name: &str) -> bool {
     sold
 }
 
-/// Sells from all hosts until ten rounds bring nothing. Returns the number of units.
+/// Sells from these hosts until ten consecutive rounds sell nothing. Returns the number of units sold.
 fn sell_out(hosts: &mut Hosts<BoundedCounter>, by: &[usize], name: &str) -> u64 {
     let (mut sold, mut in_vain) = (0, 0);
     while in_vain < 10 {
@@ -136,7 +136,7 @@ fn sell_out(hosts: &mut Hosts<BoundedCounter>, by: &[usize], name: &str) -> u64 
     sold
 }
 
-/// Four hosts sell from three stocks. They crash, lose links, and close documents, which then rest.
+/// Four hosts sell from three bounded counters. They crash, lose links, and close documents, which are then evicted.
 #[test]
 fn every_unit_of_a_named_stock_is_sold_exactly_once() {
     for seed in 0..2 {
@@ -219,7 +219,7 @@ fn removed_keys_of_a_named_document_free_their_memory() {
     assert_eq!(live(&hosts), [Some(0); 3]);
 }
 
-/// Returns two servers. The first one has this many resting documents.
+/// Returns two servers. The first one has this many closed documents.
 fn servers(documents: u32, seed: u64) -> Hosts<OrSet<u32>> {
     let mut hosts = Hosts::<OrSet<u32>>::new(2, &[0, 1], seed).expect("the default configuration");
     (0..documents).for_each(|at| insert(&mut hosts, 0, at, 0));
@@ -232,7 +232,7 @@ fn insert(hosts: &mut Hosts<OrSet<u32>>, host: usize, document: u32, element: u3
     hosts.close(host, &document.to_string());
 }
 
-/// Cuts the link, and returns the documents of a host that have this element.
+/// Disconnects the hosts. Returns how many documents on `host` contain this element.
 fn having(hosts: &mut Hosts<OrSet<u32>>, host: usize, element: u32) -> usize {
     hosts.cut(0, 1);
     let mut names: Vec<String> = hosts.names(host).into_iter().map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! Simulated hosts run the duties of real ones.
+//! Simulated hosts run the same background tasks as real ones.
 
 use std::time::Duration;
 

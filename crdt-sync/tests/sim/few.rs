@@ -10,7 +10,7 @@ use crdt_sync::sim::{Cluster, Links, SimConfig};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NODES: usize = 24;
-/// Nodes are missed after this time.
+/// The time after which a disconnected node counts as unreachable.
 const MISSED: Duration = Duration::from_secs(10);
 
 /// Starts nodes that know only the first one, and lets them find each other.
@@ -33,7 +33,7 @@ fn links<T: Wire>(cluster: &Cluster<T>, node: usize) -> usize {
     (0..cluster.len()).filter(|other| cluster.is_linked(node, *other)).count()
 }
 
-/// Checks that the table of each running node says which nodes run.
+/// Checks that the member list of each running node shows exactly the running nodes as reachable.
 fn check_tables<T: Wire>(cluster: &Cluster<T>) {
     let up: BTreeSet<String> = cluster.engines().map(|(node, _)| format!("node-{node}")).collect();
     for (node, engine) in cluster.engines() {
@@ -44,7 +44,7 @@ fn check_tables<T: Wire>(cluster: &Cluster<T>) {
     }
 }
 
-/// Counts how often each member was missed, over all events of this time.
+/// Runs the cluster for `time`. Returns how often each member was reported as unreachable.
 fn missed<T: Wire>(cluster: &mut Cluster<T>, time: Duration) -> BTreeMap<String, usize> {
     let (end, mut missed) = (cluster.now() + time, BTreeMap::new());
     while let Some(step) = cluster.step(end) {
@@ -72,7 +72,7 @@ fn nodes_that_know_one_seed_keep_few_links_and_get_everything() {
     assert_eq!(missed(&mut cluster, 3 * MISSED), BTreeMap::new(), "no running node is ever missed");
 }
 
-/// A node and all its neighbours stop at once. So nobody is left that was linked to it.
+/// A node and all its neighbours crash at once, so no survivor had a link to it.
 #[test]
 fn neighbours_that_crash_together_are_missed_and_leave_no_island() {
     let mut cluster = cluster::<OrSet<u64>>(NODES, 2);
@@ -111,7 +111,7 @@ fn parts_that_were_apart_for_long_meet_again() {
     }
 }
 
-/// An agreement of all members needs a link to each. The node with the lowest name visits them in turns.
+/// A stability round needs a link to each member. The node with the lowest name connects to them in turn.
 #[test]
 fn removed_keys_are_forgotten_although_not_all_members_are_linked() {
     let mut cluster = cluster_with::<LwwMap<u8, u32>>(20, 4, |config| config.engine.max_peers = 12);
@@ -144,7 +144,7 @@ fn a_node_finds_rights_at_a_member_without_a_link() {
     }
 }
 
-/// The seed has room for a third of them at a time. The small size has fewer nodes.
+/// The seed accepts a third of the nodes at a time. The small test size has fewer nodes.
 #[test]
 fn a_hundred_nodes_that_start_at_once_need_few_frames() {
     let nodes: u64 = crate::size(36, 100);

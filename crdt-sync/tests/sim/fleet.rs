@@ -1,4 +1,4 @@
-//! Members that come and go: the member list, automatic retirement, and tombstones without a special node.
+//! Membership churn: the member list, automatic retirement, and garbage collection without a designated node.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::collections::BTreeSet;
@@ -289,7 +289,7 @@ fn a_member_counts_again_after_its_restart() {
 #[test]
 fn a_write_crosses_a_healed_cut_within_the_longest_pause_although_many_pods_have_stopped() {
     for seed in 0..size(3, 20) {
-        // Nodes 0 and 1 are the seeds, and the next four stay. The even nodes are one side of the cut.
+        // Nodes 0 and 1 are the seeds, and the next four stay. The even nodes are one side of the partition.
         let mut config = config(66, None);
         config.links = Links::Members { seeds: 2 };
         config.dial_backoff_max = 30 * SECOND;

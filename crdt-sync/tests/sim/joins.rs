@@ -1,4 +1,5 @@
-//! Random joins over slow links. A node that has met its cluster is ready only with its data, and each node becomes ready.
+//! Random joins over slow links. Each node becomes ready, and one that has contacted its cluster does so only with the
+//! cluster's data.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ struct History {
     has_stores: bool,
     donors: Range<usize>,
     joiners: Range<usize>,
-    /// The joiners that know of the data. The others can take themselves for a new cluster.
+    /// The joiners that know that the data exists. The others may assume that the cluster is new.
     informed: BTreeSet<usize>,
 }
 
@@ -102,7 +103,7 @@ impl History {
         }
     }
 
-    /// The joiners wait until an operator gives the data up.
+    /// Crashes all donors. The joiners must wait until an operator retires them.
     fn lose_donors(&mut self) -> Result<(), String> {
         self.donors.clone().for_each(|node| self.cluster.crash(node));
         self.watch(150)?;

@@ -36,7 +36,7 @@ enum Topology {
 enum Fault {
     /// One of its links has less bandwidth than its writes need.
     SlowLink,
-    /// All of them have, each a different one.
+    /// All its outgoing links are too slow, each with a different bandwidth.
     SlowUplink,
     SlowDownlink,
     /// Its streams wait for retransmissions.
@@ -89,7 +89,7 @@ struct History {
     writes: Vec<Vec<Duration>>,
     /// How many writes of each node each node shows.
     shown: Vec<Vec<usize>>,
-    /// Between healthy nodes.
+    /// The write latencies between healthy nodes.
     latencies: Vec<Duration>,
     is_frozen: bool,
 }

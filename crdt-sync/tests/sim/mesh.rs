@@ -1,4 +1,4 @@
-//! Large meshes: the cost of a write, and its way when the writer cannot confirm it.
+//! Large meshes: the cost of a write, and its delivery when the writer cannot confirm it.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
@@ -171,7 +171,8 @@ fn histories_in_a_mesh_converge_and_lose_nothing_acknowledged() {
     assert_eq!(tally.of("diverged"), 0);
 }
 
-/// Each lost link makes one end miss the other, which refutes that. Both lines must reach all nodes.
+/// Each lost link makes one end report the other as unreachable, which the other refutes. Both entries must reach all
+/// nodes.
 #[test]
 fn lost_links_in_a_large_mesh_cause_no_storm_of_member_lines() {
     const NODES: usize = 24;

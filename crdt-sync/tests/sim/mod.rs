@@ -94,8 +94,8 @@ fn run_logs(seeds: u64, config: &SimConfig, logs: [usize; 4], plan: &Plan) -> Ta
     tally
 }
 
-/// Returns a network with slow but reliable streams. State transfers take seconds, so writes, cuts and
-/// crashes happen during them.
+/// Returns a network with slow but reliable streams. State transfers take seconds, so writes, partitions and crashes
+/// happen during them.
 fn slow() -> SimConfig {
     let mut config = SimConfig::quic(0);
     config.latency = (Duration::from_millis(50), Duration::from_millis(400));
@@ -265,8 +265,8 @@ fn the_same_seed_gives_the_same_trace() {
     assert_eq!(different.len() as u64, seeds, "other seeds give other traces");
 }
 
-/// Two of four nodes are cut off from the others. Faults and writes on the others must not change the events
-/// on these two. Random draws depend only on the nodes concerned, and not on earlier draws.
+/// Two of four nodes are partitioned from the others. Faults and writes on the others must not change the events on
+/// these two. Random draws depend only on the nodes concerned, and not on earlier draws.
 #[test]
 fn faults_of_some_nodes_do_not_change_the_events_of_others() {
     let heard = |busy: bool| {

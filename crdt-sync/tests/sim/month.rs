@@ -59,7 +59,7 @@ impl Month {
         let engine = &mut config.engine;
         // Quiet nodes compare less often: a month has 2,600,000 seconds.
         (engine.exchange_every, engine.exchange_every_idle) = (30 * SECOND, 2 * HOUR);
-        // The log reaches back for some hours, and longer absences need a state transfer.
+        // The log covers a few hours, so longer outages need a state transfer.
         (engine.max_update_bytes, engine.log_bytes, engine.store_log_bytes) = (1_024, 2_048, 8_192);
         let mut cluster = Cluster::new(config, seed).expect("a valid configuration");
         (0..nodes).for_each(|node| cluster.set_clock(node, RIGHT));
@@ -88,7 +88,7 @@ impl Month {
         assert_eq!(self.cluster.next_refusal(), None, "no honest node is refused");
     }
 
-    /// Lets a random time pass, up to `most`.
+    /// Lets a random time pass, up to `max`.
     fn pause(&mut self, most: Duration) {
         let part = self.rng.random_range(0..=1_000u32);
         self.pass(most * part / 1_000);
@@ -144,7 +144,7 @@ impl Month {
         }
     }
 
-    /// All nodes stop in order and start again, one after the other.
+    /// Performs a rolling restart with graceful shutdowns.
     fn deploy(&mut self) {
         for node in 0..self.cluster.len() {
             self.cluster.leave(node);

@@ -19,7 +19,7 @@ pub(crate) struct Effect {
     pub(crate) added: BTreeSet<u64>,
     /// The insertions that its writer saw and removed or replaced.
     pub(crate) taken: BTreeSet<Tag>,
-    /// The elements that the writer removed explicitly. Their insertions are in `taken`.
+    /// The elements that the writer removed explicitly. Their insertions are in `superseded`.
     pub(crate) removed: BTreeSet<u64>,
     /// The updates that its writer had applied, including this one.
     pub(crate) seen: CausalContext,
@@ -82,7 +82,7 @@ impl Oracle {
         (lost, saved)
     }
 
-    /// Takes back the loss of these updates. All nodes must then get them.
+    /// Marks these updates as no longer lost. All nodes must then get them.
     pub(crate) fn found(&mut self, held: &CausalContext) {
         self.gone = self.gone.difference(held);
     }

@@ -1,4 +1,4 @@
-//! Members whose line is too slow for a while. Their peers must not prolong that with copies.
+//! Members whose downlink is too slow for a while. Their peers must not prolong the overload with duplicates.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::panic::catch_unwind;
@@ -14,7 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const RATE: usize = 15;
 const SEEDS: u64 = 20;
 
-/// Nodes that write new keys in turn. The last node has the slow line.
+/// Nodes that write new keys in turn. The last node has the slow downlink.
 struct Load {
     cluster: Cluster<LwwMap<usize, String>>,
     writers: usize,
@@ -40,13 +40,13 @@ impl Load {
         }
     }
 
-    /// Gives a node a line with about this share of the rate that the writes need.
+    /// Limits a node's downlink to about this share of the bandwidth that the writes need.
     fn set_line(&mut self, node: usize, percent: usize) {
         let bytes = (self.value_bytes + 250) * RATE * percent / 100;
         self.cluster.set_line(node, Some(8 * bytes as u64));
     }
 
-    /// Stops the line of the last node for five seconds. Afterwards, the writes need 40 % of it.
+    /// Stalls the downlink of the last node for five seconds. Afterwards, the writes need 40 % of its bandwidth.
     fn stall(&mut self) {
         self.set_line(self.slow(), 0);
         self.run(5);
@@ -66,7 +66,7 @@ impl Load {
     }
 }
 
-/// Returns a network whose streams hold about as much as QUIC on a slow line.
+/// Returns a network whose streams buffer about as much as QUIC on a slow link.
 fn config(nodes: usize) -> SimConfig {
     let mut config = SimConfig::quic(nodes);
     config.names = true;

@@ -201,7 +201,7 @@ fn a_story_tells_the_faults_that_are_needed() {
     assert!(text.contains(" jumps to ") && text.ends_with(" writes"), "{text}");
 }
 
-/// Without the first write, the second one is refused. That is a different failure, with its own trace.
+/// Without the first write, the second one is rejected. That is a different failure, with its own trace.
 #[test]
 fn a_story_ends_as_the_run_did() {
     let write = |set: OrSetEditor<'_, String>, rng: &mut SimRng| {

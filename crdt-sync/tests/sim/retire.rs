@@ -50,7 +50,7 @@ impl History {
         }
     }
 
-    /// Returns the rights of this start of a node.
+    /// Returns the rights of a node's current incarnation.
     fn held(&self, node: usize) -> u64 {
         let Some(engine) = self.cluster.engine(node) else { return 0 };
         let held = engine.status().replica.map_or(0, |own| engine.doc().rights(own));
@@ -108,7 +108,7 @@ impl History {
         self.cluster.converge(60 * SECOND).expect("nothing is lost");
     }
 
-    /// Checks that the sales in the data of the cluster do not exceed the additions. Returns the stock.
+    /// Checks that the sales in the data of the cluster do not exceed the additions. Returns the counter's value.
     fn check(&self, seed: u64) -> u64 {
         let (_, engine) = self.cluster.engines().next().expect("two nodes are never retired");
         let sum = |all: &[(u64, Dot)]| -> u64 {
@@ -129,7 +129,7 @@ fn no_unit_is_sold_twice_or_stranded_when_members_are_retired() {
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
-        // All remaining members are there, so they can agree.
+        // All remaining members are reachable, so a stability round can complete.
         history.cluster.run_for(60 * SECOND);
         let stock = history.check(seed);
         let held: u64 = (0..4).map(|node| history.held(node)).sum();

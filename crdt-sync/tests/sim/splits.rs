@@ -182,7 +182,7 @@ fn a_minority_never_retires_a_majority_and_two_sides_never_retire_each_other() {
     let mut with_retirement = 0;
     // 90 and 579: a new node joins a minority, and then one of the stopped majority restarts.
     // 474 and 550: two voters lose each other, and each gets a peer.
-    // 395: one side would grow to more than twice the members that it misses, which the plan must exclude.
+    // 395: one side would grow to more than twice the members that it cannot reach, which the plan must exclude.
     for seed in [90, 579, 474, 550, 395].into_iter().chain(0..size(40, 600)) {
         let mut history = History::new(seed);
         for step in history.plan() {

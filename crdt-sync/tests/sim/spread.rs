@@ -9,7 +9,7 @@ use crdt_sync::sim::{Cluster, Links, SimConfig};
 
 use crate::size;
 
-/// The delivery figures for one minute of writes.
+/// The delivery metrics for one minute of writes.
 #[derive(Clone, Copy, Debug)]
 struct Minute {
     /// The time until all nodes have an update: median and maximum.
@@ -82,7 +82,7 @@ fn updates_spread_fast_and_once_in_a_ring() {
     assert!(minutes[1].twice <= 0.02, "{minutes:?}");
 }
 
-/// One link of at most 60 ms is the shortest way in a full mesh, and no copy takes another one.
+/// In a full mesh, the shortest path is one link of at most 60 ms, and no copy takes another path.
 #[test]
 fn updates_come_straight_from_their_writer_in_a_full_mesh() {
     let minutes = minutes(SimConfig::quic(20), 20, Duration::from_millis(500), 2);

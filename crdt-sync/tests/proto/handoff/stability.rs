@@ -15,7 +15,8 @@ fn remove_unseen(fleet: &mut Fleet) {
     fleet.run(1);
 }
 
-/// Lets `B` agree if `A` asks it, restart without data, and continue the id of `C`. Only then does `C` get the removal.
+/// Lets `B` confirm any stability round of `A`, restart without data, and continue the id of `C`. Only then does `C`
+/// get the removal.
 fn continue_after_agreeing(fleet: &mut Fleet) {
     fleet.run(ROUND);
     let id = fleet.id(C);

@@ -1,4 +1,4 @@
-//! The bytes and the delay of a write, while each node of a mesh writes 100 characters five times a second.
+//! The bytes and the latency of a write, while each node of a mesh writes 100 characters five times a second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

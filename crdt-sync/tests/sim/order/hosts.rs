@@ -1,4 +1,4 @@
-//! Whole hosts with named documents that rest, with cuts, crashes and links of different speeds.
+//! Whole hosts with named documents, under eviction, partitions, crashes and links of different speeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

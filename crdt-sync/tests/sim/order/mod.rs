@@ -1,4 +1,4 @@
-//! Causal order (I15) in random histories of nodes, of hosts and of engines with guests, and its cost.
+//! Causal order (I15) in random histories of nodes, of hosts and of engines with client replicas, and its cost.
 //!
 //! `ORDER_SEEDS=0..20000` selects the seeds of the nodes. The hosts and the engines take each tenth one.
 

@@ -1,4 +1,4 @@
-//! Nodes with cuts, crashes, old backups, freezes, failing disks and short logs.
+//! Nodes with partitions, crashes, old backups, freezes, failing disks and short logs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

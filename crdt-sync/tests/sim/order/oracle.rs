@@ -1,4 +1,4 @@
-//! A ledger whose sum is 0, and the oracle that knows each booking with its past.
+//! A ledger whose sum is 0, and an oracle that knows each booking with its causal dependencies.
 
 use std::collections::BTreeMap;
 

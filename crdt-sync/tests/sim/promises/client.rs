@@ -1,4 +1,4 @@
-//! Requests as `crdt-host` serves them: each waits until it succeeds, or until the host finds it hopeless.
+//! Requests as `crdt-host` serves them: each waits until it succeeds, or until the host finds that it cannot succeed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::oracle::{Verdict, number, read, require};
 use super::plan::Name;
 use super::world::stock_kinds;
 
-/// The longest wait of a request, and the pause between its attempts, in milliseconds.
+/// The timeout of a request, and the interval between its attempts, in milliseconds.
 const LIMIT: u64 = 10_000;
 const ATTEMPT: u64 = 100;
 
@@ -28,7 +28,7 @@ pub(super) struct Client<'a> {
 #[derive(Debug, PartialEq)]
 pub(super) enum Answer {
     Done,
-    /// These members are away. The answer took this many milliseconds.
+    /// These members are unreachable. The response took this many milliseconds.
     Away(Vec<String>, u64),
     Busy,
 }
@@ -38,7 +38,7 @@ impl<'a> Client<'a> {
         Self { hosts, members, cut_off: BTreeSet::new(), rng: SimRng::seed_from_u64(seed) }
     }
 
-    /// Links the hosts on each side of the cut, and lets time pass.
+    /// Links the hosts on each side of the partition, and lets time pass.
     pub(super) fn wait(&mut self, time: u64) {
         for (a, b) in self.members.iter().flat_map(|a| self.members.iter().map(move |b| (*a, *b))) {
             let is_cut = self.cut_off.contains(&a) != self.cut_off.contains(&b);
@@ -125,7 +125,7 @@ impl<'a> Client<'a> {
         hosts.iter().map(|host| (0..).take_while(|_| self.sell_now(*host, name, 1)).count() as i64).sum()
     }
 
-    /// Checks that the linked holders can sell exactly this many more units.
+    /// Checks that the linked replica hosts can sell exactly this many more units.
     pub(super) fn sell_out(&mut self, holders: &[usize], name: Name, mut left: i64) -> Verdict {
         let is_done = self.eventually(|client| {
             left -= client.sell_all(holders, name);

@@ -8,13 +8,14 @@ use super::outage::EVENT;
 use super::plan::{Name, STOCKS, Step};
 use super::world::{World, stock_kinds};
 
-/// The time in milliseconds that the hosts get for each part of their work, and the pause between two looks.
+/// The timeout of each phase, and the polling interval, in milliseconds.
 const PATIENCE: u64 = 90_000;
 const LOOK: u64 = 500;
-/// The time until each holder has its share of a stock.
+/// The time until each replica host has its share of the escrow rights.
 const SHARING: u64 = 15_000;
 
 impl World {
+    /// Ends all faults, waits for the hosts to converge, and checks each document against the oracle.
     pub(super) fn judge(&mut self) -> Verdict {
         let mut obstacle = None;
         for _ in 0..PATIENCE / LOOK {
@@ -31,12 +32,12 @@ impl World {
         for name in self.names.clone() {
             self.catch_up(self.holders(name)[0], Some(name));
         }
-        // A wait has ten seconds.
+        // A catch-up times out after ten seconds.
         self.until(10_000, |world| Ok(world.waits.is_empty()))?;
         require!(self.waits.is_empty(), "progress: a wait for the keepers fails", "{:?}", self.waits);
         self.oracle.look_at_disks(&self.hosts, self.all, None);
         for name in self.names.clone() {
-            // The repair of a second run can need an agreement.
+            // The repair of a duplicate execution can need a stability round.
             self.until(30_000, |world| Ok(world.judge_name(name).is_ok()))?;
             self.judge_name(name)?;
         }
@@ -58,7 +59,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets all hosts meet again, and takes one away.
+    /// Reconnects all hosts, and then makes one unreachable.
     pub(super) fn outage(&mut self, seed: u64) -> Verdict {
         let holders = self.holders(EVENT);
         if holders.len() > 1 {
@@ -76,6 +77,7 @@ impl World {
         read(&self.hosts, holder, name, judge).unwrap_or_else(|| judge(&Json::default()))
     }
 
+    /// Returns a reason why the hosts have not settled yet, if there is one.
     fn obstacle(&mut self) -> Option<String> {
         for host in 0..self.all {
             if self.stopping.contains_key(&host) {
@@ -123,7 +125,7 @@ impl World {
         require!(sold >= units, "P2: units cannot be sold", "{sold} of {units} of {name}");
         self.wait(LOOK)?;
         sold += holders.iter().map(|host| self.sell_all(*host, name, units)).sum::<i64>();
-        // Subtractions from a counter leave their units with a holder.
+        // Subtractions from a plain counter leave their rights with a replica host.
         let unchecked =
             read(&self.hosts, holders[0], name, |json| self.oracle.strays(&runs_in(json))).unwrap_or(0);
         require!(
@@ -134,14 +136,14 @@ impl World {
         self.wait(LOOK)
     }
 
-    /// Cuts off one holder. The others must be able to sell their shares. Returns the number of units.
+    /// Isolates one replica host. The others must be able to sell their shares. Returns the number of units sold.
     fn sell_without_one(&mut self, name: Name, units: i64) -> Result<i64, Broken> {
         let mut holders = self.holders(name);
         let count = holders.len() as i64;
-        // Delivered units are released after an agreement, and stranded ones move after two.
+        // Delivered units are released after one stability round, and stranded ones move after two.
         self.wait(SHARING)?;
         self.perform(Step::Isolate(holders.remove((units % count) as usize)))?;
-        // Each concurrent creation of the stock has its own shares, which are rounded.
+        // Each concurrent creation of the bounded counter has its own shares, which are rounded.
         let (due, mut sold) = (units - units / count - self.oracle.creations(name), 0);
         self.until(5_000, |world| {
             sold += holders.iter().map(|host| world.sell_all(*host, name, units)).sum::<i64>();
@@ -153,7 +155,7 @@ impl World {
         Ok(sold)
     }
 
-    /// Sells what a host can sell now, and returns the number of units.
+    /// Sells all units that a host can sell now, and returns their number.
     fn sell_all(&mut self, host: usize, name: Name, most: i64) -> i64 {
         let kinds = stock_kinds();
         let mut sells = || {

@@ -1,6 +1,7 @@
-//! The life of a cluster: one host, a new name, a peer that does not start, three hosts, a replacement, and one host again.
+//! The lifecycle of a cluster: one host, a new name, a peer that does not start, three hosts, a replacement, and one
+//! host again.
 //!
-//! During each change, the links come and go, deliveries are repeated on any host, and each host sells all that it can.
+//! During each change, links fail and recover, deliveries are retried on any host, and each host sells all that it can.
 
 use std::time::Duration;
 

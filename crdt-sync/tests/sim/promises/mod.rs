@@ -1,17 +1,17 @@
-//! Whole hosts of JSON documents under all faults at once. Oracles check the six promises of the manual.
+//! Whole hosts of JSON documents under all faults at once. Oracles check the six guarantees of the manual.
 //!
 //! - `plan`: the steps of a history, and their choice by a seed
 //! - `oracle`: the record of all requests, and the checks
 //! - `world`: the clients and the operator, which perform the steps
-//! - `whole`: the check for half updates, and the slow links of each fifth history
+//! - `whole`: the check for partial updates, and the slow links of each fifth history
 //! - `judge`: the checks after all faults have ended
-//! - `client`, `outage`: the calls while one host is away, at the end of each history
+//! - `client`, `outage`: the calls while one host is unreachable, at the end of each history
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
-//! - `returns`: the calls directly after a cut, a freeze or a restart, for each seventh seed
+//! - `returns`: the calls directly after a partition, a freeze or a restart, for each seventh seed
 //! - `regions`: the calls of a client with one host, also during a long transfer
 //! - `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
-//! - `written`: histories for races that few seeds meet
+//! - `written`: scripted histories for races that few seeds hit
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` or `PROMISE_SEEDS=5,17` their seeds.
 
@@ -36,7 +36,7 @@ use self::oracle::{Broken, Verdict};
 use self::plan::Plan;
 use self::world::World;
 
-/// Each of these must happen in 200 histories, so that no check is idle.
+/// Each of these events must occur in 200 histories, so that no check is vacuous.
 const EXERCISED: [&str; 27] = [
     "crashes",
     "cut transfers",
@@ -70,7 +70,7 @@ const EXERCISED: [&str; 27] = [
 fn play(plan: &Plan) -> (World, Verdict) {
     let mut world = World::new(plan);
     let steps = AssertUnwindSafe(|| {
-        // The hosts meet first, as those of a new cluster do.
+        // The hosts connect first, as those of a new cluster do.
         world.judge()?;
         world.story.clear();
         plan.steps.iter().try_for_each(|step| world.perform(*step))?;
@@ -84,7 +84,7 @@ fn play(plan: &Plan) -> (World, Verdict) {
     (world, verdict)
 }
 
-/// Removes steps as long as the same promise breaks. The last one stays, because it ends the faults.
+/// Removes steps as long as the same guarantee is violated. The last step stays, because it ends the faults.
 fn shrink(mut plan: Plan, promise: &str) -> Plan {
     let mut piece = plan.steps.len() / 2;
     while piece > 0 {
@@ -105,7 +105,7 @@ fn shrink(mut plan: Plan, promise: &str) -> Plan {
     plan
 }
 
-/// Returns the story of a history that breaks a promise.
+/// Returns the trace of a history if it violates a guarantee.
 fn report(plan: &Plan) -> Option<String> {
     let (world, verdict) = play(plan);
     let Broken(promise, details) = verdict.err()?;
@@ -179,7 +179,7 @@ fn a_repeat_counts_once_while_a_host_joins() {
     }
 }
 
-/// These histories repeat a request in the first milliseconds of a link.
+/// These histories retry a request in the first milliseconds of a link.
 #[test]
 fn a_repeat_counts_once_while_a_link_is_being_set_up() {
     for seed in [3885, 5997, 6356] {

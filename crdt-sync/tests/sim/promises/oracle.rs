@@ -1,7 +1,8 @@
-//! The record of all requests, and the checks of the first five promises.
+//! The record of all requests, and the checks of the first five guarantees.
 //!
-//! Each write also sets a field with its own number. So the value of a copy tells which *runs* it has, and the oracle reads
-//! no dots. It knows the true time, and looks at the disks when one of them is lost.
+//! A *run* is one execution of a write. Each run also sets a field with its own number. So the value of a copy shows
+//! which runs it has, and the oracle reads no dots. The oracle knows the true time, and inspects the disks when one of
+//! them is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +12,17 @@ use crdt_sync::sim::{HostDisk, Hosts};
 
 use super::plan::{ACCOUNTS, Body, DELIVERY, KEEP, Name, Request, STOCKS};
 
-/// The error of a clock that a host has read through a link, at most.
+/// The maximum error, in milliseconds, of a clock that a host has read through a link.
 const TOLERANCE: u64 = 500;
 
 pub(super) type Runs = BTreeSet<usize>;
 pub(super) type Verdict = Result<(), Broken>;
 
-/// The promise and the fault. A shortened history must have the same.
+/// A violated guarantee, and the details. A shrunk history must violate the same guarantee.
 #[derive(Debug)]
 pub(super) struct Broken(pub(super) &'static str, pub(super) String);
 
-/// Returns from the function with a broken promise, unless the condition holds.
+/// Returns from the function with a violated guarantee, unless the condition holds.
 macro_rules! require {
     ($holds:expr, $promise:literal, $($details:tt)*) => {
         if !$holds {
@@ -39,7 +40,7 @@ pub(super) struct Run {
     pub(super) basis: Runs,
     /// The deletions that its host knew.
     pub(super) knew: BTreeSet<u64>,
-    /// Whether it subtracted from a counter, because its host had no stock.
+    /// Whether the run subtracted from a plain counter, because its host had no bounded counter yet.
     pub(super) is_stray: bool,
 }
 
@@ -76,7 +77,7 @@ struct Deadline {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// Otherwise requests run as they do beside a host of version 0.1.3.
+    /// If false, requests run as they do in a cluster with a host of version 0.1.3.
     pub(super) is_upgraded: bool,
     runs: Vec<Run>,
     deletions: Vec<Deletion>,
@@ -85,15 +86,15 @@ pub(super) struct Oracle {
     lost: Runs,
     /// The longest deadline that a request has shortened. Extensions up to it can lose.
     shortened: BTreeMap<Name, u64>,
-    /// Runs of which the operator has accepted the return, with `restore --as-new`.
+    /// Runs whose resurrection the operator has accepted, with `restore --as-new`.
     accepted: Runs,
-    /// The hosts that have got another disk since all hosts last met.
+    /// The hosts whose disk was replaced since all hosts last converged.
     pub(super) replaced: BTreeSet<usize>,
-    /// How often each thing has happened.
+    /// How often each kind of event has occurred.
     pub(super) tally: BTreeMap<&'static str, usize>,
 }
 
-/// What a host has of one name.
+/// The state of one document on one host.
 pub(super) struct Share {
     name: Name,
     runs: Runs,
@@ -187,7 +188,7 @@ impl Oracle {
             let longest = self.shortened.entry(self.runs[run].name).or_default();
             *longest = before.max(*longest);
         }
-        // A host that has heard no other clock must trust its own.
+        // A host that has received no other clock reading must trust its own clock.
         self.deadlines.push(Deadline {
             run,
             asked: if is_blind { stored } else { asked },
@@ -216,7 +217,7 @@ impl Oracle {
         self.check_expiries()
     }
 
-    /// Records a crash or the loss of a disk. The host had these shares just before.
+    /// Records a crash or the loss of a disk. `states` holds the host's documents just before.
     pub(super) fn failed(&mut self, hosts: &Hosts<Json>, all: usize, shares: Vec<Share>) {
         for Share { name, mut runs, deadline, .. } in shares {
             for host in 0..all {
@@ -252,7 +253,7 @@ impl Oracle {
         self.accepted.extend(runs);
     }
 
-    /// Records that all hosts have met.
+    /// Records that all hosts have converged.
     pub(super) fn met(&mut self, all: usize) {
         self.replaced.clear();
         for deletion in self.deletions.iter_mut().filter(|deletion| !deletion.witnesses.is_empty()) {
@@ -387,7 +388,7 @@ impl Oracle {
     }
 }
 
-/// The checks when all hosts have met.
+/// The checks after all hosts have converged.
 impl Oracle {
     pub(super) fn judge(&mut self, name: Name, json: &Json) -> Verdict {
         let runs = runs_in(json);

@@ -1,4 +1,5 @@
-//! The sixth promise. One host goes away, and the true links tell which calls must succeed. The others must fail at once.
+//! The sixth guarantee. One host becomes unreachable, and the actual links determine which calls must succeed. The
+//! others must fail at once.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ pub(super) const EVENT: Name = "p/event";
 const CART: Name = "p/cart";
 const PROFILE: Name = "p/profile";
 
-/// The holders on one side of the outage, and those that they cannot reach.
+/// The replica hosts on one side of the outage, and those that they cannot reach.
 struct Side {
     here: Vec<usize>,
     away: Vec<usize>,
@@ -48,7 +49,7 @@ impl Side {
 }
 
 impl Client<'_> {
-    /// Stops, crashes or isolates one of at least two holders. Returns the kind of the fault.
+    /// Stops, crashes or isolates one of at least two replica hosts. Returns the kind of the fault.
     pub(super) fn outage(&mut self, holders: &[usize]) -> Result<&'static str, Broken> {
         let mut here = holders.to_vec();
         here.rotate_left(self.rng.random_range(0..holders.len()));
@@ -125,7 +126,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Creates an event on each host, and repeats a delivery there. Returns the number of sold units.
+    /// Creates an event on each host, and retries a delivery there. Returns the number of sold units.
     fn check_sales(&mut self, side: &Side, units: [i64; 2]) -> Result<i64, Broken> {
         for host in &side.here {
             self.create(*host, EVENT, &Value::from([("seats", units[0])]));

@@ -4,7 +4,7 @@ use crdt_sync::sim::SimRng;
 use crdt_sync::sim::rand::seq::IndexedRandom;
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 
-/// The prefix is a line of the placement.
+/// A document name. Its prefix selects a placement rule.
 pub(super) type Name = &'static str;
 
 pub(super) const ACCOUNTS: [Name; 2] = ["p/account", "q/account"];
@@ -21,14 +21,14 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) hosts: usize,
-    /// The holders of the two lines at the start.
+    /// The initial replica hosts of the two placement rules.
     pub(super) holders: Holders,
     /// A host that is the only one for some clients. It must never keep their calls waiting for long.
     pub(super) only_host: Option<usize>,
     pub(super) steps: Vec<Step>,
 }
 
-/// For each line, a bit for each host. `None` is no placement.
+/// A bit mask of hosts for each placement rule. `None` means no placement.
 pub(super) type Holders = Option<[u8; 2]>;
 
 /// Numbers are hosts, and times are milliseconds.
@@ -41,7 +41,7 @@ pub(super) enum Step {
     /// A write with a lifetime, even if that is shorter than the present one.
     Shorten(usize, Name, u64),
     Delete(usize, Name),
-    /// The wait for all keepers of a name, or for all documents.
+    /// Waits for all replica hosts of one document, or of all documents.
     CatchUp(usize, Option<Name>),
     Cut(usize, usize),
     Isolate(usize),
@@ -50,7 +50,7 @@ pub(super) enum Step {
     SlowLinks,
     /// Ends the links of a host, which dials again at once.
     BreakLinks(usize),
-    /// Waits for the middle of a state transfer, and then does that to its receiver.
+    /// Waits for the middle of a state transfer, and then breaks the links of its receiver.
     BreakTransfer,
     Crash(usize),
     Stop(usize),
@@ -88,7 +88,7 @@ pub(super) enum Body {
     State,
     Deliver,
     Sell,
-    /// A sale that does not declare the stock.
+    /// A sale that does not declare the bounded counter.
     Subtract,
 }
 
@@ -287,7 +287,7 @@ impl Author {
         }
     }
 
-    /// One host gets an old backup and one an empty disk, while the others may be away.
+    /// One host gets an old backup and one an empty disk, while the others may be down.
     fn disaster(&mut self, host: usize, other: usize, name: Name) {
         self.request(host, name);
         self.add(Step::BackUp(host));

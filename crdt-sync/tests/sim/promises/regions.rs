@@ -1,5 +1,5 @@
-//! The calls of a client that reaches only one host. A new link may delay them for a moment, and an answer that lacks
-//! documents must say so.
+//! The calls of a client that reaches only one host. A new link may delay them briefly, and a response that lacks
+//! documents must be marked as incomplete.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl Visitor {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Return {
-    /// A cut ends.
+    /// A partition heals.
     Link,
     /// The link ends again during the transfer, and returns later.
     BriefLink,
@@ -72,7 +72,7 @@ fn random_long_transfers_delay_calls_briefly_and_mark_incomplete_answers() {
     }
 }
 
-/// Host 0 is away while uploads arrive on both sides, and returns on slow links.
+/// Host 0 is unreachable while uploads arrive on both sides, and rejoins on slow links.
 fn long_transfer(client: &mut Client<'_>, kind: Return) -> Verdict {
     client.edit(0, "old", |json| json.set(1));
     client.wait(6_000);

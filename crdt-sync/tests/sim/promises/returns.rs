@@ -1,4 +1,5 @@
-//! The calls directly after a return. No host may deny a document of the other side, and none may wait without an end.
+//! The calls directly after a rejoin. No host may report a document of the other side as missing, and none may wait
+//! forever.
 
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ fn random_returns_deny_no_document() {
     }
 }
 
-/// Both sides write. The cut-off region has up to half of the hosts.
+/// Both sides write. The partitioned region has up to half of the hosts.
 fn cut(client: &mut Client<'_>) -> Verdict {
     client.meet();
     let region = client.rng.random_range(1..=client.members.len() / 2);
@@ -113,14 +114,14 @@ fn lonely_thaw(client: &mut Client<'_>) -> Verdict {
     client.check_serves(0, HostState::Isolated)
 }
 
-/// A peer links, and never answers.
+/// A peer connects, and never responds.
 fn hung_peer(client: &mut Client<'_>) -> Verdict {
     client.meet();
     client.hosts.cut(0, 1);
     client.hosts.link(0, 1);
     client.hosts.freeze(0);
     client.wait(3_000);
-    // The hung peer can have further documents, so an answer about all of them has a mark at first.
+    // The hung peer can have further documents, so a response about all of them is marked as incomplete at first.
     let answers =
         client.hosts.coverage(1, "") == Coverage::Incomplete && client.hosts.may_report_missing_of(1, NEVER);
     let is_preferred =
@@ -220,7 +221,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Checks that a host answers without a wait.
+    /// Checks that a host responds without waiting.
     fn check_serves(&mut self, host: usize, expected: HostState) -> Verdict {
         let state = self.hosts.state(host);
         let serves = state == Some(expected)

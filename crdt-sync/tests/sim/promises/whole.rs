@@ -1,7 +1,8 @@
-//! The check that each read shows whole updates, and the slow links that put it to the test.
+//! The check that updates are atomic for each read, and the slow links that exercise it.
 //!
-//! On slow links, each run also writes several chunks of filling, takes the *tokens* of earlier runs away, and leaves a token of
-//! its own. Its last field lists the tokens that it took. So the value alone tells whether an entry or a removal is missing.
+//! On slow links, each run also writes several chunks of padding, removes the *tokens* of earlier runs, and adds a
+//! token of its own. Its last field lists the tokens that it removed. So the value alone shows whether an entry or a
+//! removal is missing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,7 @@ const CHUNK_BYTES: usize = 100;
 const FILLINGS: [&str; 3] = ["first", "second", "third"];
 
 impl Plan {
-    /// Makes the links slow between the judgements, and breaks them during some pauses and some returns.
+    /// Makes the links slow between the `Judge` steps, and breaks them during some pauses and rejoins.
     pub(super) fn on_slow_links(self) -> Self {
         let mut rng = SimRng::seed_from_u64(!self.seed);
         let mut steps = Vec::new();
@@ -118,7 +119,7 @@ impl World {
         }
     }
 
-    /// Checks the documents in memory. Without the filling, an update fits into one chunk, and cannot be torn.
+    /// Checks the documents in memory. Without the padding, an update fits into one chunk, and cannot be torn.
     pub(super) fn check_loaded(&mut self) -> Verdict {
         if !self.has_small_chunks {
             return Ok(());

@@ -18,7 +18,7 @@ use super::whole;
 
 /// The pause between two attempts to dial.
 const REDIAL: u64 = 2_000;
-/// Hosts with a link of this age have heard each other's clocks.
+/// Hosts with a link of this age have exchanged clock readings.
 const GREETING: u64 = 400;
 
 pub(super) struct World {
@@ -36,19 +36,19 @@ pub(super) struct World {
     alone: BTreeSet<usize>,
     /// The error of the one clock that can be wrong.
     clock_error_ms: i64,
-    /// The hosts whose store a peer has refused.
+    /// The hosts whose store a peer has rejected.
     pub(super) refused: BTreeSet<usize>,
-    /// By their number: the waits for the keepers, with the runs that must arrive and those that must go.
+    /// The pending catch-ups by their number, with the runs that must arrive and those that must disappear.
     pub(super) waits: BTreeMap<u64, Vec<(Name, Runs, Runs)>>,
     /// The data of each stopping host, and the hosts whose stop has found all of it elsewhere.
     pub(super) stopping: BTreeMap<usize, Vec<Share>>,
     pub(super) drained: BTreeSet<usize>,
-    /// For a host with another disk, the runs that all other holders had. It needs them to be ready.
+    /// For a host with a replaced disk, the runs that all other replica hosts had. The host needs them to be ready.
     owed: BTreeMap<usize, Vec<(Name, Runs)>>,
     /// For a host with a backup, the runs in it.
     restored: BTreeMap<usize, Runs>,
     pub(super) has_small_chunks: bool,
-    /// The hosts with the fingerprints of their states that have passed the check for half updates.
+    /// The hosts with the fingerprints of their states that have passed the atomicity check.
     pub(super) whole_states: BTreeSet<(usize, u128)>,
     pub(super) visitor: Option<Visitor>,
     pub(super) story: Vec<String>,
@@ -247,7 +247,8 @@ impl World {
 
 /// The clients.
 impl World {
-    /// Returns whether a host takes a write now. Keys and deadlines need one that has lost no data.
+    /// Returns whether a host accepts a write now. Idempotency keys and deadlines need a host that is known to be
+    /// complete.
     fn admits(&mut self, host: usize, name: Name, must_be_sure: bool) -> Result<bool, Broken> {
         if !self.serves(host, name) {
             return Ok(false);
@@ -391,7 +392,7 @@ impl World {
         self.tell(format!("  host {host} has heard the keepers"));
         self.oracle.count("waits with success");
         for (name, wanted, deleted) in self.waits.remove(&number).unwrap_or_default() {
-            // A host that has lost the name meanwhile sends the client to a holder.
+            // A host that no longer stores the document redirects the client to a replica host.
             if !self.holds(host, name) {
                 continue;
             }
@@ -552,7 +553,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends all faults. A refused store makes way for an empty one.
+    /// Ends all faults, and replaces each rejected store with an empty one.
     pub(super) fn mend(&mut self) {
         (self.cuts, self.behind) = Default::default();
         self.clock_error_ms = 0;

@@ -1,4 +1,5 @@
-//! Histories for races that few seeds meet. Each runs with several seeds, which choose the delays of frames and commits.
+//! Scripted histories for races that few seeds hit. Each runs with several seeds, which choose the delays of frames and
+//! commits.
 
 use std::time::Duration;
 
@@ -48,11 +49,11 @@ fn a_host_that_has_missed_two_moves_asks_the_holder_in_between() {
         Wait(2_000),
     ];
     check(4, first, &[&there[..], &back].concat());
-    // A host with data has no doubt of its own, and relies on that of its peers.
+    // A host with data does not consider itself possibly incomplete, so it depends on its peers to signal that.
     check(4, first, &[&[Write(1, SESSION, None), Wait(2_000)], &there[..], &back].concat());
 }
 
-/// The holders have dropped the receipt of the first run, so they could not discount a second one.
+/// The replica hosts have dropped the receipt of the first execution, so they could not discount a second one.
 #[test]
 fn a_host_without_documents_repeats_no_request_of_a_line_that_it_has_gained() {
     let before = [Send(0, PAYMENT), Wait(30_000), Move(Some([0b111; 2])), Crash(2)];
@@ -274,7 +275,8 @@ fn the_stop_of_a_single_host_reports_its_deletion() {
     check(1, None, &[Write(0, SESSION, None), Delete(0, SESSION), Stop(0)]);
 }
 
-/// The frozen host keeps its links. So only the reporters in the writer's confirmation show that it lacks the write.
+/// The frozen host keeps its links. So only the list of acks in the writer's confirmation shows that it lacks the
+/// write.
 #[test]
 fn a_host_in_a_mesh_counts_no_copy_on_a_frozen_peer() {
     const WRITER: usize = 0;
@@ -291,7 +293,7 @@ fn a_host_in_a_mesh_counts_no_copy_on_a_frozen_peer() {
         client.hosts.freeze(FROZEN);
         let earlier: Vec<u64> = (0..7).map(|host| client.hosts.confirmations(host)).collect();
         client.edit(WRITER, ACCOUNT, |json| json.entry("paid")?.add(100));
-        // The round of the stores waits about three seconds for the frozen host.
+        // The round of durability acks waits about three seconds for the frozen host.
         client.wait(4_500);
 
         let paid = (0..7).map(|host| hosts.disk(host).read(ACCOUNT, |json| number(json, "/paid")));

@@ -1,4 +1,4 @@
-//! One random history: three to eight members in a full mesh, and two guests. All of them write.
+//! One random history: three to eight members in a full mesh, and two client replicas. All of them write.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -58,7 +58,7 @@ struct Process {
 }
 
 struct History<'a> {
-    /// The members, then a guest that moves between members, then a guest with links to two members.
+    /// The members, then a client that moves between members, then a client with links to two members.
     nodes: Vec<Process>,
     members: usize,
     links: Vec<Link>,
@@ -160,7 +160,7 @@ impl<'a> History<'a> {
             self.nodes[node].engine.disconnect(connection, self.now);
             self.check(node)?;
         }
-        // The first guest moves, and so brings writes whose past its next member can lack.
+        // The first client moves, and so brings writes whose dependencies its next member can lack.
         if self.links[link].ends[1] == self.members {
             self.links[link].ends[0] = self.rng.random_range(0..self.members);
         }

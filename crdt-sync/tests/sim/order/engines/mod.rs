@@ -1,7 +1,8 @@
-//! A mesh of engines with two guests, on links that are slow, stall and break. The oracle reads only the values of a `Json`.
+//! A mesh of engines with two client replicas, on links that are slow, stall and break. The oracle reads only the
+//! values of a `Json`.
 //!
-//! These histories do not use `crdt_sync::sim`, because it has no guests, and runs only one version. `mixed.rs` plays them with
-//! the engines of two releases.
+//! These histories do not use `crdt_sync::sim`, because it has no client replicas, and runs only one version.
+//! `mixed.rs` plays them with the engines of two releases.
 
 mod adapter;
 mod history;

@@ -48,7 +48,7 @@ impl Model {
         self.writes.last()
     }
 
-    /// Checks that each visible write is whole, and comes with its past.
+    /// Checks that each visible write is complete, and that its causal dependencies are visible.
     pub(super) fn check(&self, view: &View) -> Result<(), String> {
         let mut text_bytes = 0;
         for write in self.writes.iter().filter(|write| view.writes >> write.number & 1 == 1) {

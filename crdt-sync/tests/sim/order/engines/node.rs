@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::model::{View, Write};
 
-/// Starts an engine of one version. A guest has no name.
+/// Starts an engine of one version. A client replica has no name.
 pub(crate) type Start = fn(name: Option<&str>, Limits, seed: [u8; 32]) -> Box<dyn Node>;
 
 /// The fields of `Config` that vary between histories.
