@@ -1,14 +1,14 @@
 //! Decides which incarnation keeps the rights when several continue from clones of one store.
 //!
 //! An *incarnation* is one run of a node. It has new replica ids, and [takes over](super::takeover) the rights of the
-//! earlier starts that its store lists. A store notices a copied file, but not a clone of its whole disk. Two
-//! incarnations then take over the same rights, and each could sell the same units. This module ends that state when
-//! the node learns of it:
+//! earlier incarnations that its store lists. A store detects a copied file, but not a clone of its whole disk. Two
+//! incarnations then take over the same rights, and each could sell the same units. The node detects and resolves this
+//! conflict in two ways:
 //!
 //! - The [roster](crate::proto::membership::roster) reveals a *clone*, another incarnation from the same store: a
 //!   peer's row for this node has unknown replica ids beside known ones. The incarnation with the lower replica id
 //!   then keeps the rights that are left, and the other one gives its rights back.
-//! - A member refuses this node as a *double*, because another process has its name. That process may be a clone, so
+//! - A member rejects this node as a *duplicate*, because another process has its name. That process may be a clone, so
 //!   this node gives back all rights until a member accepts it.
 //!
 //! Both rely on one invariant: a takeover does not change the sum of the balances of a node's ids. An incarnation
@@ -31,9 +31,9 @@ use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
-/// The pause after a check of the rights, for each live entry. A check takes about a hundredth of this time.
+/// The interval between checks of the rights, per live entry. A check takes about a hundredth of this time.
 const PAUSE_PER_ENTRY: Duration = Duration::from_micros(5);
-/// The longest pause between two checks, because this incarnation can sell a clone's units until the next one.
+/// Caps the interval, because this incarnation can sell a clone's units until the next check.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Clones that the roster reveals.
@@ -80,11 +80,11 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 }
 
-/// The refusal of this node as a double.
+/// The rejection of this node as a duplicate.
 impl<N: DerefMut<Target: Context>> Escrow<N> {
-    /// Gives back all rights, because the member `refuser` reports that another process has this node's name.
+    /// Gives back all rights, because `member` reports that another process has this node's name.
     ///
-    /// A refused link brings no roster, so this node cannot tell whether that process is a clone.
+    /// A rejected link delivers no roster, so this node cannot determine whether that process is a clone.
     pub(crate) fn refused_as_double(&mut self, refuser: &str, now: Now) {
         self.node.set_time(now);
 
@@ -110,14 +110,14 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         });
     }
 
-    /// Lets a refused node take over its rights again, after the member `peer` has accepted it.
+    /// Lets a rejected node take over its rights again, after the member `peer` has accepted it.
     pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
         if !self.state().is_double {
             return;
         }
 
-        // Wait for equal rosters, because the peer's roster may reveal a clone. `agrees` asks for a comparison, and the
-        // answer leads here again. A peer without a roster can reveal nothing.
+        // Wait for equal rosters, because the peer's roster may reveal a clone. The check requests a comparison, whose
+        // response calls this method again. A peer without a roster can reveal nothing.
         if self.view().roster.is_supported(peer) && !self.node.view_mut().roster.agrees(peer) {
             return;
         }
@@ -148,17 +148,17 @@ impl<N: Deref<Target: Context>> Escrow<N> {
         self.has_running_clone() || self.state().is_double || self.view().roster.is_disowned()
     }
 
-    /// Returns the pause between two calls of [`share_with_clones`](Self::share_with_clones). It grows with the
-    /// document, because each call searches the document for rights.
+    /// Returns the interval between calls of [`reconcile_clones`](Self::reconcile_clones). It grows with the document,
+    /// because each call searches the document for rights.
     pub(super) fn pause_beside_clones(&self) -> Duration {
         let entries = u32::try_from(self.doc().live_len()).unwrap_or(u32::MAX);
         PAUSE_PER_ENTRY.saturating_mul(entries).min(MAX_PAUSE)
     }
 }
 
-/// Returns how many rights of one counter the incarnation `own` must give back.
+/// Returns how many rights of one counter the incarnation `local_id` must give back.
 ///
-/// `node_ids` has all ids of this node, sorted. `lower_clones` has the ids of running clones that are lower than `own`.
+/// `node_ids` has all ids of this node, sorted. `lower_clones` has the ids of running clones below `local_id`.
 fn excess_rights(
     rights: &dyn Rights,
     own: ReplicaId,

@@ -1,4 +1,5 @@
-//! The shares of deliveries to the stocks of a `Json` document. `crdt-core/src/json/shares.rs` has the rules.
+//! Splits *deliveries*, increments of a bounded counter in a `Json` document, into one share of rights per replica
+//! host. `crdt-core/src/json/shares.rs` has the rules.
 
 use std::ops::{Deref, DerefMut};
 
@@ -14,8 +15,8 @@ use crate::proto::time::Now;
 const SHARE_BYTES: usize = 512;
 
 impl<N: DerefMut<Target: Context>> Escrow<N> {
-    /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the
-    /// `keepers`. A device has none.
+    /// Records this node's share of each new delivery in the document `name`. The share is empty unless this node is
+    /// one of the replica `hosts`. A device passes `None`.
     pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
         self.state_mut().is_device = keepers.is_none();
         // A clone, or the next incarnation without a store, would take the share again.
@@ -30,7 +31,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         }
     }
 
-    /// Closes some of the deliveries that all members have, or bids for their rest. Returns whether there were any.
+    /// Closes some causally stable deliveries, or bids for their unclaimed units. Returns whether it wrote an update.
     pub(in crate::proto) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
         if !self.has_open_deliveries() || self.is_contested() {
             return false;
@@ -44,7 +45,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 
     fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
-        // A part of a state can have a delivery without its shares.
+        // A partial state can contain a delivery without its shares.
         let is_ready =
             !self.view().state.has_old_fragment() && self.node.may_repair() && !self.needs_listing();
         if !is_ready {
@@ -54,7 +55,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         Some(Taker::new(self.replica()?, self.view().roster.own(), members))
     }
 
-    /// Writes one update, which no peer gets before the store has it. Returns whether there was a change.
+    /// Writes one update, and withholds it from peers until it is durable. Returns whether there was a change.
     fn draw(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
         let mut most = self.view().config.max_update_bytes.div_ceil(SHARE_BYTES);
         while most > 0 && self.node.view_mut().state.doc_mut().stage_json(&|json| change(json, most)) {

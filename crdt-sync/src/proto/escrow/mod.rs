@@ -1,4 +1,4 @@
-//! Escrow: the rights of bounded counters, and the units of stocks.
+//! Escrow: distributes the rights of bounded counters among nodes.
 //!
 //! Rights move by ordinary updates, so the gossip loop needs no knowledge of them. It calls the hooks in this file, and
 //! passes on the frames *writer* and *want*. Only this module can change the [`EscrowState`], and it reaches the rest of
@@ -96,7 +96,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.take_over_stranded(now);
     }
 
-    /// Takes back the result of [`EscrowState::park`] when the document returns to memory.
+    /// Restores the result of [`EscrowState::park`] when an evicted document is loaded again.
     pub(super) fn after_rest(&mut self, inherited: Option<Box<InheritedRights>>) {
         self.state_mut().lists_later = inherited.is_none() && self.doc().gains_rights();
         self.state_mut().inherited = inherited;
@@ -105,14 +105,14 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
 /// Queries.
 impl<N: Deref<Target: Context>> Escrow<N> {
-    /// Returns the units that an edit lacks, if this node can ask for them.
+    /// Returns the units that an edit lacks, if this node can request them from peers.
     pub(super) fn units_elsewhere(&self, drawn: &[Drawn]) -> Option<u64> {
         let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
         let units = lacking.max()?;
         (units > 0 && self.moves_rights()).then_some(units)
     }
 
-    /// Returns whether rights, or their takeover, would end with this machine.
+    /// Returns whether evicting the document would lose rights or abort their takeover.
     pub(super) fn needs_memory(&self) -> bool {
         let is_unlisted = self.moves_rights() && self.state().inherited.is_none();
         is_unlisted || !self.state().retirements.is_empty() || self.state().is_reclaiming()
@@ -125,7 +125,7 @@ impl<N: Deref<Target: Context>> Escrow<N> {
 }
 
 impl EscrowState {
-    /// Takes the rights of earlier incarnations out of a machine that leaves memory.
+    /// Removes and returns the takeover state, which must survive the document's eviction.
     pub(super) fn park(&mut self) -> Option<Box<InheritedRights>> {
         self.inherited.take()
     }

@@ -34,7 +34,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.hand_over_rights(now);
     }
 
-    /// Rights that were handed over stay with their new holders.
+    /// Cancels the handover. Rights that were already transferred stay with their recipients.
     pub(in crate::proto) fn stay(&mut self) {
         if self.state_mut().leaving.take().is_some() {
             self.announce();
@@ -68,7 +68,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         }
     }
 
-    /// Tells peers the replica id of this incarnation, and whether the node is leaving.
+    /// Announces the replica id of this incarnation to peers, and whether the node is leaving.
     pub(in crate::proto) fn announce(&mut self) {
         if !self.takes_rights() {
             return;
@@ -102,8 +102,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 }
 
-/// This value marks a counter whose rights an edit transferred. Other values say how many rights were
-/// missing.
+/// A sentinel for a counter whose rights an edit transferred. Any other value is the number of missing rights.
 pub(super) const TRANSFER: u64 = u64::MAX;
 /// One check adds up the rights of at most this many members, because each sum reads the whole counter.
 const SUMMED: usize = 32;
@@ -112,7 +111,7 @@ const VISITED: usize = 4;
 
 /// Requests for rights.
 impl<N: DerefMut<Target: Context>> Escrow<N> {
-    /// Processes the counters for which a write of this node used rights, or lacked this many.
+    /// Records the counters at which a local write spent or lacked rights, and requests more if needed.
     pub(super) fn drew(&mut self, mut drawn: Vec<Drawn>, now: Now) {
         if !drawn.is_empty() {
             self.await_durable();
@@ -138,7 +137,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         std::mem::take(&mut self.state_mut().lacks_peers)
     }
 
-    /// Checks the counters whose turn it is, and requests rights if they run low.
+    /// Checks the next batch of queued counters, and requests rights for those that run low.
     pub(super) fn ask_for_rights(&mut self, now: Now) {
         let ViewMut { escrow, config, .. } = self.node.view_mut();
         let pause = config.rights_pause;
@@ -194,8 +193,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         }
     }
 
-    /// Returns the running members that cannot be asked for rights yet, with their ids. The list begins with a random
-    /// one, so that nodes visit different members. It is empty while enough visits are under way.
+    /// Returns the running members without a link for rights requests, with their ids. The list begins with a random
+    /// one, so that nodes dial different members. It is empty while enough dials are in progress.
     fn unlinked_members(&mut self, holders: &BTreeMap<ReplicaId, PeerId>) -> Vec<(String, Vec<ReplicaId>)> {
         let ViewMut { roster, members, rng, .. } = self.node.view_mut();
         let running = roster.ids_of_others().filter(|(name, _)| members.is_here(name));
@@ -250,7 +249,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         Ok(())
     }
 
-    /// Answers the requests whose turn it is, all in one update.
+    /// Grants the next batch of queued requests, all in one update.
     ///
     /// If two nodes lack the same rights and ask each other, the one with the lower id gets them. Otherwise
     /// they would swap them forever.
@@ -303,7 +302,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         }
     }
 
-    /// Returns the rights of these sorted ids together, over all counters.
+    /// Returns the total rights of these sorted ids, over all counters.
     pub(super) fn rights_together(&mut self, ids: &[ReplicaId], now: Now) -> u128 {
         let places = self.places_of(ids);
         let mut sum = 0u128;
@@ -332,7 +331,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
         let ViewMut { escrow, peers, state, .. } = self.node.view_mut();
         let Some(inherited) = &mut escrow.inherited else { return };
-        // On a slow link, the updates that a peer had at its hello take any time.
+        // On a slow link, the updates that a peer had at its hello can arrive arbitrarily late.
         if has_clones || inherited.awaits_release || peers.values().any(is_catching_up) {
             for peer in peers.values_mut().filter(|peer| peer.share.brings_earlier) {
                 peer.share.brings_earlier = peer.holdings.beyond(state.held()) > 0;
@@ -394,7 +393,7 @@ fn is_catching_up(peer: &Peer) -> bool {
     peer.is_member() && peer.share.brings_earlier
 }
 
-/// Returns which peers to ask for rights of a counter. This node, `own`, lacks this many.
+/// Plans the requests to peers for one counter, at which this node is short of `lacking` rights.
 fn peers_to_ask(
     rights: &dyn Rights,
     own: ReplicaId,
@@ -436,7 +435,7 @@ pub(super) fn held(holders: &[(ReplicaId, u128)], of: ReplicaId) -> u128 {
 }
 
 impl<N: DerefMut<Target: Context>> Escrow<N> {
-    /// Handles a change of a document that can get rights. Tells the peers an id for the first ones.
+    /// Announces a replica id to peers when the document gets its first rights, and schedules rebalancing.
     pub(super) fn gain_rights(&mut self, now: Now) {
         let has_rights = self.doc().gains_rights() && self.takes_rights();
         self.state_mut().may_be_uneven = has_rights;
@@ -451,6 +450,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
 /// Queries.
 impl<N: Deref<Target: Context>> Escrow<N> {
+    /// Returns `false` while a leaving node would lose its rights, and a peer has yet to announce an id to receive
+    /// them.
     pub(crate) fn has_left(&self) -> bool {
         if self.state().leaving != Some(Leaving::ToAnybody) {
             return true;
@@ -521,7 +522,7 @@ impl<N: Deref<Target: Context>> Escrow<N> {
         places
     }
 
-    /// Splits the counters into several updates, so that each update has room for its transfers.
+    /// Splits the counters into batches whose transfers fit into one update each.
     pub(super) fn in_updates<'a>(&self, mut left: &'a [CounterPath]) -> Vec<&'a [CounterPath]> {
         let mut updates = Vec::new();
         while !left.is_empty() {

@@ -1,4 +1,4 @@
-//! Whether some members can supply the rights that an edit has lacked.
+//! Records the last edit that lacked rights, and decides whether other members can supply them.
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
@@ -43,8 +43,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 
     /// Returns whether these members and earlier incarnations cannot cover the last shortage. Returns `false` if the
-    /// document has changed since, or if the shortage is not the first one after this many
-    /// [`refusals`](Self::refusals).
+    /// document has changed since, or if the shortage is not the first one after
+    /// [`shortage_count`](Self::shortage_count) returned `prior_count`.
     pub(crate) fn lacks_supply(&mut self, members: &[String], refusals: Option<u64>, now: Now) -> bool {
         let Some(Shortage { number, mark, places, lacking }) = self.state().shortage.as_deref().cloned()
         else {

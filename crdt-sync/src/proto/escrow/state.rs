@@ -13,21 +13,21 @@ use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, clamped, transfer_byt
 /// subtraction.
 const MAX_DRAWN: usize = 1024;
 
-/// For this many pauses after a request, the missing rights of a counter count as being on their way.
+/// Requested rights count as in flight for this many request intervals.
 const LACKING_PAUSES: u32 = 16;
 
-/// The rights to request and to give.
+/// The pending requests, grants and takeovers of one document.
 ///
-/// A node requests and gives rights at most once per pause. It handles a limited number of counters at a
-/// time, in turn.
+/// A node requests and grants rights at most once per `rights_pause`. It handles a limited number of counters at a
+/// time, in round-robin order.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct EscrowState {
     /// The counters from which this node has subtracted. They wait for a check.
     drawn: BTreeMap<CounterPath, Drawn>,
-    /// The number of counters ever added to `drawn`. It gives them their order.
+    /// The number of counters ever added to `queued_checks`, which defines their order.
     turn: u64,
     ask_at: Duration,
-    /// The counters at which this node was refused and has not had enough rights since.
+    /// The counters at which a local subtraction was rejected, and which still lack rights.
     lacking: BTreeMap<CounterPath, Lack>,
     /// The requests of peers that are not answered yet.
     requests: BTreeMap<PeerId, VecDeque<(Levels, CounterPath)>>,
@@ -36,7 +36,7 @@ pub(in crate::proto) struct EscrowState {
     give_at: Duration,
     /// Set if this node hands over all its rights, including those that still arrive.
     pub(super) leaving: Option<Leaving>,
-    /// Whether the shares of a stock wait for a check, and its earliest time.
+    /// Whether the rights may be unevenly distributed among the members.
     pub(super) may_be_uneven: bool,
     pub(super) share_at: Duration,
     /// Whether the document has changed since the last handover.
@@ -45,14 +45,15 @@ pub(in crate::proto) struct EscrowState {
     pub(super) inherited: Option<Box<InheritedRights>>,
     /// Whether the store lists this incarnation only when the document has got rights.
     pub(super) lists_later: bool,
-    /// Whether a document that began without rights has told its peers an id for them.
+    /// Whether a document that began without rights has announced a replica id for them.
     pub(super) has_gained: bool,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
-    /// Whether this node keeps only the documents that it opens, and so may go away with the rest of a delivery.
+    /// Whether this node replicates only the documents that it opens, and so may disconnect with a delivery's unclaimed
+    /// units.
     pub(super) is_device: bool,
     pub(super) shortage: Option<Box<Shortage>>,
-    /// Whether members refuse this node, because another process has its name.
+    /// Whether members reject this node, because another process has its name.
     pub(super) is_double: bool,
     /// The rights of retired members that this node is taking over, by name.
     pub(super) retirements: BTreeMap<String, RetiredRights>,
@@ -92,7 +93,7 @@ pub(super) struct StrandedRights {
     pub(super) transfer_ids: BTreeMap<String, Replica>,
     /// Whether the next stability round ends the incarnations that look like clones of this store.
     pub(super) ends_clones: bool,
-    /// The rights that they have moved since the last report.
+    /// The rights reclaimed since `reclaim_stock` last returned a total.
     pub(super) moved: u64,
 }
 
@@ -103,7 +104,7 @@ impl StrandedRights {
     }
 }
 
-/// The rights of a retired member. `transfer_id` moves them, as in [`InheritedRights`].
+/// The rights of a retired member. `transfer_writer` moves them, as in [`InheritedRights`].
 #[derive(Debug)]
 pub(super) struct RetiredRights {
     pub(super) transfer_id: Replica,
@@ -113,14 +114,14 @@ pub(super) struct RetiredRights {
 
 /// The rights of earlier incarnations from the same store. This incarnation takes them over.
 ///
-/// `transfer_id` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
-/// over all ids in `of` is then zero, and the next incarnation counts nothing twice.
+/// `transfer_writer` moves these rights under a separate id, whose balance becomes negative. The sum over
+/// `predecessor_ids` is then zero, so the next incarnation counts nothing twice.
 #[derive(Debug)]
 pub(in crate::proto) struct InheritedRights {
     /// The ids of earlier incarnations, and all transfer ids, including this one. Sorted.
     pub(super) of: Vec<ReplicaId>,
     pub(super) transfer_id: Replica,
-    /// Whether an operator has said that no other copy of the store runs.
+    /// Whether an operator has confirmed that no other copy of the store runs.
     pub(super) is_sole: bool,
     /// Whether earlier incarnations may have units that give rights only after a stability round.
     pub(super) awaits_release: bool,
@@ -131,7 +132,7 @@ pub(in crate::proto) struct InheritedRights {
 
 /// The time after a new connection in which the node looks for transfers to earlier incarnations.
 const LATE: Duration = Duration::from_secs(10);
-/// The pause between two such searches.
+/// The interval between scans for late transfers.
 pub(super) const LATE_PAUSE: Duration = Duration::from_secs(1);
 
 impl InheritedRights {
@@ -157,6 +158,7 @@ impl InheritedRights {
 
     /// Returns whether the store lists earlier incarnations.
     pub(super) fn has_earlier(&self) -> bool {
+        // The list always contains this incarnation's transfer id.
         self.of.len() > 1
     }
 
@@ -170,7 +172,7 @@ impl InheritedRights {
         (self.late.1 < self.late.0).then_some(self.late.1)
     }
 
-    /// Returns whether to look for late transfers now. This happens at most once per `pause`.
+    /// Returns whether to scan for late transfers now. This happens at most once per `interval`.
     pub(super) fn looks_for_late(&mut self, now: Duration, pause: Duration) -> bool {
         if now >= self.late.0 {
             self.late = Default::default();
@@ -191,7 +193,7 @@ struct Drawn {
 
 #[derive(Debug)]
 struct Lack {
-    /// The number of rights that the node needs to avoid another refusal, as of the last check.
+    /// The balance that the node needs to avoid another rejection, as of the last check.
     needed: u128,
     /// Until this time, requested rights may be on their way.
     until: Duration,
@@ -217,8 +219,8 @@ impl EscrowState {
         self.leaving.is_some()
     }
 
-    /// Returns how many of its `held` rights this node keeps for a refused subtraction. It keeps none if too few have
-    /// arrived.
+    /// Returns how many of its `held` rights this node reserves for the retry of a rejected subtraction. It reserves
+    /// none if too few have arrived in time.
     pub(super) fn reserved(&self, place: &[u8], held: u128, now: Duration) -> u128 {
         if self.drawn.get(place).is_some_and(|drawn| drawn.lacking > 0) {
             return held;
@@ -227,12 +229,12 @@ impl EscrowState {
         lack.map_or(0, |lack| lack.needed)
     }
 
-    /// Notes that this node took rights at a counter, or lacked this many.
+    /// Queues a check of a counter after a subtraction, which was short of `lacking` rights (0 on success).
     pub(super) fn drew(&mut self, place: CounterPath, lacking: u64) {
         if lacking == 0 {
             self.lacking.remove(&place);
         } else if let Some(lack) = self.lacking.get_mut(&place) {
-            // An older refusal may have been for a larger amount.
+            // An older rejection may have been for a larger amount.
             lack.needed = 0;
         }
         if let Some(drawn) = self.drawn.get_mut(&place) {
@@ -259,8 +261,8 @@ impl EscrowState {
         }
     }
 
-    /// Returns up to `most` counters to check now. Those with missing rights come first, then the others in
-    /// turn.
+    /// Dequeues up to `limit` counters to check now. Those with missing rights come first, then the others in FIFO
+    /// order.
     pub(super) fn look(&mut self, most: usize, now: Duration, pause: Duration) -> Vec<Looked> {
         if now < self.ask_at || self.drawn.is_empty() {
             return Vec::new();
@@ -312,7 +314,7 @@ impl EscrowState {
     }
 
     /// Stores the requests of a peer. They replace its older requests for the same counters. Requests beyond
-    /// `room` bytes or [`MAX_WANTS`] counters are dropped.
+    /// `max_bytes` or [`MAX_WANTS`] counters are dropped.
     pub(super) fn requested(&mut self, peer: PeerId, wants: Vec<(Levels, CounterPath)>, room: usize) {
         let queue = self.requests.entry(peer).or_default();
         for (levels, place) in wants {
@@ -330,8 +332,8 @@ impl EscrowState {
         self.requests.remove(&peer);
     }
 
-    /// Returns up to `most` requests to answer now. Peers take turns, starting after the one that was served
-    /// last. The transfers fit into `room` bytes, but there is at least one.
+    /// Dequeues up to `limit` requests to grant now. Peers take turns, starting after the one that was served last. The
+    /// transfers fit into `max_bytes`, except that the first may exceed it.
     pub(super) fn serve(
         &mut self,
         (most, room): (usize, usize),
@@ -370,7 +372,7 @@ impl EscrowState {
         after_last.or_else(|| self.requests.keys().next()).copied()
     }
 
-    /// Returns when there is something to check or to give.
+    /// Returns the time of the next request, grant, scan for late transfers or rebalancing.
     pub(in crate::proto) fn due(&self) -> Option<Duration> {
         let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
         let give = (!self.requests.is_empty()).then_some(self.give_at);

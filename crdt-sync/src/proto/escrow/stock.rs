@@ -1,4 +1,5 @@
-//! The units of the stocks in a [`Json`](crdt_core::Json) document: rebalancing, and the handover at a graceful shutdown.
+//! Rebalances the bounded counters (*stocks*) of a [`Json`](crdt_core::Json) document, and hands over their rights at a
+//! graceful shutdown.
 //!
 //! Each member keeps an even share of each stock, so the others can sell while one is unreachable. Only a member with
 //! more than its share acts: it gives the rest to those with less. So even shares cause no traffic, and older
@@ -21,11 +22,11 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{CounterPath, clamped, shares};
 use crate::proto::time::Now;
 
-/// The pause after a check of the shares, per live entry. It limits checks to a small share of the CPU time.
+/// The interval between rebalancing checks, per live entry. It limits them to a small fraction of the CPU time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
 
 impl<N: DerefMut<Target: Context>> Escrow<N> {
-    /// Gives a peer only the units that it asks for, because it may go away with them.
+    /// Excludes a peer from rebalancing, because it may disconnect with the units. It can still request units.
     pub(crate) fn withhold_share(&mut self, id: PeerId) {
         if let Some(peer) = self.node.view_mut().peers.get_mut(&id) {
             peer.share.is_withheld = true;
@@ -91,7 +92,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         gifts.unzip()
     }
 
-    /// Takes no more units, and gives all to a peer that stays, because the host stops. Its store may never start again.
+    /// Stops accepting units at shutdown, and transfers all to a remaining peer, because this host may never restart.
     pub(crate) fn leave_stock(&mut self, now: Now) {
         self.node.set_time(now);
         if self.may_have_stock() && !self.state().is_leaving() && !self.is_contested() {

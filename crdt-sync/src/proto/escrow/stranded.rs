@@ -1,7 +1,7 @@
 //! Rights that no node can use, because the store that lists their incarnation was lost or restored.
 //!
-//! The roster still has their ids under the name of a member. That member counts them. If it keeps the document no
-//! more, the keeper with the lowest name does.
+//! The roster still has their ids under the name of a member, which counts them. If that member no longer replicates
+//! the document, the replica host with the lowest name counts them.
 //!
 //! No program can know that such an incarnation has ended, or that its last sales have reached a peer. So the rights
 //! return only after an operator has confirmed this. They then move like those of a retired member: after a stability
@@ -17,7 +17,7 @@ use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::rights::clamped;
 use crate::proto::time::Now;
 
-/// The pause after a count, per live entry and id. It limits counting to a small share of the CPU time.
+/// The interval between counts, per live entry and id. It limits counting to a small fraction of the CPU time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
 
 impl<N: DerefMut<Target: Context>> Escrow<N> {
@@ -29,7 +29,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.node.check_stability_within(RETRY, now);
     }
 
-    /// Takes over all rights that are stranded now. Call it until it returns their number. The store has the takeover then.
+    /// Takes over all currently stranded rights. Poll this method until it returns their number; the takeover is then
+    /// durable.
     pub(crate) fn reclaim_stock(&mut self, now: Now) -> Option<u64> {
         self.node.set_time(now);
         if !self.state().stranded.is_moving() {
@@ -90,8 +91,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.state_mut().stranded.count_at = now.mono.saturating_add(pause);
     }
 
-    /// Adds a new id to those of a member, so that their sum is zero after the takeover. Returns `None` if there is
-    /// no room.
+    /// Adds a transfer id to the ids of a member, so that their sum is zero after the takeover. Returns its writer, or
+    /// `None` if the roster has no capacity for the id.
     fn list_transfer_id(&mut self, name: &str) -> Option<Replica> {
         let id = self.new_transfer_id();
         let ViewMut { roster, config, .. } = self.node.view_mut();
@@ -140,7 +141,7 @@ impl<N: Deref<Target: Context>> Escrow<N> {
         let own = self.view().roster.own();
         let unlisted = self.view().roster.own_ids().filter(|id| !self.is_listed_start(*id));
         let mut all = vec![(own.to_owned(), unlisted.collect())];
-        // Only the member with the lowest name acts for former keepers, because two would both take the same rights.
+        // Only the member with the lowest name acts for former replica hosts, because two would take the same rights.
         if self.view().roster.others().all(|name| name > own) {
             let former =
                 self.view().roster.excused.iter().filter(|name| !self.view().roster.is_retired(name));

@@ -88,7 +88,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
     /// Takes over the rights of earlier incarnations from the same store, by ordinary transfers.
     ///
-    /// From now on, updates that move rights are sent only after the store has them. `is_sole` says that no other
+    /// From now on, updates that move rights are sent only after they are durable. `is_only_copy` means that no other
     /// copy of the store runs.
     pub(crate) fn inherit(
         &mut self,

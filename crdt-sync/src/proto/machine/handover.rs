@@ -12,13 +12,14 @@ use crate::proto::status::Blocker;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 
-/// The state of one attempt.
+/// The state of one handover attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Handover {
     is_announced: bool,
-    /// The questions to the holders after the announcement.
+    /// The catch-up requests sent to the replica hosts after the announcement.
     asked: BTreeMap<PeerId, u64>,
-    /// The updates that the holders must store. Later ones come from holders, so a busy document can leave too.
+    /// The updates that the replica hosts must store. Later ones come from those hosts, so a busy document can move
+    /// too.
     token: Option<Token>,
 }
 
@@ -36,7 +37,8 @@ pub(crate) struct Needs {
 }
 
 impl Machine {
-    /// Gives the rights to a holder, and asks all holders to store the document. Returns whether they have.
+    /// Transfers the rights to one of the replica `hosts`, and asks all to store the document. Returns whether they
+    /// have.
     ///
     /// No program may use the document during the attempt. Call [`stay`](Self::stay) if the document stays after all.
     pub(crate) fn deliver_to(&mut self, handover: &mut Handover, holders: &[String], now: Now) -> bool {
@@ -55,7 +57,7 @@ impl Machine {
             if self.state.doc().json().is_some_and(|json| json.has_held_units()) {
                 return false;
             }
-            // A holder can have sent rights before it got the announcement.
+            // A host may have sent rights before it received the announcement.
             if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) {
                 return false;
             }
@@ -92,7 +94,7 @@ impl Machine {
         members.find(|(_, peer)| peer.name == name).map(|(id, _)| *id)
     }
 
-    /// Asks all stores for the updates up to the last one of this incarnation, and returns these.
+    /// Asks all stores to persist the updates up to the last local one. Returns their token.
     fn store_handover<'a>(&mut self, handover: &'a mut Handover, now: Now) -> &'a Token {
         handover.token.take_if(|token| self.has_written_since(token));
         let token = handover.token.get_or_insert_with(|| self.token());
@@ -101,13 +103,13 @@ impl Machine {
         token
     }
 
-    /// Returns whether nothing depends on this machine, after [`deliver_to`](Self::deliver_to) has succeeded.
+    /// Returns whether nothing depends on this machine, after [`hand_over_to`](Self::hand_over_to) has succeeded.
     pub(crate) fn is_handed_over(&self, handover: &Handover) -> bool {
         let is_complete = handover.token.as_ref().is_some_and(|token| !self.has_written_since(token));
         is_complete && !self.escrow().holds_rights() && !self.escrow().awaits_rights()
     }
 
-    /// Returns the facts from which the host decides whom the stability rounds of this document need.
+    /// Returns the data from which the host selects the participants of this document's stability rounds.
     pub(crate) fn needs(&self, departed: &NameSet) -> Needs {
         let excused = self.roster.excused.clone();
         let restored = self.roster.restored().cloned().collect();
@@ -115,7 +117,7 @@ impl Machine {
         Needs { keepers: self.needs_keepers(), excused, restored, departed }
     }
 
-    /// Lets stability rounds leave out members that have no copy, and that admit no guest before they have one again.
+    /// Exempts members from stability rounds. They must have no replica, and admit no client until they have one again.
     pub(crate) fn excuse(&mut self, names: Vec<String>, now: Now) {
         if names.iter().any(|name| !self.roster.excused.contains(name)) {
             // Restart the round: the excused member may have sent its last write to a peer that had already acknowledged.
