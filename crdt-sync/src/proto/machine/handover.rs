@@ -40,7 +40,8 @@ impl Machine {
     /// Transfers the rights to one of the replica `hosts`, and asks all to store the document. Returns whether they
     /// have.
     ///
-    /// No program may use the document during the attempt. Call [`stay`](Self::stay) if the document stays after all.
+    /// The application must not use the document during the attempt. Call [`cancel_leave`](Self::cancel_leave) to
+    /// abort.
     pub(crate) fn deliver_to(&mut self, handover: &mut Handover, holders: &[String], now: Now) -> bool {
         let ids: Option<Vec<PeerId>> = holders.iter().map(|name| self.live_member_named(name)).collect();
         let Some(ids) = ids else { return false };
