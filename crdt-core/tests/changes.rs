@@ -1,4 +1,4 @@
-//! A copy that reads only the places that changes name stays equal to the document.
+//! A view that rereads only the paths listed in `Changes` stays equal to the document.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The calls that the types share with those of `std`.
+//! The methods that the types share with the collections of `std`.
 
 use std::fmt::Write;
 

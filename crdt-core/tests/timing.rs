@@ -1,19 +1,19 @@
-//! Detects a wrong complexity by the processor time of the calling thread. This time does not advance while
-//! other threads or programs run.
+//! Detects a wrong time complexity from the CPU time of the calling thread. This time does not advance while other
+//! threads or programs run.
 
 use std::time::Duration;
 
 use cpu_time::ThreadTime;
 
-/// Returns the processor time of an action.
+/// Returns the CPU time of an action.
 pub(crate) fn time(act: impl FnOnce()) -> Duration {
     let begun = ThreadTime::now();
     act();
     begun.elapsed()
 }
 
-/// Runs an action with a limit on its processor time. Choose a limit of at least ten times the usual time, far
-/// below the time with the wrong complexity.
+/// Runs an action with a limit on its CPU time. Choose a limit of at least ten times the usual time, far below the time
+/// with the wrong complexity.
 pub(crate) fn within<R>(limit: Duration, act: impl FnOnce() -> R) -> R {
     let begun = ThreadTime::now();
     let result = act();
@@ -30,7 +30,7 @@ pub(crate) fn no_square(name: &str, work: impl Fn(usize) -> Duration) {
     no_square_from(2_000, name, work);
 }
 
-/// Does the same with small runs of size `few`.
+/// Like `assert_linear`, with small runs of size `base_size`.
 pub(crate) fn no_square_from(few: usize, name: &str, work: impl Fn(usize) -> Duration) {
     // The small runs surround the large one, so that a change of the processor's speed affects both sides.
     let five_small = || (0..5).map(|_| work(few)).sum::<Duration>();

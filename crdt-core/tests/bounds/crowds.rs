@@ -29,7 +29,7 @@ impl Visit for Crowds {
     }
 }
 
-/// Decodes a crowd, transfers its state, encodes it, and merges its removal.
+/// Times decoding `size` entries, transferring their state, encoding them, and merging their removal.
 fn come_and_go<T: Wire>(crowd: &[u8], gone: &[u8], size: usize) -> Duration {
     time(|| {
         let mut doc = Doc::<T>::decode(crowd, &Limits::default()).unwrap();
@@ -41,8 +41,8 @@ fn come_and_go<T: Wire>(crowd: &[u8], gone: &[u8], size: usize) -> Duration {
     })
 }
 
-/// Checks the bytes of a document. As a delta, they must equal `crowd`. As a document, they may differ if it
-/// has keys, but must decode to an equal document.
+/// Checks the encoding of a document. As a delta, it must equal `original`. As a document, it may differ if there are
+/// keys, but must decode to an equal document.
 fn comes_back<T: Wire>(doc: &Doc<T>, crowd: &[u8]) {
     assert_eq!(doc.to_delta().encode().unwrap(), crowd);
     let bytes = doc.encode().unwrap();
@@ -52,8 +52,8 @@ fn comes_back<T: Wire>(doc: &Doc<T>, crowd: &[u8]) {
     assert!(bytes == crowd || bytes.len() < crowd.len() * 2);
 }
 
-/// Decodes a crowd, encodes it, copies it, and removes its entries one by one, oldest first. `check` gets the
-/// first dot that still exists.
+/// Times decoding, encoding and copying the entries, and removing them one by one, oldest first. `check` gets the first
+/// dot that is still live.
 fn fade<T: Wire + Debug>(entries: &[Vec<u8>], check: impl Fn(&T, usize)) -> Duration {
     let crowd = delta_of(entries);
     time(|| {
@@ -71,12 +71,12 @@ fn fade<T: Wire + Debug>(entries: &[Vec<u8>], check: impl Fn(&T, usize)) -> Dura
     })
 }
 
-/// Returns the bytes of a delta that removes `many` dots after the first `first` ones.
+/// Returns the bytes of a delta that removes `count` dots after the first `skipped` ones.
 fn gone(first: usize, many: usize) -> Vec<u8> {
     [&[1, 1][..], &[7; 16], &[0, 1], &number(first), &number(many - 1)].concat()
 }
 
-/// Decodes a crowd, encodes it, reads it, and removes it in one step.
+/// Times decoding, encoding and reading the entries, and removing them in one step.
 fn come<T: Wire>(entries: &[Vec<u8>], read: impl Fn(&Doc<T>)) -> Duration {
     let crowd = delta_of(entries);
     time(|| {
@@ -120,13 +120,13 @@ fn many_entries_of_a_counter_take_linear_time_for_any_runs() {
     no_square("edits", |size| edit(&mut counted(size), size));
 }
 
-/// A counter on which one replica has counted in this many runs.
+/// Returns a counter with `size` runs of one replica.
 fn counted(size: usize) -> Doc<PnCounter> {
     let entries: Vec<_> = (0..size).map(|at| run(mixed(at, size), 1, 1)).collect();
     Doc::decode(&delta_of(&entries), &Limits::default()).unwrap()
 }
 
-/// Counts and resets, by the replica that wrote the runs and by another one.
+/// Times increments by the replica that wrote the runs, and a reset by another one.
 fn edit(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
     time(|| {
         let _ = counter.update(&mut replica(7), |counter| counter.add(1));
@@ -138,13 +138,13 @@ fn edit(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
     })
 }
 
-/// A counter has one run for every start of every replica that counted. So honest counters have many runs.
+/// A counter has one run per incarnation that incremented it, so many runs also occur without a hostile peer.
 #[test]
 fn an_increment_does_not_cost_more_if_others_have_counted() {
     no_square("counting on", |size| count_on(&mut counted(size), size));
 }
 
-/// Another replica counts, a tenth as often as there are runs.
+/// Times `size / 10` increments by another replica.
 fn count_on(counter: &mut Doc<PnCounter>, size: usize) -> Duration {
     let mut me = replica(9);
     time(|| {
@@ -157,7 +157,7 @@ fn replica(id: u8) -> Replica {
     Replica::new(ReplicaId::from_bytes([id; 16]))
 }
 
-/// Returns the entry of a run of the replica that writes the crowd.
+/// Returns the entry for a run of replica 7.
 fn run(first: usize, count: usize, plus: usize) -> Vec<u8> {
     [&[0][..], &number(first), &number(count), &number(plus), &[0]].concat()
 }
@@ -196,7 +196,7 @@ fn shown<'a>(live: impl Iterator<Item = &'a Said>) -> Option<i128> {
     left.map(|(run, [all, taken])| sum(run, all - taken) as i128).reduce(|sum, more| sum + more)
 }
 
-/// Edits a crowd at one key of a map, by different replicas. They must have the same effect as on any other
+/// Edits a counter with many entries from different replicas. The edits must have the same effect as on any other
 /// counter.
 fn check_edits(sums: &Doc<OrMap<u8, PnCounter>>, shown: Option<i128>) {
     for id in [1, 7, 9] {
@@ -264,7 +264,7 @@ proptest! {
     }
 }
 
-/// Creates a key with `size` writes that have these stamps, and removes them one by one.
+/// Creates a key with `size` writes that have these timestamps, and times their removal one by one.
 fn fade_map(size: usize, stamp: fn(u32) -> u64) -> Duration {
     let writes: Vec<(u64, u32)> = (0..size as u32).map(|n| (stamp(n), (1 << 16) + n)).collect();
     let mut winners = writes.clone();

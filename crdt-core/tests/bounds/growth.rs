@@ -1,4 +1,4 @@
-//! Memory follows the live data: long histories of each type, with a constant amount of it.
+//! Memory use is proportional to the live data: each type gets a long history with a constant amount of live data.
 
 use crdt_core::json::Value;
 use crdt_core::{
@@ -31,7 +31,7 @@ fn writer(id: u32) -> Replica {
     Replica::new(ReplicaId::from_u128(u128::from(id) + 1))
 }
 
-/// Frees what a node frees, in parts of this size.
+/// Garbage-collects tombstones as a node does, in batches.
 fn free<T: Crdt>(doc: &mut Doc<T>, most: usize) {
     while doc.merge(doc.collect_removed_keys(&doc.context(), most)) {}
 }
@@ -123,7 +123,8 @@ fn no_type_grows_with_its_history() {
     }
 }
 
-/// Two writers count for each client and minute, and remove the old minutes. Nodes free them after `pause` minutes.
+/// Two writers count for each client and minute, and remove the old minutes. Garbage collection runs every
+/// `gc_interval` minutes.
 fn rate_limit(minutes: u32, pause: u32, most: usize) -> [usize; 3] {
     sizes(|| {
         let (mut doc, mut writers) = (Doc::<OrMap<(u32, u32), GCounter>>::default(), [writer(0), writer(1)]);

@@ -8,8 +8,8 @@ use crdt_core::{Delta, Doc, Dot};
 use super::requested;
 use super::samples::{Visit, each};
 
-/// Returns replacements and insertions for a byte: the limits of ranges, heads of MessagePack values that
-/// claim to be long, numbers of 64 and 128 bits, and nested values.
+/// Returns replacements and insertions for a byte: boundary values, `MessagePack` headers with huge lengths, numbers of
+/// 64 and 128 bits, and deeply nested values.
 fn lies() -> Vec<Vec<u8>> {
     let bytes = [0, 1, 2, 0x7f, 0x80, 0xc0, 0xc1, 0xc3, 0xe0, 0xff].map(|byte| vec![byte]);
     let heads = [0xc6, 0xc9, 0xdb, 0xdd, 0xdf].map(|head| vec![head, 0xff, 0xff, 0xff, 0xff]);
@@ -25,7 +25,7 @@ impl Visit for Hostile {
     fn visit<T: Wire + Debug>(&mut self, name: &str, one: &Delta<T>) {
         let compact = one.encode_old_within(true, usize::MAX).unwrap().unwrap();
         let whole = Doc::from(one.clone()).encode().unwrap();
-        // Only documents with texts have a form of their own.
+        // Only documents with texts have a separate format.
         let whole = Some(whole).filter(|whole| whole[0] == 4);
         // Several entries with paths are a tree.
         let two = Delta::<T>::decode(&twice(&compact), &Limits::default()).expect(name);

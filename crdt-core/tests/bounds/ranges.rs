@@ -1,4 +1,4 @@
-//! Repeated ranges in the questions or answers of a peer must cost no more than one of them.
+//! Repeated ranges in a peer's requests or responses must cost no more than a single one.
 
 use std::time::Duration;
 

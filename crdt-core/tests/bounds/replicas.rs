@@ -66,7 +66,7 @@ fn documents_of_many_replicas_take_linear_time_in_any_order() {
     });
 }
 
-/// Each start writes the same element, and so supersedes the entry of the start before it.
+/// Each incarnation writes the same element, and so supersedes the entry of the previous one.
 #[test]
 fn a_replica_without_live_entries_takes_little_memory() {
     const STARTS: usize = 16_000;

@@ -1,4 +1,4 @@
-//! Counters that many starts have written.
+//! Counters that many incarnations have written.
 
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Crdt, Doc, GCounter, Json, OrMap, PnCounter, Replica, ReplicaId};

@@ -1,4 +1,4 @@
-//! The operations that a case may use on each type, and the JSON form of each type.
+//! The operations that a case may use on each type, and the JSON representation of each type.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 /// The reason why an operation was not performed.
 #[derive(Debug)]
 pub(crate) enum Fail {
-    /// The type refuses the operation. A case may expect this.
+    /// The type rejects the operation. A case may expect this.
     Refused,
     /// The case is wrong, because the type has no such operation.
     Unknown,
@@ -34,8 +34,8 @@ pub(crate) trait Subject: Wire + Clone {
     }
 }
 
-/// The possible calls: the operation, then a text or a number for each argument. `try` marks calls that can
-/// be refused.
+/// The possible calls: the operation, then a text or a number for each argument. `try` marks calls that can be
+/// rejected.
 macro_rules! calls {
     ($call:ident: $($op:literal ($($arg:ident: $kind:ident),*) $(try $may:expr)? $(=> $do:expr)?),+ $(,)?) => {
         match $call {
@@ -248,7 +248,7 @@ impl Subject for Json {
         json!(self)
     }
 
-    /// Returns the values that do not show, for each key of the root that has some.
+    /// Returns the hidden siblings of each root key that has any.
     fn listed(&self) -> Option<Value> {
         let others = |key: &str| (format!("/{key}"), self.get(key).map(Json::others).unwrap_or_default());
         let others = self.keys().map(others).filter(|(_, others)| !others.is_empty());

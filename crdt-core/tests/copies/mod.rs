@@ -38,7 +38,7 @@ proptest! {
         histories::run(&bytes);
     }
 
-    /// Each addition has its own bit, so the value before a removal tells which additions it takes.
+    /// Each addition has its own bit, so the value before a removal identifies the additions that it removes.
     #[test]
     fn deltas_between_copies_count_in_any_order(steps in vec((0..8u8, 0..3usize, 0..2u8, 0..4usize), 0..60)) {
         let mut writers = [replica(), Replica::new(ReplicaId::from_u128(2))];

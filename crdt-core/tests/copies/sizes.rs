@@ -1,4 +1,4 @@
-//! The entries of a counter follow the overlapping requests, and not the additions.
+//! The number of entries in a counter grows with the overlapping requests, not with the additions.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

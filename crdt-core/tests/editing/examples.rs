@@ -1,4 +1,4 @@
-//! Forms with changed rows, and undos beside other users.
+//! Forms with changed rows, and undo in the presence of other users' edits.
 
 use crdt_core::{Crdt, Doc, GCounter, GSet, Json, List, LwwRegister, OrMap, PnCounter, SetFrom, UndoLog};
 use serde::Serialize;

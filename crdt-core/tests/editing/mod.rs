@@ -1,4 +1,4 @@
-//! The laws of forms, undo and new values, for each type in each nesting.
+//! Properties of form saves (`set_from`), undo and overwrites, for each type in each nesting.
 #![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
 
 mod examples;
@@ -51,7 +51,7 @@ fn form_of(value: &Value, shows: &mut dyn FnMut(&str) -> bool) -> Value {
     }
 }
 
-/// Returns whether a value has all that a form has, and otherwise only empty fields.
+/// Returns whether `value` has the content of `form`, and otherwise only empty fields.
 fn has_only(value: &Value, form: &Value) -> bool {
     match value {
         Value::Object(fields) => fields.iter().all(|(name, field)| has_only(field, &form[name])),
@@ -82,7 +82,8 @@ fn unchanged_form<T: Sample>(save: Save<T>) {
     }
 }
 
-/// One user removes all while another one edits. The first one removes the visible rest, and saves a new value over the hidden one.
+/// One user removes everything while another one edits. The first then removes the content that is still visible, and
+/// saves a new value over the hidden leftovers.
 fn new_value<T: Sample>(save: Save<T>) {
     for seed in 0..scaled(100) {
         let mut dice = Dice(seed);

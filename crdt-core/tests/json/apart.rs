@@ -1,4 +1,5 @@
-//! The rules of hosts that have no link: creations, keys with two bodies, late repeats, and shares of deliveries.
+//! Merge rules for partitioned hosts: concurrent creations, idempotency keys with two bodies, late retries, and each
+//! host's share of a bounded counter's increments.
 
 use crdt_core::json::{Content, Error, Kinds, Request, Taker};
 use serde_json::json;
@@ -34,7 +35,7 @@ impl Person {
         })
     }
 
-    /// Each letter is a member.
+    /// Each letter of `members` is the name of one member.
     fn taker(&self, name: &str, members: &str) -> Taker {
         Taker::new(self.me.id(), name, &members.chars().map(String::from).collect::<Vec<_>>())
     }
@@ -73,7 +74,7 @@ fn a_creation_loses_against_edits_and_earlier_creations() {
         meet(&mut people);
         people.iter_mut().for_each(|person| _ = person.repair());
         let mut value = meet(&mut people);
-        // An insertion stays at the place of its copy.
+        // An insertion stays at the position of the copy that it was made in.
         let note = value["note"].take();
         assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
         assert_eq!(value, json!({"owner": owner, "plan": "pro", "paid": 500, "bio": "Hi!", "note": null}));

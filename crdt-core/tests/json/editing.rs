@@ -1,4 +1,4 @@
-//! Editors, and the calls that they refuse.
+//! JSON editors, and the calls that they reject.
 
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::json::{Error, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};

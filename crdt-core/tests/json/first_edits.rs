@@ -59,7 +59,7 @@ proptest! {
     }
 }
 
-/// Each release must write these dots, or a cluster of two releases would double strings.
+/// Each release must write these dots, or a mixed-version cluster would duplicate strings.
 #[test]
 fn the_id_of_a_conversion_is_its_hash_and_never_changes() {
     let [ann, _] = Person::pair(json!({"cards": [{"note": "Buy milk"}]}));

@@ -1,4 +1,4 @@
-//! The small forms of maps and lists, compared with the full form.
+//! The compact in-memory representations of maps and lists, compared with the full one.
 
 use crdt_core::codec::Limits;
 use crdt_core::json::Value;
@@ -20,7 +20,7 @@ fn reading(doc: &Doc<Json>) -> impl PartialEq + std::fmt::Debug + use<> {
     (doc.value(), doc.conflicts(), doc.find_conflicts().len(), ids(doc), bytes)
 }
 
-/// Merges the deltas into both forms, and compares them after each one.
+/// Merges the deltas into both representations, and compares the two after each delta.
 fn compare(deltas: impl IntoIterator<Item = Delta<Json>>) -> Doc<Json> {
     let (mut small, mut full) = (Doc::<Json>::new(), Doc::<Json>::new());
     for delta in deltas {

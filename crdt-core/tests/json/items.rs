@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Person, meet, plain};
 
-/// Both users write a whole value at the same time.
+/// Returns the merged value after both users have concurrently written a whole value.
 fn both(before: Value, ann: Value, bob: Value) -> Value {
     let mut people = Person::pair(before);
     people[0].set("", ann);
@@ -29,7 +29,7 @@ fn equal_writes_give_each_item_once() {
 #[test]
 fn saves_that_do_not_see_each_other_give_the_last_list() {
     let mut people = Person::pair(json!([]));
-    // The first user has the later stamps.
+    // The first user has the later timestamps.
     people[1].set("", json!(["a"]));
     people[0].set("", json!(["a", "b", "c"]));
     assert_eq!(meet(&mut people), json!(["a", "b", "c"]));

@@ -41,7 +41,7 @@ fn counters_add_up_and_texts_keep_both_insertions() {
 #[test]
 fn of_two_kinds_the_later_shows_and_the_other_stays_readable() {
     let mut people = Person::pair(json!({}));
-    // Equal stamps: the larger replica id decides.
+    // Equal timestamps: the larger replica id decides.
     people[0].edit(|json| json.entry("size").unwrap().set([("w", 3), ("h", 4)]).unwrap());
     people[1].edit(|json| json.entry("size").unwrap().set("large").unwrap());
     meet(&mut people);
@@ -51,7 +51,7 @@ fn of_two_kinds_the_later_shows_and_the_other_stays_readable() {
     assert!(both.contains(&shown) && both.contains(&others[0]) && others.len() == 1 && shown != others[0]);
     assert_eq!(people[0].doc.find_conflicts().len(), 1);
 
-    // The next whole value settles it for both.
+    // The next write of a whole value resolves the conflict on both replicas.
     people[1].edit(|json| json.entry("size").unwrap().set(5).unwrap());
     assert_eq!(meet(&mut people), json!({ "size": 5 }));
     assert!(people[0].doc.get("size").unwrap().others().is_empty());

@@ -87,7 +87,7 @@ impl Person {
     }
 }
 
-/// Both receive the updates of the other. They then have the same data, which is returned.
+/// Merges both documents into each other, asserts that they converge, and returns their value.
 fn meet([ann, bob]: &mut [Person; 2]) -> serde_json::Value {
     let before = ann.doc.clone();
     ann.doc.merge_from(&bob.doc);

@@ -1,4 +1,4 @@
-//! Counters that are set, requests that are repeated, and stock.
+//! Assignments to counters, retried requests, and bounded counters.
 
 use std::collections::BTreeSet;
 
@@ -38,15 +38,15 @@ fn a_counter_that_is_set_twice_has_that_number() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// The model has sets of events: the number is one of the starts that no other start has seen, plus the additions that no
-    /// start has seen.
+    /// The model tracks sets of events. The number is one of the assignments that no other assignment has seen, plus
+    /// the additions that no assignment has seen.
     #[test]
     fn a_number_is_a_start_plus_the_additions_that_no_set_has_seen(
         steps in prop::collection::vec((0..3usize, 0..8usize, -9..9i64), 1..25),
     ) {
         let mut people = [1, 2, 3].map(Person::new);
         people[0].set("/n", json!(50));
-        // Each event is its amount, and for a start the events before it.
+        // Each event has its amount. An assignment also has the events that it has seen.
         let mut events: Vec<(i64, Option<BTreeSet<usize>>)> = vec![(50, Some(BTreeSet::new()))];
         let mut known = [0; 3].map(|_| BTreeSet::from([0]));
         for who in [1, 2] {

@@ -17,7 +17,7 @@ fn size(doc: &Doc<Json>) -> u64 {
     (0..).find(|most| meter.is_within(doc, *most)).unwrap()
 }
 
-/// Collects the kinds and lengths of the places that show, by their paths.
+/// Collects the kind and length of each visible value, by path.
 fn shown(json: &Json, path: String, all: &mut BTreeMap<String, (Option<Kind>, usize)>) {
     json.entries().for_each(|(key, value)| shown(value, format!("{path}/{key}"), all));
     json.ids().zip(json.iter()).for_each(|(id, item)| shown(item, format!("{path}/{id}"), all));
@@ -92,7 +92,7 @@ fn a_paste_is_one_write() {
     assert_eq!(writes[1].path.to_string(), format!("/a~1b/{item}/note"));
 }
 
-/// Returns whether a pattern permits an edit of `page` in `doc`.
+/// Returns whether a pattern permits merging an edit of `client` into `doc`.
 fn permits(
     pattern: &str,
     user: &str,

@@ -37,7 +37,7 @@ fn roll(dice: &mut u64, end: usize) -> usize {
     (*dice >> 33) as usize % end
 }
 
-/// Makes one change at a random place.
+/// Makes one change at a random path.
 fn edit(json: JsonEditor<'_>, dice: &mut u64, depth: usize) {
     let (size, key, long) = (json.size(), ["a", "b/~", "c"][roll(dice, 3)], "é😀 word".repeat(20));
     let kind = json.kind().unwrap_or([Kind::Map, Kind::List, Kind::Text, Kind::Counter][roll(dice, 4)]);

@@ -1,4 +1,4 @@
-//! Requests with a key that run on several replicas, and stock beside other values.
+//! Requests with an idempotency key that run on several replicas, and bounded counters that conflict with other values.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::size::cases;
 
 pub(super) type Changes<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
-/// A clock that stands at this time.
+/// A clock that always returns this time.
 struct At(u64);
 
 impl Clock for At {
@@ -24,7 +24,7 @@ impl Clock for At {
 }
 
 impl Person {
-    /// Goes on under a new id, with a clock at this time.
+    /// Restarts with a new replica id, and a clock that is fixed at this time.
     pub(super) fn at(&mut self, millis: u64) -> &mut Self {
         let id = ReplicaId::from_u128(self.me.id().as_u128() + 16);
         self.me = Replica::with_clock(id, At(millis));
@@ -39,7 +39,7 @@ impl Person {
         self.doc.try_update(&mut self.me, |json| edit(json.with_kinds(&kinds)))
     }
 
-    /// Runs a request whose content is its key. `/seats` is declared as a stock.
+    /// Runs a request whose content is its key. `/seats` is declared as a bounded counter.
     fn request(&mut self, key: &str, changes: Changes<'_>) -> Result<(bool, Delta<Json>), Error> {
         self.try_edit(|json| json.run_once(&Request::new(key.as_bytes(), &key.into()), || changes(json)))
     }
@@ -50,7 +50,7 @@ impl Person {
         delta
     }
 
-    /// Sells single seats until one is refused, and returns their number.
+    /// Sells single seats until a sale is rejected, and returns the number sold.
     pub(super) fn sell_all(&mut self) -> i64 {
         (0..).find(|_| self.try_edit(|json| json.at("/seats")?.add(-1)).is_err()).unwrap()
     }
@@ -65,13 +65,14 @@ impl Person {
         repair
     }
 
-    /// Offers a change as a checked guest would, and returns whether the host accepts it.
+    /// Submits a change as a validated client would, and returns whether the host accepts it.
     fn accepts(&self, change: Delta<Json>, guest: &Person) -> bool {
         self.doc.screen(change, &[guest.me.id()], Stamp::from_millis(1 << 46), &mut 0).is_ok()
     }
 }
 
-/// All get the data of all. One then does what an agreement allows, and is the only one who knows that.
+/// Syncs all replicas, so that every update is causally stable. `leader` then collects garbage and repairs duplicate
+/// runs, without sending these changes to the others.
 fn agree(people: &mut [Person], leader: usize) {
     let mut all = Doc::<Json>::new();
     people.iter().for_each(|person| _ = all.merge_from(&person.doc));
@@ -88,7 +89,7 @@ fn status(word: &str) -> impl Fn(JsonEditor<'_>) -> Result<(), Error> {
     move |json| json.set_at("/status", word)
 }
 
-/// Two people with a stock, whose rights the first one has.
+/// Returns two users with a bounded counter. The first user holds all escrow rights.
 fn with_seats(units: u8) -> [Person; 2] {
     let mut people = Person::pair(json!({}));
     _ = people[0].try_edit(|json| json.set_at("/seats", units)).unwrap();
@@ -110,7 +111,7 @@ const SEATS: [i64; 10] = [5, 3, 4, 1, -1, -1, -2, -3, -1, 0];
 proptest! {
     #![proptest_config(cases(400))]
 
-    /// The model is the set of distinct requests that each replica has heard of.
+    /// The model is the set of distinct requests that each replica has received.
     #[test]
     fn sums_items_and_units_are_those_of_the_distinct_requests(
         steps in prop::collection::vec((0..3usize, 0..20usize, 0..3usize), 1..50),
@@ -338,7 +339,7 @@ fn a_clock_that_jumps_ahead_does_not_end_recent_keys() {
     assert_eq!(ann.doc.live_len(), 1250);
 }
 
-/// The first person creates five seats. The second one does not know that, and writes later.
+/// The first user creates five seats. The second one writes concurrently, with a later timestamp.
 fn stock_beside(other: impl Fn(&mut Person)) -> [Person; 2] {
     let mut people = Person::pair(json!({}));
     _ = people[0].try_edit(|json| json.set_at("/seats", 5)).unwrap();

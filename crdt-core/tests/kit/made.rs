@@ -1,4 +1,4 @@
-//! Subjects that are made field by field.
+//! Test subjects that `crdt_subject!` generates from the fields of a struct.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU8, Ordering};

@@ -1,4 +1,4 @@
-//! Tests every type with the kit: its laws, and its values by a specification.
+//! Tests every type with the `laws` test kit: the merge laws, and the values against a specification.
 
 mod laws;
 mod made;

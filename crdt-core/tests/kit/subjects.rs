@@ -119,7 +119,7 @@ derived! {
     city City LwwRegister<bool>,
 }
 
-/// A resolver with none of the properties that a merge needs: order counts, and so does grouping.
+/// A resolver that is neither commutative nor associative, so it could not serve as a merge function.
 pub(crate) struct Entangled;
 
 impl Resolve<u8> for Entangled {

@@ -1,4 +1,5 @@
-//! Values against specifications that know neither dots nor deltas: with a writer for each copy, and with one for several.
+//! Compares values with specifications that use neither dots nor deltas. Each test runs with one writer per copy, and
+//! with one writer for several copies.
 
 use super::subjects::{Entangled, Profile};
 use crdt_core::laws::Broken;

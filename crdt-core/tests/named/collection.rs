@@ -1,4 +1,4 @@
-//! Tests when tombstones can be deleted.
+//! Tests when tombstones can be garbage-collected.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ enum What {
 struct Said {
     place: u8,
     what: What,
-    /// The stamp of its entry, if it has one. Of concurrent writes, the one with the highest stamp wins.
+    /// The timestamp of its entry, if it has one. Of concurrent writes, the one with the highest timestamp wins.
     stamp: Option<Stamp>,
     writer: usize,
     heard: BTreeSet<usize>,
@@ -148,8 +148,9 @@ struct World<T: Buried> {
 #[derive(Default, Debug)]
 struct Outcome {
     collected: u64,
-    /// The number of slots with a wrong value: `astray` during the run, `wrong` after everything has arrived.
+    /// The number of slots with a wrong value during the run.
     astray: usize,
+    /// The number of slots with a wrong value after everything has arrived.
     wrong: usize,
 }
 
@@ -263,7 +264,7 @@ impl<T: Buried> World<T> {
         }
     }
 
-    /// Removes everything, and collects it after all sites know. Nothing may be left.
+    /// Removes everything, and collects the tombstones when they are causally stable. No entry may be left.
     fn bury(&mut self, dice: &mut Dice) {
         (0..PLACES).for_each(|place| self.write(0, place, What::Remove));
         self.settle(dice);

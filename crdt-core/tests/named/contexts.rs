@@ -161,7 +161,7 @@ fn contexts_with_gaps_compare_as_sets() {
     }
 }
 
-/// Returns a delta of one entry whose context has all dots of some replicas up to 2^62.
+/// Returns a delta without entries whose context has all dots of `ids` replicas up to 2^62.
 fn claims(ids: u8) -> Delta<OrSet<u8>> {
     let mut bytes = vec![1, ids];
     (1..=ids).for_each(|id| bytes.extend(u128::from(id).to_be_bytes()));

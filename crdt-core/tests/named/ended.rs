@@ -6,12 +6,12 @@ use crdt_core::{Delta, Doc, Dot, OrSet, Replica, ReplicaId, Text};
 
 const STARTS: u64 = 400;
 
-/// The ids are in no order.
+/// Returns the replica of an incarnation, with a pseudo-random id.
 fn replica(start: u64) -> Replica {
     Replica::new(ReplicaId::from_u128(u128::from(start.wrapping_mul(0x9e37_79b9_7f4a_7c15))))
 }
 
-/// Each start replaces the element of the start before it, except that every 50th element stays.
+/// Each incarnation replaces the element of the previous one, except that every 50th element stays.
 fn history() -> (Doc<OrSet<u8>>, Vec<Delta<OrSet<u8>>>) {
     let mut doc = Doc::<OrSet<u8>>::default();
     let element = |start: u64| if start.is_multiple_of(50) { (start / 50) as u8 } else { 255 };

@@ -21,7 +21,7 @@ fn at_millis<T: Wire>(id: u128, millis: u64) -> Site<T> {
     site
 }
 
-/// Bug in other libraries: with equal stamps, each replica kept its own value.
+/// Bug in other libraries: with equal timestamps, each replica kept its local value.
 #[test]
 fn equal_stamps_show_one_value_everywhere() {
     every_order::<LwwRegister<u128>>(|mut a, mut b, mut c| {
@@ -160,8 +160,8 @@ fn an_older_write_that_a_removal_had_not_seen_shows_in_one_map_and_not_in_the_ot
     });
 }
 
-/// Wrong design: a merge reads the clock. It then refuses a future stamp on one replica and accepts it on
-/// another. Or it accepts the stamp, and the next local write silently loses against it.
+/// Wrong design: a merge reads the clock. It then rejects a future timestamp on one replica and accepts it on another.
+/// Or it accepts the timestamp, and the next local write silently loses against it.
 #[test]
 fn a_stamp_from_the_future_is_merged_at_once_and_written_over() {
     let year = 365 * 24 * 3_600_000;
@@ -180,8 +180,8 @@ fn a_stamp_from_the_future_is_merged_at_once_and_written_over() {
     }
 }
 
-/// Bugs in other libraries: the largest possible stamp froze the register, or the next stamp wrapped around
-/// to zero.
+/// Bugs in other libraries: the largest possible timestamp froze the register, or the next timestamp wrapped around to
+/// zero.
 #[test]
 fn a_write_over_the_last_stamp_of_all_shows() {
     for (first, second) in [(1, 2), (2, 1)] {
@@ -201,8 +201,8 @@ fn a_write_over_the_last_stamp_of_all_shows() {
     }
 }
 
-/// Stamps must increase if there are more writes per millisecond than the counter can hold, and if the clock
-/// goes back.
+/// Timestamps must increase if there are more writes per millisecond than the counter can hold, and if the clock goes
+/// back.
 #[test]
 fn stamps_increase_although_the_clock_steps_back() {
     struct Stepping(Vec<u64>);
@@ -225,8 +225,8 @@ fn stamps_increase_although_the_clock_steps_back() {
     assert_eq!(last.millis(), 3 * hour + 1, "the counter carried into the next millisecond");
 }
 
-/// In another library, users had to pass (time, id) as the stamp, but many passed only the time. Here, the
-/// stamp is no argument.
+/// In another library, users had to pass (time, id) as the timestamp, but many passed only the time. Here, the caller
+/// passes no timestamp.
 #[test]
 fn entries_contain_their_stamps() {
     #[derive(Crdt)]

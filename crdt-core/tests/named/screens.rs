@@ -1,5 +1,5 @@
-//! Edits from outdated screens, and edits while deltas are missing. Each must remove only the entries that
-//! the screen showed.
+//! Edits based on a stale view (`Observed`), and edits while deltas are missing. Each must remove only the entries that
+//! its view contained.
 
 use std::collections::BTreeSet;
 
@@ -79,12 +79,12 @@ impl Taking for OrMap<u8, MvRegister<u8>> {
     }
 }
 
-/// Sites that edit with their own view, and with earlier screens of any site.
+/// Sites that edit with their current view, and with earlier views of any site.
 struct World<T: Taking> {
     sites: Vec<Site<T>>,
     /// The writes that each site has received.
     heard: Vec<BTreeSet<usize>>,
-    /// Screens, with the writes that they had seen, live or removed.
+    /// Saved views, with the writes that they had seen, live or removed.
     screens: Vec<(Observed, BTreeSet<usize>)>,
     writes: Vec<Said>,
     sent: Vec<Delta<T>>,
@@ -193,8 +193,8 @@ impl<T: Taking> World<T> {
     }
 }
 
-/// A screen's context must match the screen exactly. With too many dots, an edit would remove entries that
-/// the user never saw. With too few, it would leave entries that the user removed.
+/// The context of a view must match its content exactly. With too many dots, an edit would remove entries that the user
+/// never saw. With too few, it would leave entries that the user removed.
 fn observed_edits_remove_only_the_entries_on_their_screen<T: Taking>() {
     let mut over_gaps = 0;
     for seed in 0..150 {

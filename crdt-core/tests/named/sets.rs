@@ -134,8 +134,8 @@ fn a_nested_removal_outlives_the_removal_of_its_parent() {
     });
 }
 
-/// Bugs in other libraries: additions that arrived out of order were dropped. The second key of a replica was
-/// refused, because its sequence number did not follow the last one of the entry.
+/// Bugs in other libraries: additions that arrived out of order were dropped. The second key of a replica was rejected,
+/// because its sequence number did not follow the last one of the entry.
 #[test]
 fn additions_by_one_replica_arrive_in_any_order() {
     let mut a = Site::<OrMap<u8, OrSet<u8>>>::new(1);

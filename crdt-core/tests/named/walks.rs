@@ -142,9 +142,9 @@ fn dead_dots_that_the_receiver_saw_come_last_and_at_once() {
     });
 }
 
-/// The receiver shows a value, and has a removal that lost to it. The donor has neither, but a newer write
-/// with a smaller stamp. If the old value were removed first, the old removal would win for a moment. It
-/// would hide a key that is present before and after the transfer.
+/// The receiver shows a value, and has a removal that lost to it. The donor has neither, but a newer write with a
+/// smaller timestamp. If the old value were removed first, the old removal would win for a moment. It would hide a key
+/// that is present before and after the transfer.
 #[test]
 fn removals_of_a_walk_arrive_together_and_uncover_no_hidden_entry() {
     every_order::<OrMap<u8, LwwMap<u8, u8>>>(|mut a, mut b, mut c| {
@@ -168,9 +168,9 @@ fn removals_of_a_walk_arrive_together_and_uncover_no_hidden_entry() {
     });
 }
 
-/// The receiver shows a key because of one value below it. The donor has removed this value with a later
-/// stamp, and has another value below the key. If the removal arrived in an earlier chunk than the other
-/// value, the key would disappear for a moment.
+/// The receiver shows a key because of one value below it. The donor has removed this value with a later timestamp, and
+/// has another value below the key. If the removal arrived in an earlier chunk than the other value, the key would
+/// disappear for a moment.
 #[test]
 fn a_removal_does_not_overtake_another_value_of_its_key() {
     every_order::<OrMap<u8, LwwMap<u8, u8>>>(|mut donor, mut other, mut receiver| {
@@ -187,8 +187,8 @@ fn a_removal_does_not_overtake_another_value_of_its_key() {
     });
 }
 
-/// Both sides have a ban. The receiver also has an insertion that the donor lacks. The donor has replaced the
-/// ban by a new one. If the old ban were removed first, the member would appear for a moment.
+/// Both sides have a remove-wins tombstone. The receiver also has an insertion that the donor lacks. The donor has
+/// replaced the tombstone by a new one. If the old one were removed first, the element would appear for a moment.
 #[test]
 fn a_ban_that_replaces_another_is_not_lifted_on_the_way() {
     every_order::<RwSet<u8>>(|mut donor, mut receiver, _| {
@@ -250,8 +250,8 @@ fn a_walk_fails_if_more_entries_die_than_it_may_keep() {
     assert_eq!(too_little.before_merge(&donor.doc, &six), Err(WalkOverflow));
 }
 
-/// A state transfer that is not told of a change cannot send the entries that this change removed. It still
-/// completes. The receiver then has the state from the start without these entries.
+/// Without a call of `before_merge`, a state transfer cannot send the entries that a change removed. It still
+/// completes. The receiver then has the initial state without these entries.
 #[test]
 fn a_walk_that_misses_a_change_omits_the_removed_entries() {
     let (mut donor, mut receiver) = (Site::<OrSet<u8>>::new(1), Site::<OrSet<u8>>::new(2));
@@ -281,7 +281,8 @@ fn a_loser_never_comes_without_its_winner() {
     });
 }
 
-/// The same must be true for a removal that dies on the donor before its turn, and is kept for the transfer.
+/// A removal must not overtake another value of its key, even if the donor has dropped it and keeps it only for the
+/// transfer.
 #[test]
 fn a_removal_that_was_kept_does_not_overtake_either() {
     every_order::<OrMap<u8, LwwMap<u8, u8>>>(|mut donor, mut other, mut receiver| {

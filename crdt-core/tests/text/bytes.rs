@@ -1,4 +1,4 @@
-//! Documents with texts as bytes.
+//! The encoding of documents with texts.
 
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Crdt, Delta, Doc, EwFlag, OrMap, PnCounter, Text};
@@ -38,7 +38,7 @@ fn load<T: Wire>(bytes: &[u8]) -> Doc<T> {
     Doc::decode(bytes, &Limits::default()).expect("what a build wrote, each build reads")
 }
 
-/// Notes of several people, with words at random places.
+/// Returns the notes of several writers, with words at random positions.
 fn notes(seed: u64) -> Doc<OrMap<u8, Note>> {
     let mut dice = Dice::new(seed);
     let mut people: Vec<_> = (1..=3).map(Person::<OrMap<u8, Note>>::new).collect();
@@ -119,8 +119,8 @@ fn a_text_takes_little_more_than_its_characters() {
     assert!((1.0..1.25).contains(&ratio), "{ratio}");
 }
 
-/// No byte of a document can be changed so that it is read as something with other bytes. Entries that are not in a
-/// text may have any order.
+/// The encoding of a text is canonical: if corrupted bytes decode, they encode to the same bytes again. Only entries
+/// outside a text may have any order.
 #[test]
 fn a_changed_text_is_refused_or_has_one_form() {
     let mut people = [Person::<Text>::new(1), Person::<Text>::new(2)];

@@ -1,4 +1,4 @@
-//! Ordinary data takes about its own size, in version 6 of the format.
+//! In format version 6, the encoding of ordinary data is about as large as the data itself.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use crdt_core::codec::{DecodeError, Limits, Wire, stem_of};
@@ -106,7 +106,7 @@ fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
     assert!(last.len() - stem_of(&last).unwrap()[0].len() < 50, "the stem is all that grows");
 }
 
-/// Returns the largest of the last updates. The writer starts again after each `session` of them.
+/// Returns the size of the largest of the last 100 updates. The writer restarts after every `session` updates.
 fn last_update<T: Wire>(
     doc: &mut Doc<T>,
     session: usize,

@@ -1,4 +1,4 @@
-//! Concurrent text of two writers at one place does not mix.
+//! Concurrent insertions of two writers at one position do not interleave.
 
 use crdt_core::Text;
 
@@ -103,7 +103,7 @@ fn text_from_before_and_after_a_restart_stays_together() {
     }
 }
 
-/// Each writes a block at one place, moving about and correcting in it.
+/// Each writer types a block at the same position, with random insertions and deletions inside it.
 #[test]
 fn blocks_with_corrections_stay_apart() {
     for seed in 1..=2_000 {
@@ -138,8 +138,8 @@ fn blocks_with_corrections_stay_apart() {
     }
 }
 
-/// Where many have continued each other's text, paths are kept short. Then the text of another writer can
-/// come between the text from before and after a restart. This is rare.
+/// If many writers have continued each other's text, paths are kept short. In rare cases, the text of another writer
+/// can then come between the text from before and after a restart.
 #[test]
 fn words_stay_whole_after_many_writers() {
     let (mut torn, all) = (0, 400);

@@ -49,12 +49,12 @@ fn an_item_that_two_move_is_there_once() {
         let conflicts = doc.find_conflicts();
         assert_eq!((conflicts.len(), conflicts[0].others.len()), (1, 1));
         assert_eq!(conflicts[0].shown.1.item(conflicts[0].shown.0), milk);
-        // Of equal stamps, the larger dot decides.
+        // With equal timestamps, the larger dot decides.
         assert_eq!(
             titles(doc),
             if one > other { ["eggs", "bread", "milk"] } else { ["eggs", "milk", "bread"] }
         );
-        // One more move settles it.
+        // One more move resolves the conflict.
         let _ = people[0].edit(|list| list.move_to(list.index_of(milk).expect("milk is in"), 0));
         assert!(people[0].doc.find_conflicts().is_empty());
         assert_eq!(titles(&people[0].doc), ["milk", "eggs", "bread"]);
@@ -133,7 +133,7 @@ fn assert_changes<V>(before: &List<V>, after: &List<V>) {
     assert_eq!(changes.is_empty(), before.ids().eq(after.ids()));
 }
 
-/// Items that carry their own number, in an edit each and many in one, against a `Vec`.
+/// Compares a list of unique numbers with a `Vec`, with one or several operations per update.
 #[test]
 fn a_list_reads_like_a_vec() {
     for seed in 1..=crate::size::scaled(300) {
@@ -285,7 +285,7 @@ enum OldStatus {
     Open,
 }
 
-/// A program that is older than a value keeps the item, its place and the value.
+/// An older build that cannot decode a value keeps the item, its position and the value.
 #[test]
 fn an_item_with_a_value_that_this_build_cannot_read_stays() {
     let mut ann = Person::<List<LwwRegister<Status>>>::new(1);

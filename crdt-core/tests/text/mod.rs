@@ -11,7 +11,7 @@ mod near_misses;
 use crdt_core::codec::Wire;
 use crdt_core::{Crdt, Doc, Replica, ReplicaId, Text};
 
-/// Numbers that look random, the same in each run.
+/// A seeded random number generator (xorshift*).
 struct Dice(u64);
 
 impl Dice {

@@ -1,4 +1,4 @@
-//! Designs that are nearly right fail here: each test names the one that it is for.
+//! Tests that fail for plausible but wrong designs. The comment on each test names the design that it rules out.
 
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Delta, Doc, EwFlag, List, LwwRegister, OrMap, Text};
@@ -12,7 +12,7 @@ fn write(person: &mut Person<Text>, steps: &[(usize, &str)]) {
     }
 }
 
-/// For branches that stand after their left neighbour: `casr`.
+/// If a branch sorted directly after its left neighbour, the result would be `casr`.
 #[test]
 fn text_at_the_end_comes_after_a_correction_of_the_end() {
     let mut ann = Person::<Text>::new(1);
@@ -127,7 +127,7 @@ fn a_word_that_arrives_late_surrounds_the_text_inserted_into_it() {
     assert_eq!(cat.doc.to_string(), "hello");
 }
 
-/// For paths that are sent once, with the first character there.
+/// Rules out sending a path only once, with its first character.
 #[test]
 fn a_place_is_known_though_all_that_it_was_named_by_is_gone() {
     let (mut ann, mut bob) = (Person::<Text>::new(1), Person::<Text>::new(2));
@@ -136,7 +136,7 @@ fn a_place_is_known_though_all_that_it_was_named_by_is_gone() {
     let second = bob.edit(|text| text.insert(2, "y"));
     let removal = bob.edit(|text| text.remove(1..2));
     let mut cat = ann.copy(3);
-    // A group says of `x` only that it is gone.
+    // The merged delta has only the removed dot of `x`, and not its path.
     let mut group = first;
     group.merge(removal);
     cat.doc.merge(group);
@@ -148,7 +148,7 @@ fn a_place_is_known_though_all_that_it_was_named_by_is_gone() {
     assert_eq!(ann.doc.to_string(), "y");
 }
 
-/// For keys that count the characters that are there: two would have one position.
+/// If keys counted the live characters, two characters could get the same position.
 #[test]
 fn a_position_is_never_used_again() {
     let mut ann = Person::<Text>::new(1);
@@ -163,8 +163,7 @@ fn a_position_is_never_used_again() {
     assert_eq!(bob.to_string(), "abd");
 }
 
-/// For a branch for each correction, and for a child branch for each change of author: paths would grow with the
-/// history.
+/// With a branch per correction, or a child branch per change of author, paths would grow with the history.
 #[test]
 fn entries_stay_small_in_a_text_with_a_long_history() {
     for writers in [1, 2, 5] {
@@ -188,8 +187,8 @@ fn entries_stay_small_in_a_text_with_a_long_history() {
     }
 }
 
-/// For edits that look at one number of a longer text only, and for those that trust a delta to come from an editor
-/// like theirs.
+/// Rules out editors that check only one key of a longer insertion, or that assume that every delta comes from an
+/// honest editor.
 #[test]
 fn an_edit_beside_forged_positions_reads_the_same_everywhere() {
     let mut ann = Person::<Text>::new(1);
@@ -212,7 +211,7 @@ fn an_edit_beside_forged_positions_reads_the_same_everywhere() {
     }
 }
 
-/// For a hint about removals that reaches the bytes.
+/// The local hint about removals must not affect the encoding.
 #[test]
 fn equal_states_have_equal_bytes_after_a_removal() {
     let (mut ann, mut bob) = (Person::<Text>::new(1), Person::<Text>::new(2));
@@ -251,8 +250,8 @@ fn items(list: &List<LwwRegister<String>>) -> Vec<&str> {
     list.iter().map(|item| item.get().map_or("", String::as_str)).collect()
 }
 
-/// If a move superseded the insertion, an item without content would disappear. If any place kept an item, one that
-/// is removed during a move would stay without content.
+/// If a move superseded the insertion, an item without content would disappear. If a move alone kept an item alive, a
+/// concurrently removed item would stay without content.
 #[test]
 fn a_moved_item_is_there_until_somebody_removes_it() {
     let mut flags = Person::<List<EwFlag>>::new(1);

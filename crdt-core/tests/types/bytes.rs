@@ -1,4 +1,4 @@
-//! The bytes of structs, of maps in structs, and of a handwritten type that contains others.
+//! The encoding of structs, of maps in structs, and of a handwritten type that contains others.
 
 use std::fmt::Debug;
 
@@ -7,7 +7,7 @@ use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Wire, Writer};
 use crdt_core::view::{At, LocalDot, Look, Tx};
 use crdt_core::{Crdt, Delta, Doc, LwwRegister, OrMap, OrSet, Replica, ReplicaId};
 
-/// The value of another type. Each entry is followed by a field and one byte.
+/// Wraps another type. In the encoding, each entry is followed by a field and one byte.
 #[derive(Default, Debug)]
 struct Sealed<V>(V);
 

@@ -85,7 +85,7 @@ fn stable_tombstones_are_deleted_together_with_the_values_that_they_hide() {
     let _ = here.update(&mut a, |map| map.insert("k".to_owned(), 1));
     let theirs = there.update(&mut b, |map| map.insert("k".to_owned(), 2));
     let _ = here.update(&mut a, |map| map.remove("k"));
-    // The removal has the larger stamp, so it shows, and the insertion has lost.
+    // The removal has the larger timestamp, so it wins over the insertion.
     here.merge(theirs);
     assert!(!here.contains_key("k"));
     assert_eq!(here.live_len(), 2);

@@ -1,4 +1,4 @@
-//! Edits based on the data that a screen showed.
+//! Edits based on an earlier view of the document (`Observed`).
 
 use crdt_core::{BoundedCounter, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RwSet};
 
@@ -134,7 +134,7 @@ fn a_stale_screen_lists_the_keys_that_it_showed_and_no_others() {
     let _ = here.update(&mut me, |map| map.extend([(SHOWN, 1), (GONE, 1)]));
     let _ = here.update(&mut me, |map| map.remove(&GONE));
     let screen = here.observe();
-    // The concurrent writes of the other replica have later stamps: a removal of one key, and a value for the
+    // The concurrent writes of the other replica have later timestamps: a removal of one key, and a value for the
     // other.
     (2..5).for_each(|n| _ = there.update(&mut other, |map| map.extend([(SHOWN, n), (GONE, n)])));
     let _ = there.update(&mut other, |map| map.remove(&SHOWN));
@@ -177,7 +177,7 @@ fn an_increment_by_the_screen_of_another_brings_back_none_that_were_taken() {
     let mut there = here.clone();
     let _ = here.update(&mut me, |counter| counter.add(7));
     let _ = there.update(&mut other, |counter| counter.reset());
-    // The screen shows the removal, but has not received the increment by seven yet.
+    // The view includes the reset, but not yet the increment by seven.
     let screen = there.observe();
     here.merge_from(&there);
     assert_eq!(here.value(), 7);

@@ -15,7 +15,7 @@ impl Resolve<String> for Longest {
     }
 }
 
-/// Two replicas make one edit each at the same time, and the first one receives the other's edit.
+/// Merges the concurrent edits of two replicas, and returns the value as JSON.
 fn both<T: Crdt + Serialize>(one: impl FnOnce(T::Editor<'_>), other: impl FnOnce(T::Editor<'_>)) -> String {
     let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
     let (mut here, mut there) = (Doc::<T>::default(), Doc::<T>::default());

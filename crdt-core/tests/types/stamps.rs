@@ -17,7 +17,7 @@ impl Clock for Counted {
     }
 }
 
-/// Returns the number of clock reads of an edit, and whether its entries have stamps.
+/// Returns the number of clock reads of an edit, and whether its entries have timestamps.
 fn asks<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> (u64, bool) {
     let readings = Arc::new(AtomicU64::new(0));
     let mut me = Replica::with_clock(ReplicaId::from_u128(1), Counted(Arc::clone(&readings)));

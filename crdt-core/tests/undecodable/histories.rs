@@ -147,7 +147,7 @@ impl World {
 
     fn remove(&mut self, nesting: u8, field: u8, way: u8) {
         if [MAP_KEYS, MAP_VALUES].contains(&field) && way == 0 {
-            // The tombstone of a stale screen hides later values by its timestamp, which the oracle does not model.
+            // The tombstone from a stale view hides later values by its timestamp, which the oracle does not model.
             self.deliver(true);
         }
         let edit = |root: RootEditor<'_, u8>| remove(&root, nesting, field);

@@ -1,4 +1,4 @@
-//! One writer: every undo and redo leads to a value that was there.
+//! One writer: every undo and redo restores an earlier value.
 
 use crdt_core::{Doc, UndoLog};
 
@@ -19,7 +19,7 @@ fn a_lone_writer_goes_back_and_forth_through_all_values() {
     for seed in 0..crate::size::scaled(60) {
         let (mut dice, mut me) = (Dice(seed), replica(1));
         let mut doc = Doc::<Desk>::default();
-        // Some data is there before.
+        // Initial data from another replica, which the log does not record.
         let _ = doc.update(&mut replica(2), |desk| (0..5).for_each(|_| edit(&mut dice, &desk, 0)));
         let mut undo = UndoLog::default();
         let mut values = vec![shown(&doc)];

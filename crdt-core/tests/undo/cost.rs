@@ -1,4 +1,4 @@
-//! The cost of an undo follows the size of its step.
+//! The cost of an undo is proportional to the size of its step.
 
 use crdt_core::{Doc, List, LwwRegister, Text, UndoLog};
 

@@ -1,4 +1,4 @@
-//! Random histories in all ways, with joined steps, restarts and freed tombstones.
+//! Random histories for each undo API, with joined steps, restarts and garbage collection.
 //!
 //! The variable `UNDO_HISTORIES` sets the number of histories of each test.
 #![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
@@ -12,7 +12,8 @@ use super::subjects::{Office, Pen, Subject, Wrapped};
 use super::ways::{Calls, User, WAYS, Way};
 use super::{Dice, replica_at};
 
-/// Plays the turns with these numbers, and tells the story. Each turn has its own dice, so a history can be shortened.
+/// Runs the turns with these numbers, and records a trace. Each turn has its own generator, so a failing history can be
+/// shrunk.
 type Play = fn(u64, &[u64], &mut Vec<String>) -> Result<(), String>;
 
 /// The character before the first one that a writer marks its values with. Each turn has 100, and each writer 10,000.
@@ -24,7 +25,7 @@ pub(super) fn dice(seed: u64, turn: u64) -> Dice {
     dice
 }
 
-/// Plays histories of this many turns. Prints the shortest stories of those that fail.
+/// Runs histories of this many turns. Shrinks the first five that fail, and prints their traces.
 pub(super) fn check(play: Play, turns: u64, histories: u64) {
     let histories = std::env::var("UNDO_HISTORIES").map_or(histories, |count| count.parse().unwrap());
     let all: Vec<u64> = (0..turns).collect();
@@ -99,7 +100,7 @@ fn alone<T: Subject>(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Resul
     for &turn in turns {
         let (mut dice, before) = (dice(seed, turn), user.engine.doc.shown());
         match dice.below(20) {
-            // Some data is there before.
+            // Initial data from another replica, which the log does not record.
             0..=9 if turn < 2 => {
                 let mut other = replica_at(200 + u128::from(turn), 900);
                 let delta =

@@ -22,7 +22,7 @@ use crdt_core::{
 
 use crate::support::replica;
 
-/// A value of every type that can take back all its changes.
+/// A field of every type whose changes can all be undone.
 #[derive(Clone, Crdt, Debug)]
 struct Desk {
     #[crdt(tag = 1)]
@@ -56,7 +56,7 @@ struct Card {
     votes: PnCounter,
 }
 
-/// Returns a replica whose clock stands at this time.
+/// Returns a replica whose clock is fixed at this time.
 fn replica_at(id: u128, millis: u64) -> Replica {
     struct Fixed(u64);
 
@@ -69,7 +69,7 @@ fn replica_at(id: u128, millis: u64) -> Replica {
     Replica::with_clock(ReplicaId::from_u128(id), Fixed(millis))
 }
 
-/// Numbers that look random, the same in each run.
+/// A seeded linear congruential generator.
 pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
@@ -79,7 +79,7 @@ impl Dice {
     }
 }
 
-/// Makes a random change. The writer's letters and numbers are those of `sign`: 0 or 1.
+/// Makes a random change. Writer 0 uses lowercase letters and even numbers, writer 1 uppercase letters and odd numbers.
 fn edit(dice: &mut Dice, desk: &DeskEditor<'_>, sign: u8) {
     let value = 2 * dice.below(4) as u8 + sign;
     match dice.below(17) {
@@ -117,7 +117,7 @@ fn edit(dice: &mut Dice, desk: &DeskEditor<'_>, sign: u8) {
     }
 }
 
-/// Inserts, replaces or removes a few letters: small ones for sign 0.
+/// Inserts, replaces or removes a few letters, in lowercase for writer 0.
 fn write(dice: &mut Dice, text: &crdt_core::TextEditor<'_>, sign: u8) {
     let at = dice.below(text.len() + 1);
     let to = text.len().min(at + dice.below(4));

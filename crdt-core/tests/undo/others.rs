@@ -16,7 +16,7 @@ fn numbers_of_others(doc: &Json, writer: usize) -> BTreeSet<usize> {
     numbers.filter(|number| number % 10 != writer).collect()
 }
 
-/// Writes or removes a random place.
+/// Writes or removes the value at a random path.
 fn edit(doc: JsonEditor<'_>, dice: &mut Dice, number: usize) -> Result<(), Error> {
     let is_list = doc.get("q").is_some_and(|value| value.kind() == Some(Kind::List));
     let inner = if is_list { ["/q/0", "/q/-"] } else { ["/q/a", "/q/b"] };

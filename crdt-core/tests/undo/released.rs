@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{Dice, replica};
 
-/// An engine with its own way to write.
+/// An engine that stages and merges its edits itself.
 struct Writer {
     doc: Doc<Json>,
     me: Replica,

@@ -42,7 +42,7 @@ struct Note {
     tags: List<LwwRegister<char>>,
 }
 
-/// Makes random edits. Each written character is new, and its number tells its writer.
+/// Makes random edits. Each written character is unique, and its code point identifies its writer.
 struct Pen {
     dice: Dice,
     writer: usize,
@@ -166,9 +166,9 @@ struct User {
     log: UndoLog<Board>,
     /// The containers that this copy has ever shown.
     known: BTreeSet<String>,
-    /// The containers that an own change or undo has made disappear.
+    /// The containers that a local change or undo has removed.
     removed: BTreeSet<String>,
-    /// The characters that an own edit or redo has made appear. They can be hidden edits of others.
+    /// The characters that a local edit or redo has made visible. They can be hidden edits of others.
     revealed: BTreeSet<char>,
 }
 
@@ -260,7 +260,7 @@ impl History {
         self.write("redo", |log, doc, me, _| log.redo(doc, me))
     }
 
-    /// Makes an own change. Returns whether it wrote something.
+    /// Makes a local change. Returns whether it wrote something.
     fn write(
         &mut self,
         name: &str,
@@ -304,7 +304,7 @@ impl History {
     }
 }
 
-/// Returns the values at places with a conflict. An undo of the winner may show the other value there.
+/// Returns the values at paths with a conflict. An undo of the winner may show the other value there.
 fn contested(node: &Json) -> String {
     if !node.others().is_empty() {
         return serde_json::to_string(node).unwrap();

@@ -11,15 +11,15 @@ use serde_json::json;
 
 use super::{Desk, Dice, write};
 
-/// Chooses edits.
+/// Makes random edits.
 pub(super) struct Pen {
     pub(super) dice: Dice,
-    /// The next character, if each written string is to be a new one. Otherwise few values repeat.
+    /// The code point of the last written string, if each string must be unique. With `None`, a few values repeat.
     pub(super) mark: Option<u32>,
 }
 
 pub(super) trait Subject: Wire {
-    /// Makes a random edit. `part` is the same in a whole history, so that its edits meet.
+    /// Makes a random edit. `part` is constant within a history, so that its edits affect the same field.
     fn change(pen: &mut Pen, editor: &Self::Editor<'_>, part: u64);
 
     fn shown(&self) -> serde_json::Value;
@@ -121,7 +121,7 @@ impl Subject for Json {
     }
 }
 
-/// All types that can take back their changes.
+/// All types that support undo.
 #[derive(Crdt)]
 pub(super) struct Office {
     desk: Desk,

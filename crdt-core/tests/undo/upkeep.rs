@@ -1,4 +1,4 @@
-//! Undo after tombstones were freed, in joined steps, and on an older build.
+//! Undo after garbage collection, in joined steps, and on an older build.
 #![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
 
 use crdt_core::codec::{Limits, Wire};

@@ -8,7 +8,7 @@ use crdt_core::{Delta, Doc, Replica, UndoLog, UndoStep};
 
 use super::replica_at;
 
-/// The calls that undo and redo.
+/// The pair of methods that undo and redo.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Calls {
     Undo,
@@ -16,7 +16,7 @@ pub(super) enum Calls {
     UndoBy,
 }
 
-/// How a program records its steps and takes them back.
+/// The API through which a program records and undoes its steps.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Way {
     /// `UndoLog::update` and `UndoLog::undo`.
@@ -37,7 +37,7 @@ pub(super) const WAYS: [Way; 7] = [
     Way::Unobserved(Calls::UndoBy),
 ];
 
-/// A document with its own way to write.
+/// A document whose edits are staged and merged outside the undo log.
 pub(super) struct Engine<T: Wire> {
     pub(super) doc: Doc<T>,
     pub(super) me: Replica,
@@ -60,7 +60,7 @@ impl<T: Wire> Engine<T> {
         Ok(step)
     }
 
-    /// Merges an own update.
+    /// Merges a local update.
     pub(super) fn merge(&mut self, delta: Delta<T>) {
         self.doc.merge(delta.clone());
         self.sent.push(delta);
@@ -90,7 +90,7 @@ impl<T: Wire> User<T> {
         !engine.sent.last().unwrap().entries().is_empty() || engine.doc.live_len() != live
     }
 
-    /// Undoes or redoes. Returns whether there was something to take back.
+    /// Undoes or redoes. Returns whether there was a step to apply.
     pub(super) fn turn(&mut self, is_undo: bool) -> bool {
         let Self { engine, log } = self;
         let calls =
@@ -107,7 +107,7 @@ impl<T: Wire> User<T> {
         }
     }
 
-    /// Returns whether the log predicts that [`turn`](Self::turn) takes something back.
+    /// Returns whether the log predicts that [`undo_or_redo`](Self::undo_or_redo) has an effect.
     pub(super) fn would_turn(&self, is_undo: bool) -> bool {
         let would = if is_undo { UndoLog::would_undo } else { UndoLog::would_redo };
         would(&self.log, &self.engine.doc, self.engine.me.id())
@@ -120,7 +120,7 @@ impl<T: Wire> User<T> {
         self.engine.me = replica_at(id, millis);
     }
 
-    /// Frees tombstones: all of them, or those that a node frees.
+    /// Garbage-collects tombstones: all of them, or only those that a node collects.
     pub(super) fn collect(&mut self, is_all: bool) {
         let (doc, stable) = (&self.engine.doc, self.engine.doc.context());
         let freed = if is_all {

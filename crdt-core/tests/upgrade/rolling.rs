@@ -71,7 +71,8 @@ fn upgrade<N: Wire + Debug, O: Wire + Debug>(
     let removal = new.update(&mut a, remove);
     assert!(removal.dead().len() >= count as u64);
     let before: Doc<O> = load(&old);
-    // Some removals write an entry under the key themselves: a ban, or the removed amount of a counter.
+    // Some removals write an entry under the key themselves: a remove-wins tombstone, or the removed amount of a
+    // counter.
     let left = pass::<N, O>(&removal).unreadable_len();
     old.merge(pass(&removal));
     assert_eq!((old.unreadable_len(), old.fingerprint()), (left, new.fingerprint()));

@@ -1,5 +1,5 @@
 //! The cost of hostile bytes and large states for texts and lists. A counting allocator measures the memory.
-//! The growth of the time shows its order.
+//! Timings at several sizes check the time complexity.
 
 mod paths;
 pub(crate) mod samples;

@@ -1,4 +1,4 @@
-//! Long paths, many entries at one place, and short texts.
+//! Long paths, many entries at one position, and short texts.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn characters_that_are_not_there_cost_nothing() {
     }
 }
 
-/// Many entries cost their number, not its square.
+/// The cost must be linear in the number of entries, not quadratic.
 #[test]
 fn entries_at_one_place_cost_their_number() {
     let text = |size: usize| delta_of(&vec![vec![9, 1, 2, 3, 4, 0, b'a']; size]);

@@ -16,7 +16,7 @@ pub(crate) struct Note {
     done: EwFlag,
 }
 
-/// The last entry that two edits make by different replicas, as if it were the first of replica 7.
+/// Applies `first` as replica 1, then returns the delta of `edit`, which is the first write of replica 7.
 fn second<T: Wire>(first: impl FnOnce(T::Editor<'_>), edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
     let mut doc = Doc::<T>::default();
     let _ = doc.update(&mut Replica::new(ReplicaId::from_u128(1)), first);

@@ -1,4 +1,4 @@
-//! A document with each type and nesting, and the value that a set of writes must give in each place.
+//! A document with each type and nesting, and the value that a set of writes must give for each target.
 
 use std::borrow::Borrow;
 
@@ -46,6 +46,7 @@ impl Resolve<u8> for Least {
     }
 }
 
+/// The part of the document that a write changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Place {
     Nested(Home, Field),
@@ -140,7 +141,7 @@ impl Place {
         }
     }
 
-    /// Removes the content, or returns false if the place has no plain removal.
+    /// Removes the content, or returns false if the target has no plain removal.
     pub(super) fn remove(self, root: &RootEditor<'_>) -> bool {
         match self {
             Self::Nested(Home::Map, _) => _ = root.map.remove(&0),
@@ -157,7 +158,7 @@ impl Place {
         true
     }
 
-    /// Returns whether a removal here removes the writes to another place.
+    /// Returns whether a removal of this target also removes the writes to `other`.
     pub(super) fn removes(self, other: Self) -> bool {
         match (self, other) {
             (Self::Nested(home, _), Self::Nested(other, _)) => home == other,

@@ -20,7 +20,7 @@ const MAX_STEPS: usize = 64;
 /// Runs the history that these bytes describe, and panics if a copy shows a wrong value.
 pub(crate) fn run(bytes: &[u8]) {
     let Some((&[first, second], steps)) = bytes.split_first_chunk() else { return };
-    // With only two places, edits often meet.
+    // With only two targets, edits often conflict.
     let mut world = World::new([first, second].map(Place::from_byte));
     for [what, operand] in steps.as_chunks().0.iter().take(MAX_STEPS) {
         world.perform(*what, *operand);
@@ -35,7 +35,7 @@ struct World {
     /// The first writer edits all copies. The second one is another device, which has only the last copy.
     writers: [Replica; 2],
     copies: [(Doc<Root>, Known); COPIES],
-    /// The place of each write.
+    /// The target of each write.
     writes: Vec<Place>,
 }
 
@@ -46,7 +46,7 @@ struct Known {
     removed: u128,
 }
 
-/// Both writers share this time, so the write with the larger number has the later stamp.
+/// Both writers share this clock, so the write with the larger number has the later timestamp.
 struct Ticking(Arc<AtomicU64>);
 
 impl Clock for Ticking {
