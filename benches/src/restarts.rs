@@ -1,7 +1,8 @@
-//! A pod that restarts and writes every ten seconds, beside two nodes that stay.
+//! A pod that restarts and writes every ten seconds, alongside two long-lived nodes.
 //!
-//! A start reads every replica id in the store, so a month of whole starts would take hours. The last start of each day is
-//! whole. The others only add their record to the store of the pod, as a start does that crashes before it has a link.
+//! Recovery reads every replica id in the store, so a month of full restarts would take hours. Only the last restart of
+//! each day runs in full. The others only add their record to the pod's store, like an incarnation that crashes before
+//! it connects.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use crate::Failure;
 
 type Map = LwwMap<u64, String>;
 
-/// The starts of the pod on one day.
+/// The number of pod restarts per day.
 pub const STARTS: u64 = 8_640;
 /// The pod overwrites this many keys in turn.
 const KEYS: u64 = 10;
@@ -27,9 +28,9 @@ pub struct Cost {
     pub document: usize,
     /// The bytes of a stored state.
     pub stored: usize,
-    /// The bytes in both directions, when the pod is linked again after one more start.
+    /// The bytes in both directions, when the pod reconnects after one more restart.
     pub link: usize,
-    /// The time of a start from a stored state.
+    /// The time to recover from a stored state.
     pub start: Duration,
     /// The time of a write, with a check of its token, while the token of the write before it is in use.
     pub write: Duration,
@@ -44,7 +45,7 @@ struct Node {
 #[derive(Default)]
 struct World {
     now: Now,
-    /// Counts starts and links.
+    /// A counter that gives each incarnation its seed and each link its id.
     serial: u64,
     writes: u64,
 }
@@ -52,7 +53,7 @@ struct World {
 /// Lets the pod restart for some days. Then a new node joins.
 ///
 /// # Errors
-/// If a node refuses a frame or its own store, or shows a wrong value.
+/// If a node rejects a frame or its own store, or shows a wrong value.
 pub fn run(days: u64) -> Result<Cost, Failure> {
     let mut world = World::default();
     let mut pod = world.start(Stored::default())?;
@@ -118,13 +119,13 @@ impl World {
         Ok(())
     }
 
-    /// Adds the records of all starts of one day to the store, except for the last one.
+    /// Adds the records of one day's incarnations to the store, except for the last one.
     fn crash_often(&mut self, pod: &mut Node) -> Result<(), Failure> {
         let mut doc: Doc<Map> = pod.engine.doc().clone();
         let last = pod.disk.records.last().ok_or("the last write is not in the store")?.index;
         for index in last + 1..last + STARTS {
             let (key, value) = self.next_write();
-            // An odd factor gives each write another id, in no order.
+            // An odd factor gives each write a distinct, scattered id.
             let id =
                 ReplicaId::from_u128(u128::from(self.writes).wrapping_mul(0x9e37_79b9_7f4a_7c15 << 64 | 1));
             let bytes = doc.update(&mut Replica::new(id), |map| map.insert(key, value)).encode()?;

@@ -1,5 +1,5 @@
-//! Shared code of the programs in this package: their document, one-line errors, and nodes that write without
-//! a pause while a test causes failures.
+//! Shared code of the programs in this package: their document, one-line errors, and nodes that write continuously
+//! while a test injects faults.
 
 pub mod cli;
 pub mod faults;

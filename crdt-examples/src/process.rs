@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 /// The longest line that either side accepts. The state in the largest run of the demo takes 2 MB.
 const MAX_LINE: u64 = 256 << 20;
 
-/// A running program. It ends with this value at the latest.
+/// A running child process. Dropping this value kills it.
 pub struct Process {
     child: Child,
     input: ChildStdin,
@@ -138,7 +138,7 @@ pub fn write_message(to: &mut impl Write, message: &impl Serialize) -> io::Resul
     to.flush()
 }
 
-/// A kill can cut the last line. An incomplete line does not count.
+/// Parses lines up to the first invalid one, because a kill can truncate the last line.
 fn messages<T: DeserializeOwned>(lines: impl Iterator<Item = io::Result<String>>) -> impl Iterator<Item = T> {
     lines.map_while(|line| serde_json::from_str(&line.ok()?).ok())
 }

@@ -114,7 +114,7 @@ pub struct View {
     pub likes: i128,
     /// The carts that are not empty.
     pub carts: BTreeMap<String, BTreeSet<String>>,
-    /// The values of each field. The first one shows, and the others lost against it.
+    /// The siblings of each field, with the winning value first.
     pub profile: BTreeMap<String, Vec<String>>,
     /// The open orders.
     pub orders: BTreeSet<u64>,

@@ -1,4 +1,4 @@
-//! Tests in network namespaces: the program `network-test` as its users run it, and the search for peers.
+//! Tests in network namespaces: the program `network-test` as its users run it, and peer discovery.
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crdt_core::OrSet;
 use crdt_sync::{Identity, Node};
 
-/// Whether a bridge and a wire can be made in a namespace, with these options of `unshare`.
+/// Returns whether a bridge and a veth pair can be created in a namespace, with these options of `unshare`.
 fn can_make(options: &[&str]) -> bool {
     let make = "ip link add name bridge type bridge && ip link add name one type veth peer name other && nsenter --version";
     let mut command = Command::new("unshare");
@@ -14,7 +14,7 @@ fn can_make(options: &[&str]) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
 
-/// Where there can be no hosts, the command has to say so; wherever there can, all scenes have to hold.
+/// If network namespaces are unavailable, the program must report that. Otherwise all scenarios must pass.
 #[test]
 fn no_acknowledged_write_is_lost_in_a_real_network() {
     let Output { status, stdout, stderr } =
@@ -50,7 +50,7 @@ fn nodes_on_one_lan_find_each_other() {
         return tokio::runtime::Runtime::new().expect("a runtime").block_on(play_host(&host));
     }
     let ways = [&[][..], &["--user", "--map-root-user"]];
-    // The other test checks that such a machine is told.
+    // Skip if namespaces are unavailable. The test above checks the error for such a machine.
     let Some(options) = ways.into_iter().find(|options| can_make(options)) else { return };
     let program = std::env::current_exe().expect("this program");
     let played =
@@ -78,7 +78,7 @@ async fn play_host(host: &str) {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), met).await.expect("no node was found");
-    // The others may still search.
+    // Keep running, because the other nodes may still be discovering peers.
     tokio::time::sleep(Duration::from_secs(if is_stranger { 1 } else { 8 })).await;
     assert_eq!(names(), if is_stranger { vec!["3"] } else { vec!["1", "2"] });
     node.shutdown().await;

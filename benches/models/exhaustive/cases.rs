@@ -8,7 +8,7 @@ use crate::protocol::{Bounds, Edit, Store};
 use crate::search::{Counterexample, Explored};
 use crate::{merge, protocol};
 
-/// One search. It prints as its bounds.
+/// One bounded search. `Display` prints its bounds.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     /// The name for the command line. The tests run the cases whose names begin with `small`.

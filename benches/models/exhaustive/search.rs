@@ -21,7 +21,7 @@ pub(crate) trait Model {
     fn describe(&self, state: &Self::State, step: Self::Step) -> String;
 }
 
-/// The size of a complete search without a finding.
+/// The size of a complete search that found no counterexample.
 #[derive(Clone, Debug)]
 pub struct Explored {
     /// The number of distinct states.

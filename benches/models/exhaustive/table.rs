@@ -1,4 +1,4 @@
-//! Numbers for values.
+//! An interning table.
 
 use std::hash::{BuildHasher, Hash};
 use std::ops::Index;
@@ -7,7 +7,8 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-/// Gives each distinct value a number, from 0 on. It compares whole values, so a collision of hashes merges nothing.
+/// Assigns each distinct value an id, starting at 0. Whole values are compared, so a hash collision cannot merge two of
+/// them.
 pub(crate) struct Table<T> {
     values: Vec<T>,
     numbers: HashTable<u32>,

@@ -1,4 +1,4 @@
-//! Virtual time.
+//! An event queue in virtual time.
 
 use std::collections::BTreeMap;
 

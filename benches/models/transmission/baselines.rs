@@ -103,7 +103,7 @@ impl<'a> Node<'a> {
         self.matrix[self.index][update.node] = update.version;
     }
 
-    /// Returns the answer, if there is one.
+    /// Handles a message. Returns the response, if there is one.
     fn receive(&mut self, baseline: Baseline, from: usize, message: Message<'a>) -> Option<Message<'a>> {
         match message {
             Message::State(state) => join(&mut self.state, &state),

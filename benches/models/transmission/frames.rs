@@ -67,7 +67,7 @@ impl Traffic {
         Ok(from.finish()?)
     }
 
-    /// Counts the names of overtaken updates, and the frame of updates behind them.
+    /// Counts the ids of overtaken updates, and the update frame that follows them.
     fn count_after(&mut self, mut from: Reader<'_>) -> Result<(), Failure> {
         for _ in 0..from.number()? {
             let is_short = from.number()? & 1 == 1;
@@ -111,7 +111,7 @@ impl Traffic {
         }
     }
 
-    /// Returns the index of the writer that a head names.
+    /// Returns the index of the writer that an update header refers to.
     fn writer(
         &self,
         name: u64,
@@ -138,7 +138,7 @@ const DIGEST: u8 = 16;
 const NEWS: u8 = 21;
 const AFTER: u8 = 35;
 
-/// The forms of an update with one new dot and no removed one. In the first form, the frame does not have the dot.
+/// The formats of an update with one new dot and no removed one. The first format omits the dot from the frame.
 const EXPECTED_DOT: u64 = 2;
 const OTHER_DOT: u64 = 3;
 

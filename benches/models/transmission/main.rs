@@ -17,9 +17,9 @@ use self::setup::{ROWS, Row, Run};
 type Failure = Box<dyn std::error::Error>;
 
 const USAGE: &str = "usage: transmission [--json FILE]";
-/// The largest allowed difference between a baseline and its published figure, in percent.
+/// The largest allowed difference between a baseline and its published result, in percent.
 const TOLERANCE: f64 = 5.0;
-/// Each figure is the mean of this many runs. They differ in the phases of the nodes and in the written keys.
+/// Each result is the mean of this many runs. The runs differ in the phases of the nodes and in the written keys.
 const RUNS: u8 = 3;
 
 fn main() -> ExitCode {
@@ -68,7 +68,7 @@ fn compare(json: Option<&str>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints and returns the entries of the baselines. Fails if one is not near its published figure.
+/// Prints and returns the entries of the baselines. Fails if one is not near its published result.
 fn reproduce() -> Result<Vec<[f64; 6]>, Failure> {
     println!("Baselines: simulated entries, and in brackets the published ones.\n");
     println!("| row | {} |", BASELINES.map(|(name, _)| name).join(" | "));

@@ -5,7 +5,7 @@ pub(crate) const NODES: usize = 15;
 pub(crate) const UPDATES: u8 = 100;
 /// Times are in microseconds. A node makes one update and one synchronisation in each second.
 pub(crate) const SECOND: u64 = 1_000_000;
-/// The time of a message on a link.
+/// The one-way latency of a link.
 pub(crate) const LATENCY: u64 = 2_000;
 /// A run fails if the nodes differ at this time.
 pub(crate) const DEADLINE: u64 = 200 * SECOND;
@@ -152,7 +152,7 @@ fn keys(workload: Workload, node: usize, version: u8, random: &mut Random) -> Ve
     keys.into_iter().map(|key| key as u16).collect()
 }
 
-/// A linear congruential generator, so that the figures do not depend on the version of a crate.
+/// A linear congruential generator, so that the results do not depend on the version of a crate.
 struct Random(u64);
 
 impl Random {

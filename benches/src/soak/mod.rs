@@ -25,7 +25,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The clients of the rate limit on a normal day.
 const CLIENTS: usize = 20;
 
-/// The history of a cluster.
+/// The parameters of a soak run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// The number of pods between two deployments. A retirement needs at least 3.
@@ -131,10 +131,11 @@ impl Soak {
 
     /// Kills a pod that has an unsent write, replaces it, and waits for `retire_after`.
     fn crash(&mut self) -> Result<(), Failure> {
-        // An engine takes a step of more than five seconds for a pause of its process, and restarts the wait.
+        // An engine treats a clock step of more than five seconds as a process pause, and restarts the wait.
         const STEP: Duration = Duration::from_secs(5);
         let victim = self.mesh.numbers()[self.rng.random_range(0..self.plan.pods)];
-        // Only the QUIC driver reports a graceful close, so engines need 70 seconds to miss all pods of the last deployment.
+        // Only the QUIC driver reports a graceful close, so engines need 70 seconds to mark the last deployment's pods
+        // unreachable.
         self.idle(16, STEP)?;
         self.mesh.update(victim, |app| app.views.add(1))?;
         self.mesh.kill(victim);
@@ -155,7 +156,7 @@ impl Soak {
             round.push(traffic);
         }
         self.model.apply(&round);
-        // All pods have the same fingerprint afterwards, so one stands for all.
+        // All pods have the same fingerprint afterwards, so checking one is enough.
         self.mesh.converge()?;
         self.model.check_values(self.mesh.pods[&self.starts].doc())
     }

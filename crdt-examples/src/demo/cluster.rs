@@ -17,21 +17,21 @@ use super::report::Progress;
 
 /// The time limit for links and for convergence. On an idle machine both take milliseconds.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The pause between two looks at the regions. A measured time can be too long by this much.
+/// The interval between two polls of the regions. A measured time can be too long by this much.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// The number of updates in one order to write.
+/// The number of updates in one write command.
 const CHUNK: usize = 100;
 
 /// The state of each region.
 pub(crate) type Views = BTreeMap<Place, View>;
 
-/// Three regions, and a record of their orders.
+/// Three regions, and a record of the commands sent to them.
 pub(crate) struct Cluster {
     secret: String,
     members: BTreeMap<Place, Member>,
-    /// The regions whose links are cut.
+    /// The regions that are partitioned from all others.
     apart: BTreeSet<Place>,
-    /// The number of writes ordered so far.
+    /// The number of writes requested so far.
     writes: u64,
     progress: Progress,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Convergence {
 }
 
 impl Cluster {
-    /// Starts the regions with their links cut. Each region knows the ones before it.
+    /// Starts the regions partitioned from each other. Each region has the earlier ones as peers.
     pub(crate) fn start(progress: Progress) -> Result<Self, Failure> {
         let secret = Identity::new_secret();
         let mut members = BTreeMap::new();
@@ -75,7 +75,7 @@ impl Cluster {
         Ok(Self { secret, members, apart: Place::ALL.into(), writes: 0, progress })
     }
 
-    /// Returns the place, process id and address of each process.
+    /// Returns the region, process id and address of each process.
     pub(crate) fn processes(&self) -> impl Iterator<Item = (Place, u32, SocketAddr)> + '_ {
         self.members.iter().map(|(place, member)| (*place, member.process.id(), member.address))
     }
@@ -133,7 +133,7 @@ impl Cluster {
         })
     }
 
-    /// Cuts all links of these regions, and waits until the links are closed.
+    /// Partitions these regions from all others, and waits until their links are closed.
     pub(crate) fn cut(&mut self, places: &[Place]) -> Result<(), Failure> {
         self.ask(places, &Order::Cut)?;
         self.apart.extend(places);
@@ -158,7 +158,7 @@ impl Cluster {
         alone.chain([together]).filter(|group: &Vec<Place>| !group.is_empty()).collect()
     }
 
-    /// Ends every cut, and waits until all regions are equal.
+    /// Heals every partition, and waits until all regions converge.
     pub(crate) fn heal(&mut self) -> Result<Convergence, Failure> {
         let mark = self.mark(&Place::ALL)?;
         self.ask(&Place::ALL, &Order::Heal)?;
@@ -279,7 +279,7 @@ impl Cluster {
         }
     }
 
-    /// Looks at the regions until `wrong` finds no fault.
+    /// Polls the regions until `unmet_condition` returns `None`.
     fn wait_for(
         &mut self,
         places: &[Place],
@@ -307,7 +307,7 @@ impl Cluster {
         Ok(pulses)
     }
 
-    /// Sends an order to these regions at the same time, and waits for their answers.
+    /// Sends a command to these regions at the same time, and waits for their responses.
     fn ask(&mut self, places: &[Place], order: &Order) -> Result<Vec<(Place, Answer)>, Failure> {
         for place in places {
             self.member(*place).process.send(order)?;

@@ -9,11 +9,11 @@ use super::messages::Place;
 /// The reason for an early end of the demo.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The process of a region did not start, ended, or gave an answer that does not fit.
+    /// The process of a region did not start, exited, or sent an unexpected response.
     Process { place: Place, what: String },
-    /// A region could not carry out an order.
+    /// A region could not execute a command.
     Refused { place: Place, reason: String },
-    /// Something took too long.
+    /// A wait timed out.
     Late { waited: Duration, what: String },
     /// A region shows a wrong state.
     Wrong(String),

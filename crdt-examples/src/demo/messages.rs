@@ -1,4 +1,4 @@
-//! The messages between the demo and its regions: one JSON value per line, one answer to each order.
+//! The messages between the demo and its regions: one JSON value per line, one response to each command.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -42,10 +42,10 @@ impl fmt::Display for Place {
     }
 }
 
-/// An order to a region.
+/// A command to a region.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// Start the node. This is the first order, and it comes once.
+    /// Start the node. This is the first command, and it is sent once.
     Start(Start),
     /// Write each change as one update, and wait until `copies` other processes have them.
     Write { changes: Vec<Change>, copies: usize },
@@ -53,7 +53,7 @@ pub(crate) enum Order {
     Cut,
     /// Cut the link to the region with this name.
     CutLink(String),
-    /// End the cut.
+    /// Heal the partition.
     Heal,
     /// Report the progress of the region.
     Pulse,
@@ -68,26 +68,26 @@ pub(crate) struct Start {
     pub(crate) secret: String,
     pub(crate) listen: SocketAddr,
     pub(crate) peers: Vec<SocketAddr>,
-    /// Whether the links are cut from the beginning.
+    /// Whether the node starts partitioned from its peers.
     pub(crate) apart: bool,
 }
 
-/// An answer of a region.
+/// A response from a region.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     /// The node runs and listens on this address.
     Started(SocketAddr),
     /// The changes are written. The token covers them.
     Written(Token),
-    /// The links are as ordered.
+    /// The requested change to the links is applied.
     Done,
     Pulse(Pulse),
     View(View),
-    /// The region could not carry out the order.
+    /// The region could not execute the command.
     Refused(String),
 }
 
-/// The progress of a region.
+/// The replication status of a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pulse {
     pub(crate) fingerprint: u128,

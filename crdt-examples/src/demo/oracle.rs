@@ -1,7 +1,7 @@
-//! The expected state of a region, computed from its orders without `crdt-core`.
+//! The expected state of a region, computed from its commands without `crdt-core`.
 //!
-//! This is the specification in its simplest form. It keeps every write, and the set of writes that a later
-//! write saw and replaced. Two regions that meet take the union of both. A library could not afford this.
+//! This is the specification in its simplest form. It keeps every write, and the set of writes that a later write saw
+//! and replaced. A merge takes the union of both. That would use too much memory for a library.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ impl Oracle {
         }
     }
 
-    /// Takes over the writes of another region.
+    /// Merges the writes of another region.
     pub(crate) fn hear(&mut self, other: &Self) {
         for (subject, writes) in &other.writes {
             let known = self.writes.entry(subject.clone()).or_default();
@@ -144,7 +144,7 @@ mod tests {
         region
     }
 
-    /// Returns the region that has the writes of both.
+    /// Merges both regions in both directions, and returns their common view.
     fn met(mut a: Oracle, mut b: Oracle) -> View {
         let before = a.clone();
         a.hear(&b);

@@ -11,10 +11,10 @@ use super::args::AS_REGION;
 use super::error::Failure;
 use super::messages::{Answer, Order, Place};
 
-/// The time limit of one order. Orders to write wait for copies for a shorter time.
+/// The timeout for one command. It exceeds the time that a write command waits for replication.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// A process that carries out orders. It ends with this value at the latest.
+/// A child process that executes commands. Dropping this value kills it.
 pub(crate) struct Process {
     place: Place,
     child: process::Process,
@@ -35,12 +35,12 @@ impl Process {
         self.child.id()
     }
 
-    /// Sends an order. Take its [`answer`](Process::answer) before the next order.
+    /// Sends a command. Call [`receive`](Process::receive) before sending the next one.
     pub(crate) fn send(&mut self, order: &Order) -> Result<(), Failure> {
         self.child.send(order).map_err(|error| self.lost(&error.to_string()))
     }
 
-    /// Waits for the answer to the last order.
+    /// Waits for the response to the last command.
     pub(crate) fn answer(&mut self) -> Result<Answer, Failure> {
         match self.child.receive(ANSWER_LIMIT) {
             Ok(Answer::Refused(reason)) => Err(Failure::Refused { place: self.place, reason }),
@@ -53,13 +53,13 @@ impl Process {
         }
     }
 
-    /// Sends an order and waits for the answer.
+    /// Sends a command and waits for the response.
     pub(crate) fn ask(&mut self, order: &Order) -> Result<Answer, Failure> {
         self.send(order)?;
         self.answer()
     }
 
-    /// Returns the error for an answer that does not fit its order.
+    /// Returns the error for a response that does not match its command.
     pub(crate) fn confused(&self, answer: &Answer) -> Failure {
         Failure::Process {
             place: self.place,

@@ -1,4 +1,4 @@
-//! The process of one region: a node that carries out orders from its standard input.
+//! The process of one region: a node that executes commands from its standard input.
 
 use std::io::{self, stdin, stdout};
 use std::process::{ExitCode, exit};
@@ -14,10 +14,10 @@ use tokio::runtime::{self, Runtime};
 
 use super::messages::{Answer, Order, Pulse, Sent, Start};
 
-/// The time limit for copies of a write in other processes.
+/// The timeout for replicating a write to other processes.
 const COPY_LIMIT: Duration = Duration::from_secs(20);
 
-/// Carries out orders until they end.
+/// Executes commands until the input ends.
 pub(crate) fn serve() -> ExitCode {
     match execute_all() {
         Ok(()) => ExitCode::SUCCESS,
@@ -37,7 +37,7 @@ fn execute_all() -> io::Result<()> {
     Ok(())
 }
 
-/// Reads orders. If they end, the demo is gone, and the process exits at once.
+/// Forwards commands from standard input. If the input ends, the demo is gone, and the process exits at once.
 fn pass_on(orders: &SyncSender<Order>) {
     let mut stdin = stdin().lock();
     loop {
@@ -104,7 +104,7 @@ impl Region {
 
 async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
     let identity = Identity::from_secret("gossip-demo", &start.name, &start.secret).map_err(text)?;
-    // The links of the demo are near, and they come and go every second. Short pauses suit them.
+    // The demo's links are local and are toggled every second, so backoffs and timeouts are short.
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);
     net.dial_backoff_max = Duration::from_millis(100);

@@ -18,14 +18,14 @@ pub(crate) struct Story {
     pub(crate) plot: &'static str,
     /// The parts of each region's state that are printed.
     pub(crate) aspects: &'static [Aspect],
-    /// Plays the story. The number is that of the updates on each side of a partition.
+    /// Runs the story. The second argument is the number of updates on each side of a partition.
     pub(crate) play: fn(&mut Cluster, usize) -> Result<Ending, Failure>,
 }
 
 /// The name of a part of the state, and a function that prints it.
 type Aspect = (&'static str, fn(&View) -> String);
 
-/// The end of a story. Before and after it, every region showed its expected state.
+/// The outcome of a story. Before and after convergence, every region showed its expected state.
 pub(crate) struct Ending {
     pub(crate) before: Views,
     pub(crate) after: Views,
@@ -202,7 +202,7 @@ fn cause_and_effect(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> 
     Ok(Ending { before, after, convergence, holds })
 }
 
-/// Checks the separated regions, ends every cut, and checks them again.
+/// Checks the partitioned regions, heals every partition, and checks them again.
 fn reunite(cluster: &mut Cluster) -> Result<Ending, Failure> {
     for group in cluster.groups() {
         cluster.converge(&group)?;

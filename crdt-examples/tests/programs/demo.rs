@@ -62,7 +62,7 @@ fn the_help_lists_all_options() {
     assert!(String::from_utf8_lossy(&stdout).contains("--updates N"));
 }
 
-/// Looks for the processes of a demo that was killed itself.
+/// Kills the demo, and checks that its child processes exit.
 #[cfg(target_os = "linux")]
 #[test]
 fn no_process_outlives_a_demo_that_is_killed() {

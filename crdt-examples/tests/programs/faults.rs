@@ -1,4 +1,4 @@
-//! The crash test, small, and the arguments of the network test.
+//! A short run of the crash test, and the argument handling of the network test.
 
 use std::process::{Command, Output};
 
@@ -10,7 +10,7 @@ fn network_test(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_network-test")).args(args).output().expect("the test runs")
 }
 
-/// The number that a report gives for this.
+/// Returns the number that follows `label` in a report.
 fn count(report: &str, what: &str) -> u64 {
     let line = report.lines().find_map(|line| line.trim_start().strip_prefix(what)).expect("it is reported");
     line.trim().parse().expect("a number")

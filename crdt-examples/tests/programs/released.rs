@@ -1,4 +1,4 @@
-//! Files and bytes that the first release wrote open whole.
+//! Checks that files and bytes written by the first release load completely.
 //!
 //! Commit `367846c` made them: its `gossip-node` wrote `released/tokyo.redb`, and its library encoded the document in
 //! that file. `crdt-core/tests/golden.txt` has the bytes of all types.
@@ -32,7 +32,7 @@ fn assert_shows(doc: &Doc<Shop>) {
     assert_eq!(View::from(&**doc).facts(), FACTS.map(str::to_owned).into_iter().collect::<BTreeSet<_>>());
 }
 
-/// The store may change the file when it opens it.
+/// Copies the fixture, because opening a store may change its file.
 fn copy(name: &str) -> std::path::PathBuf {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs/released/tokyo.redb");
     let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);

@@ -18,7 +18,7 @@ fn anchor(heading: &str) -> String {
     kept.map(|char| if char == ' ' { '-' } else { char }).collect()
 }
 
-/// A test or example that a link to a source file names: "[`name`](file.rs)".
+/// Checks that the test or example `name` exists in the linked source file.
 fn check_code(file: &Path, name: &str) -> Result<(), String> {
     let is_file = file.file_stem().is_some_and(|stem| stem == name);
     if is_file || read(file)?.contains(&format!("fn {name}(")) {
@@ -28,7 +28,7 @@ fn check_code(file: &Path, name: &str) -> Result<(), String> {
     }
 }
 
-/// A page, or a heading in it: `page.md` or `page.md#heading`.
+/// Checks that the target of a link exists: `page.md` or `page.md#heading`.
 fn check_link(from: &Path, link: &str) -> Result<(), String> {
     let (page, heading) = link.split_once('#').unwrap_or((link, ""));
     let page = if page.is_empty() { from.to_owned() } else { from.with_file_name(page) };

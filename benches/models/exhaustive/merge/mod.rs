@@ -38,7 +38,7 @@ pub(crate) fn check(bounds: Bounds) -> Result<Explored, Counterexample> {
     search(&mut model, &State { histories, left: bounds })
 }
 
-/// The number of a list of inputs to one replica. The history that ends with a write also names that write.
+/// The id of a sequence of inputs to one replica. A history that ends with a write also identifies that write.
 type History = u32;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

@@ -13,7 +13,7 @@ pub(super) enum Edit {
     Remove,
 }
 
-/// The name of a write.
+/// Identifies a write.
 #[derive(Clone, Copy)]
 pub(super) struct Name {
     pub(super) replica: u8,
@@ -46,11 +46,11 @@ impl fmt::Display for Name {
 pub(super) struct Write {
     pub(super) name: Name,
     edit: Edit,
-    /// The additions that it takes out of the set and the register.
+    /// The additions that this write removes from the set and the register.
     replaces: u32,
-    /// The additions that it takes out of the text.
+    /// The additions that this write removes from the text.
     deletes: u32,
-    /// The sum of its own amount and the earlier ones of this start. The delta of a counter has this sum.
+    /// The running total of this incarnation, including this write. A counter's delta carries this total.
     tally: i128,
 }
 
@@ -102,18 +102,18 @@ fn numbers(set: u32) -> impl Iterator<Item = u8> {
     (0..24).filter(move |number| set >> number & 1 == 1)
 }
 
-/// Returns whether `writes` has no later write from the same start of a replica.
+/// Returns whether `writes` has no later write from the same incarnation of a replica.
 fn is_last_of_start(write: &Write, writes: &[Write]) -> bool {
     of_start(writes, write.name).all(|sibling| sibling.name.index <= write.name.index)
 }
 
-/// Returns the additions that none of the writes takes out.
+/// Returns the additions that none of the writes removes.
 fn left(writes: &[Write], takes: fn(&Write) -> u32) -> u32 {
     let added = writes.iter().filter(|write| write.edit == Edit::Add).map(|write| write.name.bit());
     added.sum::<u32>() & !writes.iter().fold(0, |taken, write| taken | takes(write))
 }
 
-/// Returns the tally of the last write in the same start as `name`.
+/// Returns the tally of the last write in the same incarnation as `name`.
 fn tally(writes: &[Write], name: Name) -> i128 {
     of_start(writes, name).max_by_key(|write| write.name.index).map_or(0, |write| write.tally)
 }

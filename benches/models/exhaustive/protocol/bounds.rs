@@ -31,9 +31,9 @@ pub(crate) enum Store {
 pub(crate) enum Fault {
     /// The next frame or datagram of a link is lost.
     Loss,
-    /// It arrives, and again after all others that are in transit on the link.
+    /// The next packet arrives, and arrives again after all others in transit on the link.
     Duplicate,
-    /// It arrives only after all others that are in transit on the link.
+    /// The next packet arrives only after all others in transit on the link.
     Delay,
     /// A connection ends with its frames in transit, and a new one begins.
     Cut,
@@ -41,14 +41,14 @@ pub(crate) enum Fault {
     Restart,
     /// A node with a replica id begins a graceful shutdown. If the bounds allow this, all nodes reuse ids.
     Leave,
-    /// A slow store reports a failure. The batch is in the store or not.
+    /// A slow store reports a failure. The batch may or may not have been stored.
     FailedBatch,
 }
 
 /// A cluster, and the limits of one run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// The writes, each with the index of its node; at most 8. Each node keeps the order of its own.
+    /// The writes, each with the index of its node; at most 8. Each node performs its writes in this order.
     pub(crate) writes: &'static [(u8, Edit)],
     /// The faults. Each element allows one fault of any of its kinds, at any time; at most 8.
     pub(crate) faults: &'static [&'static [Fault]],

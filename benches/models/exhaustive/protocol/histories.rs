@@ -8,15 +8,15 @@ use super::node::{Input, Node, Packet};
 use super::oracle::Observed;
 use crate::table::Table;
 
-/// The number of a list of inputs to one node.
+/// The id of a sequence of inputs to one node.
 pub(super) type History = u32;
 
 /// The results of the last input of a history.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct Outcome {
-    /// The numbers of the sent packets, each with its receiver.
+    /// The receiver and the id of each sent packet.
     pub(super) sent: Vec<(u8, u32)>,
-    /// The number of the observations in [`Histories::observed`].
+    /// The index of the observations in [`Histories::observed`].
     pub(super) observed: u32,
     pub(super) is_writing: bool,
 }
@@ -25,12 +25,12 @@ pub(super) struct Histories {
     bounds: Bounds,
     /// Each history, as a shorter history and one more input.
     inputs: Table<(History, Input)>,
-    /// The number of the outcome of each history.
+    /// The index in `outcomes` for each history.
     results: Vec<u32>,
     outcomes: Table<Outcome>,
     pub(super) observed: Table<Observed>,
     pub(super) packets: Table<Packet>,
-    /// The last engine of each node. It saves the replay if the next history continues its own.
+    /// Caches the last engine of each node, which avoids a replay if the next history extends the cached one.
     running: [Option<(History, Node)>; 3],
 }
 

@@ -15,9 +15,9 @@ use crate::NAMES;
 use crate::search::{Counterexample, Explored, Model, search};
 use crate::table::Table;
 
-/// After the faults, the nodes must agree before each has run its timers this many times.
+/// After the faults, the nodes must converge before each has run its timers this many times.
 const ROUNDS: usize = 100;
-/// More steps than this without a timer are an endless exchange.
+/// More steps than this without a timer count as a livelock.
 const STEPS_IN_A_ROUND: usize = 1_000;
 const PAIRS: [(u8, u8); 3] = [(0, 1), (0, 2), (1, 2)];
 const STORED: Input = Input::Batch { is_stored: true, is_reported: true };
@@ -204,7 +204,7 @@ impl Cluster {
 
     /// Returns the ways in which this fault can happen now.
     ///
-    /// A fault of a hello makes the receiver end the connection. [`Fault::Cut`] stands for that.
+    /// A fault in a hello makes the receiver close the connection, which [`Fault::Cut`] already covers.
     fn faults(&self, state: &State, fault: Fault) -> Vec<Action> {
         let heads = heads(state).filter(|index| !self.is_hello(&state.transit[*index]));
         match fault {
@@ -251,7 +251,7 @@ impl Model for Cluster {
         steps.extend(self.writing(state).map(|node| (Action::Local(node, STORED), 0)));
         let is_unused = |index: usize| state.faults >> index & 1 == 0;
         for (index, kinds) in self.bounds.faults.iter().enumerate() {
-            // Of two equal allowances, the first one goes first.
+            // Symmetry reduction: equal fault allowances are used in order.
             let waits = index > 0 && self.bounds.faults[index - 1] == *kinds && is_unused(index - 1);
             if is_unused(index) && !waits {
                 let actions = kinds.iter().flat_map(|fault| self.faults(state, *fault));
@@ -285,7 +285,8 @@ impl Model for Cluster {
 
     fn check(&mut self, state: &State) -> Result<(), String> {
         self.check_safety(state)?;
-        // Deliveries and batches lead from every other state to such a state, and the search takes these steps.
+        // Checking quiescent states is enough, because the search reaches one from every other state by deliveries and
+        // batches.
         if self.pending(state).is_none() { self.settle(state.clone()) } else { Ok(()) }
     }
 

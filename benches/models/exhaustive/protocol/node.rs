@@ -22,7 +22,7 @@ struct Maps {
     sums: OrMap<char, GCounter>,
 }
 
-/// A late call of the timers comes after the delays of reports and relays, and after the first exchange.
+/// A late timer fires after the ack and relay delays, and after the first anti-entropy exchange.
 const LATE: Duration = Duration::from_secs(2);
 /// The smallest log that a configuration allows, and the length of a value that fits into it only once.
 const SHORT_LOG: usize = 1024;
@@ -93,7 +93,7 @@ pub(super) struct Node {
     batch: Option<Batch>,
     /// The token of each write in `observed`.
     tokens: Vec<Token>,
-    /// All values that this start has shown.
+    /// All values that this incarnation has shown.
     ever: Writes,
     observed: Observed,
     /// Whether the store has changed since the last read of it.

@@ -39,7 +39,7 @@ pub(super) struct Write {
     pub(super) copies: usize,
 }
 
-/// The results of one node, over all its starts.
+/// The results of one node, over all its incarnations.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Observed {
     pub(super) memory: View,
@@ -48,7 +48,7 @@ pub(super) struct Observed {
     /// The read of a second engine that has started from the store.
     pub(super) store: Option<View>,
     pub(super) writes: Vec<Write>,
-    /// A property that the node has broken on its own.
+    /// A property violation that the node has detected locally.
     pub(super) broken: Option<String>,
 }
 
@@ -59,7 +59,8 @@ impl Observed {
     }
 }
 
-/// Checks a read against the one before it in the same start. `ever` has all values that this start has shown.
+/// Checks a read against the previous one in the same incarnation. `ever_shown` has all values that this incarnation
+/// has shown.
 pub(super) fn check_progress(before: &View, now: &View, ever: Writes) -> Result<(), String> {
     let returned = now.shown & ever & !before.shown;
     if returned != 0 {
@@ -99,7 +100,7 @@ pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that each node and each store has all that the writers of its updates had seen.
+/// Checks causal consistency: each node and each store has the causal past of all its updates.
 pub(super) fn check_order(nodes: [&Observed; 3]) -> Result<(), String> {
     for (name, node) in NAMES.iter().zip(nodes) {
         for (view, place) in [(&node.memory, "on"), (node.kept(), "in the store of")] {

@@ -1,4 +1,4 @@
-//! Hosts with many documents: at rest, and all in use.
+//! Benchmarks of hosts with many documents, either all evicted or all in use.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
@@ -23,7 +23,7 @@ async fn open(host: &Host, number: u64) -> Result<Node<Board>, Failure> {
     Ok(host.open(&format!("boards/{number}")).await?)
 }
 
-/// Starts a host whose unused documents rest after a second.
+/// Starts a host that evicts unused documents after a second.
 async fn start(ca: &Ca, directory: &Path, name: &str) -> Result<Host, Failure> {
     let mut net = NetConfig::default();
     net.rest_after = SECOND;
@@ -31,7 +31,7 @@ async fn start(ca: &Ca, directory: &Path, name: &str) -> Result<Host, Failure> {
     Ok(host.store(RedbStore::open(directory.join(name))?).start().await?)
 }
 
-/// Waits until all documents of these hosts rest.
+/// Waits until these hosts have evicted all documents.
 async fn rest(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
     let begun = Instant::now();
     while hosts.iter().any(|host| host.resting() as u64 != documents) {
@@ -43,7 +43,7 @@ async fn rest(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Links two hosts. Returns their UDP payload until both rest, with the handshake.
+/// Links two hosts. Returns their UDP payload in kB, from the handshake until both have evicted all documents.
 async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
     b.add_peer(a.local_addr())?;
     sleep(SECOND).await;
@@ -52,7 +52,7 @@ async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
     Ok((traffic.bytes_sent + traffic.bytes_received) as f64 / 1e3)
 }
 
-/// One host has many documents. A second one copies them, and returns after each of two restarts.
+/// One host has many documents. A second one copies them, and rejoins after each of two restarts.
 pub(crate) async fn resting(quick: bool) -> Result<(), Failure> {
     let documents = if quick { 10_000 } else { 100_000 };
     let ca = Ca::generate("boards")?;

@@ -1,4 +1,4 @@
-//! The memory and processor time of this process, and a directory for its files.
+//! The memory and CPU time of this process, and a temporary directory for its files.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ pub(crate) fn resident() -> Result<u64, Failure> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
-/// Processor time that this process has used, user and system, to a hundredth of a second.
+/// Returns the user and system CPU time of this process, to a hundredth of a second.
 pub(crate) fn processor_seconds() -> Result<f64, Failure> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     // The program name may contain any character, so the fields are read after the last parenthesis.
@@ -38,7 +38,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // If this fails, the rest stays in the system's temporary directory.
+        // If this fails, the remaining files stay in the system's temporary directory.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -9,8 +9,8 @@
 //!   and again after 100 have changed. Bytes are UDP payload in both directions.
 //! - `busy`: Three hosts in one process have 10,000 documents open. Each document gets one write a second, for 20
 //!   seconds.
-//! - `restarts`: Engines without sockets: a pod restarts and writes every ten seconds for 30 days, beside two nodes
-//!   that stay. One start a day is whole. The others only add their record to the store.
+//! - `restarts`: Engines without sockets: a pod restarts and writes every ten seconds for 30 days, alongside two
+//!   long-lived nodes. One restart a day runs in full. The others only add their record to the store.
 //!
 //! `--quick` takes a tenth of the documents or days.
 

@@ -4,7 +4,7 @@
 //!
 //! The donor has `KEYS` entries of 100 bytes. The receiver is a second process, over QUIC on loopback. Before the transfer,
 //! both share `OWN_KEYS` further entries. Two threads of the receiver write once a millisecond: one to the arriving document, and one
-//! to another document. Memory and processor time come from `/proc`, so the program needs Linux.
+//! to another document. Memory and CPU time come from `/proc`, so the program needs Linux.
 
 use std::error::Error;
 use std::ops::Range;
@@ -100,7 +100,7 @@ async fn receive(keys: u64, own: u64, secret: &str, donor: &str) -> Outcome {
     Ok(())
 }
 
-/// Returns the time of the longest write.
+/// Writes repeatedly until `is_over` is set or the timeout expires. Returns the highest write latency.
 fn keep_writing(node: Node<Map>, is_over: Arc<AtomicBool>) -> JoinHandle<Outcome<Duration>> {
     spawn_blocking(move || {
         let mut longest = Duration::ZERO;
@@ -115,7 +115,7 @@ fn keep_writing(node: Node<Map>, is_over: Arc<AtomicBool>) -> JoinHandle<Outcome
     })
 }
 
-/// Returns the processor time of the threads of this process.
+/// Returns the total CPU time of the threads of this process.
 fn cpu_time() -> Outcome<Duration> {
     let mut sum = Duration::ZERO;
     for thread in std::fs::read_dir("/proc/self/task")? {

@@ -68,7 +68,7 @@ fn replica_ids(ids: u32) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Starts an engine whose log is too short to count.
+/// Starts an engine whose log is too small to affect the measurements.
 fn start(seed: u8, disk: &Stored) -> Result<Engine<Set>, Failure> {
     let mut config = Config::new("sizes");
     config.max_update_bytes = 1_024;
@@ -148,7 +148,7 @@ fn written<T: Crdt>(writers: u32, edit: impl Fn(T::Editor<'_>, u32)) -> Doc<T> {
     doc
 }
 
-/// An odd factor gives each number another id, in no order.
+/// Returns a distinct, scattered id for each number. Multiplication by an odd factor is a bijection.
 fn id(number: u32) -> ReplicaId {
     ReplicaId::from_u128(u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }

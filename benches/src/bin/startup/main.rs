@@ -1,4 +1,4 @@
-//! Measures the start of a `crdt-host` with many documents, on Linux.
+//! Measures the startup of a `crdt-host` with many documents, on Linux.
 //!
 //! `cargo run --release -p crdt-benches --bin startup -- target/release/crdt-host 1000000`
 //!
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const CONNECTIONS: usize = 8;
-/// Requests that a connection sends before it reads their answers.
+/// The number of requests that a connection sends before it reads their responses.
 const PIPELINED: usize = 64;
 const LIMIT: Duration = Duration::from_secs(600);
 
@@ -114,7 +114,7 @@ fn path(number: usize) -> String {
     format!("/documents/carts/{number:07}")
 }
 
-/// Returns about 60 bytes of JSON, with sorted keys as in an answer.
+/// Returns about 60 bytes of JSON, with sorted keys as in a response.
 fn value(number: usize) -> String {
     format!(r#"{{"number":{number},"open":true,"owner":"user{number}@example.org"}}"#)
 }
@@ -127,7 +127,7 @@ struct Host {
 }
 
 impl Host {
-    /// Starts a host, and waits until it is ready. Its documents rest after a second.
+    /// Starts a host, and waits until it is ready. The host evicts idle documents after a second.
     fn start(program: &str, data: &Path, documents: usize) -> Outcome<Self> {
         let mut command = Command::new(program);
         command.args(["--http", "127.0.0.1:0", "--max-rate", "1000000", "--rest-after", "1"]);
@@ -150,7 +150,7 @@ impl Host {
         Ok(host)
     }
 
-    /// Prints a row with the figures since the start of the process.
+    /// Prints a row with the resource usage since the start of the process.
     fn report(&self, row: &str, data: &Path) -> Outcome<()> {
         let seconds = self.begun.elapsed().as_secs_f64();
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
@@ -193,7 +193,7 @@ impl Client {
         Ok(self.0.get_mut().write_all(requests.as_bytes())?)
     }
 
-    /// Returns the status and the body of the next answer.
+    /// Returns the status and the body of the next response.
     fn answer(&mut self) -> Outcome<(u16, String)> {
         let mut head = String::new();
         while self.0.read_line(&mut head)? > "\r\n".len() {}

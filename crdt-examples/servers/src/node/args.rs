@@ -73,7 +73,7 @@ pub(crate) struct Settings {
     pub(crate) data: Option<PathBuf>,
     /// Networks from which other nodes may connect. An empty list allows all.
     pub(crate) allow: Vec<String>,
-    /// The address of the HTTP pages.
+    /// The address of the HTTP endpoints.
     pub(crate) http: Option<SocketAddr>,
     /// Whether the node continues after the end of its input.
     pub(crate) service: bool,

@@ -24,7 +24,7 @@ pub(crate) fn compare(one: &Path, other: &Path) -> Result<String, String> {
     let shop_here = shop(&mut here, one)?;
     let shop_there = shop(&mut there, other)?;
     if let (Some(here), Some(there)) = (shop_here, shop_there) {
-        // The keys say more than the line for their document.
+        // The per-key comparison replaces the summary line for the unnamed document.
         documents.retain(|document| !document.name.is_empty());
         is_same = compare_shops(&mut said, (&here, &stem(one)), (&there, &stem(other)));
     }

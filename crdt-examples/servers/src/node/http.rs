@@ -1,7 +1,7 @@
-//! The read-only HTTP pages for operators.
+//! The read-only HTTP endpoints for operators.
 //!
 //! A connection carries one request. Size, time and connections are limited. There is no access control: every client
-//! that reaches the address can read the pages.
+//! that reaches the address can read the endpoints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
-/// The longest head of a request, including the empty line at its end.
+/// The maximum size of the request line and headers, including the final empty line.
 const MAX_REQUEST: usize = 8 << 10;
 /// The time limit for a whole connection.
 const MAX_TIME: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ const INDEX: &str = "\
 /metrics  figures for Prometheus
 ";
 
-/// Serves the pages until the future is dropped. `axum::serve` has none of the limits.
+/// Serves the endpoints until the future is dropped. `axum::serve` would enforce none of the limits.
 pub(crate) async fn serve(listener: TcpListener, node: Node<Shop>, metrics: Figures) {
     let routes = Router::new().fallback(answer).with_state((node, metrics));
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
@@ -51,7 +51,7 @@ pub(crate) async fn serve(listener: TcpListener, node: Node<Shop>, metrics: Figu
                     drop(permit);
                 });
             }
-            // Some errors pass without help, for example too many open files.
+            // Some errors are transient, for example too many open files.
             Err(_) => sleep(Duration::from_millis(100)).await,
         }
     }
@@ -63,13 +63,13 @@ async fn serve_connection(mut stream: TcpStream, routes: Router) -> io::Result<(
     // An invalid request gives an error here, after hyper has answered it with 400 or 431.
     let _ = http.serve_connection(TokioIo::new(&mut stream), TowerToHyperService::new(routes)).await;
     stream.shutdown().await?;
-    // If bytes are unread when a connection is closed, the client may lose the answer.
+    // Closing a connection with unread bytes can make the client lose the response.
     io::copy(&mut stream, &mut io::sink()).await.map(drop)
 }
 
 async fn answer(State((node, metrics)): State<(Node<Shop>, Figures)>, method: Method, uri: Uri) -> Response {
     let response = if method == Method::GET || method == Method::HEAD {
-        // A page may have to wait for the document.
+        // An endpoint may have to wait for the document's lock.
         block_in_place(|| page(&node, &metrics, uri.path()))
     } else {
         let allow = [(header::ALLOW, "GET, HEAD")];

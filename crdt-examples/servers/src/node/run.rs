@@ -28,7 +28,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let identity = certificates::load(settings)?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
     let ended = runtime.block_on(async {
-        // From here on, a signal causes an orderly stop.
+        // From here on, a signal causes a graceful shutdown.
         let signals = Signals::new().map_err(text)?;
         let pages = match settings.http {
             Some(address) => Some(Pages::prepare(address).await?),
@@ -40,7 +40,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
             .peers(&settings.peers)
             .allow_from(&settings.allow);
         let is_service = settings.service || signals::has_no_input();
-        // The handoff can delay a start by two seconds, which only a long-running service earns back.
+        // The replica id handoff can delay startup by two seconds, which pays off only for a long-running service.
         if is_service {
             node = node.reuse_replica_ids();
         }
@@ -78,7 +78,7 @@ impl Pages {
         Ok(Self { listener, metrics })
     }
 
-    /// Starts to serve the pages. Returns their address.
+    /// Starts to serve the endpoints. Returns their address.
     fn serve(self, node: Node<Shop>) -> Result<SocketAddr, String> {
         let address = self.listener.local_addr().map_err(text)?;
         tokio::spawn(http::serve(self.listener, node, self.metrics));

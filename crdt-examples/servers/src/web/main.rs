@@ -86,7 +86,7 @@ fn run(listen: SocketAddr, package: &Path) -> Result<(), String> {
     })
 }
 
-/// Reads the scripts and the WebAssembly module. So no path of a request reaches the file system.
+/// Preloads the scripts and the WebAssembly module, so that no request path reaches the file system.
 fn read_package(package: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for folder in ["", "wasm/"] {

@@ -16,7 +16,7 @@ const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
 
 pub(super) struct Regions {
     nodes: Vec<Node<Json>>,
-    /// The regions that have no link to the others. Their pages stay connected.
+    /// The regions that are partitioned from the others. Their browser clients stay connected.
     offline: Mutex<BTreeSet<String>>,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Status {
 impl Regions {
     pub(super) async fn start() -> Result<Self, String> {
         let ca = Ca::generate("demo").map_err(text)?;
-        // Links come and go by a click. Short pauses suit them.
+        // A click toggles a link, so a short backoff keeps the demo responsive.
         let mut net = NetConfig::default();
         net.dial_backoff_min = Duration::from_millis(20);
         net.dial_backoff_max = Duration::from_millis(200);
@@ -52,7 +52,7 @@ impl Regions {
         self.nodes.iter().find(|node| node.name() == name).cloned()
     }
 
-    /// Cuts all links of a region, or allows them again.
+    /// Partitions a region from the others, or heals the partition.
     pub(super) fn set_offline(&self, node: &Node<Json>, is_offline: bool) {
         let mut offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
         if is_offline {
@@ -65,7 +65,7 @@ impl Regions {
                 node.cut(None);
                 continue;
             }
-            // Without a cut of its own, this node would dial in vain, and count that as sent bytes.
+            // Block the link on this side too. Otherwise the node would keep dialling, and count that as sent bytes.
             node.heal();
             for name in offline.iter() {
                 node.cut(Some(name));
@@ -94,7 +94,7 @@ fn lag(statuses: &[NodeStatus], name: &str) -> Option<u64> {
     linked.chain(absent.filter(|peer| peer.name == name).map(|peer| peer.lag_updates)).max()
 }
 
-/// Writes the first content.
+/// Writes the initial content.
 fn fill(node: &Node<Json>) -> Result<(), TryError<crdt_core::json::Error>> {
     let cards = vec![
         card("Print the posters", 0),

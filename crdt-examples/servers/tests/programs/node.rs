@@ -1,4 +1,4 @@
-//! Nodes as people start them in terminals.
+//! End-to-end tests of `gossip-node` processes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,7 @@ fn gossip_node() -> Command {
     Command::new(env!("CARGO_BIN_EXE_gossip-node"))
 }
 
-/// A directory of this test alone, with certificates of a and b.
+/// Creates a temporary directory with certificates for the nodes a and b.
 fn certificates() -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let made = gossip_node().args(["certs", "a", "b", "--dir"]).arg(dir.path()).output().expect("it runs");
@@ -65,7 +65,7 @@ impl Terminal {
         writeln!(self.keys.as_mut().expect("piped"), "{line}").expect("it reads");
     }
 
-    /// Where it takes connections, from its first line.
+    /// Returns the listen address from the node's first output line.
     fn address(&self) -> String {
         let listens = self.reads(&format!("{} listens on ", self.name));
         listens.split([' ', ';']).nth(3).expect("an address").to_owned()
@@ -78,13 +78,13 @@ impl Terminal {
         assert!(sent.expect("there is kill").success());
     }
 
-    /// Whether it still runs after a moment.
+    /// Returns whether the process is still running after half a second.
     fn runs_on(&mut self) -> bool {
         std::thread::sleep(Duration::from_millis(500));
         self.node.try_wait().expect("it is ours").is_none()
     }
 
-    /// Waits for a line that begins so.
+    /// Waits for an output line with this prefix, and returns it.
     fn reads(&self, begin: &str) -> String {
         let mut before = Vec::new();
         while let Ok(line) = self.lines.recv_timeout(LIMIT) {
@@ -121,7 +121,7 @@ fn input_of_one_node_is_printed_by_the_other() {
     b.enter("remove alice green apple");
     a.reads("- cart alice: green apple");
 
-    // Apart both count, and together they have counted both.
+    // Both nodes increment during a partition. After it heals, both show the sum.
     b.enter("cut");
     a.reads("* b is gone");
     a.enter("count 10");
@@ -257,7 +257,7 @@ fn a_signal_to_stop_loses_no_line_that_was_confirmed() {
         assert!(a.node.wait().expect("it ends").success(), "SIG{signal}");
         b.reads("* a is gone");
         b.enter("show");
-        // The changes are printed before that, and look otherwise.
+        // The earlier change notifications have a different prefix, so only the output of `show` counts.
         let shown = (0..500).filter(|_| b.reads("  cart cart: item").contains("item")).count();
         assert_eq!(shown, 500, "SIG{signal}");
     }
@@ -275,7 +275,7 @@ fn a_service_runs_until_a_signal_even_if_its_input_ends() {
         node.address();
         assert!(node.runs_on(), "it ended with its input");
     }
-    // It reads its certificate again. If the file is missing, it keeps the old certificate.
+    // SIGHUP reloads the certificate. If the file is missing, the node keeps the old one.
     closed.signal("HUP");
     closed.reads("* new certificate");
     fs::remove_file(dir.join("b.pem")).expect("made");
@@ -287,7 +287,7 @@ fn a_service_runs_until_a_signal_even_if_its_input_ends() {
     }
 }
 
-/// Sends a request and returns the status and the whole answer.
+/// Sends a request and returns the status and the whole response.
 fn ask(address: &str, request: &str) -> (u16, String) {
     let mut connection = TcpStream::connect(address).expect("it answers there");
     connection.set_read_timeout(Some(LIMIT)).expect("a time");
@@ -304,7 +304,7 @@ fn get(address: &str, path: &str) -> (u16, String) {
     (status, body.to_owned())
 }
 
-/// Asks again until the answer is right.
+/// Polls `path` until the response is as expected, and returns its body.
 fn get_until(address: &str, path: &str, is_right: impl Fn(u16, &str) -> bool) -> String {
     let begun = Instant::now();
     loop {
@@ -355,7 +355,7 @@ fn a_load_balancer_and_a_person_read_over_http_whether_a_node_is_well() {
     check_metrics(&metrics);
 }
 
-/// The rules of the text format: each name has its help, its type and then its figures, once.
+/// Checks the Prometheus text format: each metric appears once, with its help, its type and then its samples.
 fn check_metrics(text: &str) {
     let mut seen = BTreeSet::new();
     let mut lines = text.lines().peekable();
@@ -394,7 +394,7 @@ fn an_invalid_http_request_gets_a_cheap_error() {
         assert_eq!(ask(http, &format!("{wrong}\r\n\r\n")).0, 400, "{wrong}");
     }
     assert_eq!(ask(http, &format!("GET / HTTP/1.1\r\nX: {}", "x".repeat(20_000))).0, 431);
-    // Those who say nothing are cut off, and others are served meanwhile or after.
+    // Idle connections time out, so they cannot block other clients forever.
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(http).expect("it listens")).collect();
     assert_eq!(get(http, "/ready"), (200, "ready\n".to_owned()));
     drop(silent);
@@ -407,7 +407,7 @@ fn an_invalid_http_request_gets_a_cheap_error() {
     );
 }
 
-/// Not a port more than its own.
+/// A node opens a TCP listener only if HTTP is enabled.
 #[cfg(target_os = "linux")]
 #[test]
 fn nothing_listens_for_http_unless_it_is_asked_to() {
@@ -481,7 +481,7 @@ fn wrong_arguments_and_files_give_one_line_and_an_exit_status() {
     }
 }
 
-/// Returns its only line on standard error.
+/// Returns the program's only line on standard error.
 fn one_line(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(text.lines().count() == 1 && text.starts_with("gossip-node: "), "{text:?}");

@@ -1,4 +1,4 @@
-//! The data that release 0.1.1 stored opens whole. `released/make.mjs` describes the files.
+//! Checks that data stored by release 0.1.1 loads completely. `released/make.mjs` describes the files.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -16,7 +16,7 @@ const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
 /// The time limit for a node to catch up after its store was replaced.
 const PATIENCE: Duration = Duration::from_secs(60);
 const WRITES_BEFORE_A_KILL: usize = 10;
-/// The pause between two writes of a node.
+/// The interval between two writes of a node.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Three nodes and their stores.
@@ -25,7 +25,7 @@ struct Run {
     dir: PathBuf,
     /// The address of each node, after its first start.
     addresses: [Option<SocketAddr>; 3],
-    /// Whether a copy of its store exists.
+    /// Whether each node has a backup of its store.
     copied: [bool; 3],
     dice: u64,
 }
@@ -130,7 +130,8 @@ impl Run {
         self.cluster.hold(&[node], &all, PATIENCE).map(drop)
     }
 
-    /// Copies the store of a node that is down, but only one time in four. So the copies are old.
+    /// Backs up the store of a node that is down. An existing backup is refreshed only one time in four, so that
+    /// backups are stale.
     fn keep_copy(&mut self, node: usize) -> Result<(), String> {
         if (self.draw(4) == 0 || !self.copied[node]) && self.database(node).exists() {
             fs::copy(self.database(node), self.copy(node)).map_err(text)?;

@@ -1,4 +1,4 @@
-//! One host of the test. It writes until it is told to stop, and reports every write that its store has.
+//! One host of the test. It writes until it receives a stop command, and reports every durable write.
 
 use std::io::{BufRead, stdin, stdout};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub(crate) enum Order {
     Start(Start),
     /// Create all documents.
     Fill,
-    /// Write and sell without a pause.
+    /// Write and sell continuously.
     Work,
     Stop,
     /// Report all documents.
@@ -50,7 +50,7 @@ pub(crate) struct Start {
     pub(crate) listen: SocketAddr,
     pub(crate) peers: Vec<SocketAddr>,
     pub(crate) documents: u64,
-    /// The first note of this start. No other start writes the same.
+    /// The first note of this incarnation. No other incarnation writes the same notes.
     pub(crate) first: u64,
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum Report {
         memory: u64,
         evicted: usize,
     },
-    /// These notes are in the store, each with its document, and so are the sales of a seat in these documents.
+    /// Durable writes: the notes, each with its document, and the documents in which a seat was sold.
     Wrote {
         notes: Vec<(u64, u64)>,
         sold: Vec<u64>,
@@ -144,7 +144,7 @@ async fn fill(host: &Host, documents: u64) -> Result<(), String> {
     }
 }
 
-/// Waits until the store has a document.
+/// Waits until the document's updates are durable.
 async fn store(show: &Node<Show>) -> Result<(), String> {
     let token = show.token().map_err(text)?;
     loop {
@@ -161,7 +161,7 @@ async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
     let mut notes = Vec::new();
     let mut sold = Vec::new();
     for note in first..first + BATCH {
-        // Each start visits the documents in another order.
+        // Each incarnation visits the documents in a different order.
         let number = note.wrapping_mul(0x9e37_79b9_7f4a_7c15) % documents;
         let show = open(host, number).await?;
         show.update(|show| show.notes.insert(note)).map_err(text)?;
@@ -190,7 +190,7 @@ async fn show(host: &Host, documents: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Sells until no seats have come for some time. Other hosts sell the same documents.
+/// Sells seats until no sale has succeeded for five seconds. Other hosts sell from the same documents.
 async fn sell_out(host: &Host, documents: &[u64]) -> Result<(), String> {
     let mut shows = Vec::new();
     for number in documents {

@@ -15,7 +15,7 @@ use super::Plan;
 use super::host::{Order, Report, SEATS, Start};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// How long the hosts may take to become equal.
+/// The timeout for the hosts to converge.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The number of documents whose last seats are sold at the end.
 const SAMPLE: u64 = 100;
@@ -61,7 +61,7 @@ pub(crate) fn execute(plan: &Plan) -> Result<(), String> {
 }
 
 fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
-    // The sockets are closed before the hosts start, and keep their ports for all starts.
+    // These sockets only pick free ports, and close before the hosts start. Each host keeps its port across restarts.
     let sockets = NAMES.map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
     let listen = sockets.into_iter().map(|socket| socket?.local_addr()).collect::<Result<_, _>>();
     let ca = Ca::generate("shows").map_err(text)?;
@@ -126,7 +126,7 @@ impl Run {
         }
     }
 
-    /// Gives an order, and waits until it is done.
+    /// Sends a command, and waits until it completes.
     fn run(&mut self, host: &mut Process, order: &Order) -> Result<View, String> {
         host.send(order).map_err(gone)?;
         self.wait(host)
@@ -143,7 +143,7 @@ impl Run {
         }
     }
 
-    /// Waits until all hosts show the same.
+    /// Waits until all hosts converge.
     fn settle(&mut self, hosts: &mut [Process]) -> Result<View, String> {
         let begun = Instant::now();
         loop {

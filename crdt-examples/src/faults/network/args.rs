@@ -35,7 +35,7 @@ Without a scene all are played, at the same time:
 pub(crate) enum Task {
     /// Enter a new network namespace.
     Enter(Vec<&'static Scenario>),
-    /// Run the scenes there.
+    /// Run the scenarios in that namespace.
     Play {
         scenes: Vec<&'static Scenario>,
         outside: OsString,

@@ -13,14 +13,14 @@ use super::topology::{Network, address};
 
 pub(crate) const TOKYO: usize = 0;
 pub(crate) const OSAKA: usize = 1;
-/// The node at the other end of the line.
+/// The node at the other end of the inter-site link.
 pub(crate) const LONDON: usize = 2;
 const NAMES: [&str; 3] = ["tokyo", "osaka", "london"];
 const ALL: [usize; 3] = [TOKYO, OSAKA, LONDON];
 
-/// The address of every node: all addresses of its host.
+/// The port on which every node listens, on all addresses of its host.
 const PORT: u16 = 4400;
-/// The pause between two writes of a node.
+/// The interval between two writes of a node.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The time limit for an expected effect. On an idle machine it takes a second or two.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
@@ -74,7 +74,7 @@ impl Stage {
         Ok(begun.elapsed())
     }
 
-    /// Waits until the state of a node fits.
+    /// Waits until the state of a node satisfies `condition`.
     pub(crate) fn until(
         &mut self,
         node: usize,
@@ -100,7 +100,7 @@ impl Stage {
         }
     }
 
-    /// Checks that new writes of one node do not reach the other. Otherwise the scene has no effect.
+    /// Checks that new writes of one node do not reach the other, which proves that the fault is in effect.
     pub(crate) fn does_not_pass(&mut self, from: usize, to: usize) -> Result<(), String> {
         if self.is_shown(from, to, LOOK)? {
             Err(format!("what {} writes gets to {} all the same", NAMES[from], NAMES[to]))

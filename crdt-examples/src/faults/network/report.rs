@@ -1,4 +1,4 @@
-//! Runs all scenes at the same time and prints the results.
+//! Runs all scenarios concurrently and prints the results.
 
 use std::fmt;
 use std::io::{IsTerminal, stderr};
@@ -11,9 +11,9 @@ use crdt_examples::faults::writer::Sums;
 use super::cluster::Stage;
 use super::scenarios::Scenario;
 
-/// The result of one scene.
+/// The result of one scenario.
 struct Played {
-    /// The time from its end until all nodes were linked and had all updates.
+    /// The time from the end of the fault until all nodes were linked and had all updates.
     healed: Duration,
     /// Connections that were made after the first ones.
     remade: u64,
@@ -21,7 +21,7 @@ struct Played {
     shown: usize,
 }
 
-/// Runs the scenes, and prints a line for each success.
+/// Runs the scenarios, and prints a line for each success.
 pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
     let begun = Instant::now();
     let played = play_all(scenes);
@@ -50,7 +50,7 @@ pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs each scene in a thread of its own, because scenes mostly wait.
+/// Runs each scenario in its own thread, because scenarios mostly wait.
 fn play_all(scenes: &[&Scenario]) -> Vec<Result<Played, String>> {
     let done = AtomicUsize::new(0);
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! The changes to the network.
+//! The network faults that the test injects.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -9,23 +9,23 @@ use std::time::{Duration, Instant};
 use super::cluster::{LIMIT, LONDON, OSAKA, Stage, TOKYO};
 use super::topology::address;
 
-/// Longer than a silent connection lives.
+/// Longer than the idle timeout of a connection.
 const LONG: Duration = Duration::from_millis(2_500);
-/// Shorter than that.
+/// Shorter than the idle timeout.
 const SHORT: Duration = Duration::from_millis(500);
 
-/// One change to the network.
+/// One network fault.
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The description for people.
     pub(crate) what: &'static str,
     /// Additional bytes in each update.
     pub(crate) ballast: usize,
-    /// Makes the change, checks its effect and the behaviour during it, and ends it.
+    /// Injects the fault, checks its effect and the behaviour during it, and removes it.
     pub(crate) play: fn(&mut Stage) -> Result<(), String>,
 }
 
-/// All scenes, in the order of the report.
+/// All scenarios, in the order of the report.
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario::new("cut", "the line between the sites is cut, and mended", cut),
     Scenario::new("flapping", "the line comes and goes, twenty times", flapping),
@@ -57,7 +57,7 @@ impl PartialEq for Scenario {
     }
 }
 
-/// The hosts get no error. Packets are lost.
+/// Partitions the sites. Packets are dropped silently, so the hosts get no error.
 fn cut(stage: &mut Stage) -> Result<(), String> {
     stage.network.line(false)?;
     stage.does_not_pass(TOKYO, LONDON)?;
@@ -86,7 +86,7 @@ fn unplugged(stage: &mut Stage) -> Result<(), String> {
     stage.network.host(LONDON).ip(&["link set eth0 up"])
 }
 
-/// London sends to a network card that is gone.
+/// London sends its packets for tokyo to a MAC address that does not exist.
 fn one_way(stage: &mut Stage) -> Result<(), String> {
     let london = stage.network.host(LONDON);
     let tokyo = address(TOKYO);
@@ -95,7 +95,7 @@ fn one_way(stage: &mut Stage) -> Result<(), String> {
     stage.network.host(LONDON).ip(&[&format!("neigh del {tokyo} dev eth0")])
 }
 
-/// Each of the two hosts gets errors of its own.
+/// Each of the two hosts gets local routing errors.
 fn no_route(stage: &mut Stage) -> Result<(), String> {
     route(stage, "add")?;
     others_pass_on(stage)?;
@@ -120,8 +120,8 @@ fn others_pass_on(stage: &mut Stage) -> Result<(), String> {
     stage.passes(LONDON, TOKYO)
 }
 
-/// A connection that lasts through this change continues with packets of the old size. No host gets a message
-/// that they are dropped.
+/// Creates a path MTU black hole. A surviving connection keeps sending packets of the old size, which are dropped
+/// silently.
 fn narrow(stage: &mut Stage) -> Result<(), String> {
     stage.network.line(false)?;
     sleep(SHORT);
@@ -187,7 +187,7 @@ fn check_without_london(stage: &mut Stage) -> Result<(), String> {
     stage.until(TOKYO, "linked to osaka alone", |view| view.links == 1)
 }
 
-/// Its writes during the cut exist only in its own store.
+/// London's writes during the partition exist only in its local store.
 fn moved(stage: &mut Stage) -> Result<(), String> {
     stage.network.line(false)?;
     stage.does_not_pass(LONDON, TOKYO)?;

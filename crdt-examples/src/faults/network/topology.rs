@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 
-/// Two sites, `west` and `east`, with one bridge each and a line between them. The last host is at the east
-/// site, the others are at the west site. The names begin with a number, so several networks can exist.
+/// Two sites, `west` and `east`, with one bridge each and a link between them. The last host is at the east site, the
+/// others are at the west site. Interface names include a number, so several networks can coexist.
 pub(crate) struct Network {
     number: usize,
     hosts: Vec<Host>,
@@ -13,7 +13,8 @@ pub(crate) struct Network {
 
 /// A network namespace with one interface, `eth0`.
 pub(crate) struct Host {
-    /// The process that keeps the namespace: `cat` on a pipe. It ends with this value, and with this process.
+    /// The process that keeps the namespace alive: `cat` on a pipe. It exits when this value is dropped or the test
+    /// exits.
     keeper: Child,
 }
 
@@ -67,17 +68,17 @@ impl Network {
         &self.hosts[number]
     }
 
-    /// Cuts or restores the line between the sites. The hosts see no change of their own cables.
+    /// Takes the link between the sites up or down. The hosts see no change on their own interfaces.
     pub(crate) fn line(&self, up: bool) -> Result<(), String> {
         ip(&[], &[format!("link set {} {}", self.own("left"), if up { "up" } else { "down" })]).map(drop)
     }
 
-    /// Lets the line drop packets that are longer than this many bytes.
+    /// Sets the MTU of the link between the sites, which then drops longer packets.
     pub(crate) fn narrow(&self, longest: u32) -> Result<(), String> {
         ip(&[], &[format!("link set {} mtu {longest}", self.own("right"))]).map(drop)
     }
 
-    /// Returns the number of packets that the line dropped on their way east.
+    /// Returns the number of eastbound packets that the link between the sites dropped.
     pub(crate) fn swallowed(&self) -> Result<u64, String> {
         let shown = ip(&[], &[format!("link show {}", self.own("right"))])?;
         let mut lines = shown.lines().skip_while(|line| !line.trim_start().starts_with("RX:"));
@@ -129,13 +130,13 @@ impl Drop for Host {
     }
 }
 
-/// Returns the address of a host, unless a scene changes it.
+/// Returns the address of a host, unless a scenario changes it.
 pub(crate) fn address(host: usize) -> Ipv4Addr {
     let last = u8::try_from(host + 1).expect("there are few hosts");
     Ipv4Addr::new(10, 0, 0, last)
 }
 
-/// Runs lines of `ip` and returns the output. If `through` is not empty, this command runs `ip`.
+/// Runs a batch of `ip` commands and returns the output. A non-empty `prefix` is a wrapper command that runs `ip`.
 fn ip(through: &[String], lines: &[String]) -> Result<String, String> {
     let words: Vec<&str> =
         through.iter().map(String::as_str).chain(["ip", "-statistics", "-batch", "-"]).collect();

@@ -80,7 +80,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Upgrades one node after the other, and takes the first one back.
+    /// Performs a rolling upgrade, and then rolls back the first node.
     fn upgrade(mut self, released: &Path, current: &Path) -> Result<(), String> {
         for (at, name) in NAMES.iter().enumerate() {
             self.replace(at, current)?;
@@ -94,7 +94,7 @@ impl Cluster {
         self.check("after a start of the release with all these replica ids")
     }
 
-    /// Starts the last node many times without its peers. Each start writes, and so adds a replica id.
+    /// Restarts the last node many times without its peers. Each incarnation writes, and so adds a replica id.
     fn restart_often(&mut self, program: &Path) -> Result<(), String> {
         for start in 0..STARTS {
             self.nodes.remove(2).quit()?;

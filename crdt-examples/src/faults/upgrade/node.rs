@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crdt_examples::process;
 
-/// How long nodes may take to agree. They need less than a second on an idle machine.
+/// The timeout for convergence, which takes less than a second on an idle machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Process {
@@ -51,7 +51,7 @@ impl Process {
         self.address
     }
 
-    /// Types a line.
+    /// Sends one command to the node's standard input.
     pub(crate) fn order(&mut self, line: &str) -> Result<(), String> {
         self.child.send_line(line).map_err(|error| format!("{} takes no input: {error}", self.name))
     }
@@ -73,7 +73,7 @@ impl Process {
         }
     }
 
-    /// Returns the visible content of the node. The line with the fingerprint ends the answer.
+    /// Returns the visible content of the node. The line with the fingerprint ends the response.
     fn shown(&mut self) -> Result<BTreeSet<String>, String> {
         self.order("show")?;
         self.order("status")?;
@@ -92,7 +92,7 @@ impl Process {
         Ok(facts)
     }
 
-    /// Lets the node stop in order.
+    /// Shuts the node down gracefully.
     pub(crate) fn quit(mut self) -> Result<(), String> {
         self.order("quit")?;
         let ended = self.child.wait().map_err(|error| format!("{}: {error}", self.name))?;

@@ -11,9 +11,9 @@ use super::messages::{Order, Place, Said, Start, View};
 use super::oracle::Record;
 use super::process::Process;
 
-/// The number of elements that one start of a node can write. Start `n` writes elements from `n * RANGE`.
+/// The number of elements that one incarnation of a node can write. Incarnation `n` writes elements from `n * RANGE`.
 pub const RANGE: u64 = 1 << 32;
-/// The time that the nodes have to become equal at the end.
+/// The timeout for the final convergence.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The nodes by number, and a record of their messages.
@@ -26,7 +26,7 @@ pub struct Cluster {
 struct Member {
     identity: Identity,
     process: Option<Process>,
-    /// Its last start, as a number in the record.
+    /// The index of the node's latest incarnation in the record.
     start: usize,
 }
 

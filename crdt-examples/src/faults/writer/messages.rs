@@ -8,12 +8,12 @@ use std::time::Duration;
 use crdt_sync::Token;
 use serde::{Deserialize, Serialize};
 
-/// An order to a node.
+/// A command to a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Order {
-    /// The first order, sent once: start, and write without a pause.
+    /// The first command, sent once: start, and write continuously.
     Start(Start),
-    /// Report when all of these updates are in your store.
+    /// Report when all of these updates are durable.
     Await(Token),
     /// Stop writing.
     Stop,
@@ -32,11 +32,11 @@ pub struct Start {
     pub key: String,
     /// Its address, its peers and its store.
     pub place: Place,
-    /// The first element that this start writes.
+    /// The first element that this incarnation writes.
     pub first: u64,
 }
 
-/// The place of a node, and the speed of its writes.
+/// The addresses, store and write load of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Place {
     /// The address on which it listens.
@@ -45,30 +45,30 @@ pub struct Place {
     pub peers: Vec<SocketAddr>,
     /// Its store file.
     pub data: PathBuf,
-    /// The pause between two writes.
+    /// The interval between two writes.
     pub pause: Duration,
     /// Additional bytes in each update.
     pub ballast: usize,
 }
 
-/// A message of a node. Some messages answer an order.
+/// A message from a node. Some messages are responses to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Said {
-    /// It runs and listens on this address.
+    /// The node is listening on this address.
     Started(SocketAddr),
-    /// It will now write an update that removes this element.
+    /// The node is about to write an update that removes this element.
     Removes(u64),
-    /// It wrote an update.
+    /// The node wrote an update.
     Wrote(Update),
-    /// This many of its updates are in its own store.
+    /// This many of the node's updates are in its local store.
     Durable(u64),
     /// This many of its updates are in the stores of both other nodes.
     Replicated(u64),
     /// The awaited updates have arrived.
     Reached,
-    /// It has stopped writing, and all its updates are in all stores.
+    /// The node has stopped writing, and all its updates are in all stores.
     Stopped,
-    /// Its state.
+    /// The node's state.
     View(View),
 }
 
@@ -85,7 +85,7 @@ pub struct View {
     pub made: u64,
 }
 
-/// One update of one start of a node.
+/// One update from one incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     /// The replica id in hexadecimal.
@@ -94,6 +94,6 @@ pub struct Update {
     pub seq: u64,
     /// The element that the update added.
     pub added: u64,
-    /// The element that it removed. The same start had added it.
+    /// The element that the update removed. The same incarnation had added it.
     pub removed: Option<u64>,
 }

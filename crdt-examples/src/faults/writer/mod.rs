@@ -1,5 +1,5 @@
-//! Nodes for tests that kill processes or damage networks. Each node is a process that writes without a pause
-//! and reports every write. A record of the reports gives the expected result.
+//! Nodes for tests that kill processes or inject network faults. Each node is a process that writes continuously and
+//! reports every write. A record of the reports gives the expected result.
 
 mod cluster;
 mod messages;

@@ -1,4 +1,4 @@
-//! One node of a test. It writes without a pause and reports each write, and each acknowledgement.
+//! One node of a test. It writes continuously, and reports each write and each acknowledgement.
 
 use std::io::{BufRead, stdin, stdout};
 use std::process::exit;
@@ -27,7 +27,7 @@ struct Notes {
 /// The time limit of one wait. Waits are repeated.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Runs a node until its orders end. Then the process exits, so no node outlives the test.
+/// Runs a node until its input ends. Then the process exits, so no node outlives the test.
 ///
 /// # Errors
 /// If the node does not start, or fails later.
@@ -81,7 +81,7 @@ async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     let place = &start.place;
     let store = RedbStore::open(&place.data).map_err(text)?;
     let mut config = Config::new(identity.cluster());
-    // These limits are small. Kills then hit snapshots, and nodes that were away need state transfers.
+    // With such small limits, kills interrupt snapshots, and rejoining nodes need state transfers.
     config.max_update_bytes = 4_096;
     config.log_bytes = 16_384;
     config.store_log_bytes = 32_768;
@@ -90,7 +90,7 @@ async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     net.dial_backoff_max = Duration::from_millis(100);
     net.idle_timeout = Duration::from_secs(2);
     net.keep_alive = Duration::from_millis(500);
-    // The ballast must fill long packets.
+    // Compression would shrink the padding, which must produce large packets.
     net.compression = place.ballast == 0;
     let node = Node::builder().listen(place.listen).identity(identity).peers(&place.peers);
     node.config(config).net(net).store(store).start().await.map_err(text)
@@ -106,7 +106,7 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
             break;
         }
         let added = first + count;
-        // Every third write also removes an older element of this start.
+        // Every third write also removes an older element of this incarnation.
         let removed = if count > 30 && count % 3 == 0 { Some(added - 30) } else { None };
         if let Some(removed) = removed {
             // This report comes first, because a kill can come between a write and its report.

@@ -7,7 +7,7 @@ use crdt_core::{Dot, ReplicaId};
 
 use super::messages::{Said, Update};
 
-/// The messages of all starts of all nodes.
+/// The messages from all incarnations of all nodes.
 #[derive(Debug, Default)]
 pub struct Record {
     starts: Vec<Start>,
@@ -18,7 +18,7 @@ pub struct Record {
     perhaps: BTreeSet<u64>,
 }
 
-/// One start of a node.
+/// One life of a node's process.
 #[derive(Debug, Default)]
 struct Start {
     node: usize,
@@ -26,9 +26,9 @@ struct Start {
     /// The number of its updates in its own store, and in the stores of both other nodes.
     durable: usize,
     replicated: usize,
-    /// Whether its own store was replaced later.
+    /// Whether the node's store was replaced later.
     forgotten: bool,
-    /// Whether it was killed.
+    /// Whether the process was killed.
     ended: bool,
 }
 
@@ -44,13 +44,13 @@ pub struct Sums {
 }
 
 impl Record {
-    /// Registers a start of a node and returns its number. Pass this number with each message of the start.
+    /// Registers an incarnation of a node and returns its number. Pass this number with each of its messages.
     pub fn start(&mut self, node: usize) -> usize {
         self.starts.push(Start { node, ..Start::default() });
         self.starts.len() - 1
     }
 
-    /// Records a message of a start.
+    /// Records a message from an incarnation.
     ///
     /// # Errors
     /// If an update id is invalid or was used before.

@@ -10,10 +10,10 @@ use crate::process;
 /// The argument with which a program starts itself again as a node. It is not for users.
 pub const AS_MEMBER: &str = "--as-member";
 
-/// The time limit for every answer.
+/// The timeout for every response.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A process that reports its actions. It ends with this value at the latest.
+/// A child process that reports its actions. Dropping this value kills it.
 pub struct Process(process::Process);
 
 impl Process {
@@ -41,7 +41,7 @@ impl Process {
         self.0.id()
     }
 
-    /// Sends an order.
+    /// Sends a command.
     ///
     /// # Errors
     /// If the process has ended.
