@@ -1,6 +1,6 @@
 //! Says how many random schedules reach the hard cases: `cargo run --release --example reach -- 1000`.
 //!
-//! A target that never gets to a walk finds no fault in one.
+//! This measures the coverage of the target: it can find bugs in state transfers only if its inputs cause some.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use arbitrary::{Arbitrary, Unstructured};
 use crdt_fuzz::bytes::random;
 use crdt_fuzz::schedules::{Program, Reached, play};
 
-/// As long as a program can make use of.
+/// The input length: about as many bytes as a program can consume.
 const LEN: usize = 200;
 
 fn main() {

@@ -1,6 +1,6 @@
 //! Writes the seeds of the fuzz targets: `cargo run --example seeds`, in `fuzz/`.
 //!
-//! They are honest inputs, so that a short run begins where only a long one would get.
+//! The seeds are valid inputs, so that a short run starts from states that would otherwise take a long run to reach.
 
 use std::fs;
 use std::io::Result;
@@ -33,7 +33,7 @@ fn write(folder: &Path, seeds: Vec<(String, Vec<u8>)>) -> Result<()> {
     Ok(())
 }
 
-/// Deltas of every type, two knobs ahead of each.
+/// Returns deltas of every type. Each has a two-byte prefix that selects the type and the options.
 fn decode_seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = Vec::new();
     for kind in 0..decode::KINDS {
@@ -65,7 +65,7 @@ fn rights() -> Vec<u8> {
     made.expect("there are rights").1.encode().expect("it has bytes")
 }
 
-/// Returns an insertion at a deep place of a text.
+/// Returns a text insertion with a deep path.
 fn stem() -> Vec<u8> {
     let mut me = Replica::new(ReplicaId::from_u128(3));
     let mut doc = Doc::<Json>::default();
@@ -78,7 +78,7 @@ fn stem() -> Vec<u8> {
     (0..48).map(|_| split()).reduce(|_, newer| newer).expect("48 deltas").encode().expect("it has bytes")
 }
 
-/// Returns the frames of a peer that joins, writes and leaves, and its stored roster.
+/// Returns the frames of a peer that joins, writes and leaves, and its stored membership list.
 fn member_seeds() -> Vec<(String, Vec<u8>)> {
     let mut node = frames::member("node");
     let mut peer = frames::member("peer");
@@ -128,11 +128,12 @@ fn file_seeds() -> Vec<(String, Vec<u8>)> {
     values.into_iter().chain([("undo".into(), log)]).collect()
 }
 
-/// Bytes in which every step and every edit occurs. Any bytes are a program.
+/// Returns pseudo-random inputs that cover every step and every edit. Any byte string is a valid program.
 fn programs(count: u64, len: usize) -> Vec<(String, Vec<u8>)> {
     (1..=count).map(|seed| (format!("{seed:02}"), random(seed, len))).collect()
 }
 
+/// Produces valid encodings of a type, in each format.
 struct Honest;
 
 impl Visit for Honest {
@@ -162,7 +163,7 @@ impl Visit for Honest {
             seeds.extend([("many", bytes(many)), ("old-document", old)]);
         }
         let document = known.encode().expect("it has bytes");
-        // Versions that only documents have: for entries with the same key, and for texts.
+        // Add the format versions that only whole documents use: for entries with the same key, and for texts.
         seeds.extend((document[0] > 2).then_some(("document", document)));
         seeds
     }

@@ -1,6 +1,7 @@
-//! Stored data and the files of an operator. The first part of an input names the decoder.
+//! Fuzzes the decoders of stored data and configuration files. The first part of an input selects the decoder.
 //!
-//! The target adds lengths and checksums as `docs/internals/store-format.md` describes, so that changed bytes get behind them.
+//! The target adds lengths and checksums as `docs/internals/store-format.md` describes, so that mutated bytes pass
+//! those checks.
 #![no_main]
 
 #[path = "../../crdt-host/src/cli/mirror/parameters.rs"]
@@ -70,7 +71,8 @@ fn blocks(entries: &[&[u8]]) -> Vec<u8> {
     blocks
 }
 
-/// A copy of an accepted backup has the same documents. Each of them loads or gives an error.
+/// Checks that each document of an accepted backup loads without a panic, and that a copy of the backup has the same
+/// documents.
 fn backup(blocks: &[u8]) {
     let Ok(mut original) = StoreFile::open(file(&[b"crdt-sync backup\x01", blocks].concat())) else { return };
     let checks = original.check().expect("an opened backup is readable");
@@ -88,7 +90,8 @@ fn backup(blocks: &[u8]) {
     assert_eq!(StoreFile::open(file(&copy)).and_then(|mut copy| copy.check()), Ok(checks));
 }
 
-/// The parts are the keys and the values of a local copy in turn. An opened copy can be read, edited and stored.
+/// Opens a browser client's local storage, given as alternating keys and values. If it opens, reading, editing and
+/// storing must not panic.
 fn page(parts: &[&[u8]]) {
     let entry = |[key, value]: &[&[u8]; 2]| (String::from_utf8_lossy(key).into_owned(), value.to_vec());
     let entries = parts.as_chunks().0.iter().map(entry).collect();
@@ -109,7 +112,7 @@ fn undo_log(bytes: &[u8]) {
     }
 }
 
-/// The small values that an application keeps as text.
+/// Checks the JSON round trip of the small values that an application stores as text.
 fn values(json: &[u8]) {
     fn survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(json: &[u8]) {
         if let Ok(value) = serde_json::from_slice::<T>(json) {

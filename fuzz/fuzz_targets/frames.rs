@@ -1,4 +1,4 @@
-//! A node among frames and datagrams that nobody honest sends.
+//! Sends malformed frames and datagrams to a node.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|steps: Vec<crdt_fuzz::frames::Step>| crdt_fuzz::frames::run(&steps));

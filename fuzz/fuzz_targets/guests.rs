@@ -1,4 +1,4 @@
-//! Faulty guests and honest pages of hosts that check changes, against the promises of `SECURITY.md`.
+//! Runs faulty and honest client replicas against validating hosts, and checks the guarantees of `SECURITY.md`.
 #![no_main]
 
 // The tests of `crdt-web` run the same histories from fixed seeds.

@@ -1,4 +1,4 @@
-//! The data that hosts exchange and keep about each other. The first part of an input names the decoder.
+//! Fuzzes the data that hosts exchange and store about each other. The first part of an input selects the decoder.
 #![no_main]
 
 use std::time::Duration;
@@ -18,7 +18,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     }
 });
 
-/// The node has a name and a store, unlike that of the target `frames`. So it reads member lists and rosters.
+/// Sends frames to a node that, unlike the one in the target `frames`, has a name and a store. The node therefore
+/// decodes member lists and rosters.
 fn member(frames: &[&[u8]]) {
     let mut node = crdt_fuzz::frames::member("node");
     let mut now = Now::default();

@@ -1,9 +1,9 @@
-//! Requests and WebSocket messages for a host in this process, through a pipe in memory. No task may panic, and no answer may
-//! have the status 500.
+//! Sends requests and WebSocket messages to an in-process host, through an in-memory pipe. No task may panic, and no
+//! response may have status 500.
 //!
-//! The first part of an input is `METHOD PATH` with lines of headers, and the body follows. After `SOCKET PATH`, each part is a
-//! message. After `CLAIMS`, the target signs the next part as a token. The user of all other inputs is no administrator, so no
-//! input makes the host dial an address.
+//! The first part of an input is `METHOD PATH` with header lines, and the body follows. After `SOCKET PATH`, each part
+//! is a message. After `CLAIMS`, the target signs the next part as a token. All other inputs run without admin
+//! permission, so no input makes the host dial an address.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};
@@ -31,8 +31,9 @@ use tokio::time::timeout;
 const SECRET: &str = "a secret that only this fuzz target uses, 0123456789";
 const UPGRADE: &str =
     "connection: upgrade\nupgrade: websocket\nsec-websocket-version: 13\nsec-websocket-key: key";
-/// A request can wait for a state that never comes, and a message can have no answer.
+/// The response timeout, because a request can wait for a state that never occurs.
 const ANSWER: Duration = Duration::from_millis(300);
+/// The timeout for the reply to a WebSocket message, which may have none.
 const REPLY: Duration = Duration::from_millis(10);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime"));
@@ -58,7 +59,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     });
 });
 
-/// Returns the connection, if an answer has begun in time.
+/// Sends a request. Returns the connection, if the response starts before the timeout.
 async fn ask(head: &str, token: &str, body: &[u8]) -> Option<DuplexStream> {
     let (mut ours, theirs) = duplex(1 << 20);
     HOST.send(theirs).await.expect("the host runs");
@@ -74,7 +75,8 @@ async fn ask(head: &str, token: &str, body: &[u8]) -> Option<DuplexStream> {
     Some(ours)
 }
 
-/// A message that begins with a brace is text. The word `TOKEN` stands for a valid token.
+/// Sends WebSocket messages. One that begins with a brace is sent as text. The word `TOKEN` is replaced by a valid
+/// token.
 async fn converse(path: &str, messages: &[&[u8]]) -> Option<()> {
     let mut socket = ask(&format!("GET {path}\n{UPGRADE}"), &TOKEN, b"").await?;
     for message in messages.iter().take(32) {
@@ -112,7 +114,7 @@ async fn serve() -> mpsc::Sender<DuplexStream> {
 }
 
 async fn app() -> Result<App, Box<dyn std::error::Error>> {
-    // A failure can depend on earlier inputs, so their data stays.
+    // Keep the directory, because a failure can depend on the data of earlier inputs.
     let folder = tempfile::Builder::new().prefix("crdt-fuzz-").tempdir()?.keep();
     let store = folder.join("documents.redb");
     let secret = folder.join("secret");

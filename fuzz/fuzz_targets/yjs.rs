@@ -1,4 +1,5 @@
-//! Updates of Yjs, separated by the bytes 255, 255: the reader of `crdt-host` must not panic, and must read all that it writes.
+//! Fuzzes the Yjs decoder of `crdt-host` with updates separated by the bytes 255, 255. The decoder must not panic, and
+//! must accept all output of the encoder.
 #![no_main]
 
 #[path = "../../crdt-host/src/http/yjs/update/mod.rs"]

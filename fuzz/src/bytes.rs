@@ -1,4 +1,4 @@
-//! Pseudo-random bytes that are the same everywhere.
+//! Deterministic pseudo-random bytes, and the splitting of an input into parts.
 
 /// Returns `len` pseudo-random bytes. (Marsaglia: xorshift.)
 #[must_use]
@@ -13,7 +13,7 @@ pub fn random(seed: u64, len: usize) -> Vec<u8> {
     std::iter::repeat_with(byte).take(len).collect()
 }
 
-/// Divides an input into parts. Unlike a length, it survives an insertion.
+/// Separates the parts of an input. Unlike a length prefix, it stays valid when the fuzzer inserts bytes.
 pub const SEPARATOR: &[u8] = b"\n--\n";
 
 /// Returns the first part of an input, and the others.

@@ -11,7 +11,7 @@ use crate::history;
 /// must be correct.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn run(bytes: &[u8]) {
     let Ok((a, b)) = rmp_serde::from_slice::<(CausalContext, CausalContext)>(bytes) else { return };
     let here = ranges(&a);
@@ -54,7 +54,7 @@ fn edges(a: &CausalContext, b: &CausalContext) {
 /// receiver has not seen.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn walk(bytes: &[u8], size: u8) {
     let Ok(context) = rmp_serde::from_slice::<CausalContext>(bytes) else { return };
     let donor = history::doc::<OrSet<u8>>();

@@ -17,7 +17,7 @@ use crate::{contexts, history};
 /// Runs one input.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 // With `inline` on the functions without a type parameter, only the target `decode` compiles this module's many types.
 #[inline]
 pub fn run(input: &[u8]) {
@@ -43,7 +43,7 @@ pub const SHOP: u8 = 0;
 pub const STRUCTS: u8 = 3;
 /// Two sets of dots.
 pub const CONTEXTS: u8 = 4;
-/// A set of dots, as the receiver of a state transfer.
+/// The causal context of the receiver of a state transfer.
 pub const WALK: u8 = 5;
 /// A bounded counter, which has no reset.
 pub const BOUNDED: u8 = 6;
@@ -66,7 +66,7 @@ pub fn with_type<V: Visit>(kind: u8, visit: V) -> Option<V::Output> {
         // These are not in a struct, so their entries have no field.
         1 => visit.visit::<OrSet<u8>>(),
         2 => visit.visit::<OrMap<bool, PnCounter>>(),
-        // A type that contains itself, with decoders of its own.
+        // A recursive type with custom decoders.
         8 => visit.visit::<crdt_core::Json>(),
         _ => return None,
     })
@@ -90,7 +90,7 @@ impl Visit for Check<'_> {
 struct Knobs(u8);
 
 impl Knobs {
-    /// The same without limits.
+    /// Returns the same options with the limits for trusted input.
     fn trusting(self) -> Self {
         Self(self.0 & !3 | 1)
     }
@@ -112,7 +112,7 @@ impl Knobs {
     }
 }
 
-/// Checks that an accepted digest has one encoding, and that the answer to it has exactly the missing data.
+/// Checks that an accepted digest has one encoding, and that the response to it has exactly the missing data.
 #[inline]
 fn digest(bytes: &[u8], knobs: Knobs) {
     // With trusted limits, a few bytes can describe more data than fits into memory.
@@ -144,7 +144,8 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     };
     assert_eq!(merged(), crdt_core::laws::without_small_forms(merged), "both forms of JSON nodes agree");
     if bytes[0] >= 4 {
-        // These versions have another envelope. The same delta has one of version 1 or 2, with single characters.
+        // These versions have a different envelope. Re-encode the delta in version 1 or 2, which has one entry per
+        // character.
         let old = delta.encode_old().expect("what was decoded has bytes");
         alone(&delta, &Envelope::read(&old).expect("own bytes keep the rules"), bytes, knobs);
         return self::delta::<T>(&old, knobs.trusting());
@@ -156,7 +157,7 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     let [plain, compact] = &canonical;
     let own = if bytes[0] == 2 { compact } else { plain };
     assert_eq!(own[1..envelope.head], bytes[1..envelope.head], "an envelope has one form");
-    // Grouped entries can have any order. Only documents use this form.
+    // Grouped entries can have any order. Only documents use this format.
     let has_forms = bytes[0] == 3 || delta.entries().iter().any(|(_, entry)| T::has_forms(entry));
     assert!(has_forms || own == bytes, "equal deltas have equal bytes");
     assert!(plain[1..envelope.head] == compact[1..envelope.head], "versions differ in the entries");
@@ -186,7 +187,7 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
     for bytes in whole.iter().chain(&parts).map(Vec::as_slice).chain([bytes]) {
         assert_eq!(Delta::decode(bytes, &Limits::TRUSTED).as_ref(), Ok(delta));
         let back = match Doc::<T>::decode(bytes, &Limits::TRUSTED) {
-            // Values that cannot be read, and look like those of another type.
+            // Unreadable values can make the document look like one of another type.
             Err(DecodeError::OtherType { .. }) if delta.unreadable_len() > 0 => continue,
             back => back.expect("what is a delta is a document"),
         };
@@ -275,7 +276,7 @@ fn edited<T: Shape>(delta: &Delta<T>, bytes: &[u8], mut doc: Doc<T>, salt: u8) {
     assert!(forged || Delta::<T>::decode(&sent, &Limits::TRUSTED).as_ref() == Ok(&reset));
 }
 
-/// Checks rights, which other replicas cannot remove.
+/// Checks a bounded counter, whose escrow rights other replicas cannot remove.
 #[inline]
 fn bounded(bytes: &[u8], knobs: Knobs) {
     let Ok(delta) = Delta::<BoundedCounter>::decode(bytes, &knobs.limits()) else { return };

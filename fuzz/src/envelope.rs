@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// Ranges of dots by replica id. The ranges are as long as possible, ascending and not empty.
+/// Ranges of dots by replica id. The ranges are maximal, ascending and non-empty.
 pub type Ranges = BTreeMap<[u8; 16], Vec<(u64, u64)>>;
 
 /// The dots of a delta.
@@ -132,7 +132,7 @@ fn minus((first, last): (u64, u64), (from, to): (u64, u64)) -> Vec<(u64, u64)> {
     below.into_iter().chain(above).collect()
 }
 
-/// Returns the same numbers in ranges that are as long as possible.
+/// Sorts the ranges, and merges overlapping and adjacent ones.
 #[must_use]
 pub fn normal(ranges: Ranges) -> Ranges {
     let mut normal = Ranges::new();

@@ -1,9 +1,9 @@
 //! Sends a node frames and datagrams that no honest peer sends.
 //!
-//! A second engine plays the peer. Its frames arrive unchanged, with a changed byte, or replaced by noise, in
-//! every state of a connection. For each input, the node returns an error for that connection or continues.
-//! It never panics, and it never sends more than a frame may hold. Its answers to a request end at some time.
-//! It refuses everything beyond a limit, in every state.
+//! A second engine acts as the peer. Its frames arrive unchanged, with a corrupted byte, or replaced by noise, in every
+//! state of a connection. For each input, the node returns an error for that connection or continues. It never panics,
+//! never exceeds the frame size limit, and sends a finite response to each request. It rejects all input that exceeds a
+//! limit, in every state.
 
 mod beyond;
 mod stems;
@@ -49,20 +49,21 @@ pub enum Step {
     Reconnect,
     /// Time passes.
     Later(u16),
-    /// Two other engines exchange updates of a text, of which these are changed or lost.
+    /// Two other engines exchange updates of a text. The entries say which frames are corrupted or lost.
     Stems([Option<(u8, u8)>; 3], u8),
-    /// The peer writes, and its next frame arrives inside a frame *after*. Each name has a head, and the byte that fills its
-    /// id, or else the id of the peer.
+    /// The peer writes, and its next frame arrives inside an *after* frame. Each dependency has a header byte, and a
+    /// byte that fills its replica id. `None` selects the peer's id.
     After(Vec<(u8, Option<u8>)>),
 }
 
 /// The version and the kind of a frame that names earlier updates.
 const AFTER: [u8; 2] = [1, 35];
-/// The bytes that a stream accepts at once: more than a frame may hold.
+/// The send capacity of a stream, in bytes. It exceeds the frame size limit.
 const ROOM: usize = 8192;
-/// The maximum number of frames that two engines with this little data may exchange at once.
+/// The maximum number of frames in one exchange. With this little data, more indicate a livelock.
 const ENOUGH: usize = 1_000;
 
+/// The node under test, its peer, and their current connection.
 struct Scene {
     node: Engine<OrSet<u8>>,
     peer: Engine<OrSet<u8>>,
@@ -70,7 +71,7 @@ struct Scene {
     now: Now,
 }
 
-/// Plays the steps.
+/// Runs the steps.
 ///
 /// # Panics
 /// If the node breaks a rule in the description of this module.
@@ -79,7 +80,7 @@ pub fn run(steps: &[Step]) {
     let mut config = Config::new("fuzz");
     // A log this short causes state transfers.
     (config.max_update_bytes, config.log_bytes) = (1024, 1024);
-    // Inputs can reach limits this low.
+    // The limits are low, so that inputs can reach them.
     (config.max_replicas, config.max_runs, config.walk_ranges) = (16, 32, 2);
     (config.max_frame, config.max_chunk_bytes) = (5120, 1024);
     let engine = |seed| Engine::new(config.clone(), [seed; 32], now).expect("a valid configuration");
@@ -169,7 +170,7 @@ impl Scene {
     fn speak(&mut self) -> bool {
         let Some(frame) = self.node.poll_transmit(self.link, ROOM, self.now) else { return false };
         assert!(frame.len() <= self.node.config().max_frame);
-        // After a changed frame, the peer may reject an answer that it did not ask for.
+        // After a corrupted frame, the peer may reject a response that it did not request.
         let _ = self.peer.handle_frame(self.link, &frame, self.now);
         true
     }
@@ -192,7 +193,7 @@ impl Scene {
     }
 
     fn after(&mut self, names: &[(u8, Option<u8>)]) {
-        // The next frame is then one of updates.
+        // Drain both sides first, so that the peer's next frame carries the update.
         self.talk();
         let Ok(written) = self.peer.update(self.now, |set| set.insert(0)) else { return };
         let Some(update) = written.update else { return };
@@ -213,7 +214,7 @@ impl Scene {
         }
     }
 
-    /// Checks that the node refuses one of these frames.
+    /// Checks that the node rejects at least one of these frames.
     fn refuse(&mut self, frames: &[Vec<u8>]) {
         let refused = frames.iter().any(|frame| self.node.handle_frame(self.link, frame, self.now).is_err());
         assert!(refused, "a limit is no limit");

@@ -1,5 +1,5 @@
-//! The code of the fuzz targets. Each module runs an input, and panics if the code under test breaks a
-//! promise. The targets themselves only call these modules.
+//! The logic of the fuzz targets. Each module runs an input, and panics if the code under test violates a guarantee.
+//! The targets themselves only call these modules.
 //!
 //! Every oracle here is a simple model. None of them uses a merge, a context or a codec of the tested crates.
 #![forbid(unsafe_code)]

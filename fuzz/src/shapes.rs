@@ -25,7 +25,7 @@ pub trait Shape: Wire + Reset + Clone {
     /// If two ways to read the same data disagree.
     fn reading(&self) -> String;
 
-    /// Writes something that depends on `salt`.
+    /// Makes a deterministic edit that depends on `salt`.
     fn scribble(editor: &Self::Editor<'_>, salt: u8);
 
     /// Whether `after` shows the write that [`scribble`](Shape::scribble) made to `before`.
@@ -45,7 +45,7 @@ pub trait Sample: Clone + Debug + PartialEq + Serialize + DeserializeOwned + 'st
     /// Whether a value can have several encodings in MessagePack.
     const HAS_FORMS: bool = true;
 
-    /// Returns one of a few values, so that keys often meet.
+    /// Returns one of a few values, so that keys often collide.
     fn sample(salt: u8) -> Self;
 }
 
@@ -111,8 +111,8 @@ impl Sample for Note {
 
 /// A struct with a field of every type.
 ///
-/// A program contains the code of documents once for each type of a document. One large type compiles in a fraction
-/// of the time of many small ones, and inputs reach the same code of each field.
+/// The document code is monomorphized for each document type. One large type compiles much faster than many small ones,
+/// and inputs still reach the code of each field.
 #[derive(Clone, Crdt, Debug)]
 pub struct Shop {
     /// A set.
@@ -139,16 +139,16 @@ pub struct Shop {
     /// A register with a nested value.
     #[crdt(tag = 8)]
     pub note: LwwRegister<Note>,
-    /// A map with strings as keys, and numbers of which one is not equal to itself.
+    /// A map with string keys and float values, which can be NaN.
     #[crdt(tag = 9)]
     pub prices: LwwMap<String, f64>,
-    /// A flag that is enabled in doubt.
+    /// An enable-wins flag.
     #[crdt(tag = 10)]
     pub open: EwFlag,
-    /// A flag that is disabled in doubt.
+    /// A disable-wins flag.
     #[crdt(tag = 11)]
     pub access: DwFlag,
-    /// A register with several values.
+    /// A multi-value register.
     #[crdt(tag = 12)]
     pub votes: MvRegister<bool>,
     /// A register in which the higher rank wins.
@@ -163,10 +163,10 @@ pub struct Shop {
     /// A minimum.
     #[crdt(tag = 16)]
     pub least: Min<u8>,
-    /// A map of sets that only grow.
+    /// A map of grow-only sets.
     #[crdt(tag = 17)]
     pub seen: OrMap<bool, GSet<String>>,
-    /// A set in which a removal wins.
+    /// A remove-wins set.
     #[crdt(tag = 18)]
     pub guests: RwSet<String>,
     /// A text.
@@ -180,7 +180,7 @@ pub struct Shop {
 /// A struct inside a map inside a struct.
 #[derive(Clone, Crdt, Debug)]
 pub struct Shelf {
-    /// A counter that only grows.
+    /// A grow-only counter.
     #[crdt(tag = 1)]
     pub visits: GCounter,
     /// A map at the third level.
@@ -202,7 +202,7 @@ pub struct OldShop {
 /// [`Shelf`] in the same older build.
 #[derive(Clone, Crdt, Debug)]
 pub struct OldShelf {
-    /// A counter that only grows.
+    /// A grow-only counter.
     #[crdt(tag = 1)]
     pub visits: GCounter,
 }
@@ -332,7 +332,7 @@ impl<K: Key, V: Shape> Shape for OrMap<K, V> {
     }
 }
 
-/// Implements `Shape` for structs, field by field. The fields in brackets have entries with one encoding.
+/// Implements `Shape` for structs, field by field. The entry variants in parentheses have only one encoding.
 macro_rules! fields {
     ($($shape:ident($entry:ident: $($exact:ident),*): $($field:ident),*;)*) => {$(
         impl Shape for $shape {

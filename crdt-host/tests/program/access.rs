@@ -1,4 +1,4 @@
-//! The rights of users.
+//! Access control: token permissions, CORS and reverse proxies.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -113,7 +113,7 @@ fn an_allowed_site_sends_any_header_and_reads_each_refusal() {
     assert!(!head.contains("access-control"), "{head}");
 }
 
-/// Returns the answer to a request as a plain `proxy_pass` of nginx sends it.
+/// Sends a request as a default nginx `proxy_pass` would. Returns the response, starting at its status code.
 fn through_proxy(host: &Host, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(host.http).unwrap();
     let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n{headers}\r\n", host.http);

@@ -1,4 +1,4 @@
-//! Values and deadlines in answers, and reads in a batch.
+//! Returned values and expiry times in responses, and reads in a batch.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -102,10 +102,10 @@ fn a_repeat_sets_the_first_deadline_if_only_its_change_was_stored() {
                 assert_eq!(&head[9..12], "200", "{line}: {body}");
                 header(&head, "crdt-expires").map(|time| time.parse::<u64>().unwrap())
             };
-            // This leaves the same state as a crash before the deadline.
+            // This leaves the same state as a crash between storing the write and storing its expiry time.
             assert_eq!(deadline(&tokyo, ""), None);
             let (before, set, after) = (now(), deadline(second, "&expires=600"), now());
-            // A host corrects its clock by those of its peers, which it measures with the delay of the link.
+            // Allow some slack: a host adjusts its clock to its peers' clocks, and link latency affects that estimate.
             assert!((Some(before + 590)..=Some(after + 610)).contains(&set), "{line}: {set:?}");
             assert_eq!(deadline(&tokyo, "&expires=9000"), set, "{line}");
         }

@@ -1,4 +1,4 @@
-//! Requests while a member is away, and on a host that is not ready.
+//! Requests while a member is unreachable, and on a host that is not ready.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn add(amount: i64) -> String {
     json!([{ "op": "add", "at": "/n", "amount": amount }]).to_string()
 }
 
-/// Returns the status, the reason and the members of an answer.
+/// Returns the status of a response, and the `reason` and `members` fields of its body.
 fn advice((status, body): (u16, Value)) -> Value {
     json!([status, body["reason"], body["members"]])
 }
@@ -99,7 +99,7 @@ fn an_isolated_host_declines_only_requests_that_prefer_a_linked_one() {
         assert_eq!(tokyo.ask_with(line, LINKED, body).0, 200, "{line}");
     }
     assert_eq!(lima.get("/documents/d"), 1);
-    // Clients of version 0.1.4 rely on this answer.
+    // Clients of version 0.1.4 rely on this response.
     let (status, receipt) = lima.ask_with("PUT /documents/d?copies=1", "Idempotency-Key: k\r\n", "4");
     assert_eq!((status, &receipt["retry"]), (202, &json!(true)));
 }

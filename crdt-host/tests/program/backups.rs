@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{Dir, Host, expect, until};
 
-/// Starts a member with the data directory of this name. Its tombstones last for a second.
+/// Starts the member `name` in the data directory `data`. It keeps tombstones for one second.
 fn member(dir: &Dir, (name, data): (&str, &str), more: &[&str]) -> Host {
     let certs = dir.join("certs");
     if !dir.0.join("certs").exists() {
@@ -174,7 +174,7 @@ fn a_journal_that_was_cut_short_is_reported_and_its_stock_is_not_sold_again() {
     let start = || Host::start(data.as_ref(), &["--max-rate", "100000"]);
     let stock = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
     assert_eq!(start().ask_with("PUT /documents/a", stock, r#"{"tea": 1000000}"#).0, 200);
-    // The journal ends after a second with few commits.
+    // Retry, because the store removes the journal after a second with few commits.
     until("a crash with a journal", || {
         let host = start();
         for _ in 0..40 {

@@ -1,4 +1,4 @@
-//! Many changes in one request.
+//! `POST /batch`: many changes in one request.
 
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ fn a_repeated_batch_with_a_key_makes_only_the_changes_that_are_missing() {
     host.change("PUT /documents/b", "{}");
     let (status, answer) = host.ask_with("POST /batch", key, &batch);
     assert_eq!((status, &answer["results"][1]["body"]["repeated"]), (200, &json!(true)));
-    // Another batch must not pass for a repeat, nor run again, even if its changes are equal.
+    // A different batch with the same key must neither count as a retry nor run, even if it only reorders the changes.
     let other = json!([add("b", 1), add("a", 1), add("a", 1)]).to_string();
     assert_eq!(statuses(&host.ask_with("POST /batch", key, &other).1), [422, 422, 424]);
     assert_eq!((host.get("/documents/a"), host.get("/documents/b")), (json!({ "n": 2 }), json!({ "n": 1 })));
@@ -144,7 +144,7 @@ fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
     assert_eq!(statuses(&answer), [200, 200, 412]);
     assert_eq!(answer["results"][1]["body"]["commit"], "gathered");
     assert!(answer["results"][1]["headers"]["etag"].is_string());
-    // These count as 100 requests.
+    // These 1000 changes count as 100 requests against the rate limit.
     assert_eq!(host.ask("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
     assert_eq!(host.ask("GET /documents/b", "").0, 429);
 }

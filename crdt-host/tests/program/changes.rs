@@ -1,4 +1,4 @@
-//! The feed of changed documents.
+//! The change feed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,12 +11,13 @@ use crate::{Dir, Host, expect, run, token, until};
 /// A client that keeps a copy of all documents.
 #[derive(Clone, Default)]
 struct Reader {
+    /// The query parameter that resumes the feed. Empty before the first read.
     after: String,
     copy: BTreeMap<String, Value>,
 }
 
 impl Reader {
-    /// Reads to the end of the feed. Returns the names, or the status of a refusal.
+    /// Reads to the end of the feed. Returns the changed names, or the HTTP status of a rejected request.
     fn read(&mut self, host: &Host, query: &str) -> Result<Vec<String>, u16> {
         let mut names = Vec::new();
         loop {

@@ -1,4 +1,4 @@
-//! Options, variables and the commands of an operator.
+//! Command-line options, environment variables and operator commands.
 
 mod mistakes;
 
@@ -68,7 +68,7 @@ fn a_setting_that_is_easily_a_mistake_gives_a_warning() {
     assert!(dir.0.join("last").exists() && !dir.0.join("first").exists());
 }
 
-/// Returns the options that a help lists, sorted.
+/// Runs the help command `line`, and returns the options in its output, sorted.
 fn listed(line: &str) -> Vec<String> {
     let help = expect(&line.split(' ').collect::<Vec<_>>(), 0, "");
     let names = help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next());

@@ -36,7 +36,8 @@ fn a_condition_is_checked_with_the_write() {
     assert_eq!(host.ask(READ, "").0, 404);
 }
 
-/// A client reads, another one changes the document, and the first one writes with `crdt-seen`.
+/// Reads a fresh document, applies another client's change, and then sends `ours` with the stale `crdt-seen` header.
+/// Returns the status of that write and the final document.
 fn after_another(host: &Host, (line, body): (&str, &str), own: (&str, &str)) -> (u16, Value) {
     host.change(DELETE, "");
     host.change(PUT, r#"{"title": "old", "card": {"no": 1}, "list": ["a", "b"]}"#);

@@ -1,4 +1,4 @@
-//! Reads and changes of documents.
+//! Reading, writing and subscribing to documents.
 
 use serde_json::json;
 
@@ -156,7 +156,7 @@ fn every_accepted_number_comes_back_equal() {
     sent.extend((1..300).map(|n| f64::from(n).sin() * 180.0));
     let texts: Vec<String> = sent.iter().map(f64::to_string).collect();
     host.change("PUT /documents/a", &format!("[{}]", texts.join(",")));
-    // The standard library reads the answer, and not the parser under test.
+    // Parse the response with the standard library, so that the check is independent of the JSON parser under test.
     let (_, body) = host.exchange("GET /documents/a", "", "");
     let back = body.trim().trim_matches(['[', ']']).split(',').map(|number| number.parse::<f64>().unwrap());
     assert_eq!(back.collect::<Vec<_>>(), sent);

@@ -17,10 +17,10 @@ fn gzip(plain: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Returns the head and the body of the answer.
+/// Sends a request with a binary body. Returns the headers and the raw body of the response.
 pub(crate) fn exchange(host: &Host, line: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
     let mut answer = Vec::new();
-    // After a refusal, the rest of the request can reset the connection.
+    // Ignore read errors: if the host rejects the request early, its unread bytes can reset the connection.
     let _ = host.send_bytes(line, headers, body).read_to_end(&mut answer);
     let body = answer.split_off(answer.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4);
     (String::from_utf8(answer).unwrap(), body)

@@ -1,4 +1,4 @@
-//! Event streams that continue after a new connection.
+//! Event streams that resume after a reconnect.
 
 use std::io::{BufRead, BufReader};
 
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{Dir, Host};
 
-/// The id, the name and the data of an event. A comment has no id.
+/// A server-sent event. A comment line becomes an event without an id, with its text in `name`.
 #[derive(Debug, Default)]
 pub(crate) struct Event {
     pub(crate) id: String,
@@ -14,6 +14,7 @@ pub(crate) struct Event {
     pub(crate) data: Value,
 }
 
+/// Opens an event stream. A non-empty `last_id` is sent as `Last-Event-ID`.
 pub(crate) fn follow(host: &Host, path: &str, last_id: &str) -> impl Iterator<Item = Event> + use<> {
     let header = if last_id.is_empty() { String::new() } else { format!("Last-Event-ID: {last_id}\r\n") };
     let lines = BufReader::new(host.send(&format!("GET /events/{path}"), &header, "")).lines();

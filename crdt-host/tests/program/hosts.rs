@@ -1,4 +1,4 @@
-//! Several hosts, and hosts that stop.
+//! Replication between hosts, restarts, backups and HTTPS.
 
 mod deletions;
 
@@ -26,7 +26,7 @@ fn hosts_have_the_same_documents() {
     let (status, answer) =
         oslo.ask("POST /documents/late?copies=1", r#"[{"op": "add", "at": "/n", "amount": 2}]"#);
     assert!(status == 200 && answer["copies"] == 1, "{status} {answer}");
-    // The other host has it, even if this one is gone.
+    // The write has reached `tokyo`, so it survives the loss of `oslo`.
     drop(oslo);
     tokyo.wait_for("/documents/late", &json!({ "n": 2 }));
     tokyo.change("POST /documents/late", r#"[{"op": "add", "at": "/n", "amount": 3}]"#);

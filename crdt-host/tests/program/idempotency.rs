@@ -1,4 +1,4 @@
-//! Requests with an `Idempotency-Key` that run again, on one host or on both sides of a partition.
+//! Retries with an `Idempotency-Key`, on one host or on both sides of a partition.
 
 use serde_json::{Value, json};
 
@@ -13,14 +13,14 @@ fn add(at: &str, amount: i64) -> String {
     json!([{ "op": "add", "at": at, "amount": amount }]).to_string()
 }
 
-/// Sends a request to the document with this name, which must succeed.
+/// Sends a request for the document `name`, asserts status 200, and returns the response body.
 fn send(host: &Host, (method, name): (&str, &str), headers: &[&str], body: &str) -> Value {
     let (status, answer) = host.ask_with(&format!("{method} /documents/{name}"), &headers.concat(), body);
     assert_eq!(status, 200, "{method} {name}: {answer}");
     answer
 }
 
-/// Returns a document when the host has the changes of all, and the reasons of its conflicts.
+/// Waits until `host` has the changes of all members. Returns the document and the reasons for its conflicts.
 fn merged(host: &Host, name: &str) -> (Value, Vec<Value>) {
     let read = format!("GET /documents/{name}");
     until("all have answered", || host.ask_with(&read, ALL, "").0 == 200);

@@ -1,4 +1,4 @@
-//! Modules use only the layers above them in the list of their folder.
+//! Checks the layering: a module may use only the layers listed before it in its parent module's docs.
 
 #[path = "../../../crdt-sync/tests/layering/scanner.rs"]
 mod scanner;
@@ -22,7 +22,7 @@ fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
     }
 }
 
-/// A re-export hides the layer of its item from the test above.
+/// A re-export would hide an item's layer from the test above.
 #[test]
 fn the_interface_does_not_use_its_own_re_exports() {
     let src = source_dir();

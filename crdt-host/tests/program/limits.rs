@@ -1,4 +1,4 @@
-//! Requests beyond a limit.
+//! Limits on request size, request rate, connections and open files.
 
 use std::future::pending;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -76,14 +76,15 @@ fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
 
     let address = format!("ws://{}/replicas/a", host.http);
     let (mut socket, _) = tungstenite::client(address, TcpStream::connect(host.http).unwrap()).unwrap();
-    // All four places are taken, so this request waits until the socket has ended.
+    // All four connection slots are taken, so this request waits until the socket closes.
     let mut fifth = host.send("GET /live", "", "");
     fifth.set_read_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
     assert!(fifth.read(&mut [0]).is_err());
+    // The header of a masked WebSocket text frame that announces 4 MiB.
     let head = [&[0x81, 0xff][..], &(4_u64 << 20).to_be_bytes(), &[0; 4]].concat();
     socket.get_mut().write_all(&[head, vec![b' '; 30_000]].concat()).unwrap();
     let mut answer = Vec::new();
-    // The unread rest can reset the connection.
+    // Ignore read errors: bytes that the host has not read can reset the connection.
     let _ = socket.get_mut().read_to_end(&mut answer);
     assert!(!String::from_utf8_lossy(&answer).contains("in time"), "the host waited for all 4 MiB");
 }
@@ -108,7 +109,7 @@ fn the_default_rate_spares_a_back_end() {
     let line = format!("POST /batch?token={}", token(&tokens, "app", &["*=read", "unlimited"]));
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let reads = format!("[{}]", vec![r#"{"method":"GET","name":"a"}"#; 1000].join(","));
-    // The reserve of a visitor lasts for 20 such batches.
+    // An ordinary user's burst allowance covers only 20 such batches.
     for _ in 0..40 {
         assert_eq!(host.ask(&line, &reads).0, 200);
     }
@@ -140,7 +141,7 @@ async fn a_rate_that_spares_a_back_end_binds_a_visitor() {
     }
 }
 
-/// Starts a host after a command of the shell that limits its open files.
+/// Starts a host from a shell that first runs the command `ulimit`, to limit its open files.
 fn start_with_files(dir: &Dir, ulimit: &str) -> Host {
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", &format!("{ulimit} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_crdt-host")]);
@@ -168,7 +169,7 @@ fn a_low_hard_limit_of_open_files_leaves_room_for_requests() {
     assert!(host.log().contains("too few open files"));
 }
 
-/// Other systems limit the backlog to 128 by default.
+/// Linux only, because other systems limit the listen backlog to 128 by default.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_frozen_host_queues_a_burst_of_connections() {

@@ -1,4 +1,4 @@
-//! The program, started as a user starts it and used over HTTP.
+//! End-to-end tests that run the `crdt-host` binary and use it over HTTP.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod access;
@@ -55,7 +55,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
-/// A directory that disappears with its test.
+/// A temporary directory, removed on drop.
 struct Dir(PathBuf, #[expect(dead_code, reason = "it removes the directory")] TempDir);
 
 impl Dir {
@@ -69,7 +69,7 @@ impl Dir {
     }
 }
 
-/// Waits until a condition holds. The limit only ends a test that has failed.
+/// Polls until `condition` holds. The timeout is generous, because it only ends a test that has failed.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(120);
     while !holds() {
@@ -78,7 +78,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Returns the exit code and both outputs of a command.
+/// Runs a command. Returns its exit code, and its stdout followed by its stderr.
 fn finish(command: &mut Command) -> (i32, String) {
     let Output { status, stdout, stderr } = command.output().unwrap();
     (status.code().unwrap(), String::from_utf8([stdout, stderr].concat()).unwrap())
@@ -102,22 +102,23 @@ fn run(arguments: &[&str]) -> Output {
     program(arguments).output().unwrap()
 }
 
-/// Makes a token with these rights, and returns it.
+/// Adds a token with these permissions to `file`, and returns the token.
 fn token(file: &str, name: &str, rights: &[&str]) -> String {
     let made = run(&[&["token", "--tokens", file, name], rights].concat());
     assert!(made.status.success(), "{made:?}");
     String::from_utf8(made.stdout).unwrap().trim().to_owned()
 }
 
-/// Returns a header of an answer.
+/// Returns the value of the response header `name`, which must be lowercase.
 fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
     head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }
 
-/// A running host.
+/// A running `crdt-host` process. Dropping it kills the process, which simulates a crash.
 struct Host {
     process: Child,
     http: SocketAddr,
+    /// The address on which the host accepts peer connections.
     links: String,
     log: NamedTempFile,
 }
@@ -164,15 +165,15 @@ impl Host {
         let head = format!(
             "{line} HTTP/1.1\r\n{host}{headers}{kind}Content-Length: {len}\r\nConnection: close\r\n\r\n"
         );
-        // The host can refuse a large request before it has read all of it.
+        // Ignore write errors: the host can reject a large request before it has read all of it.
         let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
         stream
     }
 
-    /// Returns the head and the body of the answer.
+    /// Sends a request. Returns the response's status line with the headers, and its body.
     fn exchange(&self, line: &str, headers: &str, body: &str) -> (String, String) {
         let mut answer = Vec::new();
-        // After a refusal, the rest of the request can reset the connection.
+        // If the host rejects the request early, its unread bytes can reset the connection.
         let end = self.send(line, headers, body).read_to_end(&mut answer);
         let answer = String::from_utf8(answer).unwrap();
         assert!(answer.contains("\r\n\r\n"), "{line}: {answer:?}, and then {end:?}");
@@ -180,7 +181,7 @@ impl Host {
         (head.to_owned(), body.to_owned())
     }
 
-    /// Returns the status and the JSON of the answer.
+    /// Sends a request with extra headers. Returns the status and the JSON body. Any other body becomes a JSON string.
     fn ask_with(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
         let (head, body) = self.exchange(line, headers, body);
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
@@ -191,7 +192,8 @@ impl Host {
         self.ask_with(line, "", body)
     }
 
-    /// Returns a header of the answer, as a line for the next request.
+    /// Sends a request. Returns the response header `name`, renamed to `as_name`, as a header line for the next
+    /// request.
     fn header(&self, line: &str, headers: &str, body: &str, (name, as_name): (&str, &str)) -> String {
         let (head, body) = self.exchange(line, headers, body);
         let value = head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
@@ -199,13 +201,13 @@ impl Host {
         format!("{as_name}: {}\r\n", value.unwrap())
     }
 
-    /// Changes a document, which must succeed.
+    /// Sends a write request, and asserts status 200.
     fn change(&self, line: &str, body: &str) {
         let (status, answer) = self.ask(line, body);
         assert_eq!(status, 200, "{line}: {answer}");
     }
 
-    /// Returns a document.
+    /// Returns the JSON at `path`, or null if the status is not 200.
     fn get(&self, path: &str) -> Value {
         let (status, value) = self.ask(&format!("GET {path}"), "");
         if status == 200 { value } else { Value::Null }
@@ -232,7 +234,7 @@ impl Host {
         assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
     }
 
-    /// Stops the host with SIGTERM. Returns whether it ended in order.
+    /// Stops the host with SIGTERM. Returns whether it shut down gracefully.
     fn stop(mut self) -> bool {
         self.signal("-TERM");
         self.process.wait().unwrap().success()
@@ -241,7 +243,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

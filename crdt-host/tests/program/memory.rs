@@ -1,4 +1,4 @@
-//! The budget of memory for running requests.
+//! The memory budget for in-flight requests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{Dir, Host, header, token, until};
 
-/// Starts a host, and returns the headers of its users.
+/// Starts a host, and returns it with an `Authorization` header for each user.
 fn start<const N: usize>(dir: &Dir, names: [&str; N], more: &[&str]) -> (Host, [String; N]) {
     let tokens = dir.join("tokens");
     let users = names.map(|name| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &["*=write"])));
@@ -15,7 +15,7 @@ fn start<const N: usize>(dir: &Dir, names: [&str; N], more: &[&str]) -> (Host, [
     (Host::start(&dir.0, &[&options[..], more].concat()), users)
 }
 
-/// Returns the status of an answer. A refusal must name the budget, and tell when to try again.
+/// Returns the status of a response. Asserts that a 429 or 503 names the budget and has `Retry-After`.
 fn status((head, body): (String, String)) -> u16 {
     let status = head[9..12].parse().unwrap();
     if matches!(status, 429 | 503) {
@@ -46,7 +46,7 @@ fn slow_uploads_fill_the_budget_of_their_user_and_then_that_of_the_host() {
         |user: &str, count| (0..count).map(|_| stall(&host, user, (1 << 20) - 1, 1)).collect::<Vec<_>>();
     let mut uploads = vec![fill(&ann, 64)];
     until("the refusal of the user", || {
-        // The host can refuse an upload while the previous `put` has the last room.
+        // Add another upload: the host may have rejected one while the previous `put` held the last of the budget.
         uploads.push(fill(&ann, 1));
         put(&ann) == 429
     });
@@ -72,9 +72,9 @@ fn answers_count_until_their_client_takes_them() {
         stream.read_exact(&mut first).unwrap();
         (first.ends_with(b"200"), stream)
     };
-    // This leaves 20 MiB of the budget, and at most the buffers of its socket.
+    // This leaves 20 MiB of the budget, plus at most the size of the socket buffers.
     let mut upload = stall(&host, &ann, 236 << 20, 1 << 20);
-    // The host ends a silent upload after 30 seconds.
+    // Keep sending, because the host aborts an idle upload after 30 seconds.
     std::thread::spawn(move || {
         while upload.write_all(&[b' '; 2000]).is_ok() {
             std::thread::sleep(std::time::Duration::from_secs(1));

@@ -1,4 +1,4 @@
-//! Names of documents and steps of pointers mean what they seem to.
+//! Ambiguous document names and JSON pointer segments are rejected.
 
 use crdt_core::Json;
 use crdt_sync::certs::Ca;

@@ -1,4 +1,4 @@
-//! Lists, the feed and event streams keep the session on another host.
+//! Session guarantees across hosts, for listings, the change feed and event streams.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ fn a_list_and_the_feed_have_the_writes_of_all_hosts() {
         let put = format!("PUT /documents/{name}?commit=gathered");
         let session = writer.header(&put, "", "1", ("crdt-session", "crdt-after"));
         assert_eq!(reader.ask_with(&line, &session, "").0, 200, "a token never fails a list");
-        // The reader has the request before it can have the write.
+        // The reader receives the request before the write can reach it.
         let (mut status, mut found) = std::thread::scope(|scope| {
             let read = scope.spawn(|| reader.ask_with(&line, ALL, ""));
             reader.change("POST /admin/heal", "");
@@ -49,7 +49,7 @@ fn a_deletion_removes_a_document_that_is_on_its_way() {
         writer.change(&format!("PUT {path}?commit=gathered"), "1");
         let begun = Instant::now();
         deleter.change(&format!("DELETE {path}"), "");
-        // After a second, the host takes a stalled peer for lost.
+        // After one second, the host stops waiting for a stalled peer.
         let has_heard = begun.elapsed() < Duration::from_secs(1);
         assert!(!has_heard || writer.ask_with(&format!("GET {path}"), ALL, "").0 != 200, "{round}");
     }

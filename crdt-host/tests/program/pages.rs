@@ -1,4 +1,4 @@
-//! Compression of the files of `--pages`.
+//! Compression of the static files that `--pages` serves.
 
 use std::io::Read;
 

@@ -1,4 +1,4 @@
-//! One pass over all documents, with `Prefer: use=once`.
+//! Full scans with `Prefer: use=once`, which must not leave documents in memory.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{Dir, Host, expect, header, run, until};
 
 const ONCE: &str = "Prefer: use=once\r\n";
-/// Only a single use lets a document leave memory during a test.
+/// The long idle timeout ensures that only `use=once` evicts a document during a test.
 const OPTIONS: [&str; 4] = ["--rest-after", "3600", "--yjs", "pages/*"];
 
 fn loaded(host: &Host) -> u64 {
@@ -71,7 +71,7 @@ fn a_single_read_of_a_resting_document_gives_the_usual_answer_and_does_not_load_
         })
     };
     let of_copies = answers(ONCE);
-    // The token of a name with a deletion contains the time.
+    // Check this name separately: it was once deleted, so its session token contains the time.
     let session = host.header("GET /documents/second", ONCE, "", ("crdt-session", "crdt-after"));
     assert_eq!(loaded(&host), 0);
     assert_eq!(of_copies[2].2, "2\n");
@@ -92,7 +92,7 @@ fn a_pass_does_not_evict_a_document_that_others_use() {
     };
     batch(&["before", "after"]);
     assert_eq!(host.get("/documents/after"), 2);
-    // When this later document has left memory, the others have had their turn.
+    // Once this later document is evicted, the host has also considered the earlier ones for eviction.
     batch(&["last"]);
     until("the rest", || host.get("/status")["documents_resting"] != 0);
     batch(&["very last"]);
@@ -116,7 +116,7 @@ fn a_refused_first_put_leaves_no_document() {
 fn the_reads_of_a_batch_get_their_own_documents_and_see_earlier_changes() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &OPTIONS);
-    // The long values end a turn at the store early.
+    // The long values end a bulk read from the store early.
     let value = |n: usize| json!([n, "x".repeat(if n.is_multiple_of(50) { 200_000 } else { 1 })]);
     for n in 0..250 {
         host.change(&format!("PUT /documents/{n}?commit=gathered"), &value(n).to_string());

@@ -108,7 +108,8 @@ fn a_stock_is_not_copied_and_work_in_whole_values_is_limited() {
     assert_eq!(host.get("/documents/a"), before);
 }
 
-/// Gives two hosts a value and a common patch. Then each takes one patch during a partition, and they must reach a value.
+/// Starts two hosts with `before` and the patch `common`. Each host then applies one more patch during a partition.
+/// Asserts that both converge to `expected`.
 fn check_merge(kinds: &str, before: &Value, [common, one, other]: [Value; 3], expected: &Value) {
     let dir = Dir::new();
     let certs = dir.join("certs");

@@ -1,4 +1,4 @@
-//! Hosts that hold only some of the names.
+//! Placement: hosts that store only some of the documents.
 
 mod moves;
 mod queries;
@@ -14,7 +14,7 @@ use crate::{Dir, Host, expect, header, run, token, until};
 
 const NAMES: [&str; 6] = ["paris", "oslo", "lima", "quito", "tokyo", "seoul"];
 
-/// The files of some hosts. The URLs in them are only compared, and never requested.
+/// The certificates, placement files and data of a test cluster. The placement URLs are only compared, never requested.
 struct Cluster(Dir);
 
 impl Cluster {
@@ -31,7 +31,7 @@ impl Cluster {
         file
     }
 
-    /// Starts a host. Without rules, it has no placement.
+    /// Starts a host. If `rules` is empty, the host has no placement.
     fn start(&self, name: &str, rules: &str, peers: &[&Host], more: &[&str]) -> Host {
         let (certs, file) = (self.0.join("certs"), self.write(name, rules));
         let mut options = vec!["--certs", &certs, "--name", name, "--max-rate", "100000"];
@@ -58,19 +58,19 @@ impl Cluster {
     }
 }
 
-/// Returns the text of a reason in the status of a host.
+/// Returns the text of the entry `name` in the `reasons` of `/status`.
 fn reason(host: &Host, name: &str) -> Option<String> {
     let status = host.get("/status");
     let found = status["reasons"].as_array().unwrap().iter().find(|reason| reason["name"] == name)?;
     Some(found["text"].as_str().unwrap().to_owned())
 }
 
-/// Waits until a host has compared its documents with this many peers.
+/// Waits until `host` can replicate a write to this many peers.
 fn linked(host: &Host, peers: usize) {
     until("the links", || host.ask(&format!("PUT /documents/linked?copies={peers}"), "1").0 == 200);
 }
 
-/// Returns the names with this prefix that a host has.
+/// Lists the documents on `host` whose names start with `prefix`.
 fn names(host: &Host, prefix: &str) -> Vec<String> {
     let all: Vec<String> = serde_json::from_value(host.get("/documents")).unwrap();
     all.into_iter().filter(|name| name.starts_with(prefix)).collect()
@@ -123,7 +123,7 @@ fn six_hosts_in_three_regions_store_a_third_each() {
     for host in &hosts {
         linked(host, 5);
     }
-    // `PLACED=1000` and `--nocapture` give the figure of the guide.
+    // `PLACED=1000` and `--nocapture` reproduce the result in the guide.
     let count: usize = std::env::var("PLACED").map_or(10, |count| count.parse().unwrap());
     for (at, region) in REGIONS.iter().enumerate() {
         let value = json!(format!("only-in-{region} ").repeat(100)).to_string();

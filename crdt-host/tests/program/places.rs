@@ -1,4 +1,5 @@
-//! Conditions, `crdt-seen` and steps such as `id=7` look only at their own places, and still miss nothing.
+//! Preconditions, `crdt-seen` and selectors such as `id=7` inspect only the affected paths, but still detect every
+//! conflict.
 
 use serde_json::{Value, json};
 
@@ -11,7 +12,8 @@ fn fill(host: &Host, value: &Value) {
     host.change("PUT /documents/d", &value.to_string());
 }
 
-/// Reads at a pointer, lets another client send a merge patch there, and returns the header of the read.
+/// Reads the value at the pointer `at`, then applies another client's merge patch there. Returns the now stale
+/// `crdt-seen` header of the read.
 fn outdated(host: &Host, at: &str, theirs: &str) -> String {
     let seen = host.header(&format!("GET /documents/d?at={at}"), "", "", ("crdt-seen", "crdt-seen"));
     host.change(&format!("PATCH /documents/d?at={at}"), theirs);

@@ -13,7 +13,8 @@ use crate::{Dir, Host, header, sign_in, token, until};
 const FAST: [&str; 4] = ["--max-rate", "1000000", "--max-documents", "100000"];
 
 impl Host {
-    /// Returns the answer to a query, which must succeed. On a busy machine, the copy or an index can be late.
+    /// Runs a query, which must succeed. Retries on 503, because the query database or an index can lag on a busy
+    /// machine.
     pub(crate) fn query_with(&self, headers: &str, query: &Value) -> Value {
         let mut answer = (0, Value::Null);
         until("an answer", || {
@@ -38,7 +39,7 @@ impl Host {
         self.events(&format!("/query/events?q={query}"), token).map(|data| names(&data.parse().unwrap()))
     }
 
-    /// Sends changes in batches. On a busy machine, the time of a batch can end before its last changes.
+    /// Sends changes in batches. If a batch times out on a busy machine, resends its remaining changes.
     fn batch(&self, headers: &str, changes: impl IntoIterator<Item = Value>) {
         for mut rest in changes.into_iter().collect::<Vec<_>>().chunks(250) {
             until("all changes of a batch", || {
@@ -214,7 +215,7 @@ fn pages_end_at_four_mebibytes_and_continue_behind_long_keys() {
         host.change(&format!("PUT /documents/{number}"), &json!({ "text": text }).to_string());
     }
     let query = json!({ "sort": ["text"], "fields": [], "limit": 2 });
-    // With megabytes, a busy machine can exceed the time limit of a query.
+    // Retry, because a query over megabytes can exceed its time limit on a busy machine.
     let ask = |query: &Value| {
         let mut answer = (0, Value::Null);
         until("an answer", || {
@@ -299,6 +300,6 @@ fn the_time_of_queries_counts_for_the_rate() {
     let ann = sign_in::signed(&json!({}));
     host.batch(&bearer(&ann), [put("users/ann/1", &json!({ "list": vec![json!("a b c"); 10_000] }))]);
     let slow = json!({ "selector": { "$or": vec![json!({ "list": { "$all": [1] } }); 64] } }).to_string();
-    // The reserve of ten requests would last for all of these.
+    // If only requests counted, the burst allowance of ten would cover all of these.
     assert!((0..6).any(|_| host.ask_as(&ann, "POST /query", &slow).0 == 429));
 }

@@ -1,4 +1,4 @@
-//! The limits for each user.
+//! Per-user quotas.
 
 use std::time::Instant;
 
@@ -113,7 +113,7 @@ fn bytes_are_freed_by_overwriting_removal_and_deletion_and_survive_a_crash() {
     host.check(&bob, "DELETE /documents/a?at=/b", "", OK);
     host.check(&ann, "PATCH /documents/a", r#"{"a": null}"#, OK);
     host.check(&ann, "PUT /documents/last", &object("a", 7000), OK);
-    // The row of a new document can reach the file before its bytes.
+    // A new document's row can reach `usage.json` before its byte count does.
     let has_bytes = |row: &Value| row["document"] == "last" && row["bytes"]["ann"].as_u64() >= Some(7000);
     until("the file", || {
         let file = std::fs::read(dir.join("usage.json")).unwrap_or_default();

@@ -1,11 +1,11 @@
-//! Answers that the host gives before it has read the body.
+//! Responses that the host sends before it has read the request body.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use crate::{Dir, Host, header, token};
 
-/// More than the buffers of both sockets take, and more than `--max-request`.
+/// Exceeds both the socket buffers and `--max-request`.
 const HUGE: usize = 24 << 20;
 
 fn connect(host: &Host) -> BufReader<TcpStream> {
@@ -14,7 +14,7 @@ fn connect(host: &Host) -> BufReader<TcpStream> {
     BufReader::new(stream)
 }
 
-/// Sends a whole request before it reads, as browsers do. Returns the head of the answer.
+/// Sends the whole request before reading, as browsers do. Returns the status line and headers of the response.
 fn exchange(link: &mut BufReader<TcpStream>, line: &str, headers: &str, body: &[u8]) -> String {
     let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
     let sent = link.get_mut().write_all(head.as_bytes()).and_then(|()| link.get_mut().write_all(body));

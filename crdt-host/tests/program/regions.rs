@@ -15,7 +15,7 @@ fn start(dir: &Dir, name: &str, peer: Option<&Host>) -> Host {
     Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], &peer[..]].concat())
 }
 
-/// Returns three hosts that know each other.
+/// Starts three hosts, and waits until they are connected. Returns them in the order oslo, lima, tokyo.
 pub(crate) fn cluster(dir: &Dir) -> [Host; 3] {
     assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"]).status.success());
     let tokyo = start(dir, "tokyo", None);
@@ -40,7 +40,7 @@ fn a_session_reads_its_own_writes_on_any_host() {
         };
         writer.change("POST /admin/cut", "");
         session = writer.header(line, &session, &value.to_string(), SESSION);
-        // The reader has the request before it can have the write.
+        // The reader receives the request before the write can reach it.
         let (status, found) = std::thread::scope(|scope| {
             let read = scope.spawn(|| reader.ask_with(READ, &session, ""));
             writer.change("POST /admin/heal", "");
@@ -121,7 +121,8 @@ fn a_host_keeps_the_rights_of_a_stock_across_a_crash() {
     assert_eq!(statuses, [200, 200, 409]);
 }
 
-/// Runs a step on each host while none has a link. Then waits until all have everything, without a read of the document.
+/// Runs `step` on each host while all are partitioned. Then heals the partition and waits for convergence, without
+/// reading the document.
 fn concurrently(hosts: &[Host], mut step: impl FnMut(&Host)) {
     for host in hosts {
         host.change("POST /admin/cut", "");
@@ -160,7 +161,7 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         until("all are linked", || host.ask("PUT /documents/linked?copies=6", "1").0 == 200);
     }
     hosts[0].change("PUT /documents/d?copies=6", r#"{"old": 1}"#);
-    // A token names the last update of a host that has raised the floor, so it shows each further one.
+    // A session token names the last update of a host that raised the floor, so any further raise changes the token.
     let token = |host: &Host| host.header(READ, "", "", SESSION);
     let read_all = || hosts.iter().map(token).collect::<Vec<_>>();
     let mut sold = 0;
@@ -170,7 +171,8 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         let before = state_transfers(&hosts);
         let mut tokens = Vec::new();
         concurrently(&hosts, |host| tokens.push(token(host)));
-        // After the cut, a host can catch up by a state transfer. That hides the updates, so it may raise the floor once more.
+        // After the partition, a host can catch up by state transfer. It then sees no individual updates, so it may
+        // raise the floor again.
         let later = read_all();
         if later == tokens {
             break tokens;
@@ -179,7 +181,7 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         assert!(sold < 210, "each round has caused a further raise: {later:?}");
     };
 
-    // A change behind a raise is part of the session, even if it has no entry.
+    // A change after a floor raise is part of the session, even if it is a removal and leaves no entry.
     hosts[6].change("POST /admin/cut", "");
     hosts[1].change("DELETE /documents/d?at=/old", "");
     hosts[0].wait_for("/documents/d", &json!({ "tea": -sold }));

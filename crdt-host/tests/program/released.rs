@@ -1,4 +1,5 @@
-//! The data that releases 0.1.2 and 0.1.3 stored keeps its values and its effects. `make.mjs` beside the files describes them.
+//! Backward compatibility with data stored by releases 0.1.2 and 0.1.3. `make.mjs`, next to the fixtures, describes
+//! them.
 
 mod v0_1_4;
 mod v0_1_5;
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 use crate::replicas::{connect, synchronise};
 use crate::{Dir, Host, until};
 
-/// The files get older, and their tombstones must stay: this is a century.
+/// Keeps tombstones for a century, so that they survive as the fixtures age.
 const KEEP: [&str; 2] = ["--keep-tombstones", "3153600000"];
 /// The store of 0.1.3 has the address of a peer, which the host must not dial.
 const ALONE: [&str; 3] = [KEEP[0], KEEP[1], "--only-peers"];
@@ -49,7 +50,7 @@ fn board() -> Value {
 }
 
 fn sell(host: &Host, key: &str, pens: i64) -> (u16, Value) {
-    // A repeat has the same bytes.
+    // A retry must have the same bytes as the original request.
     let sale = format!(r#"[{{"op":"add","at":"/pens","amount":-{pens}}}]"#);
     host.ask_with("POST /documents/shelf", &format!("Idempotency-Key: {key}\r\n"), &sale)
 }
@@ -58,7 +59,7 @@ fn sell(host: &Host, key: &str, pens: i64) -> (u16, Value) {
 fn a_killed_store_opens_with_its_journal_its_tombstones_and_its_passed_deadlines() {
     let dir = Dir::new();
     unpack(&dir);
-    // The first start takes the journal into the store.
+    // Start twice, because the first run replays the journal into the store.
     for _ in 0..2 {
         let host = Host::start(&dir.0, &KEEP);
         assert_eq!(
@@ -81,7 +82,7 @@ fn a_killed_store_opens_with_its_journal_its_tombstones_and_its_passed_deadlines
 #[test]
 fn stored_keys_count_as_repeats_and_the_stock_sells_its_last_unit() {
     let dir = Dir::new();
-    // A copy of a store has no rights, unless its operator says that the original is gone.
+    // A copied store has no escrow rights, unless the operator declares that the original is gone.
     let mut store = RedbStore::options().moved(true).open(unpack(&dir)).unwrap();
     store.begin_start("", &[]).unwrap();
     drop(store);
@@ -117,7 +118,7 @@ async fn a_stored_deadline_keeps_its_time() {
     host.shutdown().await;
 }
 
-/// Returns the entries of the page, without those that the npm package reads itself.
+/// Returns the browser client's stored entries, except those that the npm package reads itself.
 fn entries() -> Vec<Entry> {
     let rows: Vec<([String; 3], String)> =
         serde_json::from_str(include_str!("released/indexeddb.json")).unwrap();

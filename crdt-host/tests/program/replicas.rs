@@ -1,4 +1,4 @@
-//! Pages with a replica of a document, over a WebSocket.
+//! Browser clients that replicate a document over a WebSocket.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -34,7 +34,8 @@ pub(crate) fn refusal(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
     }
 }
 
-/// Opens a document as a page does, and exchanges data until both sides have all of it, or the page may not write.
+/// Opens a document as a browser client and makes one edit. Syncs until both sides converge, or the client turns out to
+/// be read-only.
 pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client<Json> {
     synchronise(connect(host, document, token), |cluster, now| {
         let mut page = Client::<Json>::open(cluster, [seed; 32], now, Vec::new()).unwrap();
@@ -43,7 +44,8 @@ pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client
     })
 }
 
-/// Does the same with the page that `make` returns for the name of the cluster.
+/// Builds a client by calling `make_client` with the cluster name. Syncs until the client is up to date and has sent
+/// all updates that it may send.
 pub(crate) fn synchronise(
     mut socket: WebSocket<TcpStream>,
     make: impl FnOnce(&str, Now) -> Client<Json>,
@@ -59,7 +61,7 @@ pub(crate) fn synchronise(
         while let Some(message) = page.next_message(now()) {
             socket.send(Message::binary(message)).unwrap();
         }
-        // Without a message in time, this is an error.
+        // A read timeout is an error too, and is expected here.
         if let Ok(Message::Binary(message)) = socket.read() {
             page.receive(&message, now()).unwrap();
         }
@@ -112,7 +114,7 @@ fn a_page_creates_its_document_with_its_first_change() {
     assert_eq!(host.get("/documents/written"), json!({ "page": 2 }));
 }
 
-/// Connects a page with its copy, and returns the code with which the host ends the link.
+/// Reconnects a client with its existing replica, and returns the host's close code.
 fn reconnect(host: &Host, document: &str, token: &str, page: &mut Client<Json>) -> u16 {
     let mut socket = connect(host, document, token);
     assert!(socket.read().unwrap().is_text());

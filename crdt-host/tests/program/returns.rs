@@ -1,4 +1,4 @@
-//! Two hosts while their link returns, and a host that has no peer.
+//! Two hosts that rejoin after a partition, and a host without peers.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::{Dir, Host, expect, header, run, until};
 
 const ORDERS: usize = 60;
 const COUNT_POSTS: &str = r#"{"prefix": "posts/", "selector": {}, "limit": 0, "count": true}"#;
-/// Acknowledgements are shorter, so they keep a stalled link alive.
+/// The relay always forwards packets up to this size. That includes acks, which keep a stalled link alive.
 const SHORT_PACKET: usize = 150;
 
-/// Carries the packets between a host and the one peer that dials it.
+/// A UDP relay between a host and the one peer that dials it. It can stall the host's traffic.
 struct Relay {
     address: String,
     /// The bytes that the host may still send in long packets.
@@ -58,7 +58,7 @@ fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
     Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name, "--only-peers"], more].concat())
 }
 
-/// Returns Tokyo, Lima and the relay between them. Both have a post.
+/// Starts Tokyo, Lima and the relay between them. Both hosts have the document `posts/1`.
 fn pair(dir: &Dir) -> (Host, Host, Relay) {
     expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "lima"], 0, "");
     let lima = start(dir, "lima", &[]);

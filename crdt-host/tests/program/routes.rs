@@ -1,4 +1,4 @@
-//! The list of documents, unknown parameters and paths, and the description of the routes.
+//! Document listing, unknown parameters and paths, and the OpenAPI description.
 
 use std::collections::BTreeSet;
 

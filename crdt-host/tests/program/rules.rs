@@ -46,7 +46,7 @@ impl Site {
         assert_eq!(status, 200, "{line} {body}: {answer}");
     }
 
-    /// Checks the status and a part of the reason, and that nothing has changed.
+    /// Asserts that the request fails with `status` and an error that contains `reason`, and that it changes nothing.
     #[track_caller]
     fn refuses(&self, user: &str, line: &str, body: &str, (status, reason): (u16, &str)) {
         let document = line.split([' ', '?']).nth(1).unwrap();
@@ -159,7 +159,7 @@ fn values_get_the_kinds_of_the_file_and_must_fit_its_schema() {
         &json!("x".repeat(81)).to_string(),
         (422, reason),
     );
-    // This request is too large for a trial.
+    // This request is too large for a trial run.
     let large = json!({"profile": "x".repeat(20_000)}).to_string();
     site.refuses(ann, "PUT /documents/users/ann/1", &large, (422, "the document breaks the rule `maxBytes`"));
     assert_eq!(site.get(&format!("{card}/likes")), 3);
@@ -176,7 +176,7 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
 
     fs::write(&file, rules(json!({"schema": {"additionalProperties": false}, "maxBytes": 1}))).unwrap();
     site.host.signal("-HUP");
-    // No rule refuses a request that changes nothing, so each attempt needs a new document.
+    // No rule rejects a request that changes nothing, so each attempt needs a new document.
     let mut attempts =
         (0..).map(|number| site.host.ask_with(&format!("PUT /documents/b{number}"), ann, "[]").0);
     until("the new rules", || attempts.next() == Some(422));

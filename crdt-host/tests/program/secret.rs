@@ -1,4 +1,4 @@
-//! A cluster from one secret.
+//! Cluster authentication with a shared secret.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Signed tokens. `tests/sign_in.py` checks all algorithms and HTTPS with tokens of another library.
+//! JWT authentication. `tests/sign_in.py` checks all algorithms and HTTPS, with tokens from another library.
 
 mod files;
 mod logins;
@@ -54,7 +54,7 @@ pub(crate) fn start(dir: &Dir, more: &[&str]) -> Host {
 }
 
 impl Host {
-    /// Returns the status of the answer, and its error or its text.
+    /// Sends a request with a bearer token. Returns the status, and the error message or else the whole body.
     pub(crate) fn ask_as(&self, token: &str, line: &str, body: &str) -> (u16, String) {
         let (status, answer) = self.ask_with(line, &format!("Authorization: Bearer {token}\r\n"), body);
         (status, answer["error"].as_str().map_or_else(|| answer.to_string(), str::to_owned))
@@ -67,7 +67,7 @@ impl Host {
     }
 }
 
-/// A login with one pair of keys.
+/// A mock identity provider: a key id and its key pair.
 struct Login(&'static str, Ed25519KeyPair);
 
 impl Login {
@@ -89,7 +89,7 @@ impl Login {
     }
 }
 
-/// A server for a JWKS on this machine.
+/// A mock JWKS server on loopback.
 struct KeyServer {
     url: String,
     answer: Arc<Mutex<(u16, Vec<u8>)>>,
@@ -108,7 +108,7 @@ impl KeyServer {
                 BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
                 let (status, body) = answer.lock().unwrap().clone();
                 requests.fetch_add(1, Ordering::SeqCst);
-                // The host does not read a large answer to its end.
+                // Ignore write errors: the host stops reading an oversized response.
                 let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n", body.len());
                 let _ = stream.write_all(&[head.into_bytes(), body].concat());
             }
@@ -215,12 +215,12 @@ fn a_signed_token_cannot_take_a_name_of_the_token_file() {
 fn streams_and_sockets_end_with_their_token_and_the_same_token_lasts_for_the_leeway() {
     let dir = Dir::new();
     let host = start(&dir, &["--jwt-leeway", "600"]);
-    // In the leeway, a link lasts until its end.
+    // A connection opened during the leeway lasts until the leeway ends.
     let end = now() + 5.0;
     let late = signed(&json!({ "exp": end - 600.0 }));
     let (mut page, mut events) =
         (connect(&host, "users/ann/a", &late), host.events("/events/users/ann/a", &late));
-    // Before `exp`, it lasts until then.
+    // A connection opened before `exp` lasts until `exp`.
     let mut early = connect(&host, "users/ann/a", &signed(&json!({ "exp": end })));
     assert_eq!(events.next().unwrap(), "null");
     assert_eq!(events.next(), None);
@@ -258,7 +258,7 @@ fn a_new_key_is_fetched_on_demand_at_a_limited_rate() {
     until("the first download", || server.requests.load(Ordering::SeqCst) == 1);
     let mut page = connect(&host, "users/ann/a", &old.token(&json!({})));
     assert!(page.read().unwrap().is_text());
-    // Neither the public key nor a published secret signs a token.
+    // Algorithm confusion: neither the public key nor a secret published in the JWKS may serve as an HMAC key.
     let confused =
         with_secret(old.1.public_key().as_ref(), &json!({ "alg": "HS256", "kid": "a" }), &json!({}));
     host.check(&confused, "GET /documents", "", (401, "its key is for EdDSA"));

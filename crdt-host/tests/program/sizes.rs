@@ -1,4 +1,4 @@
-//! Large and deep data, and its followers.
+//! Large and deeply nested documents, and their subscribers.
 
 use crdt_sync::store::{RedbStore, Store};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::{Dir, Host};
 #[test]
 fn a_body_within_the_limit_is_stored_whatever_its_shape() {
     let dir = Dir::new();
-    // An answer that waits for the store has a limit of time, and so has the stop.
+    // Avoid two timeouts on a slow machine: that of a response that waits for the store, and that of the shutdown.
     let host = Host::start(&dir.0, &["--commit", "gathered", "--stop-timeout", "120"]);
     let points: Vec<_> = (0..6_000).map(|n| json!([f64::from(n) / 7.0, 52.520_008])).collect();
     let shape = json!({ "features": [{ "geometry": { "type": "Polygon", "coordinates": [points] } }] });

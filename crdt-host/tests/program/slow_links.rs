@@ -1,4 +1,4 @@
-//! Slow, silent and trickling transfers. The host runs in this process, on a clock that only the test moves.
+//! Slow and stalled HTTP transfers. The host runs in this process, on a paused clock that only the test advances.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::time::{advance, sleep};
 
-/// Runs a client beside a host. A blocking task keeps the paused clock from moving by itself.
+/// Runs `client` against a new host. The blocking task prevents the paused clock from advancing automatically.
 async fn with_host(client: fn(SocketAddr)) {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let identity = Ca::generate("shop").unwrap().issue("tokyo").unwrap();
@@ -39,7 +39,7 @@ async fn with_host(client: fn(SocketAddr)) {
     tokio::task::spawn_blocking(move || client(address)).await.unwrap();
 }
 
-/// Lets the host work, and then moves its clock by a second.
+/// Yields to the host, and then advances the clock by one second.
 fn tick() {
     let second = tokio::spawn(async {
         for _ in 0..50 {
@@ -70,7 +70,7 @@ fn status(link: &mut TcpStream) -> u16 {
     str::from_utf8(&start[9..]).unwrap().parse().unwrap()
 }
 
-/// Sends `rate` spaces each second. Returns whether the host has taken all.
+/// Sends `rate` spaces per second. Returns whether all writes succeeded.
 fn send(link: &mut TcpStream, rate: usize, seconds: usize) -> bool {
     (0..seconds).all(|_| {
         tick();
@@ -147,6 +147,7 @@ async fn http2_lets_a_mebibyte_travel_at_once() {
         link.read_exact(&mut head).unwrap();
         let mut settings = vec![0; head[2].into()];
         link.read_exact(&mut settings).unwrap();
+        // Setting 4 is `SETTINGS_INITIAL_WINDOW_SIZE`.
         let window = settings.chunks(6).find(|setting| setting[..2] == [0, 4]).unwrap();
         assert_eq!(window[2..], (1_u32 << 20).to_be_bytes());
     })
@@ -158,7 +159,7 @@ async fn http2_lets_a_mebibyte_travel_at_once() {
 async fn a_long_message_keeps_a_yjs_socket_until_it_trickles() {
     with_host(|host| {
         let (mut socket, _) = tungstenite::client(format!("ws://{host}/yjs/pages/1"), connect(host)).unwrap();
-        // The answer to an empty vector shows the admission.
+        // A response to an empty state vector proves that the host has admitted the socket.
         socket.send(vec![0, 0, 1, 0].into()).unwrap();
         socket.read().unwrap();
         let link = socket.get_mut();

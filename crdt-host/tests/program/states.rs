@@ -1,4 +1,4 @@
-//! The states of a host, through a cut and a freeze.
+//! Host states during a partition and after a process freeze.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn a_thawed_host_catches_up_before_it_reports_a_document_as_missing() {
     for login in &logins {
         tokyo.change(&format!("PUT {login}?copies=1"), "1");
     }
-    // A shorter pause is no freeze.
+    // The host would not detect a shorter pause as a freeze.
     std::thread::sleep(Duration::from_secs(5));
     lima.signal("-CONT");
     std::thread::scope(|scope| {

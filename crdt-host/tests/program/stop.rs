@@ -1,4 +1,4 @@
-//! The orderly stop.
+//! Graceful shutdown.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

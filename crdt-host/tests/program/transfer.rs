@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{Dir, Host, expect, header, run, token, until};
 
-/// An update of Yjs that inserts `hi` into the text `t`.
+/// A Yjs update that inserts `hi` into the text `t`.
 const UPDATE: &str = "\x01\x01\x01\0\x04\x01\x01t\x02hi\0";
 const SALE: &str = r#"[{"op": "add", "at": "/seats", "amount": -1}]"#;
 
@@ -128,7 +128,7 @@ fn an_import_gives_no_deadline_to_an_existing_document() {
 
 #[test]
 fn odd_keys_and_many_kinds_keep_exactly_their_kinds() {
-    // The kinds alone exceed a request.
+    // The kind declarations alone exceed the request size limit.
     let site = Site::new(&["--max-request", "3000"]);
     let value = json!({"*": 3, "plain": "a", "n": 1, "~/\x7fä": "b", "m": {"*": "c", "d": "e"}, "mixed": [1, 2], "seats": vec![1; 300]});
     let mut kinds = json!({"/*": "stock", "/~0~1\x7fä": "text", "/m/*": "text", "/mixed/1": "counter"});

@@ -1,4 +1,4 @@
-//! Frames that every node must refuse. Each exceeds one limit and is otherwise valid.
+//! Frames that every node must reject. Each exceeds one limit and is otherwise valid.
 //!
 //! They are written by hand from the table of frames in `crdt-sync`, and share no code with it.
 
@@ -23,7 +23,7 @@ pub enum Beyond {
 }
 
 impl Beyond {
-    /// Returns frames of which a node must refuse at least one.
+    /// Returns frames of which a node must reject at least one.
     pub(super) fn frames(self, config: &Config) -> Vec<Vec<u8>> {
         match self {
             Self::Frame => vec![piece(0, 0, config.max_frame)],
@@ -70,6 +70,7 @@ fn update(step: u64, runs: u64) -> Vec<u8> {
     frame
 }
 
+/// Appends a number in LEB128 encoding.
 fn number(to: &mut Vec<u8>, mut rest: u64) {
     while rest >= 0x80 {
         to.push(rest as u8 | 0x80);

@@ -1,4 +1,4 @@
-//! Changes the frames that refer to the path of an earlier update.
+//! Corrupts frames that use a stem, which is the path of an earlier update.
 
 use crdt_core::Text;
 use crdt_sync::proto::{Config, Engine, Now, PeerId};
@@ -6,7 +6,8 @@ use crdt_sync::proto::{Config, Engine, Now, PeerId};
 /// The first bytes of such a frame: the version and the kind.
 const STEM: [u8; 2] = [1, 29];
 
-/// Sends updates at a deep place. Each change replaces a byte of one frame with a stem, or loses that frame.
+/// Sends text updates with deep paths. Each entry of `changes` replaces one byte in a stem frame, or drops that frame
+/// if it is `None`.
 pub(super) fn run(changes: &[Option<(u8, u8)>], now: Now) {
     let engine =
         |seed| Engine::<Text>::new(Config::new("fuzz"), [seed; 32], now).expect("a valid configuration");

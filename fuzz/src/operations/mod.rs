@@ -18,7 +18,7 @@ use sites::Sites;
 /// Runs one program.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn run(program: &Program) {
     let mut sites = Sites::default();
     for step in &program.steps {

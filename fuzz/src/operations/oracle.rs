@@ -20,7 +20,7 @@ type Writes = BTreeMap<Place, Vec<(Option<Dot>, Option<u8>)>>;
 /// The meaning of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
-    /// An addition of a value at a path. It has a stamp if the type needs one.
+    /// An addition of a value at a path. It has a timestamp if the type needs one.
     Cell { place: Place, stamp: Option<Stamp>, value: Option<u8> },
     /// The steps of a run up to this one.
     Steps { run: usize, upto: usize },
@@ -33,7 +33,7 @@ pub enum Fact {
 struct Run {
     owner: ReplicaId,
     place: Count,
-    /// The name of the run in entries, once there is an entry.
+    /// The sequence number that identifies the run in entries, once there is an entry.
     first: Option<u64>,
     steps: Vec<i64>,
 }
@@ -44,7 +44,7 @@ impl Run {
     }
 }
 
-/// The data that a replica has received, or that is on its way to one.
+/// The data that a replica has received, or that is in flight to one.
 #[derive(Clone, Debug, Default)]
 pub struct Knowledge {
     /// The received entries.
@@ -58,7 +58,7 @@ pub struct Knowledge {
 }
 
 impl Knowledge {
-    /// Adds another knowledge to this one.
+    /// Merges `other` into this knowledge.
     pub fn join(&mut self, other: &Self) {
         self.seen.extend(&other.seen);
         self.dead.extend(&other.dead);
@@ -66,12 +66,12 @@ impl Knowledge {
         self.required.extend(&other.required);
     }
 
-    /// Whether all causes of the known data are known.
+    /// Whether the knowledge is causally complete: it includes all dependencies of its data.
     pub fn is_whole(&self) -> bool {
         self.events.is_superset(&self.required)
     }
 
-    /// Returns the causes of an update that is made with this knowledge.
+    /// Returns the causal dependencies of an update that is made with this knowledge.
     pub fn causes(&self) -> BTreeSet<usize> {
         self.events.union(&self.required).copied().collect()
     }
@@ -213,7 +213,7 @@ impl Oracle {
         }
     }
 
-    /// Returns the run that entries call by this name.
+    /// Returns the index of the run that the dot `name` identifies.
     fn run(&mut self, name: Dot, place: Count) -> usize {
         let named = |run: &Run| run.is_of(name.replica, place) && run.first == Some(name.seq);
         let named = self.runs.iter().position(named);
@@ -339,7 +339,7 @@ impl Draft {
         !gone.is_empty()
     }
 
-    /// Writes a removal if there is a value.
+    /// Writes a tombstone if the path has a value.
     fn bury(&mut self, place: Place) -> bool {
         let present = self.cells.get(&place).is_some_and(|cells| cells[0].1.is_some());
         if present {

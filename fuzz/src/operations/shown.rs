@@ -27,11 +27,11 @@ pub enum Count {
     Sold,
     /// The counter under a key.
     Stock(u8),
-    /// The growing counter in a struct under a key.
+    /// The grow-only counter in a struct under a key.
     Visits(u8),
 }
 
-/// The values at every path. The winner comes first, and `None` is a written removal.
+/// The values at every path. The winner comes first, and `None` is a tombstone.
 pub type Cells = BTreeMap<Place, Vec<Option<u8>>>;
 /// The values of the counters that are not empty.
 pub type Counts = BTreeMap<Count, i128>;

@@ -1,4 +1,4 @@
-//! The replicas, the data between them, and the checks of their values.
+//! The replicas, the deltas in flight, and the checks of their values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::shown::{Cells, Count, PRESENT, Place, cells, check_lengths, counts};
 use super::step::{Edit, SITES, Step};
 use crate::shapes::{ShelfEntry, Shop, ShopEditor, ShopEntry};
 
-/// The replicas and all data on its way.
+/// The replicas and all in-flight data.
 pub struct Sites {
     oracle: Oracle,
     sites: [Site; SITES],
@@ -23,6 +23,7 @@ pub struct Sites {
     updates: usize,
 }
 
+/// One replica, with the oracle's record of the data that it has received.
 struct Site {
     doc: Doc<Shop>,
     me: Replica,
@@ -44,6 +45,7 @@ struct Open {
     steady: Option<Cells>,
 }
 
+/// A manual clock, which the program sets.
 struct Hand(Arc<AtomicU64>);
 
 impl Clock for Hand {
@@ -58,7 +60,7 @@ impl Site {
         Self { doc: Doc::default(), me: writer(id, &time), time, known: Knowledge::default() }
     }
 
-    /// Continues with this state as a new writer.
+    /// Restarts the replica from its encoded state, with a new replica id.
     fn start(&mut self, id: u128) {
         let bytes = self.doc.encode().expect("it has bytes");
         self.doc = Doc::decode(&bytes, &Limits::default()).expect("own bytes are accepted");
@@ -66,7 +68,7 @@ impl Site {
     }
 }
 
-/// The ids of later writers can be larger or smaller than earlier ones.
+/// Creates a writer. Odd ids are bit-reversed, so that a later id can be larger or smaller than an earlier one.
 fn writer(id: u128, time: &Arc<AtomicU64>) -> Replica {
     let id = if id.is_multiple_of(2) { id } else { id.reverse_bits() };
     Replica::with_clock(ReplicaId::from_u128(id), Hand(Arc::clone(time)))
@@ -275,7 +277,7 @@ impl Sites {
         Knowledge { seen, dead, events: BTreeSet::from([self.updates]), required }
     }
 
-    /// Checks that a write has a later stamp than all writes that its writer saw at the same path.
+    /// Checks that a write has a later timestamp than all writes that its writer saw at the same path.
     fn follow(&self, fact: &Fact, draft: &Draft) {
         let Fact::Cell { place, stamp: Some(stamp), .. } = fact else { return };
         for dot in &draft.dead {
@@ -340,7 +342,7 @@ impl Sites {
     }
 }
 
-/// The meaning of an entry, without the form of its path.
+/// The meaning of an entry, with its nested path flattened.
 enum Meaning {
     Cell(Place, Option<Stamp>, Option<u8>),
     Count(Count, crdt_core::RunEntry),

@@ -4,7 +4,7 @@ use arbitrary::{Arbitrary, Result, Unstructured};
 
 /// The number of replicas.
 pub const SITES: usize = 3;
-/// All keys are below this number. There are few, so that edits often meet.
+/// All keys are below this number. There are few, so that edits often conflict.
 pub const KEYS: u8 = 3;
 /// All elements and values are below this number.
 pub const VALUES: u8 = 4;
@@ -53,11 +53,11 @@ pub enum Step {
         /// The replica that sends its state.
         from: usize,
     },
-    /// A replica sends its digest and receives an answer, both as bytes.
+    /// A replica sends its digest, and receives the missing data as an encoded delta.
     Ask {
         /// The replica that sends the digest.
         to: usize,
-        /// The replica that answers.
+        /// The replica that responds.
         from: usize,
     },
     /// A state transfer begins. It replaces an earlier one to the same replica.
@@ -111,7 +111,7 @@ pub enum Edit {
     Unprofile(u8),
     /// The map of registers is cleared.
     ClearProfile,
-    /// The counter moves.
+    /// The counter is incremented or decremented.
     Sell(i64),
     /// The counter is reset.
     Unsell,
@@ -123,13 +123,13 @@ pub enum Edit {
     RemoveCart(u8),
     /// The map of sets is cleared.
     ClearCarts,
-    /// The counter under a key moves.
+    /// The counter under a key is incremented or decremented.
     Stock(u8, i64),
     /// A key of the map of counters is removed.
     RemoveStock(u8),
     /// The map of counters is cleared.
     ClearStock,
-    /// The growing counter in a struct under a key moves.
+    /// The grow-only counter in a struct under a key is incremented.
     Visit(u8, u8),
     /// A register in a map in a struct under a key is written.
     Label(u8, bool, u8),
@@ -209,7 +209,7 @@ impl<'a> Arbitrary<'a> for Edit {
     }
 }
 
-/// Returns zero, or an amount of either sign. The amounts are small or the largest ones.
+/// Returns a small amount of either sign, zero, or an extreme value of `i64`.
 fn amount(byte: u8) -> i64 {
     match byte / 4 {
         0 => i64::MAX,

@@ -1,4 +1,4 @@
-//! The shared document of the nodes, and the edits of it.
+//! The document that the nodes replicate, and its edits.
 //!
 //! Every added value is unique, so the model can identify each addition. A removed value never returns.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use crdt_core::{Crdt, LwwRegister, OrMap, OrSet, PnCounter};
 
-/// All keys are below this number. There are few, so that edits often meet.
+/// All keys are below this number. There are few, so that edits often conflict.
 const KEYS: u8 = 3;
 
 /// A struct with one field of each kind: removable elements, a replaced value and a sum.
@@ -15,7 +15,7 @@ pub struct Board {
     /// Sets that are removed with their keys.
     #[crdt(tag = 1)]
     pub notes: OrMap<u8, OrSet<u16>>,
-    /// A title: a name and padding. The last write wins, and the others stay for a while.
+    /// A title: a unique number and padding. The last write wins, and concurrent writes remain as siblings.
     #[crdt(tag = 2)]
     pub title: LwwRegister<String>,
     /// A sum.

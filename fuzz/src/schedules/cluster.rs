@@ -22,7 +22,7 @@ pub struct Cluster {
     pub(super) links: Vec<Link>,
     pub(super) now: Duration,
     pub(super) oracle: Oracle,
-    /// The number of names given to starts of nodes, connections and additions.
+    /// The last unique id assigned to an incarnation, a connection or an addition.
     given: u16,
     pub(super) frames: usize,
     pub(super) reached: Reached,
@@ -30,7 +30,9 @@ pub struct Cluster {
 
 pub(super) struct Node {
     pub(super) engine: Engine<Board>,
+    /// The skew of the node's wall clock.
     ahead_ms: u64,
+    /// The node's version vector at the last check.
     covered: Numbers,
     /// The id under which the node writes, if any node reuses ids.
     replica: Option<ReplicaId>,
@@ -59,7 +61,7 @@ pub struct Reached {
     pub concurrent: usize,
     /// The number of frames after all connections were restored.
     pub frames_to_settle: usize,
-    /// The time until all nodes agreed.
+    /// The time until all nodes converged.
     pub time_to_settle: Duration,
 }
 
@@ -217,7 +219,7 @@ impl Cluster {
         self.after(at);
     }
 
-    /// Advances the time, and calls the timers that are due, late.
+    /// Advances the time, and then fires all timers that have become due.
     pub(super) fn wait(&mut self, duration: Duration) {
         self.now += duration;
         let now = self.now;
@@ -326,7 +328,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a frame in each direction and delivers one. Returns whether anything moved.
+    /// Sends and delivers one frame in each direction. Returns whether there was any traffic.
     pub(super) fn talk(&mut self, index: usize) -> bool {
         let mut moved = false;
         for side in 0..2 {
@@ -348,7 +350,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a datagram if there is one. Then delivers one that is on its way, if there is one.
+    /// Sends a pending datagram, if any. Then delivers an in-flight one, if any.
     pub(super) fn datagram(&mut self, index: usize, side: usize, (which, again): (usize, bool)) {
         let Link { ends, peers, up, .. } = self.links[index];
         if up[side]
@@ -431,7 +433,7 @@ impl Cluster {
         }
     }
 
-    /// Checks that no node overestimates the data of another one, unless that one is gone without notice.
+    /// Checks that acks never overstate the updates of the peers. Skipped while the node has a half-open connection.
     fn check_reports(&self, at: usize) {
         let mut own = self.links.iter().filter(|link| link.side_of(at).is_some_and(|side| link.up[side]));
         if !own.all(Link::is_whole) {

@@ -4,10 +4,9 @@
 //! order and lose data only with their connection, unless the program says otherwise. Datagrams arrive late,
 //! twice or never.
 //!
-//! After each change, a node must show the updates in its version vector. The oracle computes this value
-//! without entries, logs or frames. In the end, all nodes are connected. Within a limited time and number of
-//! frames, all nodes must show the same. The result must contain every write that could be saved, and nothing
-//! that was removed.
+//! After each change, a node's value must reflect exactly the updates in its version vector. The oracle computes this
+//! value without entries, logs or frames. Finally, all nodes are connected, and must converge within a bounded time and
+//! number of frames. The result must contain every write that was not lost in a restart, and nothing that was removed.
 
 mod board;
 mod cluster;
@@ -20,18 +19,18 @@ pub use board::{Board, Edit};
 pub use cluster::{Cluster, Reached};
 pub use step::{Knobs, Program, Step};
 
-/// Plays a program to its end.
+/// Runs a program to completion.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn run(program: &Program) {
     drop(play(program));
 }
 
-/// Plays a program to its end, and returns the cluster.
+/// Runs a program to completion, and returns the cluster.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 #[must_use]
 pub fn play(program: &Program) -> Cluster {
     let mut cluster = Cluster::new(program.knobs);

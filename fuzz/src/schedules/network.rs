@@ -1,4 +1,4 @@
-//! Connections, from their start until both ends have noticed their end.
+//! Simulated connections. Each exists until both ends have noticed that it is closed.
 
 use std::collections::VecDeque;
 
@@ -15,9 +15,9 @@ pub(super) struct Link {
     pub(super) peers: [PeerId; 2],
     /// Whether each end considers the connection open.
     pub(super) up: [bool; 2],
-    /// Frames on their way, by sending side.
+    /// In-flight frames, by sending side.
     pub(super) frames: [VecDeque<Vec<u8>>; 2],
-    /// Whether each side has sent its greeting. Without it, there is no connection.
+    /// Whether each side has sent its hello, which the connection cannot work without.
     greeted: [bool; 2],
     datagrams: [Vec<Vec<u8>>; 2],
 }
@@ -39,7 +39,7 @@ impl Link {
         self.up == [true; 2]
     }
 
-    /// Whether no frame is on its way.
+    /// Whether no frame is in flight.
     pub(super) fn is_silent(&self) -> bool {
         self.frames.iter().all(VecDeque::is_empty)
     }
@@ -57,7 +57,7 @@ impl Link {
         }
     }
 
-    /// Loses this frame, unless it is the greeting.
+    /// Drops this frame, unless it is the hello.
     pub(super) fn lose(&mut self, side: usize, frame: Vec<u8>) {
         if !std::mem::replace(&mut self.greeted[side], true) {
             self.send(side, frame);
@@ -70,7 +70,8 @@ impl Link {
         waiting.insert(0, datagram);
     }
 
-    /// Returns a datagram of this side that arrives, counted from the latest. It may arrive again later.
+    /// Returns the in-flight datagram `which` of this side, counted from the latest. With `again`, it stays in flight
+    /// as a duplicate.
     pub(super) fn arriving(&mut self, side: usize, which: usize, again: bool) -> Option<Vec<u8>> {
         let waiting = &mut self.datagrams[side];
         match waiting.get(which) {

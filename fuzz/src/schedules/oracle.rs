@@ -6,7 +6,7 @@ use crdt_core::{Dot, ReplicaId};
 
 use super::board::{Act, Mark};
 
-/// Ids of updates, one by one. Version vectors have them in runs.
+/// A plain set of update ids. A version vector stores the same ids as ranges.
 pub(super) type Numbers = BTreeSet<Dot>;
 
 /// All updates of one run.
@@ -38,10 +38,11 @@ impl Oracle {
         assert_eq!(score, self.sum(covered), "the sum");
     }
 
-    /// Checks that a node has all that the writers of its updates had seen. Its counter then has no part of another update.
+    /// Checks causal consistency: a node has every update that the writers of its updates had seen. Its counter then
+    /// includes no part of any other update.
     pub(super) fn check_order(&self, covered: &Numbers, score: i128) {
         let last: BTreeMap<ReplicaId, Dot> = covered.iter().map(|number| (number.replica, *number)).collect();
-        // The last update of a writer has seen the past of all its earlier ones.
+        // A writer's last update depends on everything that its earlier updates depend on.
         for number in last.values() {
             assert!(covered.is_superset(&self.updates[number].seen), "{number:?} shows before its past");
         }
@@ -59,7 +60,7 @@ impl Oracle {
         self.gone.len()
     }
 
-    /// Checks the updates that all nodes have in the end. Every update that could be saved must be there.
+    /// Checks the final set of updates. Only updates that were lost with a stopped node may be missing.
     pub(super) fn check_saved(&self, covered: &Numbers) {
         let missing: Vec<_> = self.missing(covered).collect();
         assert!(missing.iter().all(|number| self.gone.contains(number)), "saved, and missing: {missing:?}");

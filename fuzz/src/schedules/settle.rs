@@ -1,20 +1,20 @@
-//! The end of a run: all nodes are connected and must agree.
+//! The end of a run: all nodes are connected and must converge.
 
 use std::time::Duration;
 
 use super::board::marks;
 use super::cluster::{Cluster, numbers};
 
-/// The maximum number of frames and the maximum time until a cluster of this size agrees. In 100,000 random
+/// The maximum number of frames and the maximum time until a cluster of this size converges. In 100,000 random
 /// programs, the highest values were 274 frames and 0.28 s.
 const ENOUGH: usize = 2_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Connects all nodes, runs until they agree, and compares them with the oracle.
+    /// Connects all nodes, runs until they converge, and compares them with the oracle.
     ///
     /// # Panics
-    /// If the nodes do not agree in time, or agree on a wrong value.
+    /// If the nodes do not converge in time, or converge on a wrong value.
     pub fn settle(&mut self) {
         self.heal();
         let begin = self.now;
@@ -30,7 +30,7 @@ impl Cluster {
         self.check_end();
     }
 
-    /// Closes connections that one end has closed, and connects all nodes.
+    /// Closes half-open connections, and connects all nodes.
     fn heal(&mut self) {
         for index in 0..self.links.len() {
             if !self.links[index].is_whole() {
@@ -71,7 +71,7 @@ impl Cluster {
         })
     }
 
-    /// Checks that all nodes show the same, including every update that could be saved.
+    /// Checks that all nodes have the same value, including every update that was not lost in a restart.
     fn check_end(&mut self) {
         let first = &self.nodes[0].engine;
         let covered = numbers(first.vector());

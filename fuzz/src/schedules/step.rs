@@ -20,7 +20,7 @@ pub struct Program {
 pub struct Knobs {
     /// The number of nodes: two or three.
     pub nodes: usize,
-    /// Whether streams may lose frames. A driver promises not to, but nodes must converge even then.
+    /// Whether streams may lose frames. A driver guarantees that they do not, but nodes must converge even then.
     pub lossy: bool,
     /// The number of entries in a chunk of a state transfer.
     pub walk_entries: usize,
@@ -32,8 +32,8 @@ pub struct Knobs {
     pub donor_walks: usize,
     /// The number of bytes that a stream accepts at once.
     pub budget: usize,
-    /// The number of ranges that a state transfer compares at once. It can be enough for all ranges, or so
-    /// small that the node must ask again.
+    /// The number of ranges that a state transfer compares at once. It is either enough for all ranges, or so small
+    /// that the node needs further requests.
     pub walk_ranges: usize,
     /// A bit for each node that reuses replica ids. If any does, all nodes have names.
     pub reusing: u8,
@@ -96,7 +96,7 @@ pub enum Step {
         /// The sending side.
         side: usize,
     },
-    /// A datagram is sent if there is one. Then one that is on its way arrives.
+    /// A pending datagram is sent, if any. Then an in-flight one arrives.
     Datagram {
         /// The connection.
         link: usize,
@@ -116,9 +116,9 @@ pub enum Step {
     },
     /// Two nodes connect. They may be connected already.
     Connect {
-        /// One.
+        /// The first node.
         a: usize,
-        /// Another.
+        /// The second node.
         b: usize,
     },
     /// A node restarts without data.
@@ -134,7 +134,7 @@ pub enum Step {
         at: usize,
         /// The number of times that each connection then delivers a frame in each direction.
         rounds: u8,
-        /// Whether the node restarts after these rounds. As many rounds follow.
+        /// Whether the node restarts after these rounds. The same number of rounds follows the restart.
         restarts: bool,
     },
     /// Time passes.
@@ -146,7 +146,7 @@ pub enum Step {
     Clock {
         /// The node.
         at: usize,
-        /// The new lead over the other clocks.
+        /// The new clock skew, in milliseconds ahead of the simulated time.
         ahead_ms: u64,
     },
 }

@@ -19,7 +19,7 @@ impl Shape for Text {
         text
     }
 
-    /// Inserts a word somewhere.
+    /// Inserts a word at a position that depends on `salt`.
     fn scribble(editor: &Self::Editor<'_>, salt: u8) {
         editor.insert(place(salt, editor.len()), &word(salt));
     }
@@ -41,7 +41,7 @@ impl<V: Shape> Shape for List<V> {
         format!("{:?}", items.collect::<Vec<_>>())
     }
 
-    /// Inserts an item somewhere, and moves the first item to the end.
+    /// Inserts an item at a position that depends on `salt`, and moves the first item to the end.
     fn scribble(editor: &Self::Editor<'_>, salt: u8) {
         let len = editor.len();
         V::scribble(&editor.insert(place(salt, len)), salt);
@@ -89,7 +89,7 @@ fn place(salt: u8, len: usize) -> usize {
     usize::from(salt) % (len + 1)
 }
 
-/// One character or a word, of up to four bytes a character.
+/// Returns a sample string, followed by a three-byte and a four-byte character.
 fn word(salt: u8) -> String {
     format!("{}€😀", String::sample(salt))
 }

@@ -159,7 +159,7 @@ fn writes_and_deletions_of_one_name_at_the_same_time_all_succeed() {
             scope.spawn(|| (0..40).for_each(|_| host.change("DELETE /documents/cart", "")));
         }
     });
-    // An answer of the other host follows its tombstones.
+    // Flush both directions: a peer's ack arrives after its earlier tombstones.
     oslo.change("DELETE /documents/cart?copies=1", "");
     tokyo.change("DELETE /documents/cart?copies=1", "");
     tokyo.change("PUT /documents/cart?copies=1", "2");

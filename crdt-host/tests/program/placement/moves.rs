@@ -1,4 +1,4 @@
-//! Changes of the placement.
+//! Placement changes that move documents between hosts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,7 +26,8 @@ fn a_document_stays_until_each_new_holder_has_stored_it() {
     assert_eq!(paris.ask_with("PUT /documents/eu/stock", stock, r#"{"tea": 4}"#).0, 200);
     paris.change("POST /documents/eu/stock", SELL);
 
-    // The old holder has no placement yet, so the new one gets nothing and does not claim that there is nothing.
+    // The old replica host has no placement yet, so the new one receives nothing. The new one must not report the
+    // documents as missing.
     let oslo = cluster.start("oslo", NEW, &[&paris], &[]);
     until("the report", || reason(&oslo, "placement_differs").is_some_and(|text| text.ends_with("paris")));
     until("the report", || reason(&paris, "placement_differs").is_some_and(|text| text.ends_with("oslo")));

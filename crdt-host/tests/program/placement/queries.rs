@@ -1,4 +1,4 @@
-//! Queries on hosts that hold only some of the names.
+//! Queries on hosts that store only some of the documents.
 
 use serde_json::json;
 

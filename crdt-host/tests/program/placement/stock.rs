@@ -1,4 +1,4 @@
-//! Stock while hosts fail, stop, are replaced and move.
+//! Escrow rights of bounded counters across crashes, graceful shutdowns, disk loss and placement changes.
 
 use std::fs;
 
@@ -43,6 +43,7 @@ fn wipe(cluster: &Cluster, name: &str) {
     fs::remove_dir_all(cluster.0.0.join(name)).unwrap();
 }
 
+/// Waits until both the status and the metrics report this many stranded units.
 fn reports(host: &Host, units: u64) {
     let start = format!("{units} units of stock cannot be sold");
     until("the warning", || reason(host, "rights_stranded").is_some_and(|text| text.starts_with(&start)));
@@ -53,7 +54,7 @@ fn reclaim(host: &Host, code: i32, text: &str) {
     expect(&["reclaim", "--gone-for-good", "--url", &host.url()], code, text);
 }
 
-/// Sells the whole stock on one host.
+/// Spends `units` on one host, and asserts that nothing remains.
 fn sell_out(host: &Host, units: i64) {
     assert_eq!([add(host, -units), add(host, -1)], [200, 409]);
 }
@@ -82,7 +83,7 @@ fn a_stop_hands_over_resting_stock_and_the_next_start_gets_its_share() {
     assert_eq!(add(&oslo, -90), 200);
     assert_eq!(add(&oslo, 50), 200);
 
-    // The stores of both hosts are equal at the second start.
+    // Restart twice, so that both stores are already equal at the second restart.
     let paris = cluster.start("paris", "", &[&oslo], QUICK);
     paris.wait_for("/documents/eu/d", &json!({ "tea": 50 }));
     rest(&[&oslo, &paris]);
@@ -191,7 +192,7 @@ fn a_sale_wakes_a_holder_whose_copy_rests_while_another_one_is_in_use() {
     linked(&lima, 2);
     create(&lima, 30, 2);
     assert!(paris.stop());
-    // A host that has only got its share closes the substream after a second.
+    // A host that only received its share of the rights closes the substream after one second.
     let paris = cluster.start("paris", "", &[&lima, &oslo], BUSY);
     rest(&[&paris]);
     sell_out(&lima, 30);
@@ -217,7 +218,7 @@ fn a_host_of_another_cluster_reclaims_all_units_of_a_backup() {
 fn a_stop_gives_no_units_to_a_host_that_has_just_crashed_and_names_it() {
     const BUSY: &[&str] = &["--stop-notice", "0", "--rest-after", "600"];
     let cluster = Cluster::new();
-    // The oldest link would get the units.
+    // Connect `oslo` first, because the oldest link would normally receive the units.
     let mut lima = cluster.start("lima", "", &[], BUSY);
     let oslo = cluster.start("oslo", "", &[&lima], BUSY);
     create(&lima, 90, 1);

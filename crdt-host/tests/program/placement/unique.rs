@@ -1,4 +1,4 @@
-//! The parameter `unique`.
+//! Unique document creation with `?unique=true`.
 
 use serde_json::{Value, json};
 

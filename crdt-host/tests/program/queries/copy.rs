@@ -1,4 +1,4 @@
-//! The file in which a host keeps its copy for queries.
+//! The query database: the SQLite file in which a host keeps a copy of its documents.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{FAST, bearer, names, put};
 use crate::{Dir, Host, run, sign_in, token, until};
 
-/// Returns the bytes of the copy and of its write-ahead log, as text.
+/// Returns the bytes of the query database and its write-ahead log, as text.
 pub(crate) fn content(data: &std::path::Path) -> String {
     let files =
         ["queries.sqlite-wal", "queries.sqlite"].map(|file| fs::read(data.join(file)).unwrap_or_default());

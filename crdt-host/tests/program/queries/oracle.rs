@@ -1,4 +1,4 @@
-//! Random queries on random documents, against a plain program on parsed values.
+//! Differential test: compares random queries on random documents with a naive reference implementation.
 
 use std::cmp::Ordering;
 
@@ -102,7 +102,7 @@ impl Random {
     }
 }
 
-/// A document has its name under `_id`.
+/// Returns the value at a dotted path. The test stores each document's name under `_id`.
 fn field<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(document, |value, key| value.get(key))
 }
@@ -118,7 +118,7 @@ fn rank(value: Option<&Value>) -> u8 {
     }
 }
 
-/// Returns twice a number. The numbers of this test are whole or half.
+/// Doubles a number, for exact comparison as an integer. All numbers in this test are multiples of 0.5.
 fn halves(value: &Value) -> Option<i128> {
     let number = value.as_number()?;
     number.as_i128().map(|whole| 2 * whole).or(number.as_f64().map(|double| (2.0 * double) as i128))

@@ -1,4 +1,4 @@
-//! Changes as pages offer them, compared with a check of the whole value.
+//! Validation of changes from browser clients, compared with validation of the whole value.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(super) fn user(name: &str, rights: &[&str]) -> Arc<User> {
     Tokens::load(file.path()).unwrap().user(&token).unwrap()
 }
 
-/// A document at a host, and an honest page with its declared kinds.
+/// A document on a host, and a well-behaved browser client with its declared kinds.
 pub(super) struct Hosted {
     name: &'static str,
     doc: Doc<Json>,
@@ -78,7 +78,7 @@ impl Dice {
         all[(self.0 >> 33) as usize % all.len()].clone()
     }
 
-    /// Makes any edit. An `honest` one keeps the kinds of plain strings and numbers.
+    /// Makes a random edit. If `is_honest`, it turns no plain string or number into a text or counter.
     fn edit(&mut self, json: JsonEditor<'_>, is_honest: bool) -> Result<(), Error> {
         let places = [
             "", "/n", "/t", "/c", "/l", "/l", "/l/0", "/l/1", "/l/-", "/l/-", "/x", "/m", "/m/n", "/m/t",
@@ -115,7 +115,8 @@ fn cards(write: Value) -> Rules {
     .unwrap()
 }
 
-/// Checks the schema of [`cards`] on a whole value. Lengths and `null` in a list hold only `at_one_host`.
+/// Checks the schema of [`cards`] on a whole value. Length limits and the ban on `null` list items apply only if
+/// `at_one_host`, because a merge can break them.
 fn is_valid(doc: &Json, at_one_host: bool) -> bool {
     let is_short = |len: usize, most| len <= most || !at_one_host;
     let is_item =
@@ -159,7 +160,8 @@ fn an_honest_change_passes_exactly_if_its_result_is_valid() {
     assert!(counts.iter().all(|count| *count > 1000), "{counts:?}");
 }
 
-/// The pages keep some refused changes. So they offer entries below places that the hosts lack or have with another kind.
+/// The clients keep some rejected changes. They therefore submit entries under paths that the hosts lack, or have with
+/// another kind.
 #[test]
 fn modified_pages_on_two_hosts_break_no_rule() {
     let (rules, mut dice) = (cards(json!(["/{user}"])), Dice(2));

@@ -1,4 +1,4 @@
-//! The file of rules.
+//! Parsing and validation of the rules file.
 
 use crdt_host::rules::Rules;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The keywords for single values.
+//! JSON Schema keywords, applied to single values.
 
 use serde_json::{Value, json};
 
@@ -47,7 +47,7 @@ fn patterns_are_those_of_javascript_and_multiples_are_decimal() {
         (json!({"pattern": "^[--/]$"}), json!(["-", ".", "/"]), json!([","])),
         (json!({"pattern": r"^[^-a-c-e][\w-.]$"}), json!(["d-", "d."]), json!(["-a", "ba", "ea", "d,"])),
         (json!({"pattern": r"^[^]\cJ\0$|[]"}), json!(["\n\n\0"]), json!(["\n\0", "]"])),
-        // JavaScript refuses these two, but version 0.1.2 starts with them.
+        // JavaScript rejects these two character classes, but version 0.1.2 accepted them.
         (json!({"pattern": r"^[\p{L}--a][^]]$"}), json!(["bb"]), json!(["ab", "b]"])),
         (json!({"multipleOf": 0.5}), json!([1e308, -1.5, 0]), json!([0.25, 5e-324])),
         (json!({"multipleOf": 0.123_456_789}), json!([0.246_913_578]), json!([1e308, 1e20])),

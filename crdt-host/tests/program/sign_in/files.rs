@@ -1,4 +1,4 @@
-//! Files in the forms in which editors and shells save them.
+//! Configuration files in the encodings that editors and shells produce.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,8 @@ use crate::{Dir, Host, expect};
 
 const FORMS: usize = 5;
 
-/// Returns a text with CR LF: in UTF-8 with a byte order mark, or in one of the four forms of UTF-16.
+/// Encodes `text` with CR LF line endings. Encoding 0 is UTF-8 with a byte order mark, and 1 to 4 are the variants of
+/// UTF-16.
 fn saved(text: &str, form: usize) -> Vec<u8> {
     let mark = if form < 3 { "\u{feff}" } else { "" };
     let text = format!("{mark}{}", text.replace('\n', "\r\n"));

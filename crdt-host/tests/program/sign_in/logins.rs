@@ -1,4 +1,4 @@
-//! The habits of login services: their claims, and their sets of keys.
+//! Compatibility with the claims and key sets of common identity providers.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! The files of other programs.
+//! Import formats: CSV, JSON, GeoJSON and the exports of other databases.
 
 use std::io::Write;
 

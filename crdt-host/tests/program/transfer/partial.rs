@@ -1,4 +1,4 @@
-//! The export of a document with a fragment of version 0.1.4.
+//! Exporting a document that version 0.1.4 stored during an incomplete state transfer.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Single documents from a backup.
+//! The `recover` command, which restores individual documents from a backup.
 
 mod left_out;
 mod lists;
@@ -81,7 +81,7 @@ fn a_yjs_document_returns_without_its_removed_text_if_that_is_too_large() {
     let new = Site::new(&["--yjs", "page", "--max-yjs-bytes", "1024"]);
     old.host.change("POST /yjs/page", UPDATE);
     for writer in 'a'..='t' {
-        // It inserts 100 characters, and removes them.
+        // Each writer inserts 100 characters, and removes them.
         let update = format!("\x01\x01{writer}\0\x04\x01\x01t\x64{}\x01{writer}\x01\0\x64", "x".repeat(100));
         old.host.change("POST /yjs/page", &update);
     }
@@ -99,7 +99,7 @@ fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_returns() {
     let (host, file) = (&site.host, site.dir.join("backup"));
     let erasure = "\0\x01\x01\x01\0\x02";
     host.change("POST /yjs/page?expires=3600", UPDATE);
-    // The key and its value look like a stored part.
+    // This key and its value resemble a stored part of a Yjs document.
     host.change("PUT /documents/user", r#"{"display_name": "Anna"}"#);
     site.expect(&["backup", &file], 0, "");
     host.change("POST /yjs/page?expires=7200", erasure);

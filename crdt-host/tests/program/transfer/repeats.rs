@@ -1,4 +1,4 @@
-//! An import that meets existing documents.
+//! Imports of documents that already exist.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ const STOCK: [&str; 2] = ["--kinds", r#"{"/seats": "stock"}"#];
 #[test]
 fn the_summary_tells_a_repeat_from_a_record_that_differs() {
     let site = Site::new(&[]);
-    // This document has no idempotency key, like one from an import of yesterday.
+    // This document has no idempotency key, as if it was imported yesterday and its key has expired.
     site.put("old", &json!({"id": "old", "seats": 2}), &json!({"/seats": "stock"}));
     let file = "{\"seats\": 2, \"id\": \"old\"}\n{\"id\":\"new\",\"seats\":5}";
     site.import(file, &STOCK, 0, "1 created, 1 existing, 0 skipped, 0 failed\n");
@@ -77,7 +77,7 @@ fn a_repeat_finds_the_documents_of_version_0_1_4() {
 fn a_repeat_with_escapes_finds_the_documents_that_were_read_as_csv() {
     let site = Site::new(&[]);
     let file = "id\tv\nDOM\\\\ann\t1\n\"a\"\t2\nb\tx\\ny\n";
-    // Version 0.1.4 read each table in this way.
+    // Version 0.1.4 read every table as CSV.
     site.import(file, &["--format", "csv"], 0, "3 created");
     for format in ["mysql", "postgresql"] {
         let output = site.import(file, &["--format", format], 0, "0 created, 3 existing");

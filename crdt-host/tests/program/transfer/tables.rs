@@ -1,4 +1,4 @@
-//! Tables as databases and spreadsheets write them, and their keys.
+//! Import of CSV and TSV files from databases and spreadsheets, and the choice of their key columns.
 
 use serde_json::{Value, json};
 

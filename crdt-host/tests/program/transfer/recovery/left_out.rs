@@ -1,4 +1,4 @@
-//! Old deadlines, and the documents that a recovery cannot bring back.
+//! Outdated expiry times in a backup, and documents that `recover` skips.
 
 use crdt_core::{Crdt, EwFlag, Json};
 use crdt_sync::store::RedbStore;

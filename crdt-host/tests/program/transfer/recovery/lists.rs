@@ -1,4 +1,4 @@
-//! The stock of list items that have changed since the backup.
+//! Recovery of bounded counters in list items that have changed since the backup.
 
 use std::fs;
 
@@ -10,7 +10,8 @@ use crate::Dir;
 const BY_SKU: [&str; 2] = ["--kinds", r#"{"/items": {"id": "sku"}}"#];
 const REMEDY: &str = r#"--kinds '{"/items":{"id":"FIELD"}}'"#;
 
-/// The name of a document, its items in the backup, its present items, and the recovered ones. `None` is a refusal.
+/// A document's name, its items in the backup, its current items, and the expected items after recovery. `None` means
+/// that the recovery must fail.
 type Case = (&'static str, Value, Value, Option<Value>);
 
 fn products(field: &str, items: &[(&str, u8, u16)]) -> Value {
@@ -46,7 +47,8 @@ fn check(site: &Site, cases: &[Case], kinds: &Value, options: &[&str]) -> String
     output
 }
 
-/// Returns changes of a list whose items have this field. Some have a right result only if it is known as their id.
+/// Returns test cases for a list whose items are identified by `field`. Some can be recovered only if `field` is known
+/// to be the id.
 fn changes(field: &str, is_id: bool) -> Vec<Case> {
     let list = |items: &[_]| products(field, items);
     let old = [("tea", 4, 10), ("cup", 9, 20)];
