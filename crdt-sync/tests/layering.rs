@@ -1,4 +1,4 @@
-//! The protocol reaches for nothing by itself, and modules use only the layers above them.
+//! Architecture tests: the protocol performs no I/O, and each module imports only the layers listed above it.
 //!
 //! A use of the clock, a socket or a thread in `proto` would make a run depend on more than its seed and its
 //! inputs. A cycle of modules begins with one convenient `use`. Comments and test modules are not checked.
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use scanner::{check_layers, code, modules, rust_files, used};
 
-/// Names that would make a run depend on its machine.
+/// Identifiers that introduce I/O or nondeterminism, and so must not appear in `proto`.
 const OUTSIDE: &[&str] = &[
     "tokio",
     "quinn",

@@ -1,4 +1,4 @@
-//! Browsers without a browser: their clients, stores and links in virtual time.
+//! The browser `Client`, tested natively with simulated stores and links in virtual time.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// Lets a tenth of a second pass. Messages and timers run as a page runs them.
+    /// Advances the clock by 100 ms, and handles messages and timers as a browser would.
     fn step(&mut self, tabs: &mut [&mut Tab]) {
         for tab in &mut *tabs {
             tab.save(self.now);
@@ -204,7 +204,7 @@ fn the_stores_of_closed_tabs_merge_without_loss() {
     }
     one.save(world.now);
     other.save(world.now);
-    // The second start writes a state, and removes an element.
+    // After a reload, the tab writes a snapshot and removes an element.
     let mut other = world.open(other.store);
     other.client.update(world.now, |set| set.remove("other 7")).unwrap();
     other.save(world.now);
@@ -223,12 +223,12 @@ fn the_stores_of_closed_tabs_merge_without_loss() {
     assert_eq!(world.server.doc().len(), 599);
 }
 
-/// Any write to the store may fail, and the page may close at any time.
+/// Any write to the store may fail, and the tab may close at any time.
 #[test]
 fn the_store_always_has_everything_that_was_reported_as_stored() {
     let mut world = World::new();
     let (mut store, mut expected) = (Store::default(), BTreeSet::new());
-    // Large values make the engine write new states often.
+    // Large values make the engine write snapshots often.
     let padding = "x".repeat(50_000);
     let names = |tab: &Tab| -> BTreeSet<String> {
         tab.client.doc().iter().map(|element| element[..element.len() - padding.len()].to_owned()).collect()
@@ -332,7 +332,7 @@ fn a_key_costs_one_message_for_each_tab_and_few_reports() {
     }
     let after = counted(&world.server);
     let (received, sent) = (after.0 - before.0, after.1 - before.1);
-    // Each tab reports once a second, and compares its document about once in these ten seconds.
+    // Each tab sends one ack per second, and runs anti-entropy about once in these ten seconds.
     assert!(received <= 130 && sent <= 110, "{received} messages received, {sent} sent");
     assert_eq!(tabs[1].elements().len(), 100);
 

@@ -56,7 +56,7 @@ async fn connect(address: SocketAddr, greeting: &str) -> Socket {
     socket
 }
 
-/// Returns the close code and the text of the server.
+/// Waits for the server's close frame, and returns its code and reason.
 async fn closed(socket: &mut Socket) -> (u16, String) {
     loop {
         if let Message::Close(frame) = timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap() {

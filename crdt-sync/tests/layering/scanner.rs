@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The sources in a folder and below it, sorted.
+/// Returns the sorted paths of all Rust files in `dir` and its subdirectories.
 pub(crate) fn rust_files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).expect("the source directory can be listed");
     let paths = entries.map(|entry| entry.expect("a directory entry can be read").path());
@@ -15,7 +15,7 @@ pub(crate) fn rust_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A source without comments and without the test module at its end.
+/// Reads a source file, and strips its comments and its trailing test module.
 pub(crate) fn code(file: &Path) -> String {
     let text = std::fs::read_to_string(file).expect("a source can be read");
     let text = text.split("#[cfg(test)]").next().unwrap_or_default();
@@ -30,7 +30,7 @@ fn module_path(src: &Path, file: &Path) -> Vec<String> {
     parts.filter(|part| part != "mod" && part != "lib").collect()
 }
 
-/// The sources in a folder that are not tests.
+/// Returns the module path and the code of each non-test module under `dir`.
 pub(crate) fn modules(src: &Path, dir: &Path) -> Vec<(Vec<String>, String)> {
     let modules = rust_files(dir).into_iter().map(|file| (module_path(src, &file), code(&file)));
     modules.filter(|(path, _)| path.last().is_some_and(|name| name != "tests")).collect()
@@ -65,7 +65,7 @@ fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<
     }
 }
 
-/// The paths in this crate that the source of a module names.
+/// Returns the `crate::` and `super::` paths in a module's code, resolved from the crate root.
 pub(crate) fn used(module: &[String], mut code: &str) -> BTreeSet<Vec<String>> {
     let mut found = BTreeSet::new();
     while let Some(at) = ["crate::", "super::"].iter().filter_map(|start| code.find(start)).min() {

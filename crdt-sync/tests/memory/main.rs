@@ -38,7 +38,7 @@ fn seed(number: u64) -> [u8; 32] {
     seed
 }
 
-/// Many documents have a few keys.
+/// Small documents are common, so the fixed overhead of an engine matters.
 #[test]
 fn an_engine_with_one_key_takes_a_few_kilobytes() {
     if !is_alone() {
@@ -55,7 +55,7 @@ fn an_engine_with_one_key_takes_a_few_kilobytes() {
 
 type Set = Engine<OrSet<u64>>;
 
-/// Lets two engines talk until both are silent, and then for some seconds.
+/// Exchanges frames and datagrams between two engines for five simulated seconds.
 fn talk(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
     for _ in 0..20 {
         let mut quiet = false;
@@ -83,10 +83,11 @@ fn talk(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
     }
 }
 
-/// The number of starts in an old cluster.
+/// The number of incarnations, each with its own replica id, in a long-lived cluster.
 const IDS: u64 = 8_000;
 
-/// Returns a node whose log has dropped almost all writes of many earlier starts. Each write replaced the one before it.
+/// Returns a node whose log has dropped almost all writes of `IDS` earlier incarnations. Each write replaced the
+/// previous one.
 fn old_node(config: &Config) -> Set {
     let (now, mut disk) = (Now::default(), Stored::default());
     let mut first = Set::recover(config.clone(), seed(0), now, &disk).expect("an empty store");
@@ -132,7 +133,7 @@ fn a_node_takes_little_for_replica_ids_that_are_quiet() {
     }
 }
 
-/// Each start of a node that writes adds a replica id. The node stores the quiet ids once for all peers.
+/// Each incarnation that writes adds a replica id. The node stores the inactive ids once for all peers.
 #[test]
 fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
     if !is_alone() {
@@ -179,7 +180,7 @@ fn a_resting_document_takes_little_memory() {
     assert!(taken as u64 <= 190 * DOCUMENTS, "{taken} bytes");
 }
 
-/// The peer takes nothing during the first writes, so the log grows far beyond its usual length.
+/// The peer receives nothing during the first writes, so the log grows far beyond its usual length.
 #[test]
 fn the_heap_of_a_node_follows_its_counters_and_not_their_additions() {
     if !is_alone() {

@@ -1,4 +1,4 @@
-//! The own address and the own clock of a node, where they decide about a link.
+//! How a node's listen address and local clock affect its ability to connect.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::{Duration, SystemTime};

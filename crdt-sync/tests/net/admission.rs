@@ -1,4 +1,4 @@
-//! Many handshakes at once.
+//! Admission control: limits on the concurrency and the rate of incoming handshakes.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use crate::net::proxy::Proxy;
 use crate::net::raw;
 use crate::net::support::{LIMIT, Set, add, eager, loopback, pace, peers, start, until};
 
-/// A member that has connected and then stops answering.
+/// Connects a member that completes the TLS handshake and then stalls, so it occupies a handshake slot.
 async fn stuck(ca: &Ca, a: &Node<Set>) -> Result<(quinn::Endpoint, Connection), ConnectionError> {
     let endpoint = raw::endpoint(raw::showing(&ca.issue("stuck").unwrap()));
     let connection = endpoint.connect(a.local_addr(), "node.crdt").unwrap().await?;
@@ -81,7 +81,7 @@ fn expired(ca: &Ca, name: &str) -> Identity {
     ca.issue_for(name, past, Duration::from_secs(24 * 3600)).unwrap()
 }
 
-/// Certificates of a whole fleet expire, and all nodes dial without a pause. This has caused real outages.
+/// The certificates of a whole fleet expire, and all nodes redial without backoff. This has caused real outages.
 #[tokio::test(start_paused = true)]
 async fn a_hundred_that_dial_without_a_pause_with_expired_certificates_cost_a_few_handshakes_a_second() {
     pace();
@@ -107,7 +107,7 @@ async fn a_hundred_that_dial_without_a_pause_with_expired_certificates_cost_a_fe
     let (counts, [there, back]) = (counts(&a), proxy.bytes_seen());
     let rounds = begun.elapsed().as_secs() + 1;
     assert!((8..=1 + 16 * rounds).contains(&counts.incoming), "handshakes: {counts:?}");
-    // A client without an answer sends its packet again after a second.
+    // A client that gets no response retransmits its packet after a second.
     assert!(counts.turned_away <= 200 * rounds, "{counts:?}");
     assert!(there <= 400_000 * rounds && back <= 60_000 * rounds, "{there} and {back} bytes");
     let token = add(&linked, "meanwhile");
@@ -129,7 +129,7 @@ async fn a_node_with_an_expired_certificate_dials_less_and_less_often() {
     };
     let _ = tokio::time::timeout(Duration::from_millis(1_500), dialled).await;
     let (counts, [there, back]) = (counts(&a), proxy.bytes_seen());
-    // The pauses are 0.1 s, 0.2 s and so on, plus or minus a half.
+    // The backoff is 0.1 s, 0.2 s and so on, with 50% jitter.
     assert!((2..=6).contains(&counts.dialled), "{counts:?}");
     assert!(there + back <= 4_000 * counts.dialled, "{there} and {back} bytes");
 }

@@ -1,4 +1,4 @@
-//! The log and the join of real nodes.
+//! Log retention, and the readiness of joining nodes, over real connections.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn a_subscriber_gets_the_delta_of_each_event_in_its_queue_and_the_log_is_s
         for _ in 0..1_000 {
             set(node, bytes);
         }
-        // The store takes the updates, so only the subscriber still needs them.
+        // The store commits the updates during this wait, so only the subscriber still needs them.
         tokio::time::sleep(Duration::from_secs(5)).await;
         set(node, bytes);
         let mut deltas = 0;
@@ -48,7 +48,7 @@ async fn a_subscriber_gets_the_delta_of_each_event_in_its_queue_and_the_log_is_s
     }
 }
 
-/// Such a host never reports an update of that document.
+/// A host without the unnamed document never acknowledges that document's updates.
 #[tokio::test(start_paused = true)]
 async fn a_linked_host_without_the_unnamed_document_does_not_keep_its_log_long() {
     pace();
@@ -100,7 +100,7 @@ async fn new_nodes_that_each_know_only_the_one_before_are_ready_only_with_the_da
     for name in ["b", "c", "d"] {
         let previous = chain.last().unwrap().local_addr();
         chain.push(builder(&ca, name).peers([previous]).start().await.unwrap());
-        // The node has now heard each member that it knows.
+        // After this wait, the node has received a response from each member that it knows.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     until("all are ready", || {

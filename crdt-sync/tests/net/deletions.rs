@@ -15,7 +15,7 @@ use crdt_sync::{
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, eager, has, refused, share, until};
 
-/// A host that keeps all documents. They rest soon, and their tombstones go after this many seconds.
+/// Configures a host that stores all documents, evicts them quickly, and purges tombstones after `retention_secs`.
 fn server(ca: &Ca, name: &str, peers: &[&Host], keep: u64) -> HostBuilder {
     let mut net = eager();
     (net.rest_after, net.keep_tombstones) = (Duration::from_millis(100), Duration::from_secs(keep));
@@ -139,7 +139,7 @@ async fn a_copy_of_a_store_that_is_older_than_a_purged_tombstone_is_refused() {
     share(&b, "other", "new").await;
 }
 
-/// A store of a program that was written before tombstones existed.
+/// A custom store that predates tombstones, and so implements none of their methods.
 struct OldStore(FaultyStore);
 
 impl Store for OldStore {
@@ -210,14 +210,14 @@ async fn a_peer_that_may_only_read_deletes_nothing_on_others() {
     let a = server(&ca, "a", &[], 3_600).access(|_, _| Access::Read).start().await.unwrap();
     let b = server(&ca, "b", &[&a], 3_600).store(FaultyStore::default()).start().await.unwrap();
     add(&a.open::<Set>("cart").await.unwrap(), "old");
-    // A resting document does not know its rights.
+    // An evicted document does not know its permissions, so the local deletion succeeds.
     until("the reader has it at rest", || b.resting() == 1).await;
     b.delete("cart").await.unwrap();
     b.deletions_replicated(1, LIMIT).await.unwrap();
     assert_eq!((elements(&a, "cart").await, a.tombstone_count()), (vec!["old".to_owned()], 0));
 }
 
-/// Sends the first message of a guest. Returns the verdict of the host.
+/// Sends a client replica's first message. Returns the pipe if the host accepts the message.
 async fn greet(host: &Host, guest: &mut Engine<Set>, mark: Option<DeletionMark>) -> Result<Pipe, PipeError> {
     let pipe = host.open_draft::<Set>("cart").await.unwrap().attach("ann").unwrap();
     assert!(mark.is_none_or(|mark| pipe.resume(mark).is_some()));

@@ -1,4 +1,5 @@
-//! Real packets on long, slow and lossy links. The clock is paused, so the load of the machine changes no duration.
+//! Replication over links with high latency, low bandwidth and packet loss. The clock is paused, so machine load
+//! affects no duration.
 
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ async fn copy(host: &Host, name: &str) -> f64 {
     begun.elapsed().div_duration_f64(ROUND_TRIP)
 }
 
-/// Returns the time in which a new node gets a document of this many times 10 kB.
+/// Returns the time that a new node needs to fetch a document with `rows` elements of 10 kB.
 async fn fetch(rows: usize, weather: Weather, congestion: Congestion) -> Duration {
     let (ca, mut net) = (Ca::generate("test").unwrap(), eager());
     net.congestion = congestion;
@@ -78,7 +79,7 @@ async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
     }
 }
 
-/// The repeat of a lost packet takes longer than `walk_timeout`.
+/// The retransmission of a lost packet takes longer than `walk_timeout`.
 #[tokio::test(start_paused = true)]
 async fn a_loss_before_a_deep_queue_restarts_no_transfer() {
     pace();

@@ -17,7 +17,7 @@ pub(crate) struct Board {
     votes: PnCounter,
 }
 
-/// Documents rest soon, so that tests are fast.
+/// Configures a host that evicts idle documents after 300 ms, to keep the tests fast.
 pub(crate) fn builder(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
     let mut net = eager();
@@ -173,7 +173,7 @@ async fn silent_documents_leave_memory_and_return_with_the_next_change() {
     drop(there);
     until("it rests", || server.resting() == 1).await;
 
-    // A change at the peer wakes it. Nobody opens it here.
+    // A change on the phone makes the server load the document, without a call of `open`.
     let token = put(&here, "third");
     here.replicated(&token, 1, LIMIT).await.unwrap();
     until("it rests again", || server.resting() == 1).await;

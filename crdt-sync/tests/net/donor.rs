@@ -14,7 +14,7 @@ use crate::net::support::{LIMIT, Set, add, eager, loopback, noise, peers, until}
 
 const TEST: &str =
     "net::donor::a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_writes_go_on";
-/// The input of the child: the address of its peer, and its identity in PEM.
+/// Environment variables for the child process: the address of its peer, and its identity in PEM.
 const CHILD: [&str; 4] =
     ["CRDT_SYNC_DONOR_PEER", "CRDT_SYNC_DONOR_CA", "CRDT_SYNC_DONOR_CERT", "CRDT_SYNC_DONOR_KEY"];
 const SIZE: usize = 6_000;

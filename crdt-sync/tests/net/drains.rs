@@ -1,4 +1,4 @@
-//! The lag and the orderly stop of hosts, beside deletions and deadlines.
+//! How deletions and expiry times affect replication lag and graceful shutdown.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ fn lag(host: &Host, peer: &str) -> Option<usize> {
     peers.find(|known| known.name.as_deref() == Some(peer))?.lag_documents
 }
 
-/// Returns whether the stop is complete, the documents that are only on this host, and those on no disk.
+/// Shuts the host down gracefully. Returns whether the drain completed, the number of documents that only this host
+/// has, and the number that no disk has.
 async fn stop(host: &Host) -> (bool, usize, usize) {
     let report = host.drain().await;
     (report.is_complete, report.only_here, report.unsaved)
@@ -179,7 +180,7 @@ async fn a_stop_does_not_count_a_document_that_arrives_during_it() {
     let a = server(&ca, "a", &[], &own).start().await.unwrap();
     let b = server(&ca, "b", &[&a], &theirs).start().await.unwrap();
     share(&a, &b).await;
-    // The stop waits for this deletion.
+    // The peer cannot store these deletions, so the drain keeps waiting for them.
     theirs.fail(Some(DiskFault::Full));
     for name in a.documents() {
         assert!(a.delete(&name).await.unwrap());

@@ -1,4 +1,4 @@
-//! The data of a node after a restart, and its behaviour while its disk fails.
+//! Durability across restarts, and a node's behaviour while its disk fails.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex};
@@ -27,7 +27,7 @@ async fn start(identity: Identity, store: impl Store + 'static, seeds: &[&Node<S
     try_start(identity, store, seeds).await.expect("a node starts with its store")
 }
 
-/// An authority, and the nodes with its certificates.
+/// A certificate authority that issues the identities of the test nodes.
 struct Names(Ca);
 
 impl Names {

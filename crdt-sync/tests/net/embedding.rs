@@ -1,4 +1,4 @@
-//! A node inside another program: its executor, its secret, its files and its own store.
+//! Embedding a node in an application: a foreign executor, a shared secret, imported files and a custom store.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -80,6 +80,7 @@ async fn only_nodes_with_the_same_secret_and_cluster_link() {
     let join = async |cluster, name, secret: &str| {
         start(Identity::from_secret(cluster, name, secret).unwrap(), loopback(), &[a.local_addr()]).await
     };
+    // A byte order mark, upper case and a trailing line break must not change the secret.
     let member = join("shop", "b", &format!("\u{feff}{}\r\n", secret.to_uppercase())).await;
     member.wait_for(&add(&a, "x"), LIMIT).await.unwrap();
     for stranger in [join("shop", "c", &Identity::new_secret()).await, join("other", "d", &secret).await] {

@@ -1,4 +1,4 @@
-//! The limit of memory for documents that the program uses.
+//! Eviction of documents under the memory limit, while the application uses them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Programs that end without a shutdown.
+//! Durability when a program drops its nodes or its runtime without calling `shutdown`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -42,7 +42,8 @@ fn the_store_has_all_writes_after_the_runtime_has_ended() {
 
 type DropAll = fn(&Runtime, Vec<Node<Set>>);
 
-/// Drops the last handles in each kind of place. The runtime outlives them, as one in a static does.
+/// Functions that drop the last handles, one per execution context. The runtime outlives the handles, like a runtime in
+/// a static.
 const DROPS: [DropAll; 5] = [
     |_, nodes| drop(nodes),
     |_, nodes| std::thread::spawn(|| drop(nodes)).join().unwrap(),

@@ -1,4 +1,4 @@
-//! Nodes that link to their neighbours only.
+//! Partial mesh (`few_links`): each node connects only to its neighbours.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn builder(ca: &Ca, name: &str, seed: Option<&Node<Set>>) -> Builder<Set> {
     builder.peers(seed.map(Node::local_addr)).net(net).config(config)
 }
 
-/// The number of other members that nobody misses.
+/// Returns the number of other members that are reachable.
 fn members(node: &Node<Set>) -> usize {
     let members = node.status().unwrap().members;
     members.iter().filter(|member| member.state == MemberState::Here).count()

@@ -1,4 +1,4 @@
-//! Real nodes that come and go.
+//! Membership churn with real nodes: joins, graceful shutdowns, rolling replacement and retirement.
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
@@ -186,7 +186,8 @@ async fn a_write_to_a_busy_document_costs_three_frames_for_each_receiver() {
         boards.push(pod.host().open::<Set>("board").await.unwrap());
     }
     for documents in [&pods, &boards] {
-        // The links also carry notes about the wall clock, whose number depends on the speed of this machine.
+        // Count per document, because the links also carry wall-clock messages, whose number depends on the machine's
+        // speed.
         let frames =
             || documents.iter().map(|it| it.status().unwrap().engine.counters.frames_out).sum::<u64>();
         let mut before = 0;
@@ -196,7 +197,7 @@ async fn a_write_to_a_busy_document_costs_three_frames_for_each_receiver() {
             }
             let token = add(&documents[count % 8], &count.to_string());
             sleep(SECOND / 20).await;
-            // A node that has not written knows the copies too.
+            // A node other than the writer also tracks which peers have the update.
             documents[(count + 1) % 8].replicated(&token, 7, LIMIT).await.unwrap();
         }
         assert_eq!((frames() - before) / 24 / 7, 3, "{:?}", documents[0].document());

@@ -1,4 +1,4 @@
-//! The rules for handshakes, on both sides.
+//! TLS handshakes as client and as server: session resumption, ALPN and the crypto provider.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

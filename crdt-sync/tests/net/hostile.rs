@@ -31,7 +31,7 @@ async fn is_refused(connection: &Connection, what: &str) {
     assert!(refused(&closed), "{what}: {closed}");
 }
 
-/// A member that has sent a valid hello, and a frame with an update for the node.
+/// Connects a member and exchanges hellos. Returns the member and a valid, unsent update frame.
 async fn greeted(identity: &Identity, address: SocketAddr) -> (Member, Vec<u8>) {
     let mut member = Member::dial(identity, address).await;
     let (mut speech, hello) = Speech::begin();
@@ -44,7 +44,7 @@ async fn greeted(identity: &Identity, address: SocketAddr) -> (Member, Vec<u8>) 
     (member, update)
 }
 
-/// Returns a valid update of such a member, without sending it.
+/// Returns a valid update frame, built on a temporary connection and not sent.
 async fn sound_update(identity: &Identity, a: &Node<Set>) -> Vec<u8> {
     let (member, update) = greeted(identity, a.local_addr()).await;
     until("it is known", || known(a, identity.name()).is_some()).await;
@@ -250,7 +250,7 @@ async fn a_peer_that_vanished_costs_a_window_however_much_it_offered_to_take() {
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
     let a = a.start().await.unwrap();
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
-    // The peer ends with its runtime. It acknowledges nothing any more, and sends no goodbye.
+    // Stopping this runtime simulates a crash: the peer sends no further acks and no close frame.
     let mortal = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (identity, address) = (ca.issue("mallory").unwrap(), a.local_addr());
     let vanished = mortal.spawn(async move {
@@ -264,7 +264,7 @@ async fn a_peer_that_vanished_costs_a_window_however_much_it_offered_to_take() {
     costs_a_window(&a, &b).await;
 }
 
-/// Checks that the updates of `b` do not accumulate for a peer with the name `mallory`.
+/// Writes 9.6 MB on `a`, and asserts that `b` receives all of it while little is buffered for the peer `mallory`.
 async fn costs_a_window(a: &Node<Set>, b: &Node<Set>) {
     let sent = || {
         let status = a.status().unwrap();
@@ -282,7 +282,7 @@ async fn costs_a_window(a: &Node<Set>, b: &Node<Set>) {
     };
     until("the stream takes no more", || waiting() > 0).await;
     let frames = sent().frames_sent;
-    // The window of the stream, the send window and one batch, but not the 9.6 MB of `b`.
+    // The bound covers the stream window, the send window and one batch, but not the 9.6 MB that `b` received.
     assert!(frames * 200_000 < 5 << 20, "{frames} frames were worked out for a peer that reads nothing");
     assert!(sent().bytes_sent < 2 << 20);
     assert!(waiting() <= 300_000, "{} bytes are more than one frame", waiting());

@@ -36,7 +36,7 @@ async fn a_retired_host_is_refused_after_all_others_restarted() {
     until("the link is closed", || a.status().links.is_empty()).await;
 }
 
-/// The units of a host that never returns are sold by another one, in each document.
+/// A successor takes over the retired host's escrow rights in each document.
 #[tokio::test(start_paused = true)]
 async fn the_units_in_named_documents_of_a_retired_host_are_sold_by_others() {
     pace();
@@ -112,7 +112,7 @@ async fn a_server_keeps_documents_of_any_type_without_opening_them() {
         relay::<Text>(hosts, "text", |text| _ = text.update(|text| text.push_str("word ")).unwrap()).await;
     assert_eq!(there.read(|text| text.to_string()), Ok("word word ".to_owned()));
 
-    // The server restarts, and is the only one that has them.
+    // The server restarts, and holds the only copies of the documents.
     server.shutdown().await;
     drop((server, phone, tablet));
     let server = builder(&ca, "server", &[]).keep_all().store(disk).start().await.unwrap();
@@ -122,7 +122,7 @@ async fn a_server_keeps_documents_of_any_type_without_opening_them() {
     until("the document is here", || read(&json) == read(&here)).await;
 }
 
-/// Both servers had the document when they were linked again, so no conversation began.
+/// Both servers already have the document when they reconnect, so they open no substream for it.
 #[tokio::test(start_paused = true)]
 async fn a_change_after_a_new_link_reaches_the_other_server_too() {
     pace();
@@ -196,7 +196,7 @@ async fn a_restored_backup_of_many_documents_needs_little_memory() {
     }
 }
 
-/// A large document is on its way while others change. They arrive long before it is complete.
+/// Small documents change while a large one is in transit. Their updates must not suffer head-of-line blocking.
 #[tokio::test(start_paused = true)]
 async fn small_documents_overtake_a_large_one_on_the_same_link() {
     pace();

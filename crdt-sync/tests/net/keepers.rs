@@ -1,4 +1,4 @@
-//! The members that must answer about a name, over real links.
+//! Operations that must wait for a response from each replica host of a document, over real links.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crdt_sync::{Host, HostBuilder, OpenError};
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, share, until};
 
-/// The time for a wait that must fail.
+/// The timeout of a wait that is expected to fail.
 const MOMENT: Duration = Duration::from_millis(200);
 
 fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
@@ -41,9 +41,11 @@ async fn a_host_that_has_missed_an_extension_erases_nothing() {
     for after in [Duration::from_secs(60), Duration::ZERO] {
         assert!(b.expire("post", Some(after)).await.unwrap());
     }
-    // The deadline must also pass by the clock of `a`, which `b` extrapolates with the paused clock. That one can lag.
+    // The document must also expire by the clock of `a`. Host `b` extrapolates that time with the paused clock, which
+    // can lag.
     until("the deadline has passed", || !b.contains("post")).await;
-    // A host ignores a lag of up to two seconds. If the lag grew beyond them now, the deadline would return.
+    // A host ignores a lag of up to two seconds. If the lag exceeded that now, the document would count as unexpired
+    // again.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let Err(OpenError::Expired { silent, .. }) = b.open::<Set>("post").await else {
         panic!("the name has opened without an answer");

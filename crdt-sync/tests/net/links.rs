@@ -1,4 +1,4 @@
-//! Connections that are opened, lost, opened from both sides, and opened again.
+//! The connection lifecycle: simultaneous dials, partitions, reconnects, duplicate names and keep-alives.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ async fn all_pairs_that_dial_at_once_keep_one_connection_each() {
     until("no attempt is under way", idle).await;
     let (before, token) = (dialled(), add(&nodes[0], "y"));
     nodes[0].replicated(&token, 3, LIMIT).await.unwrap();
-    // The next exchange follows at least half a second after a write. The pauses between dials are shorter.
+    // The next anti-entropy exchange comes at least half a second after a write. That outlasts the dial backoff, so a
+    // further dial would have started by then.
     let exchanges = || nodes[0].status().unwrap().engine.counters.datagrams_out;
     let now = exchanges();
     until("an exchange", || exchanges() > now).await;
@@ -67,7 +68,7 @@ async fn both_sides_of_a_cut_write_and_meet_again() {
     }
 }
 
-/// After a failed attempt, a node does not dial again during the test.
+/// Returns settings with such a long backoff that a failed dial is not retried during the test.
 fn patient() -> NetConfig {
     let mut patient = eager();
     patient.dial_backoff_min = Duration::from_secs(3_000);
@@ -82,12 +83,12 @@ async fn healing_does_not_wait_for_the_pause_between_attempts_to_dial() {
     let b = Node::<Set>::builder().listen(loopback()).identity(ca.issue("b").unwrap()).net(patient());
     let b = b.peers([a.local_addr()]).start().await.unwrap();
     until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
-    // The node that was cut off fails to dial, and is in its long pause.
+    // The blocked node fails to redial, and enters its long backoff.
     a.cut(Some("b"));
     until("b waits", || known(&b, "a").unwrap().state == LinkState::Pausing).await;
     a.heal();
     until("a called b, which a is not configured to dial", || peers(&a) == 1 && peers(&b) == 1).await;
-    // The node that made the cut dials again when it heals.
+    // The node that started the partition redials when it heals.
     b.cut(None);
     until("cut", || peers(&a) == 0 && peers(&b) == 0).await;
     b.heal();
@@ -182,7 +183,7 @@ async fn a_node_that_is_dropped_leaves_its_port_though_it_was_dialling() {
     start_when_free(&|| builder(&ca, "a").listen(address)).await;
 }
 
-/// Its peers do not wait for the idle timeout. The node itself knows no address to dial.
+/// The seed knows no address to dial, so its peers must reconnect without waiting for the idle timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_seed_that_was_killed_and_started_again_is_linked_at_once() {
     let (ca, nobody) = (Ca::generate("test").unwrap(), std::net::UdpSocket::bind(loopback()).unwrap());
@@ -207,7 +208,7 @@ async fn a_seed_that_was_killed_and_started_again_is_linked_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_killed_and_started_again_replaces_its_dead_connection() {
     let ca = Ca::generate("test").unwrap();
-    // Only an answer shows whether a peer is alive, because connections outlast the test.
+    // The idle timeout outlasts the test, so only a response shows that a peer is alive.
     let mut net = eager();
     net.idle_timeout = Duration::from_secs(600);
     net.keep_alive = Duration::from_secs(300);
@@ -218,7 +219,7 @@ async fn a_node_that_was_killed_and_started_again_replaces_its_dead_connection()
     a.wait_for(&token, LIMIT).await.unwrap();
     runtime.shutdown_background();
     drop(b);
-    // The new process has another address. Only the missing answer shows that the old one is dead.
+    // The new process has another address. Only the missing response shows that the old one is dead.
     let (runtime, b) = start_mortal(ca.issue("b").unwrap(), a.local_addr(), net.clone());
     assert_ne!(b.local_addr(), port);
     let token = add(&b, "second life");
@@ -285,19 +286,20 @@ async fn a_peer_is_dialled_from_when_it_is_added_until_it_is_removed() {
     b.shutdown().await;
     until("it is down", || known(&a, "b").unwrap().state == LinkState::Down).await;
     let dialled = a.status().unwrap().connections.dialled;
-    // Three times the longest possible pause before another attempt.
+    // Waits three times the longest possible backoff before another attempt.
     tokio::time::sleep(3 * eager().dial_backoff_min).await;
     assert_eq!(a.status().unwrap().connections.dialled, dialled);
 }
 
-/// The transport then uses the same close code as a node that stops.
+/// A dropped QUIC connection sends the same close code as a graceful shutdown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_drops_its_connection_is_not_said_to_have_stopped() {
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let mallory = Member::dial(&ca.issue("mallory").unwrap(), a.local_addr()).await;
     until("linked", || a.status().unwrap().links.len() == 1).await;
-    // The last drop does this. But the drop before it ends the stream, and that packet can leave first.
+    // Close explicitly, as dropping the connection would. Dropping the member would end the stream too, and that packet
+    // could be sent first.
     mallory.connection.close(0_u8.into(), b"");
     until("it is gone", || a.status().unwrap().links.is_empty()).await;
     let error = known(&a, "mallory").unwrap().last_error;

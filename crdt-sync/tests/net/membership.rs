@@ -1,4 +1,4 @@
-//! Stored members, and waits for copies.
+//! Persistence of the membership list across restarts.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use crdt_sync::{GoneForGood, Host};
 
 use crate::net::support::{eager, loopback, pace, reserved, until};
 
-/// Starts a host that dials members, and has no document of the empty name.
+/// Starts a host that dials discovered members, and has no unnamed document.
 async fn start(ca: &Ca, name: &str, listen: SocketAddr, seeds: &[SocketAddr], disk: &FaultyStore) -> Host {
     let mut net = eager();
     net.dial_members = true;

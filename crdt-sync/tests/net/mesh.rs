@@ -1,4 +1,4 @@
-//! Members that find each other through a common peer.
+//! Peer discovery: members find each other through a common seed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::net::support::{
     LIMIT, Set, add, builder, eager, has, loopback, pace, reserved, start_when_free, until,
 };
 
-/// Starts a node that dials all members it learns of. It soon helps if other members do not reconnect.
+/// Starts a node that dials all members it discovers, and marks a disconnected member unreachable after 500 ms.
 async fn social(ca: &Ca, name: &str, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {
     let mut net = eager();
     net.dial_members = true;
@@ -99,7 +99,7 @@ async fn only_members_that_are_wanted_are_dialled() {
     let known = [seed.local_addr()];
     let a = social(&ca, "a", loopback(), &known).await;
     let _b = social(&ca, "b", loopback(), &known).await;
-    // A node that links only to configured peers is dialled by the others, unless they refuse it.
+    // A node that dials only its configured peers is still dialled by the others, unless they have revoked it.
     let shy = Node::<Set>::builder().listen(loopback()).identity(ca.issue("shy").unwrap()).net(eager());
     a.revoke("shy");
     let shy = shy.peers(known).start().await.unwrap();

@@ -11,7 +11,7 @@ use metrics::{
 use crate::net::raw;
 use crate::net::support::{LIMIT, add, loopback, pace, peers, start, until};
 
-/// Values by metric and node.
+/// A recorder that stores the values by metric and node, and the names of all metrics with a description.
 #[derive(Clone, Default)]
 struct Figures(Arc<Mutex<BTreeMap<(String, String), f64>>>, Arc<Mutex<BTreeSet<String>>>);
 

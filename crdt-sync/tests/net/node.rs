@@ -1,4 +1,4 @@
-//! The methods of a node for its user.
+//! The public API of `Node`: writes, waits, subscriptions, shutdown and startup errors.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -229,7 +229,7 @@ async fn a_limit_that_no_clock_can_tell_is_none() {
     (config.hello_timeout, config.max_drift) = (Duration::MAX, Duration::MAX);
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).config(config);
     let a = a.net(net).start().await;
-    // Extreme settings may be refused, but must not cause a panic.
+    // Extreme settings may be rejected, but must not cause a panic.
     let Ok(a) = a else { return assert!(matches!(a, Err(StartError::Config(_)))) };
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     let token = add(&a, "x");
@@ -254,7 +254,7 @@ fn a_certificate_can_be_valid_for_as_long_as_years_have_four_digits() {
     assert!(old <= SystemTime::UNIX_EPOCH + Duration::from_secs(1), "{old:?}");
 }
 
-/// Tokyo holds all rights when it is shut down. London has written nothing.
+/// Tokyo creates all escrow rights. After its shutdown, London can spend the remaining ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_shut_down_leaves_its_rights_to_another() {
     let ca = Ca::generate("test").unwrap();

@@ -1,4 +1,4 @@
-//! Readiness, status, metrics and the stop of hosts with named documents.
+//! Readiness, status, metrics and graceful shutdown of hosts with named documents.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::net::support::{LIMIT, Set, add, eager, has, names_of, pace, reserved,
 
 type Prices = LwwMap<String, u32>;
 
-/// More than one range of a comparison holds.
+/// The number of documents. They do not fit into a single range of a hash comparison.
 const COUNT: usize = 40;
 
 fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
     builder(ca, name, peers).keep_all().store(FaultyStore::default())
 }
 
-/// Writes one element to each document, and waits until all of them rest.
+/// Writes one element to each document, and waits until all of them are evicted.
 async fn fill(host: &Host, element: &str) {
     for at in 0..COUNT {
         add(&host.open::<Set>(&format!("d/{at}")).await.unwrap(), element);
@@ -112,7 +112,7 @@ async fn a_new_host_is_not_ready_while_it_refuses_a_document() {
     let refusal = async { while !matches!(notices.next().await, Some(Notice::Refused { .. })) {} };
     timeout(LIMIT, refusal).await.unwrap();
     until("the exchange has ended", || new.status().documents.missing == 0).await;
-    // The warning needs the comparison, which can end after the refusal.
+    // The `not_received` warning needs the hash comparison, which can finish after the rejection.
     let problems = problems(&new);
     assert!(matches!(problems[..], ["joining"] | ["joining", "not_received"]), "{problems:?}");
 }
@@ -327,7 +327,7 @@ async fn a_store_fails_until_it_has_all_accepted_writes() {
         loop {
             if let Some(Notice::Health(health)) = notices.next().await {
                 healths.push(health == Health::Healthy);
-                // An input of the engine without a name wakes the other writer of the store.
+                // Any input to the unnamed document's engine wakes the store's other writer task.
                 host.retire("nobody", crdt_sync::GoneForGood).unwrap_err();
             }
         }
@@ -345,13 +345,13 @@ async fn a_copy_of_a_resting_document_needs_no_second_request() {
     let ca = Ca::generate("test").unwrap();
     let a = server(&ca, "a", &[]).start().await.unwrap();
     let path = tempfile::tempdir().unwrap();
-    // This store gathers updates for a minute, unless a peer asks it to commit.
+    // This store batches updates for a minute, unless a peer requests a commit.
     let options = crdt_sync::store::RedbOptions::default().longest_wait(Duration::from_secs(60));
     let b =
         server(&ca, "b", &[&a]).store(options.open(path.path().join("b")).unwrap()).start().await.unwrap();
     until("it has joined", || b.readiness().is_ready()).await;
     let set = a.open::<Set>("new").await.unwrap();
-    // The request would be repeated after one second of this clock.
+    // The timeout is below one second, after which the request would be retried.
     set.replicated(&add(&set, "x"), 1, Duration::from_millis(900)).await.unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Replicas outside the cluster, over a transport of the application.
+//! Client replicas that connect to a node through a `Pipe`, over the application's own transport.
 
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ async fn a_state_transfer_outlasts_its_timeout_while_the_transport_reports_progr
     for index in 0..10 {
         add(&node, &index.to_string().repeat(10_000));
     }
-    // A new guest must not see a removed value, so it gets the state.
+    // A new client must not see a removed value, so it gets a state transfer instead of the log.
     node.update(|set| set.remove(&"0".repeat(10_000))).unwrap();
     let (pipe, link, now) = (node.attach("ann").unwrap(), PeerId(0), Now::default());
     let mut guest = Engine::<Set>::new(Config::new(node.cluster()), [1; 32], now).unwrap();

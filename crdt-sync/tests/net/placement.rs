@@ -1,4 +1,4 @@
-//! Hosts that hold only some of the names.
+//! Placement rules, under which each host stores only some of the documents.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn a_document_stays_while_the_disk_of_its_holder_fails_or_a_program_uses_i
     add(&used, "late");
     drop(used);
     until("all are dropped", || a.documents().is_empty() && !is_handing_over(&a)).await;
-    // Only the disk of the holder counts.
+    // Start without peers from a copy of the new replica host's disk, to prove that the data is durable there.
     let b = start(&ca, "c", "", &[], &disk.as_of(0)).await;
     assert!(has(&b.open("eu/1").await.unwrap(), "first") && has(&b.open("eu/2").await.unwrap(), "late"));
 }

@@ -1,4 +1,4 @@
-//! The presence of guests between hosts.
+//! Propagation of client presence between hosts.
 
 use crdt_sync::certs::Ca;
 use crdt_sync::{Access, Presence, PresenceError};

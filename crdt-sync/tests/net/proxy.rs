@@ -1,4 +1,4 @@
-//! A bad network: a UDP proxy between two nodes.
+//! A UDP proxy that injects loss, duplication, reordering, latency and bandwidth limits between two nodes.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::net::support::loopback;
 
-/// The faults of the network, for packets in both directions.
+/// The simulated network conditions. They apply in both directions, unless a field names one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Weather {
     /// The fraction of lost packets, from 0 to 1.
@@ -21,20 +21,23 @@ pub(crate) struct Weather {
     pub(crate) doubled: f64,
     /// The fraction of packets that are some milliseconds late.
     pub(crate) late: f64,
-    /// The length of the longest packet that arrives.
+    /// The maximum packet length. Longer packets are dropped.
     pub(crate) longest: usize,
-    /// Whether packets from the dialling node are lost. `cut_back` does the same for packets to it.
+    /// Whether all packets from the dialling node are dropped.
     pub(crate) cut_there: bool,
+    /// Whether all packets to the dialling node are dropped.
     pub(crate) cut_back: bool,
     /// All packets to the dialling node are lost after this many bytes.
     pub(crate) bytes_back: u64,
-    /// Bytes per second in each direction. Further packets wait for up to `queue`.
+    /// The bandwidth in each direction. Excess packets are queued.
     pub(crate) bytes_per_second: f64,
+    /// A packet that would be queued for longer than this is dropped.
     pub(crate) queue: Duration,
-    /// The delay of each packet. The order stays.
+    /// The one-way latency, which does not reorder packets.
     pub(crate) distance: Duration,
 }
 
+/// A network without faults, latency or a bandwidth limit.
 pub(crate) const FAIR: Weather = Weather {
     lost: 0.0,
     doubled: 0.0,
@@ -73,7 +76,7 @@ struct State {
     server: SocketAddr,
     weather: Weather,
     rng: SimRng,
-    /// The time when each direction is free again.
+    /// The time at which each direction finishes sending its queued packets.
     free: [Instant; 2],
     longest_seen: usize,
     /// Bytes received in each direction.
@@ -107,12 +110,12 @@ impl Proxy {
         self.network.state().weather = weather;
     }
 
-    /// From now on, the address leads to another node.
+    /// Forwards all further packets to `server`.
     pub(crate) fn lead_to(&self, server: SocketAddr) {
         self.network.state().server = server;
     }
 
-    /// From now on, the server sees the other node at a new address, as after a lost mapping of a router.
+    /// Simulates NAT rebinding: the server sees the dialling node at a new address.
     pub(crate) fn rebind(&self) {
         self.network.moved.notify_one();
     }
@@ -187,7 +190,8 @@ async fn arrive(mut arriving: mpsc::UnboundedReceiver<Far>) {
 }
 
 impl State {
-    /// Returns the wait in the queue and the further delay, for each time that the packet arrives.
+    /// Returns the queueing delay and the reordering delay of each delivery of a packet. A dropped packet has no
+    /// delivery, and a duplicated one has two.
     fn fate(&mut self, way: Way, len: usize) -> Vec<(Duration, Duration)> {
         let Weather { lost, doubled, late, longest, cut_there, cut_back, bytes_per_second, .. } =
             self.weather;

@@ -1,4 +1,4 @@
-//! Clients and servers that are not nodes, and can break the rules.
+//! Raw QUIC clients and servers, with which tests can violate the protocol.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -75,14 +75,14 @@ fn trusting_anybody() -> ConfigBuilder<ClientConfig, rustls::client::WantsClient
         .with_custom_certificate_verifier(Arc::new(AnyServer))
 }
 
-/// TLS of a client without a certificate.
+/// Returns a client TLS configuration without a certificate.
 pub(crate) fn anonymous() -> ClientConfig {
     let mut tls = trusting_anybody().with_no_client_auth();
     tls.alpn_protocols = vec![ALPN.to_vec()];
     tls
 }
 
-/// TLS of a client with this certificate.
+/// Returns a client TLS configuration that presents the certificate of `identity`.
 pub(crate) fn showing(identity: &Identity) -> ClientConfig {
     let (chain, key) = shown_by(identity);
     let mut tls = trusting_anybody().with_client_auth_cert(chain, key).unwrap();
@@ -95,7 +95,7 @@ fn shown_by(identity: &Identity) -> (Vec<CertificateDer<'static>>, PrivateKeyDer
     (vec![cert], PrivateKeyDer::from_pem_slice(identity.key_pem().as_bytes()).unwrap())
 }
 
-/// An endpoint that dials with this TLS.
+/// Returns a client endpoint with the default transport settings.
 pub(crate) fn endpoint(tls: ClientConfig) -> Endpoint {
     dialling(tls, TransportConfig::default())
 }
@@ -224,7 +224,7 @@ pub(crate) fn alert(error: &quinn::ConnectionError) -> Option<u64> {
     u64::from(close.error_code).checked_sub(0x100)
 }
 
-/// Returns the prefix of a frame with this length.
+/// Encodes a frame length as a varint prefix.
 pub(crate) fn length(mut len: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     while len > 0x7f {
@@ -239,7 +239,7 @@ pub(crate) fn framed(frame: &[u8]) -> Vec<u8> {
     [&length(frame.len())[..], frame].concat()
 }
 
-/// Creates the frames of another node for a node with the name `a`.
+/// Uses a real engine to produce valid frames for a node named `a`.
 pub(crate) struct Speech {
     engine: Engine<Set>,
 }

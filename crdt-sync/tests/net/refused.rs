@@ -1,4 +1,4 @@
-//! Nodes and clients that are refused, and the moment of the refusal.
+//! Authentication failures: which peers a node rejects, and at which stage of the handshake.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::net::support::{
     LIMIT, Set, add, eager, has, known, loopback, names_of, pace, peers, refused, start, until,
 };
 
-/// Checks that no data passes if the stranger dials, or is dialled.
+/// Asserts that no data is exchanged with a node of this identity, whichever side dials.
 async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {
     let ca = Ca::generate("test").unwrap();
     let dialled = start(stranger(&ca), loopback(), &[]).await;
@@ -109,7 +109,7 @@ async fn a_node_of_another_cluster_of_the_same_authority_is_refused() {
 /// Returns the alert for a client that trusts every server and continues after the handshake.
 async fn told_by(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64> {
     let endpoint = raw::endpoint(tls);
-    // The client learns of the refusal only when it continues.
+    // In TLS 1.3, the client finishes its handshake first, so the rejection can arrive after `connect` succeeds.
     let refused = match endpoint.connect(a.local_addr(), "node.crdt").unwrap().await {
         Err(error) => error,
         Ok(connection) => {
@@ -232,7 +232,7 @@ fn programs_that_start_together_in_one_directory_share_an_authority() {
     std::fs::copy(dir.join("a.key"), dir.join("b.key")).unwrap();
     assert!(text(Identity::load(&dir, "b").map(drop)).ends_with("is the certificate of a, not of b"));
 
-    // Without the key, the certificate is that of another machine. It must stay.
+    // A CA certificate without its key comes from another machine, so it must not be overwritten.
     std::fs::remove_file(dir.join("ca.key")).unwrap();
     assert!(text(Ca::open(&dir, "test").map(drop)).contains("ca.key"));
     assert_eq!(std::fs::read_to_string(dir.join("ca.pem")).unwrap(), first.cert_pem());

@@ -1,4 +1,4 @@
-//! Nodes with other types, outside writers, forks, migrations, and nodes that are replaced.
+//! Schema evolution and migrations, and garbage collection with external writers, forks and replaced nodes.
 
 use std::time::Duration;
 
@@ -199,7 +199,7 @@ async fn a_removed_count_stays_removed_if_the_importing_node_cannot_read_its_key
     let mut me = Replica::random();
     let mut phone = Doc::<Wide>::new();
 
-    // An unreadable register does not stop the clean-up.
+    // An unreadable register does not block garbage collection.
     import(phone.update(&mut me, |shop| shop.prices.insert(1, 300))).await;
     assert!(!old.status().unwrap().engine.blockers.contains(&Blocker::Guests));
 

@@ -1,4 +1,4 @@
-//! Hosts with large documents: they keep them with their type, and serve other documents meanwhile.
+//! Large documents and slow updates: a host stores known types compactly, and one busy document does not block others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
@@ -68,7 +68,7 @@ fn a_long_change_does_not_stall_other_documents() {
     runtime.block_on(host.shutdown());
 }
 
-/// A store that keeps nothing. It announces each transaction, and then waits for the lock.
+/// A store that discards all data. Each document commit signals `begins`, and then blocks until `gate` is unlocked.
 struct Gated {
     begins: mpsc::Sender<()>,
     gate: Arc<tokio::sync::Mutex<()>>,

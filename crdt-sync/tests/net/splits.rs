@@ -1,4 +1,4 @@
-//! Clusters whose retired nodes still run, and the manual's way to reunite them.
+//! Split brain: retired nodes keep running, and then rejoin through the procedure in the manual.
 
 use std::path::Path;
 use std::time::Duration;
@@ -34,7 +34,7 @@ async fn split(ca: &Ca, dir: Option<&Path>, is_mutual: bool) -> [Vec<Node<Set>>;
     }
     until("all are linked", || few.iter().all(|node| peers(node) == 4)).await;
     few[0].replicated(&add(&few[0], "removed"), 4, LIMIT).await.unwrap();
-    // Only a link of this age keeps a retired node in service.
+    // A retired node stays in service only if one of its links is this old.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let most = few.split_off(2);
     for node in &few {

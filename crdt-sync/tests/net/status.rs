@@ -151,7 +151,7 @@ async fn the_end_of_a_certificate_is_told_weeks_ahead_and_after() {
 
     let brief = node(Duration::from_secs(2)).await;
     let (first, ends) = (reasons(&brief), brief.status().unwrap().certificate_ends.unwrap());
-    // A busy machine can take until the end of the certificate to get here.
+    // On a busy machine, the certificate may already have expired.
     assert!(first == ["certificate_ends"] || SystemTime::now() >= ends, "{first:?}");
     until("it ends", || reasons(&brief) == ["certificate_ended"]).await;
     add(&brief, "x");

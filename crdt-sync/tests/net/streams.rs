@@ -1,4 +1,4 @@
-//! Two nodes on a stream of the application.
+//! Replication between two nodes over a byte stream that the application provides, such as TCP.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::net::support::{LIMIT, Set, add, builder, has, loopback, until};
 
-/// Starts a node with its own authority. Its log is so short that a long break needs a state transfer.
+/// Starts a node with its own CA. Its log is so short that a long disconnection requires a state transfer.
 async fn node(name: &str) -> Node<Set> {
     let mut config = Config::new("test");
     (config.max_update_bytes, config.log_bytes) = (1024, 1024);

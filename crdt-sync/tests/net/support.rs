@@ -26,8 +26,8 @@ pub(crate) fn loopback() -> SocketAddr {
 
 /// Returns an address for a node that starts later, or more than once. Start it with [`start_when_free`].
 ///
-/// The port is below those that systems give to sockets with port 0. A TCP listener with the same number keeps
-/// other tests and other runs away from it, until the process ends.
+/// The port is below the ephemeral range. A TCP listener on the same port number reserves it against other tests and
+/// other runs, until the process exits.
 pub(crate) fn reserved() -> SocketAddr {
     static CLAIMS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
     for port in 20_000..32_000 {
@@ -70,13 +70,14 @@ pub(crate) fn pace() -> tokio::task::AbortHandle {
     .abort_handle()
 }
 
-/// Returns the names of the reasons, except for a step of the clock. A node sees one if a paused clock stands while a minute passes.
+/// Returns the names of the readiness reasons, except `ClockStepped`. A node reports that one if the paused clock
+/// stands still for a minute of real time.
 pub(crate) fn names_of(readiness: &Readiness) -> Vec<&'static str> {
     let reasons = readiness.reasons.iter().filter(|reason| !matches!(reason, Reason::ClockStepped { .. }));
     reasons.map(Reason::name).collect()
 }
 
-/// Settings with short pauses between dials, so that tests are fast. Their timeouts outlast the stalls of a busy
+/// Returns settings with a short dial backoff, so that tests are fast. The timeouts outlast the stalls of a busy
 /// machine.
 pub(crate) fn eager() -> NetConfig {
     let mut net = NetConfig::default();
@@ -96,7 +97,7 @@ pub(crate) fn impatient() -> NetConfig {
     net
 }
 
-/// Returns a builder for a node with the settings of [`eager`].
+/// Returns a builder for a node with the settings of [`fast_net`].
 pub(crate) fn builder(ca: &Ca, name: &str) -> Builder<Set> {
     Node::builder().listen(loopback()).identity(ca.issue(name).expect("a name")).net(eager())
 }
@@ -120,8 +121,8 @@ pub(crate) async fn cluster(names: &[&str]) -> Vec<Node<Set>> {
     nodes
 }
 
-/// Starts a node on its own runtime, at a [`reserved`] address. If the runtime is dropped, the node ends without a
-/// goodbye.
+/// Starts a node on its own runtime, at a [`reserved`] address. Dropping the runtime simulates a crash, because the
+/// node sends no close frame.
 pub(crate) fn start_mortal(
     identity: Identity,
     peer: SocketAddr,
@@ -140,7 +141,7 @@ pub(crate) fn known(node: &Node<Set>, name: &str) -> Option<KnownPeer> {
     peers.into_iter().find(|peer| peer.name.as_deref() == Some(name))
 }
 
-/// Returns the next notice of a refused member, or of a member that refuses the node.
+/// Waits until the node rejects a peer or is rejected by one. Returns the peer's name and address, and the error.
 pub(crate) async fn refused(told: &mut Subscription<Set>) -> (String, SocketAddr, LinkError) {
     let next = async {
         loop {
@@ -160,7 +161,8 @@ pub(crate) fn peers(node: &Node<Set>) -> usize {
     status.engine.peers.iter().filter(live).count()
 }
 
-/// Returns a text that takes its full length on a link. Each byte has seven random bits, so compression saves too little.
+/// Returns random ASCII text that is sent uncompressed. Each byte has seven random bits, so compression would save too
+/// little.
 pub(crate) fn noise(seed: usize, len: usize) -> String {
     let mut bytes = vec![0; len];
     ChaCha8Rng::seed_from_u64(seed as u64).fill_bytes(&mut bytes);

@@ -89,7 +89,7 @@ impl Subscriber for Log {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 }
 
-/// A node with a very short log.
+/// Configures a node with a very short update log, so that a new peer needs a state transfer.
 fn builder(identity: Identity, seeds: &[SocketAddr]) -> Builder<Set> {
     let mut config = Config::new(identity.cluster());
     (config.max_update_bytes, config.log_bytes) = (1_024, 1_500);

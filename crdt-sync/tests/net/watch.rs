@@ -1,4 +1,4 @@
-//! Typed changes on real nodes.
+//! Typed change notifications (`Watch`) on real nodes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::net::support::{LIMIT, Set, add, builder, cluster};
 
-/// Returns the named elements, sorted, with a sign that tells whether they are in the set.
+/// Formats the changed elements in sorted order, with `+` if the set contains them and `-` otherwise.
 fn signed(set: &Doc<Set>, changes: &Changes<Set>) -> String {
     let mut names = changes.keys(|_, name| Some(name));
     names.sort();

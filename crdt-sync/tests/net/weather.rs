@@ -1,4 +1,4 @@
-//! Real packets through a bad network.
+//! Replication under network faults: loss, MTU black holes, address changes, one-way partitions and stalls.
 
 use std::time::Duration;
 
@@ -31,8 +31,7 @@ fn shown(node: &Node<Set>) -> Vec<String> {
     node.read(|set| set.sorted().into_iter().cloned().collect()).unwrap()
 }
 
-/// Three packets of ten are lost, one arrives twice and two arrive late. After that, no packet arrives for
-/// longer than a connection lives.
+/// First, 30% of the packets are lost, 10% duplicated and 20% delayed. Then an outage outlasts the idle timeout.
 #[tokio::test(start_paused = true)]
 async fn every_write_and_removal_gets_through_a_storm_and_an_outage() {
     pace();
@@ -123,7 +122,7 @@ async fn peers_that_have_swapped_their_addresses_are_both_found() {
     let (one, other) = (Proxy::before(x.local_addr(), 7).await, Proxy::before(y.local_addr(), 8).await);
     let mut net = eager();
     (net.idle_timeout, net.keep_alive) = (Duration::from_secs(1), Duration::from_millis(250));
-    // The dial that lost its link is this much later than the other one.
+    // The backoff makes the redial of a lost link start this much later than the other dial.
     (net.dial_backoff_min, net.dial_backoff_max) = (Duration::from_millis(500), Duration::from_millis(500));
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
     let a = a.peers([one.address, other.address]).start().await.unwrap();
@@ -232,8 +231,8 @@ async fn a_node_that_stood_still_goes_on_and_nobody_else_does_suffer() {
     runtime.shutdown_background();
 }
 
-/// A state transfer uses a slow link for seconds. Reports of the donor do not wait behind all the data that
-/// the transport could buffer.
+/// A state transfer saturates a slow link for seconds. The donor's acks must not queue behind all the data that the
+/// transport could buffer.
 #[tokio::test(start_paused = true)]
 async fn reports_do_not_wait_behind_a_walk_on_a_slow_link() {
     pace();

@@ -1,4 +1,4 @@
-//! Nodes in long service: deployments, warnings about their documents, and slow readers.
+//! Long-running clusters: rolling deployments, readiness warnings about documents, and slow readers.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -18,7 +18,8 @@ fn pod<T: Replicated>(ca: &Ca, name: &str, peers: &[Node<T>]) -> Builder<T> {
     builder.peers(peers.iter().take(1).map(Node::local_addr))
 }
 
-/// Replaces three pods in turn. Each one counts directly after its start. Returns the entries of the counter.
+/// Runs a rolling deployment of three pods, each of which increments a counter right after it starts. Returns the
+/// counter's number of entries.
 async fn deploy(has_stores: bool) -> usize {
     pace();
     let ca = Ca::generate("test").unwrap();

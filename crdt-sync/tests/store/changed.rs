@@ -1,4 +1,4 @@
-//! Changed bytes in a closed file, as from a bad disk, a bad cable or an editor.
+//! Corruption detection: bit flips in a closed store file, as from a bad disk, a bad cable or an editor.
 
 use crdt_core::LwwMap;
 use crdt_sync::proto::{Config, Engine, Now, Stored};
@@ -45,8 +45,7 @@ const SECTOR: usize = 128;
 /// Opening a store is slow without optimization. Debug builds test a sample, which still covers all pages.
 const STEP: usize = if cfg!(debug_assertions) { 41 } else { 1 };
 
-/// Changes every byte of the file, one at a time. Either the node refuses to start and reports the cause, or
-/// all its data is unchanged.
+/// Flips a bit at each offset in turn. Loading must either report the corruption or return unchanged data.
 #[test]
 fn each_changed_byte_of_a_closed_file_is_found_or_harmless() {
     let (bytes, stored) = closed_file();

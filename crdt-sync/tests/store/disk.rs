@@ -95,6 +95,7 @@ fn put(file: &mut Vec<u8>, at: u64, bytes: &[u8]) {
 }
 
 impl State {
+    /// Counts one operation towards a scheduled power failure, and fails if the power is off.
     fn step(&mut self) -> io::Result<()> {
         if let Some(fuse) = &mut self.fuse {
             match fuse.checked_sub(1) {

@@ -26,14 +26,14 @@ pub(crate) fn records(indices: std::ops::Range<u64>) -> Batch {
     batch
 }
 
-/// Writes batches to two documents, and compares them with the model of the engine.
+/// Writes batches to two documents, and compares the store with an in-memory model after each one.
 fn keeps_documents_apart(store: &mut dyn Store) {
     let steps = [
         ("a", state(true, &[b"one"], Some(0))),
         ("a", records(0..3)),
         ("b", state(true, &[b"first"], None)),
         ("b", state(false, &[b"second"], Some(0))),
-        // The new state of `a` is not complete, so the old one counts.
+        // This snapshot of `a` is never finished, so the previous one stays valid.
         ("a", state(true, &[b"lost"], None)),
         ("a", records(3..5)),
         ("a", state(true, &[b"two", b"three"], Some(4))),

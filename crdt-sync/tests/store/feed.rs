@@ -1,4 +1,4 @@
-//! The feed of changed documents, with both stores.
+//! The change feed, with both the file store and the memory store.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -147,7 +147,7 @@ fn a_commit_that_has_not_maintained_the_list_ends_all_positions() {
     create(&mut RedbStore::open(&file).unwrap(), std::iter::once("a".to_owned()));
     assert_eq!((starts(1), starts(2)), (vec![(1, u64::MAX)], vec![(1, 1), (2, u64::MAX)]));
 
-    // Version 0.1.1 counts its commits, and knows no other key.
+    // Simulates a commit by version 0.1.1, which updates the commit count and no other key.
     let database = redb::Database::open(&file).unwrap();
     let write = database.begin_write().unwrap();
     let mut meta = write.open_table(TableDefinition::<&str, u64>::new("crdt-sync")).unwrap();

@@ -10,7 +10,7 @@ use crdt_sync::store::{RedbStore, Store, StoreFault};
 use redb::{Database, TableDefinition};
 use tempfile::TempDir;
 
-/// Returns a path in the temporary folder of the running test. The folder ends with the thread of the test.
+/// Returns a path in the running test's temporary folder, which is deleted when the test's thread exits.
 pub(crate) fn path(name: &str) -> PathBuf {
     thread_local!(static FOLDER: TempDir = TempDir::new().unwrap());
     FOLDER.with(|folder| folder.path().join(name))
@@ -165,8 +165,8 @@ fn compacting_frees_space_and_keeps_all_data() {
     assert_eq!(RedbStore::open(&path).and_then(|mut store| store.load()), Ok(held));
 }
 
-/// The state is missing, but records remain. The store refuses to write to such a file. Otherwise the lost
-/// data would look as if it had never existed.
+/// The snapshot is missing, but records remain. Recovery must fail, because the lost data would otherwise look as if it
+/// had never existed.
 #[test]
 fn records_without_a_state_are_not_taken_for_an_empty_store() {
     let path = path("headless.redb");

@@ -11,7 +11,7 @@ use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 
-/// The directory in which a child of the test writes.
+/// The environment variable with the directory in which the child process writes.
 const CHILD: &str = "CRDT_SYNC_FULL_CHILD";
 const TEST: &str = "store::full::a_full_disk_refuses_and_nothing_acknowledged_is_lost";
 
@@ -89,7 +89,7 @@ fn acknowledged(said: &str) -> u64 {
     number.expect("the child says so").parse().expect("a number")
 }
 
-/// A file system of four megabytes, with one megabyte in use. It ends with the child.
+/// Runs the child in a private 4 MB tmpfs, of which 1 MB is already used.
 fn in_a_small_file_system(dir: &Path) -> Option<String> {
     let script =
         r#"mount -t tmpfs -o size=4m tmpfs "$0" && head -c 1000000 /dev/zero >"$0/filler" && exec "$@""#;

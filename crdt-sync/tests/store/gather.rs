@@ -1,4 +1,4 @@
-//! Many small updates need few commits, and no call that waits for durability is delayed.
+//! Group commit: many small updates share a commit, without delaying a call that waits for durability.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,7 +44,7 @@ async fn start(ca: &Ca, name: &str, store: Counted, peers: &[&Node<OrSet<u64>>])
     builder.start().await.expect("a node starts")
 }
 
-/// The store of a receiver gathers updates of others, too. A caller at the writer still does not wait for it.
+/// The receiver's store batches remote updates too, but commits at once if the writer waits for replication.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_gathers_updates_until_their_writer_waits_for_a_copy() {
     let (ca, paths) = (Ca::generate("shop").expect("a name"), ["writer.redb", "receiver.redb"].map(path));
@@ -77,7 +77,7 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
     let store = RedbStore::open(&path).expect("a store");
     assert_eq!(store.longest_wait(), Duration::from_secs(2));
     drop(store);
-    // No call waits for the end of this hour.
+    // With a batching delay of one hour, the test times out if any call waits for it.
     let store = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(&path).expect("a store");
     let ca = Ca::generate("shop").expect("a name");
     let node = start(&ca, "a", Counted(store, commits.clone()), &[]).await;
@@ -101,7 +101,7 @@ async fn a_store_may_let_named_documents_gather_without_a_limit() {
     let set = host.open::<OrSet<u64>>("numbers").await.unwrap();
     for element in 0..2 {
         let written = set.update(|set| set.insert(element)).unwrap();
-        // The task of the store begins to gather.
+        // Lets the store's task start its batching delay.
         tokio::time::sleep(Duration::from_secs(1)).await;
         set.durable(&written.token, LIMIT).await.expect("the task of the store still runs");
     }

@@ -1,4 +1,4 @@
-//! The work of a host follows the changes, and not the number of its documents.
+//! Idle documents: a host's work scales with the changes, not with the number of documents.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,7 +21,7 @@ fn builder(file: &Path, rest_after: Duration) -> HostBuilder {
     Host::builder().listen(loopback()).identity(identity).net(net).store(RedbStore::open(file).unwrap())
 }
 
-/// Adds a write that has seen no other one.
+/// Imports a write that is concurrent with all others.
 async fn write_blindly(host: &Host, name: &str, writer: u128) {
     let mut replica = Replica::new(ReplicaId::from_u128(writer));
     let delta = Doc::<Word>::default().update(&mut replica, |word| word.set(writer.to_string()));

@@ -30,7 +30,8 @@ fn busy(path: &Path) -> RedbStore {
     store
 }
 
-/// Returns the two files as a crash leaves them. Windows lets nobody read a locked file.
+/// Returns the database and the journal as a crash would leave them. Unix only, because Windows cannot read a locked
+/// file.
 #[cfg(unix)]
 fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
     let files = [path.to_owned(), journal_of(path)].map(|file| fs::read(file).unwrap());
@@ -224,7 +225,7 @@ fn holds(store: &mut RedbStore, model: &Model) -> bool {
         })
 }
 
-/// The disk of the database refuses syncs for a while, and then loses its power at any moment.
+/// The database's disk fails syncs for a while, and then loses power at a random point.
 #[test]
 fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
     let (path, mut replayed) = (path("checkpoints.redb"), 0);

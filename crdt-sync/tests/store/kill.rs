@@ -1,4 +1,4 @@
-//! A process that is killed again and again while it writes.
+//! Crash recovery of a process that is killed repeatedly while it writes.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,10 +10,10 @@ use crdt_sync::store::{RedbStore, Store};
 
 use crate::store::file::path;
 
-/// The file of the child, and the first element that it writes.
+/// Environment variables for the child: its store file, and the first element that it writes.
 const CHILD: &str = "CRDT_SYNC_KILLED_CHILD";
 const FROM: &str = "CRDT_SYNC_KILLED_FROM";
-/// The number of kills. Set a higher one for a long run.
+/// The environment variable with the number of kills. Raise the number for a soak test.
 const KILLS: &str = "CRDT_SYNC_KILLS";
 
 fn config() -> Config {

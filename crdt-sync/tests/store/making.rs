@@ -1,4 +1,4 @@
-//! The creation of a file during a power failure, a kill, or a race with another process.
+//! Atomic creation of a store file, despite a power failure, a kill, or a race with another process.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -17,7 +17,7 @@ use redb::Database;
 use crate::store::disk::Disk;
 use crate::store::file::path;
 
-/// The directory in which a child of the test makes files.
+/// The environment variable with the directory in which the child process creates files.
 const CHILD: &str = "CRDT_SYNC_MAKING_CHILD";
 
 fn beside(path: &Path) -> PathBuf {
@@ -43,7 +43,7 @@ fn torn(operations: u64, rng: &mut SimRng) -> Option<Vec<u8>> {
     cut.then(|| disk.after_power_failure(rng).bytes())
 }
 
-/// Until the file is complete, there is an empty file or none at its path. The interrupted one is beside it.
+/// The store is built in a temporary file. Until that file is complete, the final path has an empty file or none.
 #[test]
 fn a_making_that_the_power_cut_is_done_anew() {
     let path = path("cut.redb");
@@ -76,7 +76,7 @@ fn child(dir: &Path) {
     }
 }
 
-/// Lets a child make files, and kills it during one of them. Returns the highest possible number of files.
+/// Kills a child process while it creates files. Returns an upper bound on the number of files.
 #[expect(clippy::disallowed_methods, reason = "a child is killed in real time")]
 fn kill_one(dir: &Path, after: Duration) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
@@ -110,7 +110,7 @@ fn a_killed_process_leaves_a_file_that_opens() {
     }
 }
 
-/// Any of them may win.
+/// Any thread may win the race. The others must get `InUse`.
 #[test]
 fn one_of_several_processes_that_create_a_file_gets_it() {
     let path = path("race.redb");

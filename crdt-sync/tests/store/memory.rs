@@ -1,5 +1,4 @@
-//! The memory of a process that starts from a store, compared with one that received the same data from its
-//! user.
+//! Compares the memory usage of a process that loads a store with one that writes the same data itself.
 #![cfg(target_os = "linux")]
 
 use std::path::Path;
@@ -16,7 +15,7 @@ use crate::store::size;
 
 type Map = Engine<LwwMap<u64, String>>;
 
-/// The task of a child of the test: the path of its file, or an empty text.
+/// The environment variable with the child's store path. If it is empty, the child runs without a store.
 const CHILD: &str = "CRDT_SYNC_MEMORY_CHILD";
 const TEST: &str = "store::memory::a_start_from_a_store_takes_little_more_memory_than_the_data";
 

@@ -1,4 +1,4 @@
-//! The store in one file, on disks that fail.
+//! Tests of the single-file store, including disk faults and crashes.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod changed;

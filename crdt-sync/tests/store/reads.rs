@@ -1,4 +1,4 @@
-//! A read fails, and then the disk works again. Windows lets nobody truncate the locked file.
+//! Recovery from transient read errors. Unix only, because Windows cannot truncate a locked file.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

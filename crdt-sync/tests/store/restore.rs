@@ -111,7 +111,7 @@ fn the_file_of_a_crashed_node_is_read_without_a_change_and_new_files_are_private
     assert_eq!(RedbStore::open(at("crashed")).unwrap_err().fault, StoreFault::InUse);
     file.into_backup().save(at("backup"), |_| {}).unwrap();
     assert!(fs::read(at("crashed")).unwrap() == crashed);
-    // A backup of version 0.1.1 is such a file.
+    // Backups of version 0.1.1 have the same format as the file of a crashed node.
     RedbStore::restore(&crashed[..], at("restored"), |_| {}).unwrap();
     let sizes = RedbStore::compact_file(at("restored")).unwrap();
     assert_eq!(sizes.after, at("restored").metadata().unwrap().len());
@@ -172,7 +172,7 @@ async fn ten_small_documents_stay_small_in_the_file_after_thousands_of_writes() 
         }
         write(&tokyo, &name, 2_000).await;
     }
-    // The documents end at different distances from their next state.
+    // Leaves each document at a different distance from its next snapshot.
     for n in 0..10 {
         for _ in 0..3 * n {
             write(&tokyo, &format!("busy/{n}"), 2_000).await;
@@ -227,7 +227,8 @@ async fn only_the_last_start_is_listed_as_a_holder() {
     }
 }
 
-/// The restored store does not list the start that sold. Its row in the roster must not replace the one that does.
+/// The restored store does not list the incarnation that spent rights. Its stale membership entry must not replace the
+/// entry that lists this incarnation.
 #[tokio::test(start_paused = true)]
 async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
     type Shop = Node<BoundedCounter>;
@@ -242,7 +243,7 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
         a.store(RedbStore::open(&file).unwrap()).start().await.unwrap()
     };
     let stop = async |a: Shop| {
-        // The nodes exchange their rosters in this time.
+        // Gives the nodes time to exchange their membership lists.
         tokio::time::sleep(Duration::from_millis(500)).await;
         a.shutdown().await;
     };

@@ -1,5 +1,5 @@
-//! Rights of a bounded counter after restarts, kills, copies and backups. No unit is sold twice, and none is
-//! lost.
+//! Escrow rights of a bounded counter after restarts, kills, copies and backups. A sale is a decrement. No unit is sold
+//! twice, and none is lost.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -68,7 +68,7 @@ async fn a_lone_node_sells_the_remaining_units_after_each_restart() {
     let node = start(me, disk.clone(), &[]).await;
     add(&node, 100);
     assert!(node.shutdown().await);
-    // There are more starts than the store lists at once.
+    // Runs more incarnations than the store lists at once.
     for sold in 0..50 {
         let node = start(me, disk.clone(), &[]).await;
         assert!(!sell(&node, 101 - sold), "start {sold}: a unit too many");
@@ -81,8 +81,8 @@ async fn a_lone_node_sells_the_remaining_units_after_each_restart() {
     assert!(sell(&node, 50) && !sell(&node, 1));
 }
 
-/// The rights in the file of a start belong to that start only. A copy of the file cannot use them, nor can a
-/// backup that replaces the original.
+/// Only the original file inherits the rights of earlier incarnations. A copy cannot spend them, nor can a backup that
+/// replaces the original.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
     let (file, copy, ca) = (path("stock.redb"), path("copy.redb"), authority());
@@ -124,7 +124,7 @@ async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
     remove(&file);
 }
 
-/// A second start from the same file stands for a clone of the disk, because no node can tell them apart.
+/// A restart from the same file simulates a cloned disk, because no node can distinguish the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_start() {
     let (file, ca) = (path("clones.redb"), authority());
@@ -144,7 +144,7 @@ async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_start() {
     remove(&file);
 }
 
-/// Otherwise a crash could return a unit to the stock after other nodes have seen its sale.
+/// If peers saw a sale before it was durable, a crash could restore rights that they know to be spent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sale_that_the_store_lacks_does_not_leave() {
     let (ca, disk) = (authority(), FaultyStore::default());
@@ -166,7 +166,7 @@ async fn a_sale_that_the_store_lacks_does_not_leave() {
     assert_eq!(b.read(|stock| stock.value()), Ok(0));
 }
 
-/// A peer whose updates the log has dropped gets the whole state instead, also that without the sale.
+/// A peer that lags behind the log needs a state transfer, which must not reveal the sale either.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sale_that_the_store_lacks_does_not_leave_in_a_state_transfer() {
     let (ca, disk) = (authority(), FaultyStore::default());
@@ -213,7 +213,7 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     c.shutdown().await;
     drop((a, c));
 
-    // Alone, each node sells the rights of its last start at the first attempt.
+    // Without peers, each node can immediately spend the rights of its previous incarnation.
     let mut alone = 0;
     for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
         let node = start((&ca, name), disk.clone(), &[]).await;
@@ -232,7 +232,7 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     assert_eq!(sell_all(&nodes.each_ref()), 0);
 }
 
-/// The member never returns, and its units are sold by another node. Later its store is started again.
+/// A successor sells the units of a retired member. A later restart from the member's store is rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
     let (ca, disks) = (authority(), [(); 2].map(|()| FaultyStore::default()));
@@ -296,7 +296,7 @@ async fn of_two_nodes_with_a_cloned_disk_one_sells_the_rest() {
     twin.shutdown().await;
     drop((a, twin));
 
-    // An operator has decided.
+    // The operator declares this disk to be the only one in use.
     disk.moved(true);
     let a = start((&ca, "a"), disk, &[&b, &c]).await;
     until("the rest", || sell(&a, 5)).await;
@@ -304,7 +304,7 @@ async fn of_two_nodes_with_a_cloned_disk_one_sells_the_rest() {
     assert_eq!(sell_all(&[&a, &b, &c]), 0);
 }
 
-/// Members refuse the second process of a name. It cannot know what the first one sells.
+/// Members reject a second process with the same name, so the clone cannot learn the original's sales.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clone_that_members_refuse_sells_nothing() {
     let (ca, disk) = (authority(), FaultyStore::default());
@@ -326,7 +326,7 @@ async fn a_clone_that_members_refuse_sells_nothing() {
     assert_eq!(sell_all(&[&twin, &b]), 0);
 }
 
-/// Each document of a host has a list of starts of its own.
+/// Each named document has its own list of incarnations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_stock_in_a_named_document_is_there_after_a_restart() {
     let (file, ca) = (path("shops.redb"), authority());
@@ -350,7 +350,7 @@ async fn the_stock_in_a_named_document_is_there_after_a_restart() {
     remove(&file);
 }
 
-/// Silent hosts end their conversation about a document. A sale that lacks rights starts another one.
+/// Hosts close the substream of an idle document. A sale that lacks rights reopens it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_stock_of_a_silent_host_can_be_sold_by_others() {
     let ca = authority();
@@ -376,7 +376,7 @@ async fn sell_singly(node: &Shop, units: u32) {
     }
 }
 
-/// The file of a child of the test.
+/// The environment variable with the store path of the child process.
 const CHILD: &str = "CRDT_SYNC_RIGHTS_CHILD";
 
 /// Sells forever, and prints the number of durable sales.

@@ -1,4 +1,4 @@
-//! Stocks in named documents of two hosts. One of them is killed while it sells.
+//! Bounded counters in named documents: escrow rights across kills, file copies, eviction and handover.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -53,7 +53,8 @@ async fn save(shelf: &Node<Shelf>) {
     shelf.durable(&shelf.token().unwrap(), LIMIT).await.expect("a good disk");
 }
 
-/// The settings of a child of the test: its file, the address of the other host, and the authority.
+/// The environment variable with the child's settings, separated by `|`: its file, the other host's address, and the
+/// CA's certificate and key.
 const CHILD: &str = "CRDT_SYNC_STOCKS_CHILD";
 
 /// Sells forever, and prints each durable sale.
@@ -110,7 +111,7 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
         let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
         let mut lines = lines.filter(|line| line.contains("sold one") || line.contains("nothing"));
         let (mut new, mut in_vain) = (0, 0);
-        // The last start sells until it has seen the sales of all units.
+        // The last incarnation sells until it has seen the sales of all units.
         while start == KILLS || new < 12 {
             let line = lines.next().expect("it runs forever");
             if start == KILLS && line.contains("nothing is left") || in_vain as u128 > LIMIT.as_millis() / 20
@@ -136,7 +137,7 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
     std::fs::remove_file(&file).unwrap();
 }
 
-/// A copy of the file has the same documents. Only the original may sell them.
+/// A copy of the file has the same documents, but only the original holds their escrow rights.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_the_file_has_no_rights_in_named_documents() {
     let (file, copy, ca) = (path("shelves.redb"), path("shelves-copy.redb"), Ca::generate("shop").unwrap());
@@ -166,7 +167,7 @@ async fn a_copy_of_the_file_has_no_rights_in_named_documents() {
     }
 }
 
-/// The last program with one document opens the file, writes to its document, and ignores the others.
+/// After a downgrade, a release without named documents writes to the unnamed one and preserves the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     let (file, ca) = (path("both.redb"), Ca::generate("shop").unwrap());
@@ -209,7 +210,7 @@ async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     std::fs::remove_file(file).unwrap();
 }
 
-/// Nothing is lost if the disk is full, if the host crashes, or if another file is in the place of its own.
+/// Eviction loses no data if the disk is full, the host crashes, or the store file is replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_document_rests_only_when_its_store_has_it() {
     let (ca, disk) = (Ca::generate("shop").unwrap(), FaultyStore::default());
@@ -233,7 +234,7 @@ async fn a_document_rests_only_when_its_store_has_it() {
     until("it rests again", || host.resting() == 1).await;
     assert_eq!(notes(&host).await, 2);
 
-    // The host ends in the middle of a write. Only this write is lost.
+    // Simulates a crash in the middle of a write. Only this write is lost.
     disk.fail(Some(DiskFault::FsyncBeforeWrite));
     write(&host, "three").await;
     let host = builder(&ca, "a", &[]).store(disk.as_of(0)).start().await.unwrap();
@@ -345,7 +346,7 @@ impl Store for Slow {
     }
 }
 
-/// After a crash, nobody could use rights of an id that the store has not listed.
+/// After a crash, the rights of a replica id that the store does not list would be stranded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
     let (ca, disk) = (Ca::generate("shop").unwrap(), Arc::new(tokio::sync::Mutex::new(())));
@@ -363,7 +364,8 @@ async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
     until("it gets rights", || sell(&b)).await;
 }
 
-/// Returns how many of 12 new units a server can sell alone, after a peer has stored them and both have let them rest.
+/// Adds 12 units each to a JSON counter and a typed one, and waits for replication and eviction. Returns how many of
+/// each the server can then sell while partitioned.
 async fn units_left_beside(peer: fn(HostBuilder) -> HostBuilder) -> (usize, usize) {
     let ca = Ca::generate("shop").unwrap();
     let a = builder(&ca, "a", &[]).keep_all().store(FaultyStore::default()).start().await.unwrap();

@@ -1,4 +1,4 @@
-//! Power failures at any moment, and disks that refuse operations.
+//! Crash consistency under power failures, torn writes and disk errors.
 
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now, Stored, Token, Written};
@@ -15,8 +15,8 @@ fn open(disk: &Disk) -> RedbStore {
     try_open(disk).expect("a store")
 }
 
-/// Opens the disk after some attempts that a power failure interrupts. In the first life there is no store
-/// yet, and no such attempt.
+/// Opens the store after up to three attempts that a power failure interrupts. The first incarnation skips these
+/// attempts, because no store exists yet.
 fn open_in_the_end(mut disk: Disk, life: u64, rng: &mut SimRng, failed: &mut u64) -> (Disk, RedbStore) {
     for operations in 0..rng.random_range(0..4u64).min(life * 4) {
         disk.fail_after(operations);
@@ -93,7 +93,7 @@ fn no_power_failure_loses_acknowledged_data() {
     assert!((seeds / 10..seeds * 9 / 10).contains(&failed_in_compacting), "{failed_in_compacting}");
 }
 
-/// Uses one handle. It reports errors while the disk fails, and works again when the disk does.
+/// The same store handle reports errors while the disk fails, and recovers with the disk.
 #[test]
 fn a_disk_that_refuses_is_an_error_until_it_does_not() {
     for fault in [Fault::Full, Fault::ReadOnly, Fault::Sync] {

@@ -1,4 +1,4 @@
-//! A program opens a file with another type than the one that wrote it.
+//! Type checks when a program opens a store that was written with a different document type.
 
 use crdt_core::codec::Wire;
 use crdt_core::{Crdt, LwwRegister, Max, Min, OrMap, OrSet};

@@ -1,4 +1,4 @@
-//! Offline changes on links that end before all have arrived.
+//! Delivery of an offline backlog over connections that drop before it is complete.
 
 use crdt_core::Json;
 
@@ -6,7 +6,8 @@ use super::world::{A, B, World};
 
 const RECORDS: usize = 12;
 
-/// Returns a page whose first link was too short for its records. The hosts are cut, so the page keeps taken changes too.
+/// Returns a tab whose first connection dropped before all records arrived. The hosts are partitioned, so accepted
+/// changes stay in the tab's outbox too.
 fn interrupted(record_bytes: usize) -> (World, usize) {
     let mut world = World::new();
     world.write(A, &|doc| doc.set_at("/title", "day"));
@@ -23,6 +24,7 @@ fn interrupted(record_bytes: usize) -> (World, usize) {
     (world, page)
 }
 
+/// Connects the tab to host A over a link that loses all uploads after `bytes`, and then disconnects it.
 fn short_link(world: &mut World, page: usize, bytes: usize) {
     world.pages[page].max_sent = world.pages[page].sent + bytes;
     world.connect(page, A);

@@ -1,4 +1,4 @@
-//! One change that first edits many plain strings.
+//! A single change that converts many plain strings to collaborative text by editing them.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crdt_core::json::Kind;
 
 use super::world::{A, Edit, World};
 
-/// Makes a change as the npm package does: a trial, the conversions, and the edit.
+/// Makes a change as the npm package does: a dry run finds the strings, which are then converted and edited.
 fn edit_strings(world: &mut World, page: usize, edit: Edit<'_>) {
     let now = world.now;
     world.pages[page].client.with_one_verdict(|client| {

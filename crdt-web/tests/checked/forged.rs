@@ -1,4 +1,4 @@
-//! Changes that no honest page makes.
+//! Forged changes from a malicious client, which hosts must reject or neutralize.
 
 use crdt_core::clock::Stamp;
 use crdt_core::json::{Error, Kind, Kinds, Value};
@@ -63,7 +63,7 @@ fn two_contents_under_one_dot_at_two_hosts_are_both_removed() {
             let change = forge(world.doc(host), &mut mallory(), &|doc| edit(doc, side));
             assert_eq!(world.offer(host, &[KEY], &change), Answer::Taken);
         }
-        // Neither host may take the silence of the other one for an agreement.
+        // Neither host may mistake the other's silence for causal stability.
         world.run(60);
         assert_ne!(world.doc(A).value(), world.doc(B).value());
         world.link();
@@ -362,7 +362,7 @@ fn a_group_cannot_spoil_the_text_that_other_users_make_of_a_string() {
         "further dots",
     );
 
-    // The sum of this group has no entry.
+    // The merged delta of this group has no entry.
     world.hosts[A].checks = Some(
         Checks::new().rule(
             |change, _| {

@@ -1,4 +1,4 @@
-//! Checked guests with real engines and clients, in virtual time.
+//! Validated browser clients, tested with real engines and clients in virtual time.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod backlog;

@@ -1,4 +1,4 @@
-//! Honest pages, with faults of links, hosts and clocks.
+//! Honest browser clients under connection failures, host failures and clock skew.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn a_verdict_waits_for_the_store_and_the_outbox_for_all_members() {
     assert_eq!(world.pages[page].outbox(), 0);
 }
 
-/// The page replaces a value that only the first host has, and turns to the second one.
+/// Returns a tab that has overwritten a value that only host A has, and then reconnected to host B.
 fn replace_what_b_lacks(world: &mut World) -> usize {
     world.write(A, &|doc| doc.set_at("/other", 0));
     world.run(1);
@@ -234,7 +234,7 @@ fn a_user_at_the_quota_loses_nothing_and_can_make_room() {
     world.hosts[A].checks = Some(checks().quota(60_000));
     let [ann, bob] = ["ann", "bob"].map(|user| world.visit(user, A));
     world.edit(ann, &|doc| doc.set_at("/large", "x".repeat(59_300)));
-    // More changes wait than one pass offers.
+    // Queues more changes than the client submits in one pass.
     (0..300).for_each(|_| world.edit(ann, &|doc| doc.at("/text")?.text().map(|text| text.push_str("a"))));
     world.edit(bob, &|doc| doc.set_at("/bob", 1));
     world.run(30);

@@ -1,4 +1,4 @@
-//! Groups of changes, and the changes that build on a refused one.
+//! Validation of grouped changes, and of changes that depend on a rejected one.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn key(at: &'static str) -> impl Fn(JsonEditor<'_>) -> Result<(), Error> {
     move |doc| doc.at(at)?.text().map(|text| text.push_str("k"))
 }
 
-/// Returns hosts with limits for the values of [`START`], and a page that has gone offline.
+/// Returns hosts with limits for the values of [`START`], and a tab that has gone offline.
 fn board() -> (World, usize) {
     let mut world = World::new();
     let limits = Checks::<Json>::new().rule(|change, doc| {
@@ -46,7 +46,8 @@ fn board() -> (World, usize) {
     (world, page)
 }
 
-/// Runs offline edits alone, and before and after a bad change of another key. The page is loaded again before it connects.
+/// Asserts the result of offline edits in three runs: alone, after an invalid change to another key, and before one.
+/// The tab reloads before it connects.
 fn assert_arrives(expected: &str, edits: impl Fn(&mut World, usize)) {
     for spoiler in [None, Some(true), Some(false)] {
         let (mut world, page) = board();
@@ -253,7 +254,7 @@ fn a_group_cannot_give_a_dot_two_contents() {
     assert_eq!(verdict, Answer::Refused("two changes of a group add the same dot".to_owned()));
 }
 
-/// Returns a page with a text of 4,000 letters, and 2,000 more that wait for the quota.
+/// Returns a tab with a text of 4,000 accepted characters, and 2,000 more that the quota defers.
 fn page_at_the_quota() -> (World, usize) {
     let mut world = World::new();
     world.hosts[A].checks = Some(checks().quota(5_000));

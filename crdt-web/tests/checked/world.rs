@@ -1,4 +1,4 @@
-//! Hosts with stores, honest pages, and a guest that sends what a test tells it.
+//! The test harness: two hosts with stores, honest browser tabs, and a scripted client that submits arbitrary changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,14 +16,14 @@ pub(super) const BETWEEN: PeerId = PeerId(0);
 
 pub(super) type Edit<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
-/// A store, with its roster.
+/// A store, with its encoded membership list.
 pub(super) type Disk = (Stored, Vec<u8>);
 
 pub(super) struct Host {
     pub(super) engine: Engine<Json>,
     pub(super) disk: Disk,
     pub(super) is_disk_blocked: bool,
-    /// The checks for new links. Without them, the host is open.
+    /// The validation rules for new links. With `None`, the host accepts all changes.
     pub(super) checks: Option<Checks<Json>>,
     pub(super) voided: Vec<String>,
 }
@@ -33,9 +33,9 @@ pub(super) struct Page {
     pub(super) store: BTreeMap<String, Vec<u8>>,
     pub(super) user: &'static str,
     pub(super) link: Option<(usize, PeerId)>,
-    /// Whether the messages of the host get lost.
+    /// Whether the tab receives no messages from its host.
     pub(super) is_deaf: bool,
-    /// Whether its hosts announce no groups, as those of 0.1.2.
+    /// Whether the tab's hosts announce no support for groups, like version 0.1.2.
     pub(super) has_old_hosts: bool,
     pub(super) clock_lead_ms: i64,
     pub(super) refused: Vec<Refused>,
@@ -44,7 +44,7 @@ pub(super) struct Page {
     pub(super) sent: usize,
     pub(super) received: usize,
     pub(super) rounds: usize,
-    /// Messages get lost once `sent` is above this number.
+    /// Outgoing messages are dropped once `sent` exceeds this number.
     pub(super) max_sent: usize,
     undo: UndoLog<Json>,
 }
@@ -53,9 +53,9 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) pages: Vec<Page>,
     pub(super) now: Now,
-    /// The limit of hosts that start later.
+    /// The update size limit for hosts that start or restart from now on.
     pub(super) max_update_bytes: usize,
-    /// The host for the links of rebuilds, if it is another one.
+    /// The host to which a tab connects for a rebuild. With `None`, the tab keeps its current host.
     pub(super) detour: Option<usize>,
     /// The time that the link of the next rebuild takes to open.
     pub(super) opening: Duration,
@@ -63,7 +63,7 @@ pub(super) struct World {
     count: u64,
 }
 
-/// Refuses the string `bad`.
+/// Returns validation rules that reject the string `bad`.
 pub(super) fn checks() -> Checks<Json> {
     Checks::new().rule(|change, _| {
         let bad =
@@ -128,7 +128,8 @@ impl World {
         self.is_linked = false;
     }
 
-    /// Starts a host again, without links. With a `copy`, it has lost its own store.
+    /// Restarts a host without links. If `backup` is given, it replaces the host's store, which then counts as possibly
+    /// incomplete.
     pub(super) fn restart(&mut self, host: usize, copy: Option<Disk>) {
         self.cut();
         for page in 0..self.pages.len() {
@@ -145,7 +146,7 @@ impl World {
         (host.engine, host.disk, host.is_disk_blocked) = (engine, disk, false);
     }
 
-    /// Opens a page with this store.
+    /// Opens a disconnected tab with this store, and returns its index.
     pub(super) fn open(&mut self, user: &'static str, store: BTreeMap<String, Vec<u8>>) -> usize {
         let client =
             Client::open("shop", self.seed(), self.now, store.clone().into_iter().collect()).unwrap();
@@ -169,7 +170,7 @@ impl World {
         self.pages.len() - 1
     }
 
-    /// Opens a page that has the document of a host, and stays connected.
+    /// Opens a tab, connects it to `host`, and lets it sync. Returns its index.
     pub(super) fn visit(&mut self, user: &'static str, host: usize) -> usize {
         let page = self.open(user, BTreeMap::new());
         self.connect(page, host);
@@ -177,7 +178,7 @@ impl World {
         page
     }
 
-    /// Adds the store of another tab to a page.
+    /// Merges the store of the tab `other` into `tab`.
     pub(super) fn merge(&mut self, page: usize, other: usize) {
         let (seed, store) = (self.seed(), self.pages[other].store.clone().into_iter().collect());
         self.pages[page].client.merge(seed, self.now, store).unwrap();
@@ -253,7 +254,7 @@ impl World {
         while self.step() {}
     }
 
-    /// Moves all messages once. Returns whether there were any.
+    /// Delivers one round of messages. Returns whether there were any.
     pub(super) fn step(&mut self) -> bool {
         let (mut is_busy, now) = (false, self.now);
         for from in [A, B] {
@@ -279,7 +280,7 @@ impl World {
         is_busy
     }
 
-    /// Hands a change of the user `mallory` to a host, and returns the verdict.
+    /// Submits a change as the user `mallory`, and returns the host's validation result.
     pub(super) fn offer(&mut self, host: usize, keys: &[GuestKey], change: &Delta<Json>) -> Answer {
         self.offer_as("mallory", host, keys, &change.encode().unwrap())
     }
@@ -326,7 +327,7 @@ impl World {
         self.hosts[host].engine.doc()
     }
 
-    /// Checks that all hosts and connected pages show this JSON, and have nothing left to do.
+    /// Asserts that all hosts and connected tabs have converged to this JSON, with no pending changes.
     #[track_caller]
     pub(super) fn assert_all(&self, json: &str) {
         let expected: Value = serde_json::from_str(json).unwrap();
@@ -382,7 +383,7 @@ impl Page {
             && let Some(mut message) = host.poll_message(link, 16 << 10, now)
         {
             if self.has_old_hosts && message.starts_with(&[1, 1, 1]) {
-                // Bit 19 of the features in the hello.
+                // Clears feature bit 19 in the hello, which announces support for groups.
                 message[5] &= !32;
             }
             self.client.receive(&message, self.clock(now)).unwrap();

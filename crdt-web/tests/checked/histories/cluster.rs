@@ -8,10 +8,10 @@ use crdt_sync::proto::{Config, Engine, Event, Now, PeerId, Stored};
 
 pub(super) const CLUSTER: &str = "shop";
 pub(super) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
-/// The size of a message if an engine can choose it.
+/// The preferred message size in bytes.
 pub(super) const MESSAGE: usize = 1200;
 
-/// The id of a link, and the messages on their way in one direction.
+/// The id of a link, and the messages in flight in one direction.
 type Link = (PeerId, VecDeque<Vec<u8>>);
 
 #[derive(Clone, Default)]
@@ -32,11 +32,11 @@ pub(super) struct Host {
 pub(super) struct Cluster {
     pub(super) hosts: Vec<Host>,
     pub(super) now: Now,
-    /// The users of all voids.
+    /// The users named in all `Voided` events.
     pub(super) voided: Vec<String>,
     /// The last messages between hosts.
     pub(super) recent: VecDeque<Vec<u8>>,
-    /// By sender and receiver.
+    /// The links, keyed by sender and receiver.
     links: BTreeMap<(usize, usize), Link>,
     /// Whether logs and chunks are so short that state transfers are frequent and take many messages.
     is_small: bool,
@@ -119,7 +119,7 @@ impl Cluster {
         }
     }
 
-    /// Sends all messages of one host to another, and delivers at most `most`. Returns whether one has arrived.
+    /// Queues all messages from one host to another, and delivers at most `limit`. Returns whether any was delivered.
     pub(super) fn pass(&mut self, from: usize, to: usize, most: usize) -> bool {
         let Some((link, queue)) = self.links.get_mut(&(from, to)) else { return false };
         queue.extend(std::iter::from_fn(|| self.hosts[from].engine.poll_message(*link, MESSAGE, self.now)));
@@ -154,7 +154,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass. Returns the links of guests that their hosts have ended.
+    /// Advances the clock. Returns the links that the hosts have closed, including those of clients.
     pub(super) fn wait(&mut self, time: Duration) -> Vec<PeerId> {
         self.now = self.now.after(time);
         let mut ended = Vec::new();

@@ -1,15 +1,16 @@
-//! The edits of all writers.
+//! Random JSON edits, used by hosts, honest tabs and malicious clients.
 
 use crdt_core::JsonEditor;
 use crdt_core::json::{Error, Value};
 
 use super::input::Input;
 
-/// The rule refuses this string, and each write of a guest below this key.
+/// The validation rule rejects this string as a value.
 pub(super) const BAD: &str = "bad";
+/// The validation rule rejects all client writes under this key.
 pub(super) const ADMIN: &str = "admin";
 
-/// Most edits of a kind go to its own place. The others change the kind of a place.
+/// The paths that edits target. Most edits use the usual path for their kind, and the others change the kind at a path.
 const PLACES: [&str; 9] = ["/x", "/y", "/map/x", "/map", "/sum", "/text", "/list", "/list/0", "/list/1/x"];
 
 #[derive(Clone, Debug)]

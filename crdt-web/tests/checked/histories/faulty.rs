@@ -1,4 +1,4 @@
-//! Guests that send any bytes. Most of their changes are almost valid, so that they reach the checks.
+//! Malicious clients that send arbitrary bytes. Most of their changes are almost valid, so that they reach validation.
 
 use crdt_core::clock::Stamp;
 use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
@@ -15,13 +15,13 @@ pub(super) const QUOTA: u64 = 3000;
 /// Only the first user has the first two keys.
 pub(super) const KEYS: [GuestKey; 3] = [GuestKey([1; 32]), GuestKey([2; 32]), GuestKey([3; 32])];
 
-/// Returns the messages of a guest for its link.
+/// Returns the messages that a client sends on its link.
 type Messages<'a> = &'a mut dyn FnMut(&mut Engine<Json>, PeerId) -> Vec<Vec<u8>>;
 
-/// The data that faulty guests keep from earlier steps.
+/// The data that malicious clients keep from earlier steps.
 #[derive(Default)]
 pub(super) struct Memory {
-    /// An older document. Edits of it use dots again.
+    /// An older copy of the document. Editing it reuses dots.
     old: Doc<Json>,
     last: (Vec<GuestKey>, Vec<u8>),
 }
@@ -57,7 +57,7 @@ impl History {
         self.memory.last = (keys, bytes);
     }
 
-    /// Hands two edits under the same dots to two hosts.
+    /// Equivocates: sends two different edits with the same dots to two hosts.
     fn fork(&mut self, host: usize, input: &mut Input<'_>) {
         let (key, doc) = (input.pick(&KEYS), self.cluster.hosts[host].engine.doc().clone());
         for host in [host, (host + 1) % self.cluster.hosts.len()] {
@@ -66,7 +66,7 @@ impl History {
         }
     }
 
-    /// Hands in valid changes that exceed the quota together.
+    /// Submits valid changes that together exceed the quota.
     fn flood(&mut self, host: usize, input: &mut Input<'_>) {
         for at in ["/1", "/2", "/3", "/4"] {
             let (key, mut doc) = (input.pick(&KEYS[..2]), self.cluster.hosts[host].engine.doc().clone());
@@ -138,7 +138,7 @@ impl History {
         });
     }
 
-    /// Sends raw bytes, and messages of members with and without damage.
+    /// Sends raw bytes, and replays intact or corrupted messages between members.
     fn send_frames(&mut self, host: usize, input: &mut Input<'_>) {
         let mut frames = Vec::new();
         for _ in 0..=input.below(3) {

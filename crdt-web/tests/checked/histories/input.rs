@@ -1,6 +1,6 @@
 //! The choices of a history, read from bytes.
 
-/// Any bytes are a history. After the last one, each choice is 0.
+/// The remaining fuzz input. Once it is exhausted, each choice is 0.
 pub(super) struct Input<'a>(pub(super) &'a [u8]);
 
 impl Input<'_> {
@@ -26,7 +26,7 @@ impl Input<'_> {
         (0..self.below(32)).map(|_| self.byte()).collect()
     }
 
-    /// Changes one or two bytes. The last bytes of a delta are its entries, so half of the places count from the end.
+    /// Corrupts one or two bytes. A delta ends with its entries, so half of the offsets count from the end.
     pub(super) fn damage(&mut self, bytes: &mut Vec<u8>) {
         for _ in 0..=self.below(2) {
             let Some(last) = bytes.len().checked_sub(1) else { return };

@@ -1,4 +1,5 @@
-//! Histories of hosts, honest pages and faulty guests, in virtual time. Any bytes describe one.
+//! Random histories of hosts, honest tabs and malicious clients, in virtual time. Every byte string decodes to a
+//! history.
 //!
 //! The tests of `crdt-web` run some of them from fixed seeds. The fuzz target `guests` compiles this module too.
 
@@ -24,7 +25,7 @@ use self::pages::{Page, USERS};
 const MAX_STEPS: usize = 200;
 /// After the last step, all replicas must be equal and idle within this many seconds.
 const MAX_SETTLING: u64 = 400;
-/// Without a timer, messages may go back and forth this often.
+/// The maximum number of message rounds while no time passes. More rounds indicate a livelock.
 const MAX_ROUNDS: usize = 2000;
 
 struct History {
@@ -45,7 +46,7 @@ enum Step {
     Misbehave(usize),
     /// Delivers at most this many messages from one host to another.
     Pass(usize, usize, usize),
-    /// Delivers the messages of a page, and at most this many to it.
+    /// Delivers all messages from a tab, and at most this many to it.
     Exchange(usize, usize),
     /// Lets this many seconds pass, with working links and stores.
     Run(usize),
@@ -57,7 +58,7 @@ enum Step {
     Disconnect(usize),
     SaveHost(usize),
     ToggleDisk(usize),
-    /// Begins or ends a transaction of a page, with or without success.
+    /// Begins or ends a tab's store transaction, with or without success.
     SavePage(usize, bool),
     Crash(usize),
     Backup(usize),
@@ -68,10 +69,11 @@ enum Step {
     Confuse(usize),
 }
 
-/// Runs a history. Returns the number of changes of faulty guests that a host has admitted, and the number of voids.
+/// Runs a history. Returns the number of malicious changes that hosts accepted, and the number of users in `Voided`
+/// events.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If a guarantee is violated.
 pub(crate) fn run(bytes: &[u8]) -> (usize, usize) {
     let mut input = Input(bytes);
     let mut history = History::new(&mut input);
@@ -159,7 +161,7 @@ impl History {
             Step::SavePage(page, succeeds) => _ = self.pages[page].save(succeeds, self.cluster.now),
             Step::Crash(host) => self.restart(host),
             Step::Backup(host) => hosts[host].backup = hosts[host].disk.clone(),
-            // The promises need one host that has lost no store.
+            // The guarantees require at least one host whose store is complete.
             Step::Restore(..) if hosts.iter().any(|host| host.disk.is_unsure) => {}
             Step::Restore(host, is_empty) => {
                 hosts[host].disk = if is_empty { Disk::default() } else { hosts[host].backup.clone() };
@@ -207,7 +209,7 @@ impl History {
         is_busy
     }
 
-    /// Repairs all links and stores, and waits until the pages have nothing left to do.
+    /// Repairs all links and stores, and waits until all replicas have converged and the tabs are idle.
     fn settle(&mut self) {
         self.story.push("the end".to_owned());
         self.cluster.hosts.iter_mut().for_each(|host| host.is_disk_blocked = false);
@@ -317,7 +319,7 @@ impl History {
         }
     }
 
-    /// Checks that no entry of a guest hides a write that has seen it.
+    /// Checks that no client entry hides a causally later write.
     fn check_later_writes(&mut self) {
         let (engine, now) = (&mut self.cluster.hosts[0].engine, self.cluster.now);
         if engine.doc().kind() != Some(Kind::Map) {

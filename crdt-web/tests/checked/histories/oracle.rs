@@ -1,4 +1,5 @@
-//! The five promises of `SECURITY.md`. The oracle records what honest writers did, and reads no receipt itself.
+//! Checks the five guarantees of `SECURITY.md`. The oracle records the edits of honest writers, and reads no receipt
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,15 +21,15 @@ const NAMED_ITEMS: ReplicaId = ReplicaId::from_bytes(*b"named list items");
 /// The bytes of each live entry.
 pub(super) type Entries = BTreeMap<Dot, Vec<u8>>;
 
-/// One edit of a member or of an honest page.
+/// One edit by a member or an honest tab.
 struct Written {
-    /// For a page: its user, and whether the edit is a change of its own. Otherwise it waits for a conversion.
+    /// For a tab: its user, and whether the edit is a separate change. If not, the edit waits for a conversion.
     page: Option<(&'static str, bool)>,
     delta: Delta<Json>,
-    /// The dots whose removal it undoes.
+    /// The dots whose removal this edit undoes.
     restored: CausalContext,
     breaks_rule: bool,
-    /// Whether a crash or a closed tab came before a store had it, or the page has reported its refusal.
+    /// Whether a host crashed or the tab closed before the edit was stored, or the tab reported its rejection.
     may_be_lost: bool,
 }
 
@@ -37,11 +38,11 @@ pub(super) struct Oracle {
     writes: Vec<Written>,
     /// The user of each honest replica id. Members have none.
     owners: BTreeMap<ReplicaId, Option<&'static str>>,
-    /// The dots that somebody has removed who had their entries.
+    /// The dots that were removed by a writer that had seen their entries.
     removed: CausalContext,
-    /// Whether a page can have data that no host has.
+    /// Whether a tab can have data that no host has.
     has_loss: bool,
-    /// The number of changes of faulty guests that had an effect.
+    /// The number of malicious changes that had an effect.
     pub(super) admitted: usize,
 }
 
@@ -102,7 +103,7 @@ impl Oracle {
         self.writes.last_mut().unwrap().restored = dots;
     }
 
-    /// Returns whether a write needs an earlier one that a page has lost.
+    /// Returns whether a write depends on an earlier one that may be lost.
     fn builds_on_loss(&self, number: usize) -> bool {
         let write = &self.writes[number];
         self.writes[..number].iter().filter(|base| base.may_be_lost).any(|base| {
@@ -117,7 +118,7 @@ impl Oracle {
         self.has_loss |= !writes.is_empty();
     }
 
-    /// Notes that a host has started again. The writes of members that no host has now may be lost.
+    /// Records the restart of a host. A member's write that no host has now may be lost.
     pub(super) fn restarted(&mut self, cluster: &Cluster) {
         let seen: Vec<_> = cluster.hosts.iter().map(|host| host.engine.doc().context()).collect();
         for write in self.writes.iter_mut().filter(|write| write.page.is_none()) {
@@ -126,7 +127,7 @@ impl Oracle {
         self.has_loss = true;
     }
 
-    /// Checks that a page loses a change only for a true reason.
+    /// Checks that a tab's change was rejected for a valid reason.
     pub(super) fn refused(&mut self, user: &str, refused: &Refused) {
         let number: Option<usize> = refused.note.parse().ok();
         let is_meant = |(at, write): &(usize, &mut Written)| match number {
@@ -149,7 +150,7 @@ impl Oracle {
         self.has_loss = true;
     }
 
-    /// Checks the effect of a faulty guest on one host.
+    /// Checks the effect of a malicious client on one host.
     pub(super) fn admitted(&mut self, cluster: &Cluster, host: usize, before: &Doc<Json>) {
         let engine = &cluster.hosts[host].engine;
         let news = engine.doc().difference(before);
@@ -183,7 +184,7 @@ impl Oracle {
         }
     }
 
-    /// Checks the document on which all replicas have agreed.
+    /// Checks the document to which all replicas have converged.
     pub(super) fn check(&self, doc: &Doc<Json>, voided: &[String]) {
         assert!(voided.iter().all(|user| FAULTY_USERS.contains(&&**user)), "an honest void: {voided:?}");
         let (live, seen, mut honest) = (entries(doc), doc.context(), BTreeSet::new());
@@ -238,7 +239,7 @@ fn is_mallorys(dot: Dot) -> bool {
     KEYS[..2].iter().any(|key| key.id() == dot.replica)
 }
 
-/// Counts only the strings. Two entries share at most 63 bytes.
+/// Asserts that Mallory is within the quota. Counts only strings, minus the 63 bytes that two entries can share.
 fn check_quota(doc: &Doc<Json>) {
     let (state, empty, mut held) = (doc.to_delta(), Doc::<Json>::new(), 0);
     for (write, dot) in empty.offered(&state).writes().zip(state.first_dots()) {

@@ -1,4 +1,4 @@
-//! Honest pages.
+//! Honest browser clients, each in its own tab.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::edits::Edit;
 use super::input::Input;
 use super::oracle::checks;
 
-/// The first two pages are tabs of one browser.
+/// The user of each tab. The first two tabs belong to the same browser.
 pub(super) const USERS: [&str; 3] = ["ann", "ann", "bob"];
 
 type Store = BTreeMap<String, Vec<u8>>;
@@ -61,7 +61,7 @@ impl Page {
         true
     }
 
-    /// Makes an edit. Without one, it takes the last one back.
+    /// Applies `edit`, or undoes the last edit if it is `None`.
     fn edit(&mut self, edit: Option<&Edit>, now: Now) -> Result<(), UpdateError> {
         let now = self.clock(now);
         let Some(edit) = edit else {
@@ -122,7 +122,7 @@ impl History {
         }
     }
 
-    /// Passes the messages of a page to its host, and at most `most` back. Returns whether there were any.
+    /// Delivers a tab's messages to its host, and at most `limit` messages back. Returns whether there were any.
     pub(super) fn exchange(&mut self, index: usize, most: usize) -> bool {
         let (page, now, mut is_busy) = (&mut self.pages[index], self.cluster.now, false);
         let Some((host, link)) = page.link else { return false };
@@ -159,7 +159,7 @@ impl History {
         }
     }
 
-    /// Closes a tab and opens a new one. With an `heir`, that tab takes over the store.
+    /// Closes a tab and opens a new one. If `successor` is given, that tab takes over the store.
     pub(super) fn close(&mut self, index: usize, heir: Option<usize>) {
         self.disconnect(index);
         let (now, mut store) = (self.cluster.now, std::mem::take(&mut self.pages[index].store));
@@ -172,7 +172,7 @@ impl History {
         self.pages[index] = Page::open(self.cluster.seed(), now, store);
     }
 
-    /// Opens a copy of a page with a damaged outbox, and gives it wrong answers. It must not panic.
+    /// Opens a copy of a tab with a corrupt outbox, and sends it invalid responses. The client must not panic.
     pub(super) fn confuse(&mut self, index: usize, input: &mut Input<'_>) {
         let (mut store, mut now, link) = (self.pages[index].store.clone(), self.cluster.now, PeerId(0));
         let outbox = store.iter_mut().filter(|(key, _)| key.starts_with("outbox/"));
@@ -200,7 +200,7 @@ impl History {
     }
 }
 
-/// Returns a frame *answers* with one answer of any kind.
+/// Returns an *answers* frame with one arbitrary response.
 fn answers(version: u8, input: &mut Input<'_>) -> Vec<u8> {
     let number = input.pick::<&[u8]>(&[&[0], &[1], &[255, 255, 255, 255, 255, 255, 255, 255, 255, 1]]);
     let answer = match input.below(7) as u8 {
