@@ -18,7 +18,7 @@ const VALUE_BYTES: usize = 500;
 /// The approximate bandwidth that a node needs to receive all writes, in bit/s.
 const WRITE_BANDWIDTH: u64 = 8 * (VALUE_BYTES as u64 + 250) * 1_000 / TICK.as_millis() as u64;
 /// The member with the fault, if there is only one. Node 0 is the seed.
-const BAD: usize = 1;
+const FAULTY_NODE: usize = 1;
 
 type Map = LwwMap<usize, String>;
 
@@ -30,7 +30,7 @@ pub(crate) fn steady_gossip(costs: &mut Costs, nodes: usize, seed: u64) -> Resul
 pub(crate) fn flapping_member(costs: &mut Costs, nodes: usize, seed: u64) -> Result {
     gossip(costs, config(nodes), seed, |cluster, tick| {
         if tick % 10 == 0 {
-            cluster.cut(BAD, (BAD + 1 + tick / 10 % (nodes - 1)) % nodes);
+            cluster.cut(FAULTY_NODE, (FAULTY_NODE + 1 + tick / 10 % (nodes - 1)) % nodes);
         }
     })
 }
@@ -151,8 +151,8 @@ fn config(nodes: usize) -> SimConfig {
 /// Stops the downlink of one member for five seconds. Afterwards, the writes need 40 % of it.
 fn stall_downlink(cluster: &mut Cluster<Map>, tick: usize) {
     match tick {
-        40 => cluster.set_line(BAD, Some(0)),
-        140 => cluster.set_line(BAD, Some(WRITE_BANDWIDTH * 5 / 2)),
+        40 => cluster.set_line(FAULTY_NODE, Some(0)),
+        140 => cluster.set_line(FAULTY_NODE, Some(WRITE_BANDWIDTH * 5 / 2)),
         _ => {}
     }
 }
@@ -186,7 +186,7 @@ fn gossip(
                 for (node, _) in step.events {
                     let map = cluster.engine(node).ok_or("a node is down")?.doc();
                     for key in missing[node].extract_if(.., |key| map.contains_key(key)) {
-                        let is_healthy = node != BAD && key % nodes != BAD;
+                        let is_healthy = node != FAULTY_NODE && key % nodes != FAULTY_NODE;
                         latencies.push((cluster.now() - start - TICK * key as u32, is_healthy));
                     }
                 }

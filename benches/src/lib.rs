@@ -38,9 +38,9 @@ pub fn key(number: u64) -> String {
 /// A document and a replica that writes to it.
 pub struct Writer<T: Sample> {
     doc: Doc<T>,
-    me: Replica,
+    replica: Replica,
     /// The number of writes so far. The next one goes to another slot.
-    turn: u64,
+    write_count: u64,
     size: u64,
 }
 
@@ -55,7 +55,7 @@ impl<T: Sample> Writer<T> {
                 let _ = doc.update(&mut me, |editor| T::write(&editor, number));
             }
         }
-        Self { doc, me: Replica::new(id(WRITERS + replica)), turn: 0, size }
+        Self { doc, replica: Replica::new(id(WRITERS + replica)), write_count: 0, size }
     }
 
     /// The document.
@@ -67,14 +67,14 @@ impl<T: Sample> Writer<T> {
     /// Rewrites a different slot each time, so that the document keeps its size.
     pub fn rewrite(&mut self) -> Delta<T> {
         // The stride shares no factor with the sizes, so it reaches every slot in a scattered order.
-        self.turn += 1;
-        let number = self.turn.wrapping_mul(7_919) % self.size;
-        self.doc.update(&mut self.me, |editor| T::write(&editor, number))
+        self.write_count += 1;
+        let number = self.write_count.wrapping_mul(7_919) % self.size;
+        self.doc.update(&mut self.replica, |editor| T::write(&editor, number))
     }
 
     /// Writes new slots in one update.
     pub fn extend(&mut self, first: u64, count: u64) -> Delta<T> {
-        self.doc.update(&mut self.me, |editor| {
+        self.doc.update(&mut self.replica, |editor| {
             for number in first..first + count {
                 T::write(&editor, number);
             }

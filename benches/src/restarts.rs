@@ -17,7 +17,7 @@ type Map = LwwMap<u64, String>;
 pub const STARTS: u64 = 8_640;
 /// The pod overwrites this many keys in turn.
 const KEYS: u64 = 10;
-const BUDGET: usize = 16 << 10;
+const FRAME_BUDGET: usize = 16 << 10;
 
 /// The cost of the replica ids after the last day.
 #[derive(Clone, Copy, Debug)]
@@ -61,26 +61,26 @@ pub fn run(days: u64) -> Result<Cost, Failure> {
     let mut far = world.start(Stored::default())?;
     world.write(&mut pod)?;
     for _ in 0..days {
-        world.crash_often(&mut pod)?;
+        world.simulate_crash_loop(&mut pod)?;
         pod = world.start(pod.disk)?;
         world.write(&mut pod)?;
-        world.talk(&mut pod, &mut near)?;
-        world.talk(&mut near, &mut far)?;
+        world.sync(&mut pod, &mut near)?;
+        world.sync(&mut near, &mut far)?;
         far = world.start(far.disk)?;
         world.check(&far, &pod)?;
     }
     let mut new = world.start(Stored::default())?;
-    world.talk(&mut near, &mut new)?;
-    world.check(&world.clone_of(&near)?, &pod)?;
+    world.sync(&mut near, &mut new)?;
+    world.check(&world.recover_copy(&near)?, &pod)?;
 
     let stored = new.disk.state.iter().map(Vec::len).sum();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut new = world.start(new.disk)?;
-    let start = begun.elapsed();
+    let start = started_at.elapsed();
     world.check(&new, &pod)?;
     pod = world.start(pod.disk)?;
     world.write(&mut pod)?;
-    let link = world.talk(&mut pod, &mut new)?;
+    let link = world.sync(&mut pod, &mut new)?;
     let ids = new.engine.status().replicas;
     let document = new.engine.doc().stats().bytes;
     Ok(Cost { ids, document, stored, link, start, write: world.time_writes(&mut new)? })
@@ -102,7 +102,7 @@ impl World {
         Ok(Engine::recover(config, seed, self.now, disk)?)
     }
 
-    fn clone_of(&self, node: &Node) -> Result<Node, Failure> {
+    fn recover_copy(&self, node: &Node) -> Result<Node, Failure> {
         Ok(Node { engine: self.open(&node.disk)?, disk: Stored::default() })
     }
 
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Adds the records of one day's incarnations to the store, except for the last one.
-    fn crash_often(&mut self, pod: &mut Node) -> Result<(), Failure> {
+    fn simulate_crash_loop(&mut self, pod: &mut Node) -> Result<(), Failure> {
         let mut doc: Doc<Map> = pod.engine.doc().clone();
         let last = pod.disk.records.last().ok_or("the last write is not in the store")?.index;
         for index in last + 1..last + STARTS {
@@ -143,14 +143,14 @@ impl World {
     }
 
     /// Links two nodes until they have the same updates. Returns the bytes in both directions.
-    fn talk(&mut self, one: &mut Node, other: &mut Node) -> Result<usize, Failure> {
+    fn sync(&mut self, one: &mut Node, other: &mut Node) -> Result<usize, Failure> {
         self.serial += 1;
         let link = PeerId(self.serial);
         let mut bytes = 0;
         one.engine.connected(link, "other", self.now);
         other.engine.connected(link, "one", self.now);
         for _ in 0..100 {
-            while let sent @ 1.. = self.pass(link, one, other)? + self.pass(link, other, one)? {
+            while let sent @ 1.. = self.deliver(link, one, other)? + self.deliver(link, other, one)? {
                 bytes += sent;
             }
             if one.engine.vector() == other.engine.vector() {
@@ -165,9 +165,9 @@ impl World {
         Err("two nodes do not get the same updates".into())
     }
 
-    fn pass(&self, link: PeerId, from: &mut Node, to: &mut Node) -> Result<usize, Failure> {
+    fn deliver(&self, link: PeerId, from: &mut Node, to: &mut Node) -> Result<usize, Failure> {
         let mut bytes = 0;
-        while let Some(frame) = from.engine.poll_transmit(link, BUDGET, self.now) {
+        while let Some(frame) = from.engine.poll_transmit(link, FRAME_BUDGET, self.now) {
             to.engine.handle_frame(link, &frame, self.now)?;
             bytes += frame.len();
         }
@@ -190,7 +190,7 @@ impl World {
 
     fn time_writes(&mut self, node: &mut Node) -> Result<Duration, Failure> {
         const WRITES: u32 = 200;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut token = node.engine.token();
         for _ in 0..WRITES {
             let (key, value) = self.next_write();
@@ -201,6 +201,6 @@ impl World {
             }
             token = written.token;
         }
-        Ok(begun.elapsed() / WRITES)
+        Ok(started_at.elapsed() / WRITES)
     }
 }

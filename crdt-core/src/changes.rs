@@ -114,7 +114,7 @@ impl<T: Crdt> Changes<T> {
         pick: impl FnMut(Dot, &'a T::Entry) -> Option<K>,
     ) -> Vec<K> {
         let mut seen = HashSet::with_hasher(RandomState::default());
-        self.picked(pick).map(|(_, key, _)| key).filter(|key| seen.insert(key.clone())).collect()
+        self.select_entries(pick).map(|(_, key, _)| key).filter(|key| seen.insert(key.clone())).collect()
     }
 
     /// Returns the changes of one text, in the order in which an editor component applies them. `now` is the current
@@ -126,27 +126,27 @@ impl<T: Crdt> Changes<T> {
         pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a TextEntry>,
     ) -> Vec<TextChange> {
         let entries: Vec<_> =
-            self.picked(pick).map(|(dot, entry, is_added)| (dot, entry.clone(), is_added)).collect();
-        now.changes_by(&entries)
+            self.select_entries(pick).map(|(dot, entry, is_added)| (dot, entry.clone(), is_added)).collect();
+        now.changes_from_entries(&entries)
     }
 
     /// Returns the changed paths of one [`Json`](crate::Json), as a tree. `pick` selects its entries.
     #[cfg(feature = "derive")]
     pub fn json<'a>(&'a self, pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a JsonEntry>) -> Touched {
         let mut root = Touched::default();
-        for (dot, entry, is_added) in self.picked(pick) {
+        for (dot, entry, is_added) in self.select_entries(pick) {
             root.add(dot, entry, is_added);
         }
         root
     }
 
     /// Returns the results of `pick` with their dots, and whether their entries were added.
-    fn picked<'a, R>(
+    fn select_entries<'a, R>(
         &'a self,
         mut pick: impl FnMut(Dot, &'a T::Entry) -> Option<R>,
     ) -> impl Iterator<Item = (Dot, R, bool)> {
-        let of = |delta: &'a Delta<T>, is_added| delta.entries.iter().map(move |entry| (entry, is_added));
-        let all = of(&self.removed, false).chain(of(&self.added, true));
+        let tagged = |delta: &'a Delta<T>, is_added| delta.entries.iter().map(move |entry| (entry, is_added));
+        let all = tagged(&self.removed, false).chain(tagged(&self.added, true));
         all.filter_map(move |((dot, entry), is_added)| Some((*dot, pick(*dot, entry)?, is_added)))
     }
 }

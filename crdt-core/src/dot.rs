@@ -170,7 +170,7 @@ impl Dot {
     }
 
     /// Creates a dot, and rejects a sequence number outside `1..=MAX_SEQ`.
-    fn checked(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
+    fn try_new(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
         // Sets of dots use 0 for "none". The upper limit leaves room to add to a number without an overflow.
         if !(1..=Self::MAX_SEQ).contains(&seq) {
             return Err(ParseDotError);
@@ -200,7 +200,7 @@ impl FromStr for Dot {
         let (replica, seq) = text.split_once('.').ok_or(ParseDotError)?;
         let replica = Uuid::try_parse(replica).map_err(|_| ParseDotError)?;
         let seq = seq.parse().map_err(|_| ParseDotError)?;
-        Self::checked(replica.into(), seq)
+        Self::try_new(replica.into(), seq)
     }
 }
 
@@ -219,7 +219,7 @@ impl<'de> Deserialize<'de> for Dot {
             String::deserialize(from)?.parse()
         } else {
             let (replica, seq) = Deserialize::deserialize(from)?;
-            Self::checked(replica, seq)
+            Self::try_new(replica, seq)
         };
         dot.map_err(de::Error::custom)
     }

@@ -13,7 +13,7 @@ use core::ops::{Deref, DerefMut};
 pub(crate) const MANY: usize = 32;
 
 /// The capacity of a list when it gets its second item.
-const ROOM: usize = 4;
+const SPILL_CAPACITY: usize = 4;
 
 /// Appends an item. The capacity doubles from one, not from four, because an edit can have very many short lists.
 pub(crate) fn push_from_one<T>(list: &mut Vec<T>, item: T) {
@@ -69,9 +69,9 @@ impl<T, C: Carrier<T>> Few<T, C> {
 
     /// Reserves capacity for `additional` more items. A single item needs no reservation.
     #[inline]
-    pub(crate) fn reserve(&mut self, more: usize) {
-        if more > 1 {
-            self.many().reserve(more);
+    pub(crate) fn reserve(&mut self, additional: usize) {
+        if additional > 1 {
+            self.vec_mut().reserve(additional);
         }
     }
 
@@ -89,7 +89,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
     pub(crate) fn push_with(&mut self, make: impl FnOnce() -> T) {
         match self {
             Self::One(one) if one.is_none() => *one = Some(make()),
-            _ => self.many().push(make()),
+            _ => self.vec_mut().push(make()),
         }
     }
 
@@ -119,8 +119,8 @@ impl<T, C: Carrier<T>> Few<T, C> {
     }
 
     /// Inserts an item at `index`, which may be the end.
-    pub(crate) fn insert(&mut self, at: usize, item: T) {
-        if at == self.len() { self.push(item) } else { self.many().insert(at, item) }
+    pub(crate) fn insert(&mut self, index: usize, item: T) {
+        if index == self.len() { self.push(item) } else { self.vec_mut().insert(index, item) }
     }
 
     /// Returns the heap memory in bytes.
@@ -138,11 +138,11 @@ impl<T, C: Carrier<T>> Few<T, C> {
         if let Self::Carried(carrier) = self {
             return carrier.into_items();
         }
-        mem::take(self.many())
+        mem::take(self.vec_mut())
     }
 
     /// Returns the backing `Vec`, and first moves an inline item to the heap.
-    pub(crate) fn many(&mut self) -> &mut Vec<T> {
+    pub(crate) fn vec_mut(&mut self) -> &mut Vec<T> {
         if let Self::One(_) = self {
             self.spill();
         }
@@ -158,7 +158,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
         let Self::One(one) = self else { return };
         let mut items = Vec::new();
         if let Some(item) = one.take() {
-            items = Vec::with_capacity(ROOM);
+            items = Vec::with_capacity(SPILL_CAPACITY);
             items.push(item);
         }
         *self = Self::Many(items);
@@ -173,7 +173,7 @@ impl<T> Few<T> {
             items.extend(one.take());
             *self = Self::Many(items);
         }
-        self.many().reserve_exact(1);
+        self.vec_mut().reserve_exact(1);
     }
 
     /// Clones a slice into a list without spare capacity.
@@ -185,13 +185,13 @@ impl<T> Few<T> {
     }
 
     /// Removes the item at `index`, which must exist. Frees memory if less than a quarter of the capacity is in use.
-    pub(crate) fn remove(&mut self, at: usize) -> T {
+    pub(crate) fn remove(&mut self, index: usize) -> T {
         let items = match self {
             Self::One(one) => return one.take().expect("a removed item exists"),
             Self::Many(items) => items,
             Self::Carried(never) => match *never {},
         };
-        let item = items.remove(at);
+        let item = items.remove(index);
         if items.len() <= 1 {
             *self = Self::One(items.pop());
         } else if items.len() < items.capacity() / 4 {
@@ -305,7 +305,7 @@ impl<T: fmt::Debug, C: Carrier<T>> fmt::Debug for Few<T, C> {
 #[derive(Clone)]
 pub(crate) struct ColdBox<T>(ManuallyDrop<Option<Box<T>>>);
 
-const FULL: &str = "a box has its value until it is dropped";
+const VALUE_PRESENT: &str = "a box has its value until it is dropped";
 
 impl<T> ColdBox<T> {
     pub(crate) fn new(value: T) -> Self {
@@ -313,7 +313,7 @@ impl<T> ColdBox<T> {
     }
 
     pub(crate) fn into_inner(mut self) -> T {
-        *self.0.take().expect(FULL)
+        *self.0.take().expect(VALUE_PRESENT)
     }
 }
 
@@ -321,13 +321,13 @@ impl<T> Deref for ColdBox<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.0.as_ref().expect(FULL)
+        self.0.as_ref().expect(VALUE_PRESENT)
     }
 }
 
 impl<T> DerefMut for ColdBox<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.0.as_mut().expect(FULL)
+        self.0.as_mut().expect(VALUE_PRESENT)
     }
 }
 

@@ -53,7 +53,7 @@ use crate::view::Crdt;
 pub struct Fork<T: Crdt> {
     copy: Doc<T>,
     edits: Delta<T>,
-    writer: Lease,
+    writer: PooledWriter,
 }
 
 impl<T: Crdt> Fork<T> {
@@ -61,8 +61,8 @@ impl<T: Crdt> Fork<T> {
     pub fn of(doc: &Doc<T>) -> Self {
         let mut copy = Doc::<T>::new();
         copy.merge_from(doc);
-        let writer = Lease::take(&|id| {
-            let seen = doc.seen_of(id)?;
+        let writer = PooledWriter::acquire(&|id| {
+            let seen = doc.seen_seqs(id)?;
             if doc.has_rights_of(id) { None } else { Some(seen) }
         });
         Self { copy, edits: Delta::default(), writer }
@@ -115,47 +115,44 @@ impl<T: Crdt + fmt::Debug> fmt::Debug for Fork<T> {
 /// The writers of finished forks with their process ids, oldest first. A writer is moved and never copied (I7).
 ///
 /// The pool is not part of a document, because a server may load the document again for each form.
-static POOL: Mutex<VecDeque<(u32, Replica)>> = Mutex::new(VecDeque::new());
+static WRITER_POOL: Mutex<VecDeque<(u32, Replica)>> = Mutex::new(VecDeque::new());
 
 const POOL_CAPACITY: usize = 1024;
 
 /// A writer that returns to the pool when it is dropped.
-struct Lease {
+struct PooledWriter {
     replica: Replica,
-    process: u32,
+    pid: u32,
 }
 
-impl Lease {
+impl PooledWriter {
     /// Reuses a pooled writer if the document has seen exactly the dots that it created. Otherwise creates a new
     /// writer.
-    fn take<'a>(seen: &dyn Fn(ReplicaId) -> Option<&'a Intervals>) -> Self {
+    fn acquire<'a>(seen: &dyn Fn(ReplicaId) -> Option<&'a Intervals>) -> Self {
         // On Unix, a child process can inherit a copy of the pool, and must not reuse its parent's replica ids.
-        let process = if cfg!(unix) { std::process::id() } else { 0 };
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        let pid = if cfg!(unix) { std::process::id() } else { 0 };
+        let mut pool = WRITER_POOL.lock().unwrap_or_else(PoisonError::into_inner);
         let found = pool.iter().rposition(|(owner, replica)| {
-            *owner == process
+            *owner == pid
                 && seen(replica.id()).is_some_and(|seen| seen.runs() == 1 && seen.prefix() == replica.last())
         });
         let mut replica = found.and_then(|at| pool.remove(at)).map_or_else(Replica::random, |spare| spare.1);
         // While this fork is open, nodes can remove a counter and garbage-collect the tombstone. Continuing an old run
         // would resurrect the counter.
-        replica.closed = replica.last();
-        Self { replica, process }
+        replica.runs_closed_at = replica.last();
+        Self { replica, pid }
     }
 }
 
-impl Drop for Lease {
+impl Drop for PooledWriter {
     fn drop(&mut self) {
         if self.replica.last() == 0 {
             return;
         }
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = WRITER_POOL.lock().unwrap_or_else(PoisonError::into_inner);
         if pool.len() == POOL_CAPACITY {
             pool.pop_front();
         }
-        pool.push_back((
-            self.process,
-            mem::replace(&mut self.replica, Replica::new(ReplicaId::from_u128(0))),
-        ));
+        pool.push_back((self.pid, mem::replace(&mut self.replica, Replica::new(ReplicaId::from_u128(0)))));
     }
 }

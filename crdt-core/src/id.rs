@@ -64,9 +64,9 @@ impl FromStr for UniqueId {
         if text.len() != 48 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(ParseIdError);
         }
-        let (stamp, by) = text.split_at(16);
+        let (stamp, replica) = text.split_at(16);
         let stamp = u64::from_str_radix(stamp, 16).map_err(|_| ParseIdError)?;
-        let by = u128::from_str_radix(by, 16).map_err(|_| ParseIdError)?;
+        let by = u128::from_str_radix(replica, 16).map_err(|_| ParseIdError)?;
         Ok(Self { stamp: Stamp::from_bits(stamp), by: ReplicaId::from_u128(by) })
     }
 }
@@ -77,9 +77,9 @@ impl Serialize for UniqueId {
             return to.collect_str(self);
         }
         let mut bytes = [0; 24];
-        let (stamp, by) = bytes.split_at_mut(8);
+        let (stamp, replica) = bytes.split_at_mut(8);
         stamp.copy_from_slice(&self.stamp.to_bits().to_be_bytes());
-        by.copy_from_slice(self.by.as_bytes());
+        replica.copy_from_slice(self.by.as_bytes());
         to.serialize_bytes(&bytes)
     }
 }
@@ -87,15 +87,15 @@ impl Serialize for UniqueId {
 impl<'de> Deserialize<'de> for UniqueId {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         if from.is_human_readable() {
-            return from.deserialize_str(TextOrBytes);
+            return from.deserialize_str(UniqueIdVisitor);
         }
-        from.deserialize_bytes(TextOrBytes)
+        from.deserialize_bytes(UniqueIdVisitor)
     }
 }
 
-struct TextOrBytes;
+struct UniqueIdVisitor;
 
-impl Visitor<'_> for TextOrBytes {
+impl Visitor<'_> for UniqueIdVisitor {
     type Value = UniqueId;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -145,7 +145,7 @@ pub struct IdGen {
 }
 
 /// The year 6429. Later times from a broken clock are clamped to this value, so that 2⁶³ ids remain.
-const LATEST_MILLIS: u64 = 1 << 47;
+const MAX_MILLIS: u64 = 1 << 47;
 
 impl IdGen {
     /// Creates a generator with the id and the clock of `replica`.
@@ -157,7 +157,7 @@ impl IdGen {
     /// Returns the next id.
     pub fn id(&mut self) -> UniqueId {
         let now_millis = self.replica.now_millis();
-        UniqueId { stamp: self.hlc.tick(now_millis.min(LATEST_MILLIS)), by: self.replica.id() }
+        UniqueId { stamp: self.hlc.tick(now_millis.min(MAX_MILLIS)), by: self.replica.id() }
     }
 }
 

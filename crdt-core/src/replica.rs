@@ -21,7 +21,7 @@ use crate::dot::{Dot, ReplicaId};
 
 /// Timestamps stay monotonic if the physical clock steps back by up to this many milliseconds. A larger step means that
 /// the clock was wrong before, so timestamps follow the new time.
-const LARGEST_CORRECTION: u64 = 60_000;
+const MAX_STEP_BACK_MS: u64 = 60_000;
 
 /// The exclusive handle for writing under one replica id.
 ///
@@ -63,7 +63,7 @@ pub struct Replica {
     next: u64,
     /// Counters continue no run that began at or before this sequence number. A *run* is a series of this replica's
     /// increments that share one running total. A fork closes the runs of a replica that it reuses.
-    pub(crate) closed: u64,
+    pub(crate) runs_closed_at: u64,
     /// The highest start of a counter run that this replica has [ended](RunEvent::Ended). A copy of the
     /// document may not know that yet, so an older run up to this number is not continued if it has a
     /// successor.
@@ -74,7 +74,7 @@ pub struct Replica {
     hlc: Hlc,
     /// The largest timestamp that the caller has passed to [`observe`](Self::observe). No reset of `hlc` goes
     /// below it.
-    trusted: Stamp,
+    trusted_stamp: Stamp,
     /// The source of physical time. Without one, timestamps are Lamport times.
     clock: Option<Box<dyn Clock + Send + Sync>>,
 }
@@ -112,11 +112,11 @@ impl Replica {
             id,
             // Sets of dots use 0 for "none".
             next: 1,
-            closed: 0,
+            runs_closed_at: 0,
             last_ended: 0,
             run_lengths: None,
             hlc: Hlc::default(),
-            trusted: Stamp::default(),
+            trusted_stamp: Stamp::default(),
             clock: None,
         }
     }
@@ -154,7 +154,7 @@ impl Replica {
     /// write is always visible to its writer.
     pub fn observe(&mut self, stamp: Stamp) {
         // Store the timestamp separately, because a reset of the logical clock must preserve it.
-        self.trusted = self.trusted.max(stamp);
+        self.trusted_stamp = self.trusted_stamp.max(stamp);
         self.hlc.observe(stamp);
     }
 
@@ -171,14 +171,14 @@ impl Replica {
 
         // Only two sources justify the logical clock's value: the physical time, and a timestamp that the caller
         // trusts.
-        let justified_millis = self.trusted.millis().max(now_millis);
-        if self.hlc.last().millis() > justified_millis.saturating_add(LARGEST_CORRECTION) {
+        let justified_millis = self.trusted_stamp.millis().max(now_millis);
+        if self.hlc.last().millis() > justified_millis.saturating_add(MAX_STEP_BACK_MS) {
             // The clock is far ahead of both, so an earlier reading was wrong. Without a reset, this replica would win
             // all conflicts until the real time has caught up, which can take years.
             self.hlc = Hlc::default();
-            self.hlc.observe(self.trusted);
+            self.hlc.observe(self.trusted_stamp);
         }
-        debug_assert!(self.hlc.last() >= self.trusted, "the clock never falls behind a trusted stamp");
+        debug_assert!(self.hlc.last() >= self.trusted_stamp, "the clock never falls behind a trusted stamp");
         now_millis
     }
 
@@ -218,9 +218,9 @@ mod tests {
     const NOW: u64 = 1_700_000_000_000;
     const YEARS: u64 = 300_000_000_000;
 
-    struct Wall(Arc<AtomicU64>);
+    struct MockClock(Arc<AtomicU64>);
 
-    impl Clock for Wall {
+    impl Clock for MockClock {
         fn now_millis(&mut self) -> u64 {
             self.0.load(Ordering::Relaxed)
         }
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_writer_whose_clock_was_in_the_future_returns_to_the_present() {
         let wall = Arc::new(AtomicU64::new(NOW));
-        let mut me = Replica::with_clock(ReplicaId::from_u128(1), Wall(Arc::clone(&wall)));
+        let mut me = Replica::with_clock(ReplicaId::from_u128(1), MockClock(Arc::clone(&wall)));
         let mut doc = Doc::<LwwMap<u64, u64>>::default();
         let mut write = |key, now| {
             wall.store(now, Ordering::Relaxed);
@@ -241,12 +241,12 @@ mod tests {
         assert_eq!(write(3, NOW + 1), NOW + 1, "a new key follows the clock");
         assert_eq!(write(2, NOW + 2), NOW + YEARS, "a key from the future stays there");
         assert_eq!(write(4, NOW + 3), NOW + 3);
-        assert_eq!(write(5, NOW - LARGEST_CORRECTION + 3), NOW + 3, "small corrections keep the order");
+        assert_eq!(write(5, NOW - MAX_STEP_BACK_MS + 3), NOW + 3, "small corrections keep the order");
     }
 
     #[test]
     fn a_timestamp_that_the_caller_trusts_is_kept() {
-        let mut me = Replica::with_clock(ReplicaId::from_u128(1), Wall(Arc::new(AtomicU64::new(NOW))));
+        let mut me = Replica::with_clock(ReplicaId::from_u128(1), MockClock(Arc::new(AtomicU64::new(NOW))));
         me.observe(Stamp::from_millis(NOW + YEARS));
         let mut doc = Doc::<LwwMap<u64, u64>>::default();
         let _ = doc.update(&mut me, |map| map.insert(1, 1));

@@ -64,10 +64,10 @@ impl<K: Ord + Clone> Tree<K> {
             node.parent = node.written_parent.as_ref().and_then(|id| tree.indices.get(id).copied());
         }
         tree.break_cycles();
-        for at in 0..tree.nodes.len() {
-            match tree.nodes[at].parent {
-                Some(parent) => tree.nodes[parent].children.push(at),
-                None => tree.roots.push(at),
+        for index in 0..tree.nodes.len() {
+            match tree.nodes[index].parent {
+                Some(parent) => tree.nodes[parent].children.push(index),
+                None => tree.roots.push(index),
             }
         }
         tree
@@ -87,17 +87,17 @@ impl<K: Ord + Clone> Tree<K> {
 
     /// Returns the children of a node, or the roots for `None`.
     pub fn children<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K> {
-        self.below(parent).iter().map(|at| &self.nodes[*at].id)
+        self.child_indices(parent).iter().map(|at| &self.nodes[*at].id)
     }
 
     /// Returns the descendants of a node, or all nodes for `None`, in depth-first preorder. Each comes with its depth,
     /// from 0.
     pub fn walk<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = (&'a K, usize)> + use<'a, K> {
-        let mut stack: Vec<_> = self.below(parent).iter().rev().map(|at| (*at, 0)).collect();
+        let mut stack: Vec<_> = self.child_indices(parent).iter().rev().map(|at| (*at, 0)).collect();
         from_fn(move || {
-            let (at, depth) = stack.pop()?;
-            stack.extend(self.nodes[at].children.iter().rev().map(|child| (*child, depth + 1)));
-            Some((&self.nodes[at].id, depth))
+            let (index, depth) = stack.pop()?;
+            stack.extend(self.nodes[index].children.iter().rev().map(|child| (*child, depth + 1)));
+            Some((&self.nodes[index].id, depth))
         })
     }
 
@@ -106,19 +106,19 @@ impl<K: Ord + Clone> Tree<K> {
     /// Returns `None` if an id is unknown, or if `parent` is the node or one of its descendants.
     #[must_use]
     pub fn plan_move(&self, id: &K, parent: Option<&K>) -> Option<Vec<(K, Option<K>)>> {
-        let at = *self.indices.get(id)?;
+        let index = *self.indices.get(id)?;
         if let Some(parent) = parent
-            && self.upward(*self.indices.get(parent)?).any(|above| above == at)
+            && self.path_to_root(*self.indices.get(parent)?).any(|above| above == index)
         {
             return None;
         }
-        if self.nodes[at].written_parent.as_ref() == parent {
+        if self.nodes[index].written_parent.as_ref() == parent {
             return Some(Vec::new());
         }
         // The move breaks the cycle, so its root would jump below the parent in its record. Pin that node as a root.
-        let top = self.nodes[at].cycle_top.filter(|top| *top != at);
-        let kept = top.map(|top| (self.nodes[top].id.clone(), None));
-        Some(kept.into_iter().chain([(id.clone(), parent.cloned())]).collect())
+        let top = self.nodes[index].cycle_top.filter(|top| *top != index);
+        let pinned = top.map(|top| (self.nodes[top].id.clone(), None));
+        Some(pinned.into_iter().chain([(id.clone(), parent.cloned())]).collect())
     }
 
     /// Makes the lowest id of each cycle a root. The choice depends only on the ids, so all replicas agree.
@@ -126,7 +126,7 @@ impl<K: Ord + Clone> Tree<K> {
         let mut reached_from = vec![None; self.nodes.len()];
         for start in 0..self.nodes.len() {
             let mut next = Some(start);
-            while let Some(at) = next.filter(|at| reached_from[*at].is_none()) {
+            while let Some(at) = next.filter(|index| reached_from[*index].is_none()) {
                 reached_from[at] = Some(start);
                 next = self.nodes[at].parent;
             }
@@ -134,20 +134,20 @@ impl<K: Ord + Clone> Tree<K> {
             // nodes.
             let Some(first) = next.filter(|at| reached_from[*at] == Some(start)) else { continue };
             let cycle: Vec<_> =
-                self.upward(first).skip(1).take_while(|at| *at != first).chain([first]).collect();
+                self.path_to_root(first).skip(1).take_while(|at| *at != first).chain([first]).collect();
             let top = cycle.iter().copied().min_by_key(|at| &self.nodes[*at].id).unwrap_or(first);
             self.nodes[top].parent = None;
-            for at in cycle {
-                self.nodes[at].cycle_top = Some(top);
+            for index in cycle {
+                self.nodes[index].cycle_top = Some(top);
             }
         }
     }
 
-    fn upward(&self, start: usize) -> impl Iterator<Item = usize> {
+    fn path_to_root(&self, start: usize) -> impl Iterator<Item = usize> {
         successors(Some(start), |at| self.nodes[*at].parent)
     }
 
-    fn below(&self, parent: Option<&K>) -> &[usize] {
+    fn child_indices(&self, parent: Option<&K>) -> &[usize] {
         let Some(parent) = parent else { return &self.roots };
         self.indices.get(parent).map_or(&[], |at| &self.nodes[*at].children)
     }

@@ -21,7 +21,7 @@ struct Board {
 
 /// The values of a board in plain collections.
 #[derive(Debug, Default, PartialEq)]
-struct Screen {
+struct View {
     settings: BTreeMap<u8, u8>,
     online: BTreeSet<u8>,
     votes: BTreeMap<u8, i128>,
@@ -30,8 +30,8 @@ struct Screen {
     extra: BTreeMap<String, String>,
 }
 
-impl Screen {
-    fn of(board: &Board) -> Self {
+impl View {
+    fn from_board(board: &Board) -> Self {
         Self {
             settings: board.settings.iter().map(|(key, value)| (*key, *value)).collect(),
             online: board.online.iter().copied().collect(),
@@ -42,7 +42,7 @@ impl Screen {
         }
     }
 
-    fn follow(&mut self, board: &Board, changes: &Changes<Board>) {
+    fn apply_changes(&mut self, board: &Board, changes: &Changes<Board>) {
         for key in changes
             .keys(|_, entry| if let BoardEntry::Settings((key, _)) = entry { Some(*key) } else { None })
         {
@@ -67,17 +67,18 @@ impl Screen {
         for (key, _) in extra.keys() {
             set(&mut self.extra, key.to_owned(), board.extra.get(key).map(Json::to_string));
         }
-        self.follow_cards(board, changes);
+        self.apply_card_changes(board, changes);
     }
 
-    fn follow_cards(&mut self, board: &Board, changes: &Changes<Board>) {
+    fn apply_card_changes(&mut self, board: &Board, changes: &Changes<Board>) {
         let ids = changes
             .keys(|dot, entry| if let BoardEntry::Cards(card) = entry { Some(card.item(dot)) } else { None });
-        let mut named: BTreeMap<_, _> = self.cards.extract_if(.., |(id, _)| ids.contains(id)).collect();
-        let placed: BTreeMap<_, _> =
+        let mut changed_cards: BTreeMap<_, _> =
+            self.cards.extract_if(.., |(id, _)| ids.contains(id)).collect();
+        let ids_by_index: BTreeMap<_, _> =
             ids.iter().filter_map(|id| Some((board.cards.index_of(*id)?, *id))).collect();
-        for (at, id) in placed {
-            let mut text = named.remove(&id).unwrap_or_default();
+        for (at, id) in ids_by_index {
+            let mut text = changed_cards.remove(&id).unwrap_or_default();
             let splices = changes.text(&board.cards[at], |dot, entry| match entry {
                 BoardEntry::Cards(card) if card.item(dot) == id => card.content(),
                 _ => None,
@@ -99,66 +100,67 @@ fn splice(text: &mut String, changes: Vec<TextChange>) {
     }
 }
 
-fn edit(board: &BoardEditor<'_>, roll: &mut dyn FnMut(usize) -> usize) {
-    let (key, cards) = (roll(4) as u8, board.cards.len());
-    match roll(13) {
-        0 => board.settings.insert(key, roll(9) as u8),
+fn edit(board: &BoardEditor<'_>, random: &mut dyn FnMut(usize) -> usize) {
+    let (key, cards) = (random(4) as u8, board.cards.len());
+    match random(13) {
+        0 => board.settings.insert(key, random(9) as u8),
         1 => _ = board.settings.remove(&key),
         2 => board.online.insert(key),
         3 => _ = board.online.remove(&key),
-        4 => board.votes.entry(&key).add(1 + roll(3) as u64),
+        4 => board.votes.entry(&key).add(1 + random(3) as u64),
         5 => _ = board.votes.remove(&key),
-        6 if cards > 0 => board.cards.remove(roll(cards)),
-        7 if cards > 0 => board.cards.move_to(roll(cards), roll(cards)),
-        8 if cards > 0 => board.cards.entry(roll(cards)).insert(0, "x"),
-        6..=9 => board.cards.insert(roll(cards + 1)).push_str("card"),
+        6 if cards > 0 => board.cards.remove(random(cards)),
+        7 if cards > 0 => board.cards.move_to(random(cards), random(cards)),
+        8 if cards > 0 => board.cards.entry(random(cards)).insert(0, "x"),
+        6..=9 => board.cards.insert(random(cards + 1)).push_str("card"),
         10 => {
-            let from = roll(board.note.len() + 1);
-            board.note.replace(from..board.note.len().min(from + roll(4)), ["", "a", "word"][roll(3)]);
+            let from = random(board.note.len() + 1);
+            board.note.replace(from..board.note.len().min(from + random(4)), ["", "a", "word"][random(3)]);
         }
-        11 => board.extra.set_at(&format!("/{key}"), roll(9) as i64).expect("it is a map"),
+        11 => board.extra.set_at(&format!("/{key}"), random(9) as i64).expect("it is a map"),
         _ => _ = board.extra.remove(&key.to_string()),
     }
 }
 
 #[test]
-fn changes_name_each_place_for_deltas_in_any_order_and_number() {
-    let mut dice = 11_u64;
-    let mut roll = |end: usize| {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (dice >> 33) as usize % end
+fn changes_list_each_path_for_reordered_and_duplicated_deltas() {
+    let mut rng = 11_u64;
+    let mut random = |end: usize| {
+        rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (rng >> 33) as usize % end
     };
     for _ in 0..scaled(400) {
         let mut writers = [1, 2, 3].map(|id| (Replica::new(ReplicaId::from_u128(id)), Doc::<Board>::new()));
         let mut deltas: Vec<Delta<Board>> = Vec::new();
-        let (mut journal, mut screen) = (None::<Journal<Board>>, Screen::default());
+        let (mut journal, mut view) = (None::<Journal<Board>>, View::default());
         for step in 0..90 {
-            let at = roll(3);
+            let at = random(3);
             let (me, doc) = &mut writers[at];
-            let late = (roll(2) == 0 && !deltas.is_empty()).then(|| deltas[roll(deltas.len())].clone());
+            let late = (random(2) == 0 && !deltas.is_empty()).then(|| deltas[random(deltas.len())].clone());
             match (journal.as_mut().filter(|_| at == 0), late) {
                 (Some(journal), Some(delta)) => _ = journal.merge(doc, delta),
                 (None, Some(delta)) => _ = doc.merge(delta),
                 (Some(journal), None) => {
-                    deltas.push(journal.update(doc, me, |board| edit(&board, &mut roll)))
+                    deltas.push(journal.update(doc, me, |board| edit(&board, &mut random)))
                 }
-                (None, None) => deltas.push(doc.update(me, |board| edit(&board, &mut roll))),
+                (None, None) => deltas.push(doc.update(me, |board| edit(&board, &mut random))),
             }
             let [(_, here), (_, there), _] = &mut writers;
-            if step >= 20 && roll(8) == 0 {
-                let mut noted = journal.replace(Journal::default()).unwrap_or_else(|| Journal::of_all(here));
-                if roll(3) == 0 {
-                    noted.merge(here, there.to_delta());
+            if step >= 20 && random(8) == 0 {
+                let mut recorded =
+                    journal.replace(Journal::default()).unwrap_or_else(|| Journal::of_all(here));
+                if random(3) == 0 {
+                    recorded.merge(here, there.to_delta());
                 }
-                screen.follow(here, &noted.changes(here));
-                assert_eq!(screen, Screen::of(here));
+                view.apply_changes(here, &recorded.changes(here));
+                assert_eq!(view, View::from_board(here));
             }
         }
     }
 }
 
 #[test]
-fn a_key_that_came_and_went_is_no_change() {
+fn an_inserted_and_removed_key_is_not_a_change() {
     let (mut me, mut doc, mut journal) = (Replica::random(), Doc::<OrSet<u32>>::new(), Journal::default());
     let _ = doc.update(&mut me, |set| set.insert(1));
     let _ = journal.update(&mut doc, &mut me, |set| set.insert(2));

@@ -32,7 +32,7 @@ fn edited(edit: fn(AllEditor<'_>)) -> Doc<All> {
 }
 
 #[test]
-fn lists_have_the_calls_of_vectors() {
+fn lists_have_the_methods_of_vectors() {
     let all = edited(|all| {
         (1..5).for_each(|number| write!(all.rows.push(), "row {number}").unwrap());
         all.rows.truncate(9);

@@ -35,7 +35,7 @@ impl Clone for Key {
 }
 
 /// Returns the numbers of hashes and clones.
-fn work(run: impl FnOnce()) -> (u32, u32) {
+fn count_key_calls(run: impl FnOnce()) -> (u32, u32) {
     HASHES.set(0);
     CLONES.set(0);
     run();
@@ -66,21 +66,28 @@ fn a_nested_lookup_visits_neither_keys_nor_tombstones() {
     let mut doc = tenants(2_000);
     let _ = doc.update(&mut replica(2), |all| all.entry(&0).counts.retain(|key, _| key.0 == 1_999));
     let _ = doc.update(&mut replica(3), |all| {
-        assert_eq!(work(|| assert_eq!(all.get(&0).map(|tenant| tenant.counts.len()), Some(1))), (0, 0));
+        assert_eq!(
+            count_key_calls(|| assert_eq!(all.get(&0).map(|tenant| tenant.counts.len()), Some(1))),
+            (0, 0)
+        );
         for key in 0..2_000 {
             insert(&all.entry(&1), key);
         }
-        assert_eq!(work(|| assert!(all.contains_key(&0) && all.contains_key(&1))), (0, 0));
+        assert_eq!(count_key_calls(|| assert!(all.contains_key(&0) && all.contains_key(&1))), (0, 0));
         all.entry(&0).counts.remove(&Key(1_999));
-        assert!(work(|| assert!(all.entry(&0).counts.is_empty())).0 <= 3);
+        assert!(count_key_calls(|| assert!(all.entry(&0).counts.is_empty())).0 <= 3);
     });
 }
 
 #[test]
 fn retain_borrows_the_stored_keys_and_values() {
     let _ = tenants(100).update(&mut replica(2), |all| {
-        assert_eq!(work(|| all.entry(&0).logins.retain(|_, _| true)), (0, 0));
-        assert_eq!(work(|| all.entry(&0).counts.retain(|_, _| true)).1, 100, "one key for each editor");
+        assert_eq!(count_key_calls(|| all.entry(&0).logins.retain(|_, _| true)), (0, 0));
+        assert_eq!(
+            count_key_calls(|| all.entry(&0).counts.retain(|_, _| true)).1,
+            100,
+            "one key for each editor"
+        );
     });
 }
 

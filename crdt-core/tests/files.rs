@@ -16,7 +16,7 @@ where
     doc
 }
 
-fn damage<T: Wire>(doc: &Doc<T>) {
+fn assert_detects_corruption<T: Wire>(doc: &Doc<T>) {
     let (file, content) = (doc.encode_named().unwrap(), doc.encode().unwrap());
     let load = |bytes: &[u8]| Doc::<T>::decode(bytes, &Limits::default()).map(|doc| doc.encode().unwrap());
     assert_eq!(load(&file).unwrap(), content);
@@ -35,9 +35,9 @@ fn damage<T: Wire>(doc: &Doc<T>) {
 
 #[test]
 fn no_file_with_a_changed_bit_loads() {
-    damage(&document::<OrSet<String>>(&json!(["tea", "milk"])));
-    damage(&document::<Text>(&json!("Dear Ann")));
-    damage(&document::<Json>(&json!({ "prices": [100, 101], "shop": "Corner" })));
+    assert_detects_corruption(&document::<OrSet<String>>(&json!(["tea", "milk"])));
+    assert_detects_corruption(&document::<Text>(&json!("Dear Ann")));
+    assert_detects_corruption(&document::<Json>(&json!({ "prices": [100, 101], "shop": "Corner" })));
 }
 
 #[test]

@@ -22,57 +22,57 @@ fn a_form_changes_only_the_fields_that_its_user_changed() {
     let (mut bob, mut doc) = (Replica::random(), Doc::<Profile>::new());
     let mut form =
         json!({ "name": "A", "city": "Oslo", "visits": 100, "tags": ["trial"], "bio": "likes tea" });
-    let mut right =
+    let mut expected =
         json!({ "name": "A", "city": "Lima", "visits": 101, "tags": ["paid"], "bio": "likes coffee" });
     let _ = doc.try_update(&mut bob, |it| it.set_from(&form)).unwrap();
-    let (mut fork, screen) = (Fork::of(&doc), doc.observe());
-    let _ = doc.try_update(&mut bob, |it| it.set_from(&right)).unwrap();
-    (form["name"], right["name"]) = ("B".into(), "B".into());
+    let (mut fork, observed) = (Fork::of(&doc), doc.observe());
+    let _ = doc.try_update(&mut bob, |it| it.set_from(&expected)).unwrap();
+    (form["name"], expected["name"]) = ("B".into(), "B".into());
 
-    let refusal =
-        doc.try_update_observed(&mut bob, &screen, |it| it.set_from(&form)).unwrap_err().to_string();
-    assert!(refusal.contains("/visits") && refusal.contains("Fork"), "{refusal}");
+    let error =
+        doc.try_update_observed(&mut bob, &observed, |it| it.set_from(&form)).unwrap_err().to_string();
+    assert!(error.contains("/visits") && error.contains("Fork"), "{error}");
     fork.try_update(|it| it.set_from(&form)).unwrap();
     assert!(fork.try_update(|it| it.set_from(&json!({ "name": "C", "visits": "many" }))).is_err());
     doc.merge(fork.into_delta());
-    assert_eq!(json!(*doc), right);
+    assert_eq!(json!(*doc), expected);
 }
 
 #[test]
 fn a_form_of_json_counts_nothing_twice() {
     let (mut bob, mut doc) = (Replica::random(), Doc::<Json>::new());
     let _ = doc.try_update(&mut bob, |it| it.entry("visits")?.add(100)).unwrap();
-    let (mut fork, screen) = (Fork::of(&doc), doc.observe());
+    let (mut fork, observed) = (Fork::of(&doc), doc.observe());
     let _ = doc.try_update(&mut bob, |it| it.entry("visits")?.add(1)).unwrap();
     let form = json!({ "name": "B", "visits": 100 });
-    assert!(doc.try_update_observed(&mut bob, &screen, |it| it.set_from(&form)).is_err());
+    assert!(doc.try_update_observed(&mut bob, &observed, |it| it.set_from(&form)).is_err());
     fork.try_update(|it| it.set_from(&form)).unwrap();
     doc.merge(fork.into_delta());
     assert_eq!(json!(*doc), json!({ "name": "B", "visits": 101 }));
 }
 
 #[test]
-fn an_observed_counter_is_refused_only_if_its_sum_is_lost() {
+fn an_observed_counter_is_rejected_only_if_its_sum_is_lost() {
     let (mut me, mut doc) = (Replica::random(), Doc::<GCounter>::new());
     let _ = doc.update(&mut Replica::random(), |count| count.add(100));
-    let screen = doc.observe();
+    let observed = doc.observe();
     let _ = doc.update(&mut Replica::random(), |count| count.add(1));
-    let _ = doc.try_update_observed(&mut me, &screen, |count| count.set_from(&110)).unwrap();
+    let _ = doc.try_update_observed(&mut me, &observed, |count| count.set_from(&110)).unwrap();
     assert_eq!(doc.value(), 111);
     let _ = doc.update(&mut me, |count| count.reset());
-    assert!(doc.try_update_observed(&mut me, &screen, |count| count.set_from(&100)).is_err());
+    assert!(doc.try_update_observed(&mut me, &observed, |count| count.set_from(&100)).is_err());
 }
 
 #[test]
-fn indices_refer_to_the_screen() {
+fn indices_refer_to_the_state_of_the_fork() {
     let (mut bob, mut list) = (Replica::random(), Doc::<List<Text>>::new());
     let _ = list.update(&mut bob, |list| ["a", "b", "c", "Dear Ann"].map(|row| list.push().push_str(row)));
-    let mut screen = Fork::of(&list);
+    let mut fork = Fork::of(&list);
     let _ = list.update(&mut bob, |list| list.entry(3).remove(0..5));
     let _ = list.update(&mut bob, |list| list.remove(0));
-    screen.update(|list| list.entry(3).insert(8, "!"));
-    screen.update(|list| list.remove(1));
-    list.merge(screen.into_delta());
+    fork.update(|list| list.entry(3).insert(8, "!"));
+    fork.update(|list| list.remove(1));
+    list.merge(fork.into_delta());
     assert_eq!(json!(*list), json!(["c", "Ann!"]));
 }
 
@@ -110,7 +110,7 @@ fn forks_never_share_a_dot() {
 }
 
 #[test]
-fn a_reused_id_brings_back_no_freed_counter() {
+fn a_reused_id_does_not_resurrect_a_garbage_collected_counter() {
     let mut first = Fork::of(&Doc::<PnCounter>::new());
     first.update(|count| count.add(5));
     let mut doc = Doc::from(first.into_delta());

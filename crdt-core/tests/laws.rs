@@ -64,9 +64,9 @@ enum Step<E> {
 }
 
 /// A clock that never advances, so that concurrent writes often have equal timestamps.
-struct Stopped;
+struct StoppedClock;
 
-impl Clock for Stopped {
+impl Clock for StoppedClock {
     fn now_millis(&mut self) -> u64 {
         0
     }
@@ -80,7 +80,7 @@ fn histories<S: Subject>() -> impl Strategy<Value = Vec<Step<S::Edit>>> {
 
 /// Returns the state of each replica after a history.
 fn play<S: Subject>(history: &[Step<S::Edit>]) -> [Doc<S::Crdt>; REPLICAS] {
-    let mut writers = [1, 2, 3].map(|id| Replica::with_clock(ReplicaId::from_u128(id), Stopped));
+    let mut writers = [1, 2, 3].map(|id| Replica::with_clock(ReplicaId::from_u128(id), StoppedClock));
     let mut docs: [Doc<S::Crdt>; REPLICAS] = Default::default();
     for step in history {
         match step {

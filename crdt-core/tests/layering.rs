@@ -32,13 +32,13 @@ fn a_row_uses_only_rows_above_it() {
     let mut upward = Vec::new();
     for file in rust_files(&source_dir()) {
         let path = module_path(&file);
-        let Some(own) = path.first().filter(|_| !is_test_code(&path)) else { continue };
+        let Some(module) = path.first().filter(|_| !is_test_code(&path)) else { continue };
         for name in names_below_root(tokens_of(&file), path.len()) {
             let target = root.get(&name).unwrap_or(&name);
             let known = row(target).is_some() || root.contains_key(&name);
             assert!(known, "{}: `crate::{name}` is neither a row nor a name of lib.rs", file.display());
-            if row(target) > row(own) {
-                upward.push(format!("{}: `{own}` uses `{target}` (as `{name}`)", file.display()));
+            if row(target) > row(module) {
+                upward.push(format!("{}: `{module}` uses `{target}` (as `{name}`)", file.display()));
             }
         }
     }
@@ -46,7 +46,7 @@ fn a_row_uses_only_rows_above_it() {
 }
 
 #[test]
-fn the_crate_root_is_only_a_door() {
+fn the_crate_root_defines_no_items() {
     let items = ["fn", "struct", "enum", "union", "trait", "impl", "const", "static", "macro_rules"];
     for token in tokens_of(&source_dir().join("lib.rs")) {
         let item = items.iter().find(|item| token.to_string() == **item);
@@ -130,7 +130,7 @@ fn names_below_root(tokens: TokenStream, depth: usize) -> BTreeSet<String> {
         if is_test_attribute(rest) {
             steps = item_len(rest);
         } else if let Some(path) = below_root {
-            names.extend(heads(path));
+            names.extend(first_segments(path));
         } else if let TokenTree::Group(group) = &rest[0] {
             let inner = depth + usize::from(is_module_body(before, group));
             names.append(&mut names_below_root(group.stream(), inner));
@@ -161,18 +161,22 @@ fn starts_with_segment(tokens: &[TokenTree], segment: &str) -> bool {
 }
 
 /// Returns the first name of a path, or of every path in a group.
-fn heads(path: &[TokenTree]) -> Vec<String> {
+fn first_segments(path: &[TokenTree]) -> Vec<String> {
     match path.first() {
-        Some(TokenTree::Group(group)) => paths_in(group).iter().flat_map(|path| heads(path)).collect(),
+        Some(TokenTree::Group(group)) => {
+            paths_in(group).iter().flat_map(|path| first_segments(path)).collect()
+        }
         Some(head) => vec![head.to_string()],
         None => Vec::new(),
     }
 }
 
 /// Returns the names at the end of a `use` path.
-fn leaves(path: &[TokenTree]) -> Vec<String> {
+fn last_segments(path: &[TokenTree]) -> Vec<String> {
     match path.last() {
-        Some(TokenTree::Group(group)) => paths_in(group).iter().flat_map(|path| leaves(path)).collect(),
+        Some(TokenTree::Group(group)) => {
+            paths_in(group).iter().flat_map(|path| last_segments(path)).collect()
+        }
         Some(leaf) => vec![leaf.to_string()],
         None => Vec::new(),
     }
@@ -216,7 +220,7 @@ fn root_names(lib: TokenStream) -> BTreeMap<String, String> {
         let Some(start) = statement.iter().position(is_use) else { continue };
         let path = &statement[start + 1..];
         let Some(from) = path.first().map(ToString::to_string) else { continue };
-        for name in leaves(path) {
+        for name in last_segments(path) {
             // A derive macro may share the name of its trait. A module that uses the name means the trait.
             if row(&from).is_some() || !names.contains_key(&name) {
                 names.insert(name, from.clone());

@@ -70,10 +70,10 @@ impl Device {
         let typed: Vec<_> =
             ('α'..='ω').filter(|letter| self.events.contains(&(key, Event::Typed(*letter)))).collect();
         let stays = |letter: &char| !self.events.contains(&(key, Event::Erased(*letter)));
-        let (copied, mut own): (Vec<_>, Vec<_>) = page.body.chars().partition(char::is_ascii);
-        own.sort_unstable();
+        let (copied, mut inserted): (Vec<_>, Vec<_>) = page.body.chars().partition(char::is_ascii);
+        inserted.sort_unstable();
         assert_eq!(copied, winner.chars().filter(stays).collect::<Vec<_>>());
-        assert_eq!(own, typed.iter().copied().filter(stays).collect::<Vec<_>>());
+        assert_eq!(inserted, typed.iter().copied().filter(stays).collect::<Vec<_>>());
         assert_eq!(page.views.value(), (100 * winner.len() + typed.len()) as i128);
         assert!(typed.is_empty() || typed.contains(page.title.get().unwrap()));
     }
@@ -150,10 +150,10 @@ fn a_list_in_json_is_copied_once_and_an_edit_of_the_loser_is_a_conflict() {
     let mut first = Doc::<Json>::new();
     let _ = first.try_update(&mut Replica::random(), |doc| doc.set([("old", 1)])).unwrap();
     let mut merged = first.clone();
-    for (rows, place) in [(2, "/rows/0/a"), (2, "/rows/1/b"), (1, "/rows/0/c")] {
+    for (rows, path) in [(2, "/rows/0/a"), (2, "/rows/1/b"), (1, "/rows/0/c")] {
         let mut device = first.clone();
         migrate(&mut device, rows);
-        let _ = device.try_update(&mut Replica::random(), |doc| doc.at(place)?.set(true)).unwrap();
+        let _ = device.try_update(&mut Replica::random(), |doc| doc.at(path)?.set(true)).unwrap();
         merged.merge_from(&device);
     }
     migrate(&mut merged, 0);
@@ -165,7 +165,7 @@ fn a_list_in_json_is_copied_once_and_an_edit_of_the_loser_is_a_conflict() {
 }
 
 #[test]
-fn a_migration_creates_no_stock() {
+fn a_migration_cannot_create_escrow_rights() {
     let run = Delta::migration(&Doc::<BoundedCounter>::new(), "v2", |stock| {
         stock.add(5);
         Ok(())

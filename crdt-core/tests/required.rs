@@ -38,7 +38,7 @@ fn merged<T: Crdt + Clone>(edits: [fn(T::Editor<'_>); 3]) -> (Doc<T>, UndoLog<T>
 }
 
 #[test]
-fn a_removed_key_stays_removed_beside_an_edit_until_the_undo() {
+fn a_removed_key_stays_removed_despite_a_concurrent_edit_until_the_undo() {
     let (mut tasks, mut log) = merged::<OrMap<u8, Task>>([
         |tasks| tasks.entry(&1).author.set(7),
         |tasks| _ = tasks.remove(&1),
@@ -56,7 +56,7 @@ fn a_removed_key_stays_removed_beside_an_edit_until_the_undo() {
 }
 
 #[test]
-fn a_removed_item_stays_removed_beside_an_edit_until_the_undo() {
+fn a_removed_item_stays_removed_despite_a_concurrent_edit_until_the_undo() {
     let (mut tasks, mut log) = merged::<List<Task>>([
         |tasks| (7..9).for_each(|author| tasks.push().author.set(author)),
         |tasks| tasks.remove(0),

@@ -30,7 +30,7 @@ struct Card {
 #[derive(Clone, Crdt, Serialize)]
 struct Limits(GCounter, GSet<u8>, Max<u8>, BoundedCounter);
 
-fn first() -> Value {
+fn initial_value() -> Value {
     json!({
         "name": "Garden",
         "cards": [{"title": "dig the bed", "done": false}, {"title": "sow", "done": false}],
@@ -44,7 +44,8 @@ fn first() -> Value {
 
 fn board() -> Doc<Board> {
     let mut board = Doc::<Board>::default();
-    let _ = board.try_update(&mut replica(1), |board| board.set_from(&first())).expect("the value fits");
+    let _ =
+        board.try_update(&mut replica(1), |board| board.set_from(&initial_value())).expect("the value fits");
     board
 }
 
@@ -60,7 +61,7 @@ fn a_struct_shows_each_value_that_was_set_and_writes_nothing_for_an_equal_one() 
         "extra": 1,
     });
     let (mut me, mut board) = (replica(2), board());
-    for value in [first(), second] {
+    for value in [initial_value(), second] {
         let _ = board.try_update(&mut me, |board| board.set_from(&value)).unwrap();
         assert_eq!(serde_json::to_value(&*board).unwrap(), value);
         assert!(board.try_update(&mut me, |board| board.set_from(&value)).unwrap().1.is_empty());
@@ -70,7 +71,7 @@ fn a_struct_shows_each_value_that_was_set_and_writes_nothing_for_an_equal_one() 
 #[test]
 fn two_whole_values_with_different_changes_merge() {
     let (mut here, mut there) = (board(), board());
-    let (mut ours, mut theirs) = (first(), first());
+    let (mut ours, mut theirs) = (initial_value(), initial_value());
     ours["cards"][0]["done"] = json!(true);
     ours["tags"] = json!(["x"]);
     theirs["cards"] = json!([{"title": "sow", "done": false}, {"title": "dig the bed", "done": false}]);
@@ -86,7 +87,7 @@ fn two_whole_values_with_different_changes_merge() {
 }
 
 #[test]
-fn a_value_that_does_not_fit_is_an_error_with_its_place() {
+fn a_value_that_does_not_fit_is_an_error_with_its_path() {
     for (value, error) in [
         (json!({"nmae": "x"}), ": unknown field `nmae`"),
         (json!({"cards": [{"done": 1}]}), " at /cards/0/done: invalid type: integer `1`, expected a boolean"),

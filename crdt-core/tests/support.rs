@@ -27,11 +27,11 @@ pub(crate) fn by_states<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
 }
 
 /// Merges the states into an empty document, by state transfers with one entry in each chunk.
-pub(crate) fn by_walks<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
+pub(crate) fn by_transfers<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
     let mut joined = Doc::<T>::default();
     for doc in docs {
-        let mut walk = doc.walk(&joined.context(), usize::MAX);
-        while let Some(chunk) = walk.next_chunk(doc, 1, usize::MAX, |_| 0) {
+        let mut transfer = doc.walk(&joined.context(), usize::MAX);
+        while let Some(chunk) = transfer.next_chunk(doc, 1, usize::MAX, |_| 0) {
             joined.merge(chunk);
         }
     }

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_without_end_is_refused_and_the_end_is_no_error() {
+    fn an_unterminated_line_is_rejected_and_eof_is_not_an_error() {
         assert!(read_line(&mut BufReader::new(io::repeat(b'x')), 1_000).is_err());
         assert!(read_message::<u8>(&mut &b"7"[..]).is_err());
         assert!(read_message::<u8>(&mut &b"\"seven\"\n"[..]).is_err());

@@ -31,8 +31,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::file::{Encoding, lossy_text};
 pub use names::Names;
 pub use rights::Right;
-use rights::{FORMS, OPEN_END, Rank};
-pub(crate) use rights::{Rights, segment};
+use rights::{OPEN_END_ERROR, Privilege, SYNTAX_ERROR};
+pub(crate) use rights::{Rights, escape_segment};
 
 /// An authenticated user and their permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,17 +67,17 @@ impl User {
     /// Returns the user's access level for a document.
     #[must_use]
     pub fn right(&self, document: &str) -> Right {
-        self.rights.to(document)
+        self.rights.access_to(document)
     }
 
     /// Returns a string that changes whenever the user's read permissions change.
-    pub(crate) fn reading(&self) -> String {
-        self.rights.reading()
+    pub(crate) fn read_scope(&self) -> String {
+        self.rights.read_scope()
     }
 
     /// Returns whether the user may read some name with this prefix.
-    pub(crate) fn reads_below(&self, prefix: &str) -> bool {
-        self.rights.reads_below(prefix)
+    pub(crate) fn can_read_under(&self, prefix: &str) -> bool {
+        self.rights.can_read_under(prefix)
     }
 
     /// Returns whether the user may read all documents.
@@ -89,23 +89,23 @@ impl User {
     /// Returns whether the user may read the status and the metrics of the host.
     #[must_use]
     pub fn is_operator(&self) -> bool {
-        self.rights.rank >= Rank::Operator
+        self.rights.rank >= Privilege::Operator
     }
 
     /// Returns whether the user may change the cluster, for example retire a member.
     #[must_use]
     pub fn is_admin(&self) -> bool {
-        self.rights.rank == Rank::Admin
+        self.rights.rank == Privilege::Admin
     }
 
     /// Returns whether the user has the permission `role:NAME` for `role`.
     #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
-        self.rights.roles.iter().any(|own| own == role)
+        self.rights.roles.iter().any(|granted| granted == role)
     }
 
     /// Returns whether the user authenticated with a JWT.
-    pub(crate) fn is_signed_in(&self) -> bool {
+    pub(crate) fn has_jwt(&self) -> bool {
         matches!(self.credential, Credential::Signed { .. })
     }
 
@@ -144,16 +144,18 @@ impl Tokens {
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
             let Some(name) = words.next() else { continue };
-            let fault = |reason: &str| format!("line {number}: {reason}");
-            let hash = words.next().and_then(bytes).ok_or_else(|| {
-                fault("the second word must be the SHA-256 of a token; `crdt-host token` writes such lines")
+            let line_error = |reason: &str| format!("line {number}: {reason}");
+            let hash = words.next().and_then(parse_hash).ok_or_else(|| {
+                line_error(
+                    "the second word must be the SHA-256 of a token; `crdt-host token` writes such lines",
+                )
             })?;
             let mut rights = Rights::default();
             for word in words {
                 if word.contains(char::REPLACEMENT_CHARACTER) {
-                    return Err(fault("save the file as UTF-8"));
+                    return Err(line_error("save the file as UTF-8"));
                 }
-                rights.add_any(word).map_err(fault)?;
+                rights.add_lenient(word).map_err(line_error)?;
             }
             rights.check_patterns(&format!("line {number} of the tokens"));
             if rights.has_contradiction() {
@@ -161,12 +163,17 @@ impl Tokens {
             }
             // Version 0.1.1 accepted such a pattern as plain text.
             if rights.has_open_end() {
-                tracing::warn!(user = name, line = number, reason = OPEN_END, "a pattern is plain text");
+                tracing::warn!(
+                    user = name,
+                    line = number,
+                    reason = OPEN_END_ERROR,
+                    "a pattern is plain text"
+                );
             }
             let user = Arc::new(User::new(name, Credential::Listed(hash), rights));
             *tokens.counts.entry(user.name.clone()).or_default() += 1;
             if tokens.users.insert(hash, user).is_some() {
-                return Err(fault("the token is in another line too"));
+                return Err(line_error("the token is in another line too"));
             }
         }
         Ok(tokens)
@@ -206,18 +213,18 @@ impl Tokens {
 }
 
 /// Parses a SHA-256 hash from 64 hexadecimal digits.
-fn bytes(text: &str) -> Option<[u8; 32]> {
+fn parse_hash(text: &str) -> Option<[u8; 32]> {
     if text.len() != 64 || !text.is_ascii() {
         return None;
     }
     let mut bytes = [0; 32];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
+    for (index, byte) in bytes.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).ok()?;
     }
     Some(bytes)
 }
 
-fn hexadecimal(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         // Writing to a string cannot fail.
         let _ = write!(text, "{byte:02x}");
@@ -247,14 +254,14 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     }
     let mut secret = [0; 32];
     SystemRandom::new().fill(&mut secret).map_err(|_| "the operating system has no random numbers")?;
-    let token = hexadecimal(&secret);
-    let hash = hexadecimal(digest(&SHA256, token.as_bytes()).as_ref());
+    let token = to_hex(&secret);
+    let hash = to_hex(digest(&SHA256, token.as_bytes()).as_ref());
     let line = format!("{name} {hash} {}\n", rights.join(" "));
     // Parse the line back, to verify that a host reads it as exactly this user.
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
         Ok(Some(user)) if &*user.name == name && line.lines().count() == 1 => Ok((token, line)),
         Ok(_) => Err(format!("{name:?} cannot be the name of a user")),
-        Err(_) => Err(FORMS.to_owned()),
+        Err(_) => Err(SYNTAX_ERROR.to_owned()),
     }
 }
 
@@ -273,7 +280,7 @@ pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, S
         file.read_to_end(&mut bytes)?;
         let text = lossy_text(&bytes);
         let line_break = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-        file.write_all(&Encoding::of(&bytes).encode(&format!("{line_break}{line}")))
+        file.write_all(&Encoding::detect(&bytes).encode(&format!("{line_break}{line}")))
     });
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     Ok(token)
@@ -325,14 +332,14 @@ mod tests {
 
     #[test]
     fn a_line_has_roles_and_the_name_of_its_user_and_an_old_pattern_stays_text() {
-        let hash = hexadecimal(digest(&SHA256, b"token").as_ref());
+        let hash = to_hex(digest(&SHA256, b"token").as_ref());
         let line = format!("ann {hash} users/{{user}}/=write old{{user}}=read role:editor role:x=read");
         let ann = Tokens::parse(&line).unwrap().user("token").unwrap();
         let access =
             ["users/ann/a", "users/bob/a", "oldann", "old{user}", "role:x"].map(|name| ann.right(name));
         assert_eq!(access, [Right::Write, Right::None, Right::None, Right::Read, Right::Read]);
         assert_eq!(["editor", "x", "x=read"].map(|role| ann.has_role(role)), [true, false, false]);
-        assert_eq!(make_token("ann", &["old{user}=read".to_owned()]), Err(OPEN_END.to_owned()));
+        assert_eq!(make_token("ann", &["old{user}=read".to_owned()]), Err(OPEN_END_ERROR.to_owned()));
     }
 
     #[test]

@@ -33,8 +33,8 @@ pub fn renew(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> 
     // Fail early, because `issue` would create a new authority that no peer trusts.
     read(&dir.join("ca.key"))?;
     for identity in issue(cluster, dir, names)? {
-        for ending in ["key", "pem"] {
-            let path = dir.join(format!("{}.{ending}", identity.name()));
+        for extension in ["key", "pem"] {
+            let path = dir.join(format!("{}.{extension}", identity.name()));
             if path.exists() {
                 fs::remove_file(&path)
                     .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
@@ -60,9 +60,9 @@ fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, S
 pub fn clusters(dir: &Path) -> BTreeSet<String> {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let names: Vec<String> = files.filter_map(|file| certified_name(&file)).collect();
-    let of_nodes = names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned()));
-    let of_nodes: BTreeSet<String> = of_nodes.collect();
-    if of_nodes.is_empty() { certified_name(&dir.join("ca.pem")).into_iter().collect() } else { of_nodes }
+    let clusters = names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned()));
+    let clusters: BTreeSet<String> = clusters.collect();
+    if clusters.is_empty() { certified_name(&dir.join("ca.pem")).into_iter().collect() } else { clusters }
 }
 
 /// Returns `CLUSTER/NAME` for the certificate of a node, and `CLUSTER` for that of an authority.

@@ -27,7 +27,7 @@ pub const SYSTEM_AUTHORITIES: &str = SYSTEM_STORE;
 /// The path that selects the system trust store. It was the default in version 0.1.2.
 pub(crate) const SYSTEM_STORE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The timeout for establishing a TCP connection.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends a request to the server of `uri`, and returns the response once its headers arrive. HTTPS trusts the CA
 /// certificates in the file `authorities`.
@@ -40,7 +40,12 @@ pub async fn exchange(
     authorities: &Path,
     option: &str,
 ) -> Result<Response<Body>, String> {
-    Ok(connect(uri, authorities, option).await?.send_request(request).await.map_err(text)?.map(Body::new))
+    Ok(connect(uri, authorities, option)
+        .await?
+        .send_request(request)
+        .await
+        .map_err(error_text)?
+        .map(Body::new))
 }
 
 /// Opens a connection for several requests.
@@ -51,18 +56,20 @@ pub async fn connect(uri: &Uri, authorities: &Path, option: &str) -> Result<Send
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-    let stream =
-        timeout(CONNECT, TcpStream::connect((host, port))).await.map_err(|_| "timed out")?.map_err(text)?;
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port)))
+        .await
+        .map_err(|_| "timed out")?
+        .map_err(error_text)?;
     if !is_https {
         return handshake(stream).await;
     }
-    let name = ServerName::try_from(host.to_owned()).map_err(text)?;
+    let name = ServerName::try_from(host.to_owned()).map_err(error_text)?;
     let roots = roots(authorities, option)?;
     if roots.is_empty() {
         return Err(format!("{option} {} has no certificate in the format PEM", authorities.display()));
     }
     let connector = TlsConnector::from(Arc::new(config(roots)?));
-    handshake(connector.connect(name, stream).await.map_err(text)?).await
+    handshake(connector.connect(name, stream).await.map_err(error_text)?).await
 }
 
 /// Checks that a CA file can be read.
@@ -74,7 +81,7 @@ async fn handshake(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Result<SendRequest<Body>, String> {
     let (sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(error_text)?;
     // Connection errors surface through the response and its body.
     tokio::spawn(connection);
     Ok(sender)
@@ -110,20 +117,20 @@ fn roots(authorities: &Path, option: &str) -> Result<RootCertStore, String> {
     if authorities == Path::new(SYSTEM_STORE) {
         return system_roots().map_err(|error| format!("{error} or {option}"));
     }
-    let fault = |error: String| format!("{option} {}: {error}", authorities.display());
-    let pem = read_pem(authorities).map_err(text).map_err(fault)?;
+    let with_context = |error: String| format!("{option} {}: {error}", authorities.display());
+    let pem = read_pem(authorities).map_err(error_text).map_err(with_context)?;
     let certs = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certs.map_err(text).map_err(fault)?);
+    roots.add_parsable_certificates(certs.map_err(error_text).map_err(with_context)?);
     Ok(roots)
 }
 
 fn config(roots: RootCertStore) -> Result<ClientConfig, String> {
     let config = ClientConfig::builder_with_provider(crate::tls::provider());
-    let config = config.with_safe_default_protocol_versions().map_err(text)?;
+    let config = config.with_safe_default_protocol_versions().map_err(error_text)?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

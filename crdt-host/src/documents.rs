@@ -14,9 +14,9 @@ use crate::access::Right;
 /// The longest document name in bytes.
 const MAX_NAME: usize = 255;
 /// The interval at which a subscriber checks whether its document has arrived from a peer.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum interval between warnings about the document limit.
-const WARNINGS: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The documents of a host. Idle documents are evicted to the store.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl fmt::Display for Refused {
                 "a document name has no control characters, and a new one has no segment `.` or `..`",
             ),
             Self::Full(1) => f.write_str("this host has one document, which is its limit"),
-            Self::Full(most) => write!(f, "this host has {most} documents, which is its limit"),
+            Self::Full(limit) => write!(f, "this host has {limit} documents, which is its limit"),
             Self::Host(error) => error.fmt(f),
         }
     }
@@ -61,10 +61,10 @@ impl std::error::Error for Refused {}
 impl Documents {
     /// Creates the documents of a host.
     #[must_use]
-    pub fn new(host: Host, most: usize) -> Self {
+    pub fn new(host: Host, max_documents: usize) -> Self {
         Self {
             host,
-            most,
+            most: max_documents,
             creating: tokio::sync::Mutex::new(0),
             created: Notify::new(),
             warned: Mutex::new(None),
@@ -188,7 +188,7 @@ impl Documents {
                 return Ok(node);
             }
             // Check again after either a notification or the timeout.
-            let _ = timeout(POLL, created).await;
+            let _ = timeout(POLL_INTERVAL, created).await;
         }
     }
 
@@ -198,7 +198,7 @@ impl Documents {
 
     fn warn_of_limit(&self) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.is_none_or(|last| last.elapsed() >= WARNINGS) {
+        if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());
             tracing::warn!(status = 507, limit = self.most, "new document refused; raise --max-documents");
         }

@@ -30,7 +30,7 @@ struct Family {
     kind: &'static str,
     help: String,
     /// The samples, keyed by their formatted labels.
-    rows: BTreeMap<String, Arc<Sample>>,
+    samples: BTreeMap<String, Arc<Sample>>,
     histograms: BTreeMap<String, Arc<Buckets>>,
 }
 
@@ -87,11 +87,11 @@ impl CounterFn for Sample {
 
 impl GaugeFn for Sample {
     fn increment(&self, value: f64) {
-        self.change(|now| now + value);
+        self.change(|current| current + value);
     }
 
     fn decrement(&self, value: f64) {
-        self.change(|now| now - value);
+        self.change(|current| current - value);
     }
 
     fn set(&self, value: f64) {
@@ -112,7 +112,7 @@ impl Figures {
         let mut families = self.families();
         let family = families.entry(key.name().to_owned()).or_default();
         family.kind = kind;
-        family.rows.entry(labels(key)).or_default().clone()
+        family.samples.entry(labels(key)).or_default().clone()
     }
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
@@ -123,7 +123,7 @@ impl Figures {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "# HELP {name} {}", escaped(&family.help, false));
             let _ = writeln!(text, "# TYPE {name} {}", family.kind);
-            for (labels, sample) in &family.rows {
+            for (labels, sample) in &family.samples {
                 let value = f64::from_bits(sample.0.load(Ordering::Relaxed));
                 let _ = writeln!(text, "{name}{{{labels}}} {value}");
             }

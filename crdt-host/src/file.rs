@@ -16,7 +16,7 @@ pub(crate) enum Encoding {
 impl Encoding {
     /// Detects the encoding. Without a byte order mark, UTF-16 is recognized by the zero high bytes of ASCII
     /// characters.
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn detect(bytes: &[u8]) -> Self {
         let zeros = |side: usize| bytes.iter().skip(side).step_by(2).filter(|byte| **byte == 0).count();
         let has_high_bytes = |side: usize| zeros(side) > zeros(1 - side) + bytes.len() / 8;
         match bytes {
@@ -57,19 +57,19 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 
 /// Works like [`read_text`] for the content of a file.
 pub(crate) fn text(bytes: &[u8]) -> io::Result<String> {
-    let encoding = Encoding::of(bytes);
-    let again = encoding.encode(&encoding.decode(bytes));
-    if again == bytes {
+    let encoding = Encoding::detect(bytes);
+    let round_trip = encoding.encode(&encoding.decode(bytes));
+    if round_trip == bytes {
         return Ok(lossy_text(bytes));
     }
-    let valid = bytes.iter().zip(again).take_while(|(byte, again)| *byte == again).count();
+    let valid = bytes.iter().zip(round_trip).take_while(|(byte, again)| *byte == again).count();
     let line = lossy_text(&bytes[..valid]).split('\n').count();
     Err(io::Error::new(InvalidData, format!("line {line} has an invalid character; save the file as UTF-8")))
 }
 
 /// Works like [`text`], but invalid bytes become U+FFFD, because they do no harm in a comment.
 pub(crate) fn lossy_text(bytes: &[u8]) -> String {
-    let text = Encoding::of(bytes).decode(bytes);
+    let text = Encoding::detect(bytes).decode(bytes);
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
 }
 
@@ -81,16 +81,16 @@ pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
 /// Replaces a file atomically and durably: a crash leaves either the old or the new content. On Unix, only the owner
 /// can read the file.
 pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    let next = file.with_extension("new");
+    let temp_path = file.with_extension("new");
     // A temporary file left by a crash would keep its old mode. If the removal fails, `create_new` fails too.
-    let _ = fs::remove_file(&next);
+    let _ = fs::remove_file(&temp_path);
     let mut options = File::options();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut written = options.write(true).create_new(true).open(&next)?;
-    written.write_all(content)?;
-    written.sync_all()?;
-    fs::rename(next, file)?;
+    let mut temp_file = options.write(true).create_new(true).open(&temp_path)?;
+    temp_file.write_all(content)?;
+    temp_file.sync_all()?;
+    fs::rename(temp_path, file)?;
     // Sync the directory to make the rename durable. Not every platform, file system or user can do that.
     let file = path::absolute(file)?;
     if !cfg!(unix) {

@@ -19,8 +19,8 @@ pub fn ready(readiness: &Readiness) -> String {
 /// Escapes control characters, so that a text stays on its line and cannot control a terminal.
 #[must_use]
 pub fn one_line(text: &str) -> String {
-    let written = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(written).collect()
+    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    text.chars().map(escape).collect()
 }
 
 /// Returns the state of a node as JSON.
@@ -41,7 +41,7 @@ pub fn status(status: &NodeStatus, readiness: &Readiness) -> Value {
         "state": status.state.map(|state| state.to_string()),
         "reasons": reasons,
         "store": status.health.to_string(),
-        "certificate_ends": status.certificate_ends.and_then(unix),
+        "certificate_ends": status.certificate_ends.and_then(unix_seconds),
         "updates": engine.updates,
         "updates_durable": engine.durable,
         "replicas": engine.replicas,
@@ -96,6 +96,6 @@ fn peer(peer: &KnownPeer) -> Value {
 }
 
 /// Seconds since 1970.
-fn unix(time: SystemTime) -> Option<u64> {
+fn unix_seconds(time: SystemTime) -> Option<u64> {
     time.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs())
 }

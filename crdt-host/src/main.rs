@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
         Ok(invocation) => invocation,
-        Err(error) => return misuse(&error),
+        Err(error) => return usage_error(&error),
     };
     let has_log = matches!(task, Task::Serve | Task::Mirror);
     let is_mirror = matches!(task, Task::Mirror);
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     }
     match perform(task, &settings) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Usage(error)) => misuse(error),
+        Err(Failure::Usage(error)) => usage_error(error),
         Err(Failure::Task(error)) if has_log && settings.logs_json => {
             if is_mirror {
                 tracing::error!(error, "the mirror failed");
@@ -49,7 +49,7 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(Failure::Task(error)) => fail(&error, 1),
-        Err(Failure::Silent(names)) => fail(
+        Err(Failure::Unresponsive(names)) => fail(
             &format!("no answer from {names}; the file is written, but lacks changes that only they have"),
             3,
         ),
@@ -61,18 +61,18 @@ enum Failure {
     Usage(&'static str),
     Task(String),
     /// A backup or an export was written, but these members did not respond.
-    Silent(String),
+    Unresponsive(String),
 }
 
 fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
-    let done = match task {
+    let result = match task {
         Task::Help(text) => print(&text),
         Task::Version => print(concat!("crdt-host ", env!("CARGO_PKG_VERSION"), "\n")),
         Task::Serve => {
             release_freed_memory();
             run::run(settings)
         }
-        Task::Doctor => doctor::examine(settings),
+        Task::Doctor => doctor::run(settings),
         Task::Secret => print(&format!("{}\n", crdt_sync::Identity::new_secret())),
         Task::Certificates { names } => {
             let dir = settings.certs.as_ref().ok_or(Failure::Usage("certs needs --dir DIR"))?;
@@ -84,7 +84,7 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         }
         Task::Backup { to } => backup::copy(settings, to.as_ref()),
         Task::Download { to } => match backup::download(settings, to.as_ref()) {
-            Ok(Some(silent)) => return Err(Failure::Silent(silent)),
+            Ok(Some(members)) => return Err(Failure::Unresponsive(members)),
             done => done.map(drop),
         },
         Task::Restore { prefixes, .. } if !prefixes.is_empty() && !settings.is_new => {
@@ -102,7 +102,7 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
             cli::mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
         }
         Task::Export => match transfer::export::run(settings) {
-            Ok(Some(silent)) => return Err(Failure::Silent(silent)),
+            Ok(Some(members)) => return Err(Failure::Unresponsive(members)),
             done => done.map(drop),
         },
         Task::Import { from } => transfer::import::run(settings, &from),
@@ -120,7 +120,7 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         }
         Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),
     };
-    done.map_err(Failure::Task)
+    result.map_err(Failure::Task)
 }
 
 /// Lets an idle host return freed memory to the system.
@@ -152,7 +152,7 @@ fn add_token(file: &Path, name: &str, rights: &[String]) -> Result<(), String> {
     print(&format!("{token}\n"))
 }
 
-fn misuse(error: &str) -> ExitCode {
+fn usage_error(error: &str) -> ExitCode {
     fail(&format!("{error}; see {}", help::hint(std::env::args_os().skip(1))), 2)
 }
 

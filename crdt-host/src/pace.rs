@@ -13,26 +13,26 @@ use tokio::time::{Instant, timeout};
 /// The time budget of one transfer.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    patience: Duration,
-    left: Duration,
+    idle_timeout: Duration,
+    remaining: Duration,
 }
 
 impl Pace {
     /// Creates a full budget. `idle_timeout` is the longest allowed time without data.
-    pub(crate) fn new(patience: Duration) -> Self {
-        Self { patience, left: patience }
+    pub(crate) fn new(idle_timeout: Duration) -> Self {
+        Self { idle_timeout, remaining: idle_timeout }
     }
 
     /// Waits for the remote side. Time between calls is not charged, because the local side causes it.
     pub(crate) async fn wait<T>(&mut self, part: impl Future<Output = T>) -> Result<T, Elapsed> {
-        let begun = Instant::now();
-        let part = timeout(self.left, part).await;
-        self.left = self.left.saturating_sub(begun.elapsed());
+        let started_at = Instant::now();
+        let part = timeout(self.remaining, part).await;
+        self.remaining = self.remaining.saturating_sub(started_at.elapsed());
         part
     }
 
-    pub(crate) fn count(&mut self, bytes: usize) {
-        self.left = self.patience.min(self.left + time_for(bytes));
+    pub(crate) fn credit(&mut self, bytes: usize) {
+        self.remaining = self.idle_timeout.min(self.remaining + time_for(bytes));
     }
 }
 
@@ -46,16 +46,16 @@ pub fn time_for(bytes: usize) -> Duration {
 ///
 /// # Errors
 /// If the body is interrupted, stalls, arrives too slowly, or exceeds `max_bytes`.
-pub async fn read_answer(body: Body, most: usize, patience: Duration) -> Result<Bytes, String> {
-    let mut pace = Pace::new(patience);
+pub async fn read_answer(body: Body, max_bytes: usize, idle_timeout: Duration) -> Result<Bytes, String> {
+    let mut pace = Pace::new(idle_timeout);
     let mut parts = body.into_data_stream();
     let mut bytes = Vec::new();
     while let Some(part) = pace.wait(parts.next()).await.map_err(|_| "the answer timed out")? {
         let part = part.map_err(|error| error.to_string())?;
-        if part.len() > most - bytes.len() {
-            return Err(format!("the answer exceeds {most} bytes"));
+        if part.len() > max_bytes - bytes.len() {
+            return Err(format!("the answer exceeds {max_bytes} bytes"));
         }
-        pace.count(part.len());
+        pace.credit(part.len());
         bytes.extend_from_slice(&part);
     }
     Ok(bytes.into())

@@ -2,7 +2,7 @@
 
 /// Logs a warning if a prefix looks like a mistake. `place` names its file or option.
 pub(crate) fn check(place: &str, prefix: &str) {
-    if let Some(reason) = mistake(prefix) {
+    if let Some(reason) = find_mistake(prefix) {
         tracing::warn!(place, prefix, reason, "a prefix is probably a mistake");
     }
 }
@@ -10,13 +10,13 @@ pub(crate) fn check(place: &str, prefix: &str) {
 /// Like [`check`], for a pattern in permissions or rules.
 pub(crate) fn check_pattern(place: &str, pattern: &str) {
     if !pattern.starts_with("exact:")
-        && mistake(&pattern.replace("${user}", "{").replace("{user}", "user")).is_some()
+        && find_mistake(&pattern.replace("${user}", "{").replace("{user}", "user")).is_some()
     {
         check(place, pattern);
     }
 }
 
-fn mistake(prefix: &str) -> Option<&'static str> {
+fn find_mistake(prefix: &str) -> Option<&'static str> {
     let has_part = |parts: &[&str]| parts.iter().any(|part| prefix.contains(part));
     let is_path = ["/", "./", "../"].iter().any(|start| prefix.starts_with(start));
     Some(if prefix.contains(char::is_whitespace) || has_part(&[",", ";", "/|", "/=", "/:"]) {
@@ -34,10 +34,10 @@ fn mistake(prefix: &str) -> Option<&'static str> {
     })
 }
 
-fn is_quote(sign: char) -> bool {
-    matches!(sign, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
+fn is_quote(character: char) -> bool {
+    matches!(character, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
 }
 
-fn is_invisible(sign: char) -> bool {
-    matches!(sign, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+fn is_invisible(character: char) -> bool {
+    matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
 }

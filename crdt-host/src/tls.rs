@@ -26,7 +26,7 @@ impl Tls {
     /// # Errors
     /// If a file cannot be read, or the key does not match the certificate. The message names the file.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, String> {
-        let current = RwLock::new(read(cert, key)?);
+        let current = RwLock::new(load_config(cert, key)?);
         Ok(Self { cert: cert.to_owned(), key: key.to_owned(), current })
     }
 
@@ -35,7 +35,7 @@ impl Tls {
     /// # Errors
     /// As [`load`](Tls::load).
     pub fn reload(&self) -> Result<(), String> {
-        let new = read(&self.cert, &self.key)?;
+        let new = load_config(&self.cert, &self.key)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok(())
     }
@@ -45,16 +45,17 @@ impl Tls {
     }
 }
 
-fn read(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
-    let fault = |path: &Path, error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
-    let pem = |path: &Path| read_pem(path).map_err(|error| fault(path, &error));
+fn load_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
+    let with_path = |path: &Path, error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
+    let pem = |path: &Path| read_pem(path).map_err(|error| with_path(path, &error));
     let chain = CertificateDer::pem_slice_iter(pem(cert)?.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| fault(cert, &error))?;
-    let secret = PrivateKeyDer::from_pem_slice(pem(key)?.as_bytes()).map_err(|error| fault(key, &error))?;
+    let chain = chain.map_err(|error| with_path(cert, &error))?;
+    let secret =
+        PrivateKeyDer::from_pem_slice(pem(key)?.as_bytes()).map_err(|error| with_path(key, &error))?;
     let config = ServerConfig::builder_with_provider(provider());
     let config = config.with_protocol_versions(&[&TLS13]).map_err(|error| error.to_string())?;
     let config = config.with_no_client_auth().with_single_cert(chain, secret);
-    let mut config = config.map_err(|error| fault(cert, &error))?;
+    let mut config = config.map_err(|error| with_path(cert, &error))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

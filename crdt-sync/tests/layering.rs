@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use scanner::{check_layers, code, modules, rust_files, used};
 
 /// Identifiers that introduce I/O or nondeterminism, and so must not appear in `proto`.
-const OUTSIDE: &[&str] = &[
+const FORBIDDEN_IN_PROTO: &[&str] = &[
     "tokio",
     "quinn",
     "std::net",
@@ -47,7 +47,7 @@ fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
 }
 
 #[test]
-fn the_scan_sees_every_spelling() {
+fn the_scanner_resolves_relative_and_nested_imports() {
     let module = ["net", "link", "table"].map(str::to_owned);
     let code =
         "use super::super::hub::Hub; use crate::{net::{api::{self, Node},\n env,}, proto}; super::a::b();";
@@ -59,9 +59,9 @@ fn the_scan_sees_every_spelling() {
 }
 
 #[test]
-fn the_protocol_reaches_for_nothing_by_itself() {
+fn the_protocol_is_deterministic_and_performs_no_io() {
     for (path, code) in modules(&source_dir(), &source_dir().join("proto")) {
-        for outside in OUTSIDE {
+        for outside in FORBIDDEN_IN_PROTO {
             assert!(!code.contains(outside), "`{}` mentions `{outside}`", path.join("::"));
         }
         for upward in ["crate::net", "crate::sim", "crate::store"] {
@@ -71,7 +71,7 @@ fn the_protocol_reaches_for_nothing_by_itself() {
 }
 
 #[test]
-fn the_core_does_not_know_of_this_crate() {
+fn the_core_does_not_depend_on_this_crate() {
     let core = source_dir().join("../../crdt-core/src");
     for file in rust_files(&core) {
         assert!(!code(&file).contains("crdt_sync"), "{} uses crdt_sync", file.display());
@@ -79,9 +79,9 @@ fn the_core_does_not_know_of_this_crate() {
 }
 
 #[test]
-fn the_driver_and_the_simulator_do_not_know_of_each_other() {
-    for (own, other) in [("net", "crate::sim"), ("sim", "crate::net")] {
-        let dir = source_dir().join(own);
+fn the_driver_and_the_simulator_do_not_import_each_other() {
+    for (module, other) in [("net", "crate::sim"), ("sim", "crate::net")] {
+        let dir = source_dir().join(module);
         for file in rust_files(&dir) {
             assert!(!code(&file).contains(other), "{} uses {other}", file.display());
         }
@@ -89,7 +89,7 @@ fn the_driver_and_the_simulator_do_not_know_of_each_other() {
 }
 
 #[test]
-fn the_crate_root_is_only_a_door() {
+fn the_crate_root_defines_no_items() {
     let code = code(&source_dir().join("lib.rs"));
     // The README is compiled as a doctest through an item that exists for nothing else.
     let code = code.split("#[cfg(doctest)]").next().unwrap_or_default();
@@ -99,24 +99,24 @@ fn the_crate_root_is_only_a_door() {
 }
 
 #[test]
-fn every_way_to_fail_names_tests_that_exist() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let table = std::fs::read_to_string(here.join("tests/FAILURES.md")).expect("the table is there");
+fn every_failure_mode_cites_existing_tests() {
+    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let table = std::fs::read_to_string(crate_dir.join("tests/FAILURES.md")).expect("the table is there");
     let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
     let rows: Vec<(u32, &str)> = rows.filter_map(|(number, row)| Some((number.parse().ok()?, row))).collect();
     assert!(rows.len() >= 33 && rows.is_sorted(), "rows stay, and are in order");
     for (number, row) in rows {
         let tests = row.split('`').filter_map(|words| words.split_once(".rs::"));
-        let mut named = 0;
+        let mut cited_tests = 0;
         for (file, test) in tests {
-            let text = std::fs::read_to_string(here.join(format!("{file}.rs"))).unwrap_or_default();
+            let text = std::fs::read_to_string(crate_dir.join(format!("{file}.rs"))).unwrap_or_default();
             let (before, _) = text.split_once(&format!("fn {test}()")).unwrap_or_default();
             let mut above =
                 before.trim_end().lines().rev().map(str::trim).take_while(|line| !line.is_empty());
             let is_test = above.any(|line| line.starts_with("#[") && line.contains("test"));
             assert!(is_test, "{number}: there is no test {file}.rs::{test}");
-            named += 1;
+            cited_tests += 1;
         }
-        assert!(named > 0, "{number} names no test");
+        assert!(cited_tests > 0, "{number} names no test");
     }
 }

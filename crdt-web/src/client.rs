@@ -23,15 +23,15 @@ use crdt_sync::proto::{
 use self::checked::merge_item;
 use self::clock::Clock;
 use self::offers::Offers;
-use self::outbox::{Name, Outbox};
+use self::outbox::{ChangeId, Outbox};
 use self::rebuild::Rebuilding;
 pub use self::rebuild::{Rebuild, Refused};
 use crate::key_value::{Change, DamagedStore, Entry, Layout};
 
 /// The preferred size of a message, where the engine can choose it.
-const MESSAGE: usize = 16 << 10;
+const MESSAGE_BYTES: usize = 16 << 10;
 /// The limit, in virtual time, for merging another tab's store.
-const MERGE_LIMIT: Duration = Duration::from_secs(600);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A sans-I/O replica of one document in a browser.
 ///
@@ -44,40 +44,40 @@ pub struct Client<T: Wire> {
     layout: Layout,
     link: Option<PeerId>,
     /// The number of links opened so far, which gives each link a unique id.
-    links: u64,
+    link_count: u64,
     /// How far the engine's monotonic clock is ahead of the browser's, because [`merge`](Client::merge) advances
     /// virtual time.
-    ahead: Duration,
+    time_offset: Duration,
     now: Duration,
     clock: Clock,
     /// A session token that covers all local writes.
-    written: Token,
+    write_token: Token,
     /// The value of `write_token` at the last [`checkpoint`](Client::checkpoint).
     checkpoint: Token,
     /// The end of the outbox at that time.
-    checkpoint_name: Name,
+    checkpoint_id: ChangeId,
     /// Whether to request an immediate commit from the node. Otherwise the node batches the changes into its next
     /// commit.
-    is_urgent: bool,
+    wants_flush: bool,
     outbox: Outbox,
     offers: Offers,
     /// The outbox item that stores the key of this incarnation's updates.
-    marker: Option<(Name, GuestKey)>,
+    key_item: Option<(ChangeId, GuestKey)>,
     /// The change that the last write created, if any.
-    last_change: Option<Name>,
+    last_change: Option<ChangeId>,
     /// The newest change that this incarnation has offered on any link.
-    last_offered: Name,
+    last_offered: ChangeId,
     /// The end of the outbox before the current write, if that write converts strings.
-    before_conversions: Option<Name>,
+    before_conversions: Option<ChangeId>,
     /// Whether the host has sent its `Welcome`, which identifies the user, on this link.
-    is_welcome: bool,
+    has_welcome: bool,
     /// Whether the document has data that no host will receive, and so needs a rebuild.
-    is_spoiled: bool,
+    has_diverged: bool,
     rebuilding: Option<Box<Rebuilding<T>>>,
     /// The rejections from completed rebuilds, until the application takes them.
     rebuilt: Option<Vec<Refused>>,
     /// The end of the outbox at the last rebuild that kept rejected changes for a second validation.
-    reprieved: Name,
+    retried_up_to: ChangeId,
     /// The changes that replace the stored document after a rebuild, until the store has them.
     replacement: Vec<Change>,
     /// The store transaction in flight: whether it has a batch from the engine, and how many changes of `replacement`.
@@ -126,39 +126,39 @@ impl<T: Wire> Client<T> {
     pub fn open(cluster: &str, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<Self, OpenError> {
         let tag = GuestKey(seed).id().as_u128() as u64;
         let outbox = Outbox::load::<T>(&mut store, tag)?;
-        let mut clock = Clock::new(outbox.terms().clock_lead_ms, now);
+        let mut clock = Clock::new(outbox.session().clock_lead_ms, now);
         let now = Now { wall_ms: clock.read(now), ..now };
         let (layout, stored) = Layout::load(store)?;
         let mut engine = Engine::recover(config(cluster), seed, now, &stored)?;
-        engine.use_keys(outbox.terms().is_checked);
-        for (name, item) in outbox.items() {
-            merge_item(&mut engine, (*name, item), now)?;
+        engine.use_keys(outbox.session().is_validated);
+        for (id, item) in outbox.items() {
+            merge_item(&mut engine, (*id, item), now)?;
         }
         let mut offers = Offers::default();
         offers.restart(&outbox);
         Ok(Self {
-            written: engine.token(),
+            write_token: engine.token(),
             checkpoint: engine.token(),
-            checkpoint_name: outbox.end(),
-            is_urgent: false,
+            checkpoint_id: outbox.end(),
+            wants_flush: false,
             engine,
             layout,
             link: None,
-            links: 0,
-            ahead: Duration::ZERO,
+            link_count: 0,
+            time_offset: Duration::ZERO,
             now: now.mono,
             clock,
             outbox,
             offers,
-            marker: None,
+            key_item: None,
             last_change: None,
             last_offered: 0,
             before_conversions: None,
-            is_welcome: false,
-            is_spoiled: false,
+            has_welcome: false,
+            has_diverged: false,
             rebuilding: None,
             rebuilt: None,
-            reprieved: 0,
+            retried_up_to: 0,
             replacement: Vec::new(),
             saving: None,
         })
@@ -172,16 +172,16 @@ impl<T: Wire> Client<T> {
     /// As [`open`](Client::open). The merge may then be partial, so the other store must not be deleted.
     pub fn merge(&mut self, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<(), OpenError> {
         let outbox = Outbox::load::<T>(&mut store, 0)?;
-        if self.outbox.terms().user.is_empty() && self.doc().is_new() {
-            self.outbox.set_terms(outbox.terms().clone());
-            self.engine.use_keys(outbox.terms().is_checked);
-            self.clock = Clock::new(outbox.terms().clock_lead_ms, now);
+        if self.outbox.session().user.is_empty() && self.doc().is_new() {
+            self.outbox.set_session(outbox.session().clone());
+            self.engine.use_keys(outbox.session().is_validated);
+            self.clock = Clock::new(outbox.session().clock_lead_ms, now);
         }
-        let mut now = self.time(now);
+        let mut now = self.engine_time(now);
         let (_, stored) = Layout::load(store)?;
         let mut other = Engine::<T>::recover(self.engine.config().clone(), seed, now, &stored)?;
-        if !outbox.terms().is_checked && !self.engine.covers(&other.token()) {
-            self.set_checked(false);
+        if !outbox.session().is_validated && !self.engine.covers(&other.token()) {
+            self.set_validated(false);
         }
         let link = self.new_link();
         self.engine.set_ahead(true);
@@ -190,9 +190,9 @@ impl<T: Wire> Client<T> {
         other.connected_guest(link, "document", false, now);
         let merged = exchange(&mut self.engine, &mut other, link, &mut now);
         self.engine.disconnected(link, now);
-        self.ahead += now.mono.saturating_sub(self.now);
+        self.time_offset += now.mono.saturating_sub(self.now);
         self.now = now.mono;
-        self.written = self.engine.token();
+        self.write_token = self.engine.token();
         self.merge_outbox(&outbox, now).and(merged)
     }
 
@@ -207,10 +207,10 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// If the update is too large or cannot be encoded. Nothing was written.
     pub fn update<R>(&mut self, now: Now, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<R, UpdateError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let written = self.engine.update(now, edit)?;
-        self.written = written.token;
-        self.note_write();
+        self.write_token = written.token;
+        self.record_write();
         Ok(written.value)
     }
 
@@ -223,10 +223,10 @@ impl<T: Wire> Client<T> {
         now: Now,
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
     ) -> Result<R, TryUpdateError<E>> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let written = self.engine.try_update(now, edit)?;
-        self.written = written.token;
-        self.note_write();
+        self.write_token = written.token;
+        self.record_write();
         Ok(written.value)
     }
 
@@ -235,11 +235,11 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// As [`update`](Client::update).
     pub fn initialize(&mut self, now: Now, content: crdt_core::Delta<T>) -> Result<(), UpdateError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let bytes = if self.doc().is_new() && !content.is_empty() { Some(content.encode()) } else { None };
-        self.written = self.engine.initialize(now, content)?.token;
+        self.write_token = self.engine.initialize(now, content)?.token;
         if let Some(Ok(bytes)) = bytes {
-            self.note_initial(bytes);
+            self.record_initial(bytes);
         }
         Ok(())
     }
@@ -248,23 +248,23 @@ impl<T: Wire> Client<T> {
     pub fn connected(&mut self, node: &str, now: Now) {
         self.disconnected(now);
         let link = self.new_link();
-        let now = self.time(now);
+        let now = self.engine_time(now);
         self.link = Some(link);
-        self.check_rebuild(now);
+        self.expire_rebuild(now);
         self.engine.set_ahead(self.offers.len() > 0);
-        self.is_urgent = true;
-        self.linked_mut().will_ask_to_save();
-        self.linked_mut().connected(link, node, now);
+        self.wants_flush = true;
+        self.link_engine_mut().will_ask_to_save();
+        self.link_engine_mut().connected(link, node, now);
     }
 
     /// Reports that the link is closed.
     pub fn disconnected(&mut self, now: Now) {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         if let Some(link) = self.link.take() {
-            self.linked_mut().disconnected(link, now);
+            self.link_engine_mut().disconnected(link, now);
             self.rebuilding = None;
-            self.is_welcome = false;
-            self.clock.unlink();
+            self.has_welcome = false;
+            self.clock.disconnect();
             self.offers.restart(&self.outbox);
         }
     }
@@ -274,24 +274,24 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// If the message is rejected. The caller must then close the link.
     pub fn receive(&mut self, message: &[u8], now: Now) -> Result<bool, PeerError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let Some(link) = self.link else { return Ok(false) };
-        self.linked_mut().handle_message(link, message, now)?;
-        let is_changed = self.take_events() && self.rebuilding.is_none();
-        self.follow_host(link, now)?;
+        self.link_engine_mut().handle_message(link, message, now)?;
+        let is_changed = self.drain_events() && self.rebuilding.is_none();
+        self.process_responses(link, now)?;
         Ok(is_changed || self.rebuilt.is_some())
     }
 
     /// Returns the next message for the node.
     pub fn next_message(&mut self, now: Now) -> Option<Vec<u8>> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let link = self.link?;
         self.offer(link, now);
-        if self.is_urgent && self.engine.may_write_at(link) == Some(true) {
-            self.is_urgent = false;
-            self.engine.ask_to_save(&self.written, now);
+        if self.wants_flush && self.engine.may_write_at(link) == Some(true) {
+            self.wants_flush = false;
+            self.engine.ask_to_save(&self.write_token, now);
         }
-        self.linked_mut().poll_message(link, MESSAGE, now)
+        self.link_engine_mut().poll_message(link, MESSAGE_BYTES, now)
     }
 
     /// Runs the timers that are due. Returns an error if the link must be closed.
@@ -299,12 +299,12 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// If the node does not respond in time.
     pub fn timeout(&mut self, now: Now) -> Result<(), PeerError> {
-        let now = self.time(now);
-        self.linked_mut().handle_timeout(now);
+        let now = self.engine_time(now);
+        self.link_engine_mut().handle_timeout(now);
         if let Some(link) = self.link {
             self.offer(link, now);
         }
-        match self.linked_mut().poll_refused() {
+        match self.link_engine_mut().poll_refused() {
             Some((link, error)) if Some(link) == self.link => Err(error),
             _ => Ok(()),
         }
@@ -313,8 +313,8 @@ impl<T: Wire> Client<T> {
     /// Returns the time until the next call of [`timeout`](Client::timeout).
     #[must_use]
     pub fn due_in(&self, now: Now) -> Option<Duration> {
-        let due = self.linked().poll_timeout().into_iter().chain(self.offers.due()).min();
-        Some(due?.saturating_sub(now.mono + self.ahead))
+        let due = self.link_engine().poll_timeout().into_iter().chain(self.offers.due()).min();
+        Some(due?.saturating_sub(now.mono + self.time_offset))
     }
 
     /// Returns the next changes for the local store. Write them in one transaction, and report the result with
@@ -328,7 +328,7 @@ impl<T: Wire> Client<T> {
         let has_batch = batch.is_some();
         let replacement_len = changes.len();
         changes.extend(batch.into_iter().flat_map(|batch| self.layout.changes(batch)));
-        self.outbox.save(&mut changes);
+        self.outbox.begin_save(&mut changes);
         if !has_batch && changes.is_empty() {
             return None;
         }
@@ -338,9 +338,9 @@ impl<T: Wire> Client<T> {
 
     /// Reports whether the last transaction committed. The changes of a failed transaction are retried.
     pub fn stored(&mut self, is_stored: bool, now: Now) {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let Some((has_batch, replaced)) = self.saving.take() else { return };
-        self.outbox.saved(is_stored);
+        self.outbox.finish_save(is_stored);
         self.replacement.drain(..if is_stored { replaced } else { 0 });
         match (has_batch, is_stored) {
             (true, true) => self.engine.persisted(now),
@@ -369,7 +369,7 @@ impl<T: Wire> Client<T> {
     /// Returns whether the node accepts changes from this replica. Returns `None` while there is no link.
     #[must_use]
     pub fn may_write(&self) -> Option<bool> {
-        let engine = self.linked();
+        let engine = self.link_engine();
         let link = self.link?;
         Some(engine.may_write_at(link)? || engine.is_checked_at(link))
     }
@@ -380,7 +380,7 @@ impl<T: Wire> Client<T> {
     pub fn unsent(&self) -> Option<u64> {
         let lag = self.lag(self.link?)?;
         let changes = self.offers.len() as u64;
-        Some(changes + if self.are_updates_saved(&self.written) { 0 } else { lag.max(1) })
+        Some(changes + if self.are_updates_saved(&self.write_token) { 0 } else { lag.max(1) })
     }
 
     /// Returns whether the node has received all changes of this replica. The acknowledgement that they are durable can
@@ -392,63 +392,64 @@ impl<T: Wire> Client<T> {
 
     /// Returns the number of updates that the node lacks.
     fn lag(&self, link: PeerId) -> Option<u64> {
-        self.linked().status().peers.iter().find(|peer| peer.peer == link)?.lag_updates
+        self.link_engine().status().peers.iter().find(|peer| peer.peer == link)?.lag_updates
     }
 
     fn are_updates_saved(&self, written: &Token) -> bool {
-        self.outbox.terms().is_checked || self.engine.replicas_covering(written) > 0
+        self.outbox.session().is_validated || self.engine.replicas_covering(written) > 0
     }
 
     /// Returns the engine that uses the link: the new one during a rebuild, and otherwise the main one.
-    fn linked(&self) -> &Engine<T> {
+    fn link_engine(&self) -> &Engine<T> {
         self.rebuilding.as_ref().map_or(&self.engine, |rebuilding| &rebuilding.engine)
     }
 
-    fn linked_mut(&mut self) -> &mut Engine<T> {
+    fn link_engine_mut(&mut self) -> &mut Engine<T> {
         self.rebuilding.as_mut().map_or(&mut self.engine, |rebuilding| &mut rebuilding.engine)
     }
 
     /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved). The next message requests
     /// that the node store them immediately. Without this call, they wait for its next commit.
     pub fn checkpoint(&mut self) {
-        self.is_urgent = true;
-        self.checkpoint = self.written.clone();
-        self.checkpoint_name = self.outbox.end();
+        self.wants_flush = true;
+        self.checkpoint = self.write_token.clone();
+        self.checkpoint_id = self.outbox.end();
     }
 
     /// Returns whether the node has stored all changes before the last [`checkpoint`](Client::checkpoint). Unlike
     /// [`unsent`](Client::unsent), it does not wait for later ones.
     #[must_use]
     pub fn is_checkpoint_saved(&self) -> bool {
-        let has_changes = self.offers.has_open_before(self.checkpoint_name);
+        let has_changes = self.offers.has_pending_before(self.checkpoint_id);
         self.link.is_some() && !has_changes && self.are_updates_saved(&self.checkpoint)
     }
 
     /// Returns whether this replica has all data that the node had at the start of the link.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        let status = self.linked().status();
+        let status = self.link_engine().status();
         let node = status.peers.iter().find(|peer| Some(peer.peer) == self.link);
         !status.partial
             && node.is_some_and(|node| node.state != PeerState::Greeting && node.missing_updates == Some(0))
     }
 
     fn new_link(&mut self) -> PeerId {
-        self.links += 1;
-        PeerId(self.links)
+        self.link_count += 1;
+        PeerId(self.link_count)
     }
 
     /// Converts browser time to engine time. The monotonic part never decreases, even if the browser's clock does.
-    fn time(&mut self, now: Now) -> Now {
-        self.now = self.now.max(now.mono + self.ahead);
+    fn engine_time(&mut self, now: Now) -> Now {
+        self.now = self.now.max(now.mono + self.time_offset);
         Now { mono: self.now, wall_ms: self.clock.read(now) }
     }
 
     /// Drains the engine's events, and records any divergence. Returns whether the document has changed.
-    fn take_events(&mut self) -> bool {
+    fn drain_events(&mut self) -> bool {
         let mut changed = false;
-        while let Some(event) = self.linked_mut().poll_event() {
-            self.is_spoiled |= matches!(event, Event::Diverged { .. }) && self.outbox.terms().is_checked;
+        while let Some(event) = self.link_engine_mut().poll_event() {
+            self.has_diverged |=
+                matches!(event, Event::Diverged { .. }) && self.outbox.session().is_validated;
             changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. } | Event::Lost { .. });
         }
         changed
@@ -457,33 +458,33 @@ impl<T: Wire> Client<T> {
 
 /// Runs the protocol between two engines in virtual time, until `local` has all data of `other`.
 fn exchange<T: Wire>(
-    one: &mut Engine<T>,
+    local: &mut Engine<T>,
     other: &mut Engine<T>,
     link: PeerId,
     now: &mut Now,
 ) -> Result<(), OpenError> {
-    let until = now.mono + MERGE_LIMIT;
-    while now.mono < until {
+    let deadline = now.mono + MERGE_TIMEOUT;
+    while now.mono < deadline {
         let mut is_quiet = true;
-        while let Some(message) = one.poll_message(link, MESSAGE, *now) {
+        while let Some(message) = local.poll_message(link, MESSAGE_BYTES, *now) {
             is_quiet = false;
             other.handle_message(link, &message, *now).map_err(OpenError::Merge)?;
         }
-        while let Some(message) = other.poll_message(link, MESSAGE, *now) {
+        while let Some(message) = other.poll_message(link, MESSAGE_BYTES, *now) {
             is_quiet = false;
-            one.handle_message(link, &message, *now).map_err(OpenError::Merge)?;
+            local.handle_message(link, &message, *now).map_err(OpenError::Merge)?;
         }
         if !is_quiet {
             continue;
         }
-        if one.covers(&other.token()) {
+        if local.covers(&other.token()) {
             return Ok(());
         }
         // Both engines are idle, so skip ahead to the next timer.
-        let due = one.poll_timeout().into_iter().chain(other.poll_timeout()).min();
-        let wait = due.unwrap_or(until).saturating_sub(now.mono).max(Duration::from_millis(1));
+        let due = local.poll_timeout().into_iter().chain(other.poll_timeout()).min();
+        let wait = due.unwrap_or(deadline).saturating_sub(now.mono).max(Duration::from_millis(1));
         *now = Now { mono: now.mono + wait, ..*now };
-        one.handle_timeout(*now);
+        local.handle_timeout(*now);
         other.handle_timeout(*now);
     }
     Err(OpenError::Standstill)

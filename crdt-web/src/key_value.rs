@@ -19,7 +19,7 @@ pub enum Change {
 }
 
 /// The key that stores the generation of the current snapshot.
-const STATE: &str = "state";
+const STATE_KEY: &str = "state";
 
 /// Translates the batches of one engine into changes of a key-value store.
 ///
@@ -34,7 +34,7 @@ const STATE: &str = "state";
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     /// The generation of the newest snapshot, complete or not.
-    number: u64,
+    generation: u64,
     /// The number of chunks written for that snapshot so far.
     pieces: u64,
 }
@@ -44,28 +44,30 @@ impl Layout {
     pub(crate) fn load(entries: Vec<Entry>) -> Result<(Self, Stored), DamagedStore> {
         // Heap sort compiles to less WebAssembly code than `slice::sort`.
         let entries = BinaryHeap::from(entries).into_sorted_vec();
-        let state = entries.iter().find(|(key, _)| key == STATE);
+        let state = entries.iter().find(|(key, _)| key == STATE_KEY);
         let state = state
-            .map(|(key, value)| number(key, std::str::from_utf8(value).unwrap_or_default()))
+            .map(|(key, value)| parse_number(key, std::str::from_utf8(value).unwrap_or_default()))
             .transpose()?;
-        let mut layout = Self { number: state.unwrap_or(0), pieces: 0 };
+        let mut layout = Self { generation: state.unwrap_or(0), pieces: 0 };
         let mut stored = Stored::default();
         for (key, value) in entries {
             let mut parts = key.split('/');
             match (parts.next(), parts.next(), parts.next()) {
-                (Some("piece"), Some(of), Some(_)) => {
-                    let of = number(&key, of)?;
+                (Some("piece"), Some(digits), Some(_)) => {
+                    let generation = parse_number(&key, digits)?;
                     // Count incomplete snapshots too, so that their generation is never reused.
-                    layout.number = layout.number.max(of);
-                    if Some(of) == state {
+                    layout.generation = layout.generation.max(generation);
+                    if Some(generation) == state {
                         stored.state.push(value);
                     }
                 }
                 (Some("record"), Some(index), None) => {
-                    let index = number(&key, index)?;
-                    stored.records.push(record(index, &value).ok_or(DamagedStore { key: key.clone() })?);
+                    let index = parse_number(&key, index)?;
+                    stored
+                        .records
+                        .push(decode_record(index, &value).ok_or(DamagedStore { key: key.clone() })?);
                 }
-                (Some(STATE), None, None) => {}
+                (Some(STATE_KEY), None, None) => {}
                 _ => return Err(DamagedStore { key }),
             }
         }
@@ -76,10 +78,10 @@ impl Layout {
     pub(crate) fn changes(&mut self, batch: Batch) -> Vec<Change> {
         let mut changes = Vec::new();
         if let Some(snapshot) = batch.snapshot {
-            self.save(snapshot, &mut changes);
+            self.save_snapshot(snapshot, &mut changes);
         }
         if let Some(first) = batch.records.first() {
-            changes.push(Change::Remove(record_key(first.index), after("record/")));
+            changes.push(Change::Remove(record_key(first.index), prefix_end("record/")));
         }
         changes.extend(batch.records.iter().map(|record| {
             let mut value = record.number.replica.as_bytes().to_vec();
@@ -93,30 +95,30 @@ impl Layout {
     /// Returns the changes that remove all snapshots and records.
     pub(crate) fn clear(&mut self) -> Vec<Change> {
         *self = Self::default();
-        let all = |prefix: &str| Change::Remove(prefix.to_owned(), after(prefix));
-        vec![all("piece/"), all("record/"), all(STATE)]
+        let remove_prefix = |prefix: &str| Change::Remove(prefix.to_owned(), prefix_end(prefix));
+        vec![remove_prefix("piece/"), remove_prefix("record/"), remove_prefix(STATE_KEY)]
     }
 
-    fn save(&mut self, snapshot: Snapshot, changes: &mut Vec<Change>) {
+    fn save_snapshot(&mut self, snapshot: Snapshot, changes: &mut Vec<Change>) {
         if snapshot.first {
-            self.number += 1;
+            self.generation += 1;
             self.pieces = 0;
         }
         for piece in snapshot.pieces {
-            changes.push(Change::Put(format!("{}{:010}", piece_keys(self.number), self.pieces), piece));
+            changes.push(Change::Put(format!("{}{:010}", piece_prefix(self.generation), self.pieces), piece));
             self.pieces += 1;
         }
         if let Some(keep_from) = snapshot.keep_from {
             // The snapshot is complete. Make it current, and drop older snapshots and the records before `keep_from`.
-            changes.push(Change::Put(STATE.to_owned(), self.number.to_string().into_bytes()));
-            changes.push(Change::Remove("piece/".to_owned(), piece_keys(self.number)));
+            changes.push(Change::Put(STATE_KEY.to_owned(), self.generation.to_string().into_bytes()));
+            changes.push(Change::Remove("piece/".to_owned(), piece_prefix(self.generation)));
             changes.push(Change::Remove("record/".to_owned(), record_key(keep_from)));
         }
     }
 }
 
-fn piece_keys(number: u64) -> String {
-    format!("piece/{number:020}/")
+fn piece_prefix(generation: u64) -> String {
+    format!("piece/{generation:020}/")
 }
 
 fn record_key(index: u64) -> String {
@@ -124,12 +126,12 @@ fn record_key(index: u64) -> String {
 }
 
 /// Returns the first key after all keys with this prefix, which ends with a slash.
-fn after(prefix: &str) -> String {
+fn prefix_end(prefix: &str) -> String {
     // `0` is the next ASCII character after the slash.
     format!("{}0", prefix.trim_end_matches('/'))
 }
 
-fn number(key: &str, digits: &str) -> Result<u64, DamagedStore> {
+fn parse_number(key: &str, digits: &str) -> Result<u64, DamagedStore> {
     digits
         .parse()
         .ok()
@@ -137,7 +139,7 @@ fn number(key: &str, digits: &str) -> Result<u64, DamagedStore> {
         .ok_or_else(|| DamagedStore { key: key.to_owned() })
 }
 
-fn record(index: u64, value: &[u8]) -> Option<Record> {
+fn decode_record(index: u64, value: &[u8]) -> Option<Record> {
     let (replica, rest) = value.split_first_chunk::<16>()?;
     let (seq, bytes) = rest.split_first_chunk::<8>()?;
     let number = Dot::new(ReplicaId::from_bytes(*replica), u64::from_le_bytes(*seq));

@@ -34,7 +34,7 @@ impl<T: Wire> Page<T> {
     /// # Errors
     /// As [`Client::open`].
     pub fn open(cluster: &str, seed: &[u8], store: &Array) -> Result<Self, JsError> {
-        Ok(Self(Client::open(cluster, seed.try_into()?, now(), entries(store)?)?))
+        Ok(Self(Client::open(cluster, seed.try_into()?, now(), parse_entries(store)?)?))
     }
 
     /// Adds the content of another local store.
@@ -42,7 +42,7 @@ impl<T: Wire> Page<T> {
     /// # Errors
     /// As [`Client::merge`].
     pub fn merge(&mut self, seed: &[u8], store: &Array) -> Result<(), JsError> {
-        Ok(self.0.merge(seed.try_into()?, now(), entries(store)?)?)
+        Ok(self.0.merge(seed.try_into()?, now(), parse_entries(store)?)?)
     }
 
     /// Returns the next changes for the local store: `[key, value]` sets a value, and `[from, until]` removes the
@@ -58,8 +58,8 @@ impl<T: Wire> Page<T> {
 
     /// Returns the rejected changes if a rebuild has completed, each as `[reason, note]`.
     pub fn take_rebuilt(&mut self) -> Option<Array> {
-        let refused = self.0.take_rebuilt()?.into_iter();
-        Some(refused.map(|refused| Array::of2(&refused.reason.into(), &refused.note.into())).collect())
+        let rejected = self.0.take_rebuilt()?.into_iter();
+        Some(rejected.map(|refused| Array::of2(&refused.reason.into(), &refused.note.into())).collect())
     }
 
     /// Returns the milliseconds until the next timer.
@@ -69,11 +69,11 @@ impl<T: Wire> Page<T> {
     }
 }
 
-fn entries(store: &Array) -> Result<Vec<Entry>, JsError> {
-    store.iter().map(|pair| entry(&pair)).collect()
+fn parse_entries(store: &Array) -> Result<Vec<Entry>, JsError> {
+    store.iter().map(|pair| parse_entry(&pair)).collect()
 }
 
-fn entry(pair: &JsValue) -> Result<Entry, JsError> {
+fn parse_entry(pair: &JsValue) -> Result<Entry, JsError> {
     let pair = Array::from(pair);
     let key =
         pair.get(0).as_string().ok_or_else(|| JsError::new("a key of the local store is not a string"))?;

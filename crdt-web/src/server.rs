@@ -36,15 +36,15 @@ use serde::Deserialize;
 use tokio::time::{interval, timeout};
 
 /// The timeout for a client's first message.
-const GREETING: Duration = Duration::from_secs(10);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a client to acknowledge a close frame.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest first message in bytes.
 const MAX_GREETING: usize = 16 << 10;
 /// The interval between pings. Browsers respond to them even in background tabs.
-const PING: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// A client that sends nothing for this long is disconnected.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a client's message in bytes. The client's engine splits larger ones.
 const MAX_MESSAGE: usize = 4 << 20;
 /// The size of each socket's read buffer. It is small, because unauthenticated sockets have one too.
@@ -201,8 +201,8 @@ where
     A: FnOnce(String) -> F + Send + 'static,
     F: Future<Output = Result<Admitted<T>, Refusal>> + Send,
 {
-    limited(upgrade).on_upgrade(async move |socket| {
-        attend(socket, |greeting| admit(greeting.token), None).await;
+    with_limits(upgrade).on_upgrade(async move |socket| {
+        serve_socket(socket, |greeting| admit(greeting.token), None).await;
     })
 }
 
@@ -237,21 +237,22 @@ where
     A: Fn(Admission) -> F + Send + Sync + 'static,
     F: Future<Output = Result<Admitted<T>, Refusal>> + Send + 'static,
 {
-    limited(upgrade).on_upgrade(async move |socket| {
+    with_limits(upgrade).on_upgrade(async move |socket| {
         let admit = Arc::new(admit);
-        let first = admit.clone();
-        let further = move |mut greeting: Greeting| -> Opening {
+        let admit_first = admit.clone();
+        let admit_next = move |mut greeting: Greeting| -> PendingLink {
             let admit = admit.clone();
             let document = std::mem::take(&mut greeting.document);
             let after = greeting.after.take();
             let admit =
                 move |Greeting { token, .. }| admit(Admission { document, token, after, is_first: false });
-            Box::pin(admitted(greeting, admit))
+            Box::pin(open_link(greeting, admit))
         };
-        let further = Further { first: document.clone(), admit: Box::new(further) };
-        let first =
-            move |Greeting { token, .. }| first(Admission { document, token, after: None, is_first: true });
-        attend(socket, first, Some(further)).await;
+        let opener = Opener { first: document.clone(), admit: Box::new(admit_next) };
+        let admit_first = move |Greeting { token, .. }| {
+            admit_first(Admission { document, token, after: None, is_first: true })
+        };
+        serve_socket(socket, admit_first, Some(opener)).await;
     })
 }
 
@@ -264,7 +265,7 @@ pub fn refuse(upgrade: WebSocketUpgrade, refusal: Refusal) -> Response {
     upgrade.on_upgrade(async move |socket| close(socket, refusal).await)
 }
 
-fn limited(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
+fn with_limits(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
     upgrade.read_buffer_size(READ_BUFFER).max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE)
 }
 
@@ -295,40 +296,40 @@ struct Link {
 }
 
 /// A link that is being authorised.
-type Opening = Pin<Box<dyn Future<Output = Result<Link, Refusal>> + Send>>;
+type PendingLink = Pin<Box<dyn Future<Output = Result<Link, Refusal>> + Send>>;
 
 /// Authorises and opens additional documents on a socket.
-struct Further {
+struct Opener {
     /// The name of the first document.
     first: String,
-    admit: Box<dyn Fn(Greeting) -> Opening + Send + Sync>,
+    admit: Box<dyn Fn(Greeting) -> PendingLink + Send + Sync>,
 }
 
 /// Serves a socket from the handshake until it closes.
-async fn attend<T, F>(mut socket: WebSocket, admit: impl FnOnce(Greeting) -> F, further: Option<Further>)
+async fn serve_socket<T, F>(mut socket: WebSocket, admit: impl FnOnce(Greeting) -> F, opener: Option<Opener>)
 where
     T: Replicated,
     F: Future<Output = Result<Admitted<T>, Refusal>>,
 {
-    let ended = async {
-        let greeting = greeting(&mut socket).await?;
+    let session = async {
+        let greeting = receive_greeting(&mut socket).await?;
         let has_channels = greeting.channels;
         let deflates = greeting.deflate;
         // Box the future. Otherwise the task would keep its memory for the lifetime of the socket.
-        let link = Box::pin(admitted(greeting, admit)).await?;
-        let ended = match has_channels {
-            true => channels::exchange(link, further, deflates, &mut socket).await,
-            false => exchange(link, &mut socket).await,
+        let link = Box::pin(open_link(greeting, admit)).await?;
+        let close_reason = match has_channels {
+            true => channels::multiplex(link, opener, deflates, &mut socket).await,
+            false => relay(link, &mut socket).await,
         };
-        ended.map_or(Ok(()), Err)
+        close_reason.map_or(Ok(()), Err)
     };
-    if let Err(refusal) = ended.await {
+    if let Err(refusal) = session.await {
         close(socket, refusal).await;
     }
 }
 
 async fn close(mut socket: WebSocket, Refusal { code, reason }: Refusal) {
-    let frame = CloseFrame { code, reason: shortened(&reason) };
+    let frame = CloseFrame { code, reason: truncate_reason(&reason) };
     let closed = async {
         socket.send(Message::Close(Some(frame))).await.ok()?;
         // Drain the socket. Unread data would reset the connection, and the client could lose the close reason.
@@ -336,32 +337,32 @@ async fn close(mut socket: WebSocket, Refusal { code, reason }: Refusal) {
         Some(())
     };
     // Ignore failures, because the client may have disconnected already.
-    let _ = timeout(FAREWELL, closed).await;
+    let _ = timeout(CLOSE_TIMEOUT, closed).await;
 }
 
-async fn greeting(socket: &mut WebSocket) -> Result<Greeting, Refusal> {
-    let first = timeout(GREETING, socket.recv()).await;
+async fn receive_greeting(socket: &mut WebSocket) -> Result<Greeting, Refusal> {
+    let first = timeout(GREETING_TIMEOUT, socket.recv()).await;
     // Use a retryable code, because the network may just be slow. `npm/socket.js` matches this text.
     let first =
         first.map_err(|_| Refusal::new(close_code::AGAIN, "the first message did not arrive in time"))?;
     match &first {
-        Some(Ok(Message::Text(text))) => read_greeting(text.as_bytes()),
-        _ => read_greeting(&[]),
+        Some(Ok(Message::Text(text))) => parse_greeting(text.as_bytes()),
+        _ => parse_greeting(&[]),
     }
 }
 
-fn read_greeting(json: &[u8]) -> Result<Greeting, Refusal> {
+fn parse_greeting(json: &[u8]) -> Result<Greeting, Refusal> {
     let greeting = if json.len() <= MAX_GREETING { serde_json::from_slice(json).ok() } else { None };
     greeting.ok_or_else(|| Refusal::new(4400, "the first message must be a JSON object with a token"))
 }
 
 /// Authorises the client through `admit`, and attaches it to the node.
-async fn admitted<T, F>(greeting: Greeting, admit: impl FnOnce(Greeting) -> F) -> Result<Link, Refusal>
+async fn open_link<T, F>(greeting: Greeting, admit: impl FnOnce(Greeting) -> F) -> Result<Link, Refusal>
 where
     T: Replicated,
     F: Future<Output = Result<Admitted<T>, Refusal>>,
 {
-    let last = greeting.deletions.as_deref().map(read_mark).transpose()?;
+    let last_mark = greeting.deletions.as_deref().map(parse_mark).transpose()?;
     let Admitted { guest: Guest { node, name, may_write, until }, checks, is_named } =
         admit(greeting).await?;
     let pipe = match checks {
@@ -377,16 +378,16 @@ where
     if is_named {
         welcome["user"] = name.as_str().into();
     }
-    if let Some(last) = last {
+    if let Some(last_mark) = last_mark {
         let behind =
             || Refusal::new(close_code::AGAIN, "this server lacks a deletion of the document so far");
-        welcome["deletions"] = write_mark(pipe.resume(last).ok_or_else(behind)?).into();
+        welcome["deletions"] = format_mark(pipe.resume(last_mark).ok_or_else(behind)?).into();
     }
     let until = until.unwrap_or_else(|| Box::pin(pending()));
     Ok(Link { pipe, presence: node.presence(&name), welcome, until })
 }
 
-fn read_mark(digits: &str) -> Result<DeletionMark, Refusal> {
+fn parse_mark(digits: &str) -> Result<DeletionMark, Refusal> {
     if digits.is_empty() {
         return Ok(DeletionMark::default());
     }
@@ -396,30 +397,30 @@ fn read_mark(digits: &str) -> Result<DeletionMark, Refusal> {
     }
 }
 
-fn write_mark(mark: DeletionMark) -> String {
+fn format_mark(mark: DeletionMark) -> String {
     let number = mark.to_bytes().into_iter().fold(0, |number, byte| number << 8 | u128::from(byte));
     format!("{number:024x}")
 }
 
 /// Relays messages for a client without channels until either side closes the link. Returns the close reason, or `None`
 /// if the client has disconnected.
-async fn exchange(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocket) -> Option<Refusal> {
+async fn relay(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocket) -> Option<Refusal> {
     let (mut sender, mut receiver) = socket.split();
     let send = async {
-        let mut pings = interval(PING);
+        let mut pings = interval(PING_INTERVAL);
         let mut message = Message::Text(welcome.to_string().into());
         loop {
             sender.send(message).await.map_err(|_| None)?;
             message = tokio::select! {
-                message = pipe.next() => Message::Binary(message.map_err(ended)?.into()),
+                message = pipe.next() => Message::Binary(message.map_err(to_close_reason)?.into()),
                 _ = pings.tick() => Message::Ping(Bytes::new()),
             };
         }
     };
     let receive = async {
-        while let Ok(Some(Ok(message))) = timeout(SILENCE, receiver.next()).await {
+        while let Ok(Some(Ok(message))) = timeout(IDLE_TIMEOUT, receiver.next()).await {
             match message {
-                Message::Binary(message) => pipe.take(&message).await.map_err(ended)?,
+                Message::Binary(message) => pipe.take(&message).await.map_err(to_close_reason)?,
                 Message::Close(_) => break,
                 _ => {}
             }
@@ -435,7 +436,7 @@ async fn exchange(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocke
 }
 
 /// Maps a pipe error to a close code and reason.
-fn ended(error: PipeError) -> Option<Refusal> {
+fn to_close_reason(error: PipeError) -> Option<Refusal> {
     let code = match &error {
         PipeError::Refused(error) if error.fault() != Fault::Circumstance => 4409,
         PipeError::Refused(_) => close_code::AGAIN,
@@ -446,7 +447,7 @@ fn ended(error: PipeError) -> Option<Refusal> {
 }
 
 /// Truncates `reason` at a character boundary, so that it fits into a close frame.
-fn shortened(reason: &str) -> Utf8Bytes {
+fn truncate_reason(reason: &str) -> Utf8Bytes {
     let fits = |end: &usize| reason.is_char_boundary(*end);
     let end = (0..=reason.len().min(MAX_REASON)).rev().find(fits).unwrap_or(0);
     reason[..end].into()

@@ -175,7 +175,7 @@ fn a_change_counts_as_sent_when_the_server_has_stored_it() {
 }
 
 #[test]
-fn a_reader_sees_everything_and_its_edits_stay_with_it() {
+fn a_read_only_client_receives_everything_and_keeps_its_edits_local() {
     let mut world = World::new();
     let (mut reader, mut writer) = (world.open(Store::default()), world.open(Store::default()));
     world.connect(&mut reader, false);
@@ -260,7 +260,7 @@ fn the_store_always_has_everything_that_was_reported_as_stored() {
 }
 
 #[test]
-fn a_stored_number_without_a_successor_is_damage() {
+fn a_stored_sequence_number_of_u64_max_is_reported_as_damage() {
     let mut world = World::new();
     let mut tab = world.open(Store::default());
     for element in ["one", "two"] {
@@ -270,16 +270,16 @@ fn a_stored_number_without_a_successor_is_damage() {
     let (key, record) = tab.store.0.iter().rfind(|(key, _)| key.starts_with("record/")).unwrap();
     let last_update = (key.clone(), [&record[..16], &[u8::MAX; 8], &record[24..]].concat());
     let last_state = (format!("piece/{}/0", u64::MAX), Vec::new());
-    let refused = [last_update, last_state].map(|(key, value)| {
+    let rejected = [last_update, last_state].map(|(key, value)| {
         let mut store = tab.store.clone();
         store.0.insert(key, value);
         matches!(Client::<Set>::open("shop", [9; 32], world.now, store.entries()), Err(OpenError::Damaged(_)))
     });
-    assert_eq!(refused, [true; 2]);
+    assert_eq!(rejected, [true; 2]);
 }
 
 #[test]
-fn a_damaged_store_is_refused() {
+fn a_damaged_store_is_rejected() {
     let mut world = World::new();
     let mut tab = world.open(Store::default());
     tab.add(world.now, "element");
@@ -297,23 +297,23 @@ fn a_damaged_store_is_refused() {
 #[test]
 fn an_imported_copy_reaches_the_server_and_counts_once() {
     let mut world = World::new();
-    let (mut tab, mut apart) = (world.open(Store::default()), world.open(Store::default()));
+    let (mut tab, mut offline) = (world.open(Store::default()), world.open(Store::default()));
     tab.add(world.now, "removed");
-    apart.client.import(world.now, tab.client.doc().to_delta()).unwrap();
-    apart.client.update(world.now, |set| set.remove("removed")).unwrap();
-    apart.add(world.now, "added");
+    offline.client.import(world.now, tab.client.doc().to_delta()).unwrap();
+    offline.client.update(world.now, |set| set.remove("removed")).unwrap();
+    offline.add(world.now, "added");
     world.connect(&mut tab, true);
     world.run(&mut [&mut tab]);
 
-    tab.client.import(world.now, apart.client.doc().to_delta()).unwrap();
+    tab.client.import(world.now, offline.client.doc().to_delta()).unwrap();
     world.run(&mut [&mut tab]);
     assert_eq!(world.server.doc().iter().collect::<Vec<_>>(), ["added"]);
-    tab.client.import(world.now, apart.client.doc().to_delta()).unwrap();
+    tab.client.import(world.now, offline.client.doc().to_delta()).unwrap();
     assert_eq!((tab.client.unsent(), tab.client.is_stored()), (Some(0), true));
 }
 
 #[test]
-fn a_key_costs_one_message_for_each_tab_and_few_reports() {
+fn a_keystroke_costs_one_message_per_tab_and_few_acks() {
     let mut world = World::new();
     world.server = Engine::recover(Config::new("shop"), [255; 32], world.now, &Stored::default()).unwrap();
     let mut tabs = [world.open(Store::default()), world.open(Store::default())];
@@ -321,16 +321,16 @@ fn a_key_costs_one_message_for_each_tab_and_few_reports() {
         world.connect(tab, true);
         world.run(&mut [tab]);
     }
-    let counted = |server: &Engine<Set>| {
+    let message_counts = |server: &Engine<Set>| {
         let counters = server.status().counters;
         (counters.frames_in + counters.datagrams_in, counters.frames_out + counters.datagrams_out)
     };
-    let before = counted(&world.server);
+    let before = message_counts(&world.server);
     for key in 0..100 {
         tabs[0].add(world.now, &key.to_string());
         world.step(&mut tabs.each_mut());
     }
-    let after = counted(&world.server);
+    let after = message_counts(&world.server);
     let (received, sent) = (after.0 - before.0, after.1 - before.1);
     // Each tab sends one ack per second, and runs anti-entropy about once in these ten seconds.
     assert!(received <= 130 && sent <= 110, "{received} messages received, {sent} sent");

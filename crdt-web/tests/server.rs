@@ -57,7 +57,7 @@ async fn connect(address: SocketAddr, greeting: &str) -> Socket {
 }
 
 /// Waits for the server's close frame, and returns its code and reason.
-async fn closed(socket: &mut Socket) -> (u16, String) {
+async fn wait_for_close(socket: &mut Socket) -> (u16, String) {
     loop {
         if let Message::Close(frame) = timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap() {
             let frame = frame.unwrap();
@@ -67,11 +67,11 @@ async fn closed(socket: &mut Socket) -> (u16, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_and_a_node_exchange_their_edits() {
+async fn a_client_and_a_node_exchange_their_edits() {
     let (node, address) = start().await;
     node.update(|set| set.insert("node".to_owned())).unwrap();
-    let begun = Instant::now();
-    let now = || Now { mono: begun.elapsed(), wall_ms: 1_800_000_000_000 };
+    let started_at = Instant::now();
+    let now = || Now { mono: started_at.elapsed(), wall_ms: 1_800_000_000_000 };
     let mut client = Client::<Set>::open("shop", [1; 32], now(), Vec::new()).unwrap();
     client.update(now(), |set| set.insert("page".to_owned())).unwrap();
 
@@ -79,7 +79,7 @@ async fn a_page_and_a_node_exchange_their_edits() {
     let welcome = socket.next().await.unwrap().unwrap();
     assert_eq!(welcome, Message::Text(r#"{"cluster":"shop","node":"tokyo"}"#.into()));
     client.connected("tokyo", now());
-    while begun.elapsed() < LIMIT && !(client.is_current() && client.unsent() == Some(0)) {
+    while started_at.elapsed() < LIMIT && !(client.is_current() && client.unsent() == Some(0)) {
         while let Some(message) = client.next_message(now()) {
             socket.send(Message::Binary(message.into())).await.unwrap();
         }
@@ -95,11 +95,11 @@ async fn a_page_and_a_node_exchange_their_edits() {
     assert_eq!(node.status().unwrap().engine.guests[0].name, "alice");
 
     node.shutdown().await;
-    assert_eq!(closed(&mut socket).await, (1012, "the node has stopped".to_owned()));
+    assert_eq!(wait_for_close(&mut socket).await, (1012, "the node has stopped".to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_page_learns_the_reason() {
+async fn a_rejected_client_receives_the_reason() {
     let (node, address) = start().await;
     let long = format!(r#"{{"token":"{}"}}"#, "x".repeat(20_000));
     for (greeting, code, reason) in [
@@ -109,7 +109,7 @@ async fn a_refused_page_learns_the_reason() {
         (&long, 4400, "the first message must be a JSON object with a token"),
     ] {
         assert_eq!(
-            closed(&mut connect(address, greeting).await).await,
+            wait_for_close(&mut connect(address, greeting).await).await,
             (code, reason.to_owned()),
             "{greeting:.40}"
         );
@@ -117,7 +117,7 @@ async fn a_refused_page_learns_the_reason() {
     let mut socket = connect(address, r#"{"token":"bob"}"#).await;
     socket.next().await.unwrap().unwrap();
     socket.send(Message::Binary(vec![1, 2, 3].into())).await.unwrap();
-    let (code, reason) = closed(&mut socket).await;
+    let (code, reason) = wait_for_close(&mut socket).await;
     assert!(
         code == 4409 && reason.starts_with("the link was refused: invalid frame from the peer"),
         "{reason}"
@@ -137,12 +137,12 @@ async fn with_channels(address: SocketAddr, token: &str) -> Socket {
 }
 
 /// Sends a control message on channel 0.
-async fn tell(socket: &mut Socket, message: Value) {
+async fn send_control(socket: &mut Socket, message: Value) {
     socket.send(Message::binary([&[2], message.to_string().as_bytes()].concat())).await.unwrap();
 }
 
 /// Returns the next control message on channel 0.
-async fn told(socket: &mut Socket) -> Value {
+async fn receive_control(socket: &mut Socket) -> Value {
     loop {
         if let [2, json @ ..] = &*timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap().into_data() {
             return serde_json::from_slice(json).unwrap();
@@ -151,17 +151,20 @@ async fn told(socket: &mut Socket) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_presence_has_the_name_of_its_guest_and_a_limit() {
+async fn presence_carries_the_authenticated_user_and_has_a_size_limit() {
     let (_node, address) = start().await;
     let (mut alice, mut bob) = (with_channels(address, "alice").await, with_channels(address, "bob").await);
-    tell(&mut bob, json!({ "of a later version": 1 })).await;
-    tell(&mut bob, json!({ "presence": "line 7", "user": "alice" })).await;
-    let other = told(&mut alice).await;
+    send_control(&mut bob, json!({ "of a later version": 1 })).await;
+    send_control(&mut bob, json!({ "presence": "line 7", "user": "alice" })).await;
+    let other = receive_control(&mut alice).await;
     assert_eq!([&other["user"], &other["presence"]], ["bob", "line 7"]);
-    tell(&mut bob, json!({ "presence": "x".repeat(20_000) })).await;
-    assert_eq!(told(&mut bob).await, json!({ "problem": "a presence may have 16384 bytes" }));
+    send_control(&mut bob, json!({ "presence": "x".repeat(20_000) })).await;
+    assert_eq!(receive_control(&mut bob).await, json!({ "problem": "a presence may have 16384 bytes" }));
     drop(bob);
-    assert_eq!(told(&mut alice).await, json!({ "other": other["other"], "user": "bob", "presence": null }));
+    assert_eq!(
+        receive_control(&mut alice).await,
+        json!({ "other": other["other"], "user": "bob", "presence": null })
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,15 +177,15 @@ async fn invalid_messages_end_their_channel_or_their_socket() {
     ] {
         let mut socket = with_channels(address, "bob").await;
         socket.send(Message::binary(message.to_vec())).await.unwrap();
-        assert_eq!(closed(&mut socket).await, (4400, reason.to_owned()));
+        assert_eq!(wait_for_close(&mut socket).await, (4400, reason.to_owned()));
     }
     let mut socket = with_channels(address, "bob").await;
     for _ in 0..5 {
         socket.send(Message::binary(vec![1; 1 << 20])).await.unwrap();
     }
     assert_eq!(
-        told(&mut socket).await,
+        receive_control(&mut socket).await,
         json!({ "close": 4400, "reason": "a message may have 4194304 bytes" })
     );
-    assert_eq!(closed(&mut socket).await.0, 1000);
+    assert_eq!(wait_for_close(&mut socket).await.0, 1000);
 }

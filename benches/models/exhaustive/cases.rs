@@ -69,19 +69,19 @@ const SHORT_LOG: Bounds = Bounds { writes: TWO_PUTS, has_names: false, has_short
 
 /// All searches. The long ones come early, so that the threads end at about the same time.
 pub const CASES: &[Case] = &[
-    documents("small-merge", 2, 1),
-    engines(
+    merge_case("small-merge", 2, 1),
+    protocol_case(
         "small-network",
         Bounds { writes: ONE_WRITER, faults: &[&[Loss, Duplicate], &[Restart]], ..LINE },
     ),
-    engines(
+    protocol_case(
         "small-store",
         Bounds { writes: ONE_WRITER, faults: &[&[FailedBatch], &[Restart]], stores: SLOW_A, ..LINE },
     ),
-    engines("small-transfer", Bounds { faults: &[&[Restart]], ..SHORT_LOG }),
-    engines("small-order", Bounds { faults: &[&[Cut, Restart]], ..TRIANGLE }),
-    engines("small-handoff", Bounds { writes: TWO_ADDS, faults: &[&[Leave]], ..TRIANGLE }),
-    engines(
+    protocol_case("small-transfer", Bounds { faults: &[&[Restart]], ..SHORT_LOG }),
+    protocol_case("small-order", Bounds { faults: &[&[Cut, Restart]], ..TRIANGLE }),
+    protocol_case("small-handoff", Bounds { writes: TWO_ADDS, faults: &[&[Leave]], ..TRIANGLE }),
+    protocol_case(
         "transfer-faults",
         Bounds {
             writes: TWO_PUTS_AND_REMOVAL,
@@ -89,17 +89,17 @@ pub const CASES: &[Case] = &[
             ..SHORT_LOG
         },
     ),
-    engines(
+    protocol_case(
         "three-faults",
         Bounds { faults: &[&[Loss], &[Duplicate], &[Restart]], stores: INSTANT_A, ..TRIANGLE },
     ),
-    engines(
+    protocol_case(
         "three-writers",
         Bounds { writes: THREE_WRITERS, faults: &[&[Loss, Duplicate], &[Restart]], ..TRIANGLE },
     ),
-    documents("merge-four", 4, 0),
-    documents("merge-three", 3, 1),
-    engines(
+    merge_case("merge-four", 4, 0),
+    merge_case("merge-three", 3, 1),
+    protocol_case(
         "timer-restart",
         Bounds {
             writes: ONE_WRITER,
@@ -109,12 +109,12 @@ pub const CASES: &[Case] = &[
             ..LINE
         },
     ),
-    engines("snapshots", Bounds { faults: &[&[FailedBatch], &[Restart]], stores: SLOW_A, ..SHORT_LOG }),
-    engines(
+    protocol_case("snapshots", Bounds { faults: &[&[FailedBatch], &[Restart]], stores: SLOW_A, ..SHORT_LOG }),
+    protocol_case(
         "failed-batch",
         Bounds { writes: ONE_WRITER, faults: &[&[FailedBatch], &[Restart]], stores: SLOW_A, ..TRIANGLE },
     ),
-    engines(
+    protocol_case(
         "transfer-stores",
         Bounds {
             writes: TWO_PUTS_AND_REMOVAL,
@@ -123,7 +123,7 @@ pub const CASES: &[Case] = &[
             ..SHORT_LOG
         },
     ),
-    engines(
+    protocol_case(
         "stores-line",
         Bounds {
             faults: &[&[Loss, Duplicate], &[Restart]],
@@ -132,16 +132,19 @@ pub const CASES: &[Case] = &[
             ..LINE
         },
     ),
-    engines(
+    protocol_case(
         "stores-triangle",
         Bounds { writes: &[(0, Put('x'))], faults: &[&[Restart]], stores: [Store::Instant; 3], ..TRIANGLE },
     ),
-    engines(
+    protocol_case(
         "handoff-faults",
         Bounds { writes: TWO_ADDS, faults: &[&[Leave], &[Duplicate, Cut, Restart]], ..LINE },
     ),
-    engines("handoff-removal", Bounds { writes: TWO_ADDS_AND_REMOVAL, faults: &[&[Leave]], ..TRIANGLE }),
-    engines(
+    protocol_case(
+        "handoff-removal",
+        Bounds { writes: TWO_ADDS_AND_REMOVAL, faults: &[&[Leave]], ..TRIANGLE },
+    ),
+    protocol_case(
         "handoff-twice",
         Bounds {
             writes: &[(0, Add('x')), (2, Add('x'))],
@@ -149,7 +152,7 @@ pub const CASES: &[Case] = &[
             ..LINE
         },
     ),
-    engines(
+    protocol_case(
         "handoff-store",
         Bounds {
             writes: &[(0, Add('x')), (0, Add('x'))],
@@ -158,10 +161,10 @@ pub const CASES: &[Case] = &[
             ..LINE
         },
     ),
-    engines("slow-stores", Bounds { stores: [Store::Slow; 3], has_names: false, ..LINE }),
-    engines("forwarding", Bounds { writes: THREE_WRITERS, has_names: false, ..TRIANGLE }),
-    engines("timer", Bounds { faults: &[&[Loss, Duplicate]], timers: 1, ..TRIANGLE }),
-    engines(
+    protocol_case("slow-stores", Bounds { stores: [Store::Slow; 3], has_names: false, ..LINE }),
+    protocol_case("forwarding", Bounds { writes: THREE_WRITERS, has_names: false, ..TRIANGLE }),
+    protocol_case("timer", Bounds { faults: &[&[Loss, Duplicate]], timers: 1, ..TRIANGLE }),
+    protocol_case(
         "reordering",
         Bounds {
             writes: THREE_WRITERS,
@@ -171,10 +174,10 @@ pub const CASES: &[Case] = &[
     ),
 ];
 
-const fn documents(name: &'static str, writes: u8, extras: u8) -> Case {
+const fn merge_case(name: &'static str, writes: u8, extras: u8) -> Case {
     Case { name, subject: Subject::Merge(merge::Bounds { writes, extras }) }
 }
 
-const fn engines(name: &'static str, bounds: Bounds) -> Case {
+const fn protocol_case(name: &'static str, bounds: Bounds) -> Case {
     Case { name, subject: Subject::Protocol(bounds) }
 }

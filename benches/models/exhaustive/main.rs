@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         cases.push(*case);
     }
     let cases = if cases.is_empty() { CASES } else { &cases };
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let next = AtomicUsize::new(0);
     let states: Option<u64> = std::thread::scope(|scope| {
         let threads = [(); THREADS].map(|()| scope.spawn(|| run_remaining(cases, &next)));
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     println!(
         "no counterexample in {states} states; cases: {}; {:.0} s",
         cases.len(),
-        begun.elapsed().as_secs_f64()
+        started_at.elapsed().as_secs_f64()
     );
     ExitCode::SUCCESS
 }

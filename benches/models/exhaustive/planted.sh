@@ -53,8 +53,8 @@ build
 
 plant 'Protocol: an update counts as a duplicate if a later one of its writer has arrived' \
     small-network 'convergence' crdt-sync/src/proto/machine/input.rs \
-    'if self.state.held().contains(number) {' \
-    'if self.state.held().max(number.replica) >= number.seq {'
+    'if self.state.held().contains(update_id) {' \
+    'if self.state.held().max(update_id.replica) >= update_id.seq {'
 
 plant 'Order: an update is applied although the named ones are missing' \
     small-order 'causal order' crdt-sync/src/proto/machine/order.rs \
@@ -78,7 +78,7 @@ plant 'Handoff: a node still writes under the id that it offers' \
 
 plant 'Merge: an entry is added again although its dot was seen and removed' \
     small-merge 'removed data returns' crdt-core/src/doc/merge.rs \
-    'if !self.index.see(place, seq, seq) {' \
-    'if !self.index.see(place, seq, seq) && self.last_live(place, seq, seq).is_some() {'
+    'if !self.index.mark_seen(position, seq, seq) {' \
+    'if !self.index.mark_seen(position, seq, seq) && self.last_live(position, seq, seq).is_some() {'
 
 printf '\nThe check found all six faults.\n'

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 /// Future events. Those with the same time keep the order in which they were added.
-pub(crate) struct Agenda<E> {
+pub(crate) struct EventQueue<E> {
     events: BTreeMap<(u64, u64), E>,
     added: u64,
 }
 
-impl<E> Agenda<E> {
+impl<E> EventQueue<E> {
     pub(crate) fn new() -> Self {
         Self { events: BTreeMap::new(), added: 0 }
     }

@@ -2,7 +2,7 @@
 //!
 //! All three data types are maps from keys to versions, and a join takes the higher version of each key.
 
-use crate::agenda::Agenda;
+use crate::agenda::EventQueue;
 use crate::setup::{DEADLINE, LATENCY, NODES, Run, SECOND, Update};
 
 #[derive(Clone, Copy)]
@@ -160,7 +160,7 @@ impl<'a> Node<'a> {
 /// Returns the entries that all nodes send until all have the last version of each key.
 pub(crate) fn simulate(baseline: Baseline, run: &Run) -> Result<usize, String> {
     let mut nodes: Vec<Node<'_>> = (0..NODES).map(|index| Node::new(index, run.result.len())).collect();
-    let mut agenda = Agenda::new();
+    let mut agenda = EventQueue::new();
     for update in &run.updates {
         agenda.add(update.at, (update.node, Event::Update(update)));
     }

@@ -7,7 +7,7 @@ use crdt_core::{GCounter, GSet, LwwMap};
 use crdt_sync::proto::{Config, Engine, Now, PeerId};
 
 use crate::Failure;
-use crate::agenda::Agenda;
+use crate::agenda::EventQueue;
 use crate::frames::Traffic;
 use crate::setup::{LATENCY, NODES, Run, SECOND, UPDATES, Update, Workload};
 
@@ -29,7 +29,7 @@ trait Subject: Wire {
     fn write(editor: Self::Editor<'_>, update: &Update);
 
     /// Returns whether the value is the one for these last versions of all keys.
-    fn is(&self, versions: &[u8]) -> bool;
+    fn matches_versions(&self, versions: &[u8]) -> bool;
 }
 
 impl Subject for GSet<u16> {
@@ -37,7 +37,7 @@ impl Subject for GSet<u16> {
         set.insert(update.keys[0]);
     }
 
-    fn is(&self, versions: &[u8]) -> bool {
+    fn matches_versions(&self, versions: &[u8]) -> bool {
         self.sorted().into_iter().copied().eq(0..versions.len() as u16)
     }
 }
@@ -47,7 +47,7 @@ impl Subject for GCounter {
         counter.add(1);
     }
 
-    fn is(&self, versions: &[u8]) -> bool {
+    fn matches_versions(&self, versions: &[u8]) -> bool {
         self.value() == versions.iter().copied().map(u128::from).sum()
     }
 }
@@ -60,7 +60,7 @@ impl Subject for LwwMap<u16, u8> {
         }
     }
 
-    fn is(&self, versions: &[u8]) -> bool {
+    fn matches_versions(&self, versions: &[u8]) -> bool {
         let written = (0..).zip(versions).filter(|(_, version)| **version > 0);
         self.sorted().into_iter().map(|(key, version)| (*key, version)).eq(written)
     }
@@ -74,7 +74,7 @@ enum Event<'a> {
 }
 
 fn drive<T: Subject>(run: &Run, seed: u8) -> Result<Traffic, Failure> {
-    let mut agenda = Agenda::new();
+    let mut agenda = EventQueue::new();
     let mut engines = Vec::new();
     for node in 0..NODES {
         let mut engine =
@@ -110,7 +110,7 @@ fn drive<T: Subject>(run: &Run, seed: u8) -> Result<Traffic, Failure> {
             agenda.add(due, (node, Event::Timer));
         }
     }
-    if !engines.iter().all(|engine| engine.doc().is(&run.result)) {
+    if !engines.iter().all(|engine| engine.doc().matches_versions(&run.result)) {
         return Err("an engine has a wrong value at the end".into());
     }
     if engines.iter().map(|engine| engine.status().counters.sent).sum::<u64>() != traffic.updates {
@@ -129,7 +129,7 @@ fn handle<T: Subject>(
         Event::Update(update) => {
             let written = engine.update(now, |editor| T::write(editor, update))?;
             let id = written.update.ok_or("a write changed nothing")?;
-            traffic.written(id, &engine.delta_of(id).ok_or("the log lacks a new update")?);
+            traffic.record_update(id, &engine.delta_of(id).ok_or("the log lacks a new update")?);
         }
         Event::Timer => engine.handle_timeout(now),
         Event::Frame(from, bytes) => engine.handle_frame(from, &bytes, now)?,

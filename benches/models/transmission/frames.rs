@@ -33,7 +33,7 @@ struct Size {
 
 impl Traffic {
     /// Records the content of a new update.
-    pub(crate) fn written<T: Wire>(&mut self, update: Dot, delta: &Delta<T>) {
+    pub(crate) fn record_update<T: Wire>(&mut self, update: Dot, delta: &Delta<T>) {
         let context = delta.context();
         let runs = context.difference(delta.dead()).runs() + delta.dead().runs();
         let size = Size { entries: delta.entries().len() as u64, runs: runs as u64, dots: context.len() };
@@ -46,68 +46,68 @@ impl Traffic {
     /// Counts a frame or datagram. An unknown kind is an error, so that nothing goes uncounted.
     pub(crate) fn count(&mut self, frame: &[u8]) -> Result<(), Failure> {
         self.bytes += frame.len() as u64;
-        let mut from = Reader::new(frame, &Limits::default());
-        let [first] = from.array()?;
+        let mut reader = Reader::new(frame, &Limits::default());
+        let [first] = reader.array()?;
         if first >= 0x80 {
-            return self.count_updates(u64::from(first - 0x80), from);
+            return self.count_updates(u64::from(first - 0x80), reader);
         }
-        self.control += match from.array()? {
-            [AFTER] => return self.count_after(from),
-            [APPLIED] => runs(&mut from)?,
-            [ASK] => from.number().map(|_| 1)?,
-            [NEWS] => from.number().and_then(|_| from.raw(8)).map(|_| 2)? + runs(&mut from)?,
-            [DIGEST] => from.raw(25).map(|_| 2)?,
+        self.control += match reader.array()? {
+            [AFTER] => return self.count_after(reader),
+            [APPLIED] => read_run_count(&mut reader)?,
+            [ASK] => reader.number().map(|_| 1)?,
+            [NEWS] => reader.number().and_then(|_| reader.raw(8)).map(|_| 2)? + read_run_count(&mut reader)?,
+            [DIGEST] => reader.raw(25).map(|_| 2)?,
             [PRUNE] => {
-                let writers = from.number()?;
-                from.raw(16 * writers as usize)?;
+                let writers = reader.number()?;
+                reader.raw(16 * writers as usize)?;
                 writers
             }
             [kind] => return Err(format!("cannot count a frame of kind {kind}").into()),
         };
-        Ok(from.finish()?)
+        Ok(reader.finish()?)
     }
 
     /// Counts the ids of overtaken updates, and the update frame that follows them.
-    fn count_after(&mut self, mut from: Reader<'_>) -> Result<(), Failure> {
-        for _ in 0..from.number()? {
-            let is_short = from.number()? & 1 == 1;
-            from.raw(if is_short { 2 } else { 16 })?;
+    fn count_after(&mut self, mut reader: Reader<'_>) -> Result<(), Failure> {
+        for _ in 0..reader.number()? {
+            let is_short = reader.number()? & 1 == 1;
+            reader.raw(if is_short { 2 } else { 16 })?;
             self.control += 1;
         }
-        let [first] = from.array()?;
-        let head = first.checked_sub(0x80).ok_or("cannot count a frame with a stem")?;
-        self.count_updates(head.into(), from)
+        let [first] = reader.array()?;
+        let header = first.checked_sub(0x80).ok_or("cannot count a frame with a stem")?;
+        self.count_updates(header.into(), reader)
     }
 
-    fn count_updates(&mut self, mut head: u64, mut from: Reader<'_>) -> Result<(), Failure> {
+    fn count_updates(&mut self, mut header: u64, mut reader: Reader<'_>) -> Result<(), Failure> {
         // Each writer of the frame with the number of its last update.
         let mut writers: Vec<(ReplicaId, u64)> = Vec::new();
         let mut current = 0;
         loop {
-            let mut form = EXPECTED_DOT;
+            let mut format = EXPECTED_DOT;
             let mut step = 0;
-            let mut length = head >> 1;
-            if head & 1 == 1 {
-                current = self.writer(head >> 4, current, &mut writers, &mut from)?;
-                form = head >> 2 & 3;
-                step = from.number()?;
-                if form == OTHER_DOT {
-                    from.number()?;
+            let mut length = header >> 1;
+            if header & 1 == 1 {
+                current = self.writer(header >> 4, current, &mut writers, &mut reader)?;
+                format = header >> 2 & 3;
+                step = reader.number()?;
+                if format == OTHER_DOT {
+                    reader.number()?;
                 }
-                length = if head & 2 == 0 { from.number()? } else { from.len() as u64 };
+                length = if header & 2 == 0 { reader.number()? } else { reader.len() as u64 };
             }
-            from.raw(length as usize)?;
+            reader.raw(length as usize)?;
             let (writer, last) = writers.get_mut(current).ok_or("an update has no writer")?;
             *last = (*last + 1).wrapping_add(step >> 1 ^ (step & 1).wrapping_neg());
             let size = self.sizes.get(&Dot::new(*writer, *last)).ok_or("a frame has an unknown update")?;
             self.updates += 1;
             self.payload += size.entries;
-            self.ids += 1 + if form == EXPECTED_DOT { 0 } else { size.runs };
+            self.ids += 1 + if format == EXPECTED_DOT { 0 } else { size.runs };
             self.single_ids += 1 + size.dots;
-            if from.is_empty() {
+            if reader.is_empty() {
                 return Ok(());
             }
-            head = from.number()?;
+            header = reader.number()?;
         }
     }
 
@@ -117,11 +117,11 @@ impl Traffic {
         name: u64,
         current: usize,
         writers: &mut Vec<(ReplicaId, u64)>,
-        from: &mut Reader<'_>,
+        reader: &mut Reader<'_>,
     ) -> Result<usize, Failure> {
         let prefix = match name {
-            0 => from.raw(16)?,
-            1 => from.raw(2)?,
+            0 => reader.raw(16)?,
+            1 => reader.raw(2)?,
             2 => return Ok(current),
             index => return Ok(index as usize - 3),
         };
@@ -143,13 +143,13 @@ const EXPECTED_DOT: u64 = 2;
 const OTHER_DOT: u64 = 3;
 
 /// Reads a version vector, and returns the number of its runs.
-fn runs(from: &mut Reader<'_>) -> Result<u64, Failure> {
+fn read_run_count(reader: &mut Reader<'_>) -> Result<u64, Failure> {
     let mut all = 0;
-    for _ in 0..from.number()? {
-        from.raw(16)?;
-        let runs = from.number()?;
+    for _ in 0..reader.number()? {
+        reader.raw(16)?;
+        let runs = reader.number()?;
         for _ in 0..2 * runs {
-            from.number()?;
+            reader.number()?;
         }
         all += runs;
     }

@@ -44,14 +44,14 @@ fn main() -> ExitCode {
 }
 
 fn compare(json: Option<&str>) -> Result<(), Failure> {
-    let rivals = reproduce()?;
+    let baseline_rows = reproduce()?;
     println!("\nThis engine: ours = payload + ids + control, in entries. A ratio above 1 is a loss.\n");
     println!(
         "| row | payload | ids | control | ours | bytes | best baseline | ours/best | result | with single dots |"
     );
     println!("|:---|---:|---:|---:|---:|---:|:---|---:|:---|---:|");
     let mut objects = Vec::new();
-    for (row, rivals) in ROWS.iter().zip(rivals) {
+    for (row, rivals) in ROWS.iter().zip(baseline_rows) {
         let ours = measure(row, rivals)?;
         let rivals: Vec<String> =
             BASELINES.iter().zip(rivals).map(|((name, _), it)| format!(r#""{name}": {it:.1}"#)).collect();
@@ -103,7 +103,7 @@ fn reproduce() -> Result<Vec<[f64; 6]>, Failure> {
 }
 
 /// Prints the row of the engines, and returns their entries in the stricter count, which is that of the paper.
-fn measure(row: &Row, rivals: [f64; 6]) -> Result<f64, Failure> {
+fn measure(row: &Row, baseline_entries: [f64; 6]) -> Result<f64, Failure> {
     let mut runs = Vec::new();
     for seed in 0..RUNS {
         runs.push(engines::simulate(row.workload, &Run::new(row, seed.into()), seed)?);
@@ -114,7 +114,8 @@ fn measure(row: &Row, rivals: [f64; 6]) -> Result<f64, Failure> {
     let control = mean(|run| run.control);
     let ours = payload + ids + control;
     let with_single_dots = payload + mean(|run| run.single_ids) + control;
-    let best = rivals.into_iter().zip(BASELINES).rev().min_by(|one, other| one.0.total_cmp(&other.0));
+    let best =
+        baseline_entries.into_iter().zip(BASELINES).rev().min_by(|one, other| one.0.total_cmp(&other.0));
     let (best, (name, _)) = best.expect("there are baselines");
     println!(
         "| {} | {payload:.0} | {ids:.0} | {control:.0} | {ours:.0} | {:.0} | {name} | {:.2} | {} | {:.2} |",

@@ -11,7 +11,7 @@ pub(crate) const LATENCY: u64 = 2_000;
 pub(crate) const DEADLINE: u64 = 200 * SECOND;
 
 const MAP_KEYS: usize = 1_000;
-const OWN_KEYS: usize = MAP_KEYS / NODES + 1;
+const KEYS_PER_NODE: usize = MAP_KEYS / NODES + 1;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Topology {
@@ -141,12 +141,13 @@ fn keys(workload: Workload, node: usize, version: u8, random: &mut Random) -> Ve
         Workload::Set => vec![node * usize::from(UPDATES) + usize::from(version - 1)],
         Workload::Counter => vec![node],
         Workload::Map(percent) => {
-            let mut own: Vec<usize> = (node * OWN_KEYS..MAP_KEYS.min((node + 1) * OWN_KEYS)).collect();
-            for last in 1..own.len() {
-                own.swap(last, random.below(last as u64 + 1) as usize);
+            let mut node_keys: Vec<usize> =
+                (node * KEYS_PER_NODE..MAP_KEYS.min((node + 1) * KEYS_PER_NODE)).collect();
+            for last in 1..node_keys.len() {
+                node_keys.swap(last, random.below(last as u64 + 1) as usize);
             }
-            own.truncate(percent * OWN_KEYS / 100 + 1);
-            own
+            node_keys.truncate(percent * KEYS_PER_NODE / 100 + 1);
+            node_keys
         }
     };
     keys.into_iter().map(|key| key as u16).collect()

@@ -42,7 +42,7 @@ pub(super) struct Traffic {
 #[derive(Clone, Copy)]
 pub(super) enum Action {
     Add(&'static str),
-    TakeOut(&'static str),
+    Decrement(&'static str),
     RemoveLine(&'static str),
     RollOut { percent: u64 },
     SetTheme(&'static str),
@@ -56,7 +56,7 @@ impl Traffic {
         let item = ["book", "pen"][rng.random_range(0..2)];
         let action = match rng.random_range(0..10) {
             0 | 1 => Action::Add(item),
-            2..=4 => Action::TakeOut(item),
+            2..=4 => Action::Decrement(item),
             5 => Action::RemoveLine(item),
             6 => Action::RollOut { percent: rng.random_range(0..=100) },
             7 => Action::SetTheme(["dark", "sepia"][rng.random_range(0..2)]),
@@ -76,7 +76,7 @@ impl Traffic {
         app.balance.add_signed(self.payment);
         match self.action {
             Action::Add(item) => cart::add(&app.cart, item, 1),
-            Action::TakeOut(item) => app.cart.entry(item).sub(1),
+            Action::Decrement(item) => app.cart.entry(item).sub(1),
             Action::RemoveLine(item) => _ = app.cart.remove(item),
             Action::RollOut { percent } => {
                 app.flags.entry("checkout").set(Rollout { percent, for_staff: false })

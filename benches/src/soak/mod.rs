@@ -60,7 +60,7 @@ pub struct Soak {
     model: Model,
     rng: ChaCha8Rng,
     day: u32,
-    starts: u64,
+    pods_started: u64,
 }
 
 impl Soak {
@@ -73,7 +73,8 @@ impl Soak {
             return Err("the retirement of a crashed pod needs at least 3 pods".into());
         }
         let rng = ChaCha8Rng::seed_from_u64(plan.seed);
-        let mut soak = Self { plan, mesh: Mesh::default(), model: Model::default(), rng, day: 0, starts: 0 };
+        let mut soak =
+            Self { plan, mesh: Mesh::default(), model: Model::default(), rng, day: 0, pods_started: 0 };
         for _ in 0..plan.pods {
             soak.start_pod()?;
         }
@@ -99,9 +100,9 @@ impl Soak {
         let clients = if self.day == self.plan.burst_day { 10 * CLIENTS } else { CLIENTS };
         self.serve(&self.mesh.numbers(), clients)?;
         self.expire()?;
-        self.pass_night()?;
+        self.skip_to_next_day()?;
 
-        let state = self.mesh.pods[&self.starts].doc().to_delta();
+        let state = self.mesh.pods[&self.pods_started].doc().to_delta();
         let views = state.entries().iter().filter(|(_, entry)| matches!(entry, AppEntry::Views(_)));
         Ok(Day {
             counter_entries: views.count(),
@@ -113,19 +114,19 @@ impl Soak {
 
     /// Starts a pod, which registers and serves requests as soon as it has the data. Returns the bytes of its join.
     fn start_pod(&mut self) -> Result<usize, Failure> {
-        self.starts += 1;
+        self.pods_started += 1;
         let mut config = Config::new("soak");
-        config.name = format!("web-{:05}-{:08x}", self.starts, self.rng.random::<u32>());
+        config.name = format!("web-{:05}-{:08x}", self.pods_started, self.rng.random::<u32>());
         config.retire_after = Some(rate_limit::RETIRE_AFTER);
         config.reuse_replica_ids = self.plan.reuse_replica_ids;
-        let instance = (config.name.clone(), address(self.starts));
+        let instance = (config.name.clone(), address(self.pods_started));
         let before = self.mesh.bytes;
-        self.mesh.join(self.starts, config, self.rng.random())?;
+        self.mesh.join(self.pods_started, config, self.rng.random())?;
         let join_bytes = self.mesh.bytes - before;
 
-        self.mesh.update(self.starts, |app| registry::register(&app.registry, "web", &instance))?;
+        self.mesh.update(self.pods_started, |app| registry::register(&app.registry, "web", &instance))?;
         self.model.routes.insert(instance.1);
-        self.serve(&[self.starts], 0)?;
+        self.serve(&[self.pods_started], 0)?;
         Ok(join_bytes)
     }
 
@@ -158,18 +159,18 @@ impl Soak {
         self.model.apply(&round);
         // All pods have the same fingerprint afterwards, so checking one is enough.
         self.mesh.converge()?;
-        self.model.check_values(self.mesh.pods[&self.starts].doc())
+        self.model.check_values(self.mesh.pods[&self.pods_started].doc())
     }
 
     /// Removes the counters of earlier minutes, and the instances of former members.
     fn expire(&mut self) -> Result<(), Failure> {
         let minute = self.minute();
-        let pod = &self.mesh.pods[&self.starts];
+        let pod = &self.mesh.pods[&self.pods_started];
         let keys = rate_limit::keys_before(&pod.doc().requests, minute);
         let mut members = vec![pod.config().name.clone()];
         members.extend(pod.members().into_iter().map(|member| member.name));
         self.model.requests.retain(|(counted, _), _| *counted >= minute);
-        self.mesh.update(self.starts, |app| {
+        self.mesh.update(self.pods_started, |app| {
             for key in &keys {
                 app.requests.remove(key);
             }
@@ -178,7 +179,7 @@ impl Soak {
     }
 
     /// Skips to the next day, and leaves time for a stability round.
-    fn pass_night(&mut self) -> Result<(), Failure> {
+    fn skip_to_next_day(&mut self) -> Result<(), Failure> {
         self.idle(2, Duration::from_secs(1))?;
         self.idle(2, (DAY * self.day - self.mesh.now.mono) / 2)?;
         self.idle(6, Duration::from_millis(500))?;

@@ -41,7 +41,7 @@ impl Model {
                     }
                     *self.cart.entry(item).or_default() += 1;
                 }
-                Action::TakeOut(item) => *self.cart.entry(item).or_default() -= 1,
+                Action::Decrement(item) => *self.cart.entry(item).or_default() -= 1,
                 Action::RemoveLine(item) => _ = reset_items.insert(item),
                 Action::RollOut { percent } => self.percent = percent,
                 Action::SetTheme(theme) => self.theme = Some(theme),
@@ -71,9 +71,9 @@ impl Model {
     pub(super) fn check_routes(&self, pod: &Engine<App>) -> Result<(), Failure> {
         let mut members = pod.members();
         members.retain(|member| member.state == MemberState::Here);
-        let is_here =
+        let is_reachable =
             |name: &str| name == pod.config().name || members.iter().any(|member| member.name == name);
-        compare("routes", registry::routes(&pod.doc().registry, is_here).get("web"), Some(&self.routes))
+        compare("routes", registry::routes(&pod.doc().registry, is_reachable).get("web"), Some(&self.routes))
     }
 
     fn count_requests(&mut self, traffic: &Traffic, mut seen: BTreeMap<(u64, String), u128>) {

@@ -3,30 +3,30 @@
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 
-use crate::parse::{Member, Struct, shown};
+use crate::parse::{Member, Struct, display_name};
 use crate::{runs, set_from, undo, wire};
 
 /// Returns the companion types and the implementations.
-pub(crate) fn expand(of: &Struct) -> TokenStream {
+pub(crate) fn expand(input: &Struct) -> TokenStream {
     let parts = [
-        companions(of),
-        default(of),
-        debug(of),
-        debug_editor(of),
-        crdt(of),
-        reset(of),
-        set_from::set_from(of),
-        wire::wire(of),
+        companions(input),
+        impl_std_traits(input),
+        impl_entry_debug(input),
+        impl_editor_debug(input),
+        impl_crdt(input),
+        impl_reset(input),
+        set_from::set_from(input),
+        wire::wire(input),
     ];
     quote!(#(#parts)*)
 }
 
 /// Returns the struct's parameters, and requires that its fields are replicated types.
-fn generics(of: &Struct) -> syn::Generics {
-    let mut generics = of.generics.clone();
-    let krate = &of.krate;
+fn generics(input: &Struct) -> syn::Generics {
+    let mut generics = input.generics.clone();
+    let krate = &input.krate;
     if !generics.params.is_empty() {
-        for Member { ty, .. } in &of.fields {
+        for Member { ty, .. } in &input.fields {
             generics.make_where_clause().predicates.push(syn::parse_quote!(#ty: #krate::view::Crdt));
         }
     }
@@ -34,21 +34,21 @@ fn generics(of: &Struct) -> syn::Generics {
 }
 
 /// Generates the entry, slot, scratch and editor types.
-fn companions(of: &Struct) -> TokenStream {
-    let Struct { name, vis, krate, fields, .. } = of;
-    let generics = generics(of);
+fn companions(input: &Struct) -> TokenStream {
+    let Struct { name, vis, krate, fields, .. } = input;
+    let generics = generics(input);
     let (_, _, bounds) = generics.split_for_impl();
     let params = &generics.params;
     let comma = (!params.is_empty() && !params.trailing_punct()).then(|| quote!(,));
-    let [entry, slot, scratch, editor] = names(of);
+    let [entry, slot, scratch, editor] = companion_names(input);
     let (names, types): (Vec<_>, Vec<_>) = fields.iter().map(|field| (&field.name, &field.ty)).unzip();
     let variants: Vec<_> = fields.iter().map(|field| &field.variant).collect();
-    let docs: Vec<_> = names.iter().map(|field| format!("Of the field `{}`.", shown(field))).collect();
-    let part = |part: TokenStream| -> Vec<TokenStream> {
+    let docs: Vec<_> = names.iter().map(|field| format!("Of the field `{}`.", display_name(field))).collect();
+    let associated_types = |part: TokenStream| -> Vec<TokenStream> {
         types.iter().map(|ty| quote!(<#ty as #krate::view::Crdt>::#part)).collect()
     };
-    let scratch_body = body(of, &part(quote!(Scratch)));
-    let editor_body = body(of, &part(quote!(Editor<'crdt>)));
+    let scratch_body = body(input, &associated_types(quote!(Scratch)));
+    let editor_body = body(input, &associated_types(quote!(Editor<'crdt>)));
     let [entry_doc, slot_doc, scratch_doc, editor_doc] = [
         format!("What travels under one dot of a [`{name}`]."),
         format!("Where a [`{name}`] keeps an entry."),
@@ -81,13 +81,13 @@ fn companions(of: &Struct) -> TokenStream {
 }
 
 /// Returns the fields of a companion type. They have names if the struct's fields have names.
-fn body(of: &Struct, fields: &[TokenStream]) -> TokenStream {
-    let generics = generics(of);
+fn body(input: &Struct, fields: &[TokenStream]) -> TokenStream {
+    let generics = generics(input);
     let bounds = &generics.where_clause;
-    let names = of.fields.iter().map(|field| &field.name);
-    let visible = of.fields.iter().map(|field| &field.vis);
-    let docs = of.fields.iter().map(|field| format!("Of the field `{}`.", shown(&field.name)));
-    if of.is_tuple {
+    let names = input.fields.iter().map(|field| &field.name);
+    let visible = input.fields.iter().map(|field| &field.vis);
+    let docs = input.fields.iter().map(|field| format!("Of the field `{}`.", display_name(&field.name)));
+    if input.is_tuple {
         quote!((#(#[doc = #docs] #visible #fields,)*) #bounds;)
     } else {
         quote!(#bounds { #(#[doc = #docs] #visible #names: #fields,)* })
@@ -95,18 +95,18 @@ fn body(of: &Struct, fields: &[TokenStream]) -> TokenStream {
 }
 
 /// Returns the names of the entry, slot, scratch and editor types.
-pub(crate) fn names(of: &Struct) -> [syn::Ident; 4] {
-    ["Entry", "Slot", "Scratch", "Editor"].map(|part| format_ident!("{}{}", of.name, part))
+pub(crate) fn companion_names(input: &Struct) -> [syn::Ident; 4] {
+    ["Entry", "Slot", "Scratch", "Editor"].map(|part| format_ident!("{}{}", input.name, part))
 }
 
 /// Implements `Default` for the struct and its scratch, `Clone` for its entry, and `Copy` for its slot.
 ///
 /// The standard derives cannot be used, because they would require the same traits of the type parameters.
-fn default(of: &Struct) -> TokenStream {
-    let Struct { name, fields, krate, .. } = of;
-    let generics = generics(of);
+fn impl_std_traits(input: &Struct) -> TokenStream {
+    let Struct { name, fields, krate, .. } = input;
+    let generics = generics(input);
     let (impls, types, bounds) = generics.split_for_impl();
-    let [entry, slot, scratch, _] = names(of);
+    let [entry, slot, scratch, _] = companion_names(input);
     let names: Vec<_> = fields.iter().map(|field| &field.name).collect();
     let variants: Vec<_> = fields.iter().map(|field| &field.variant).collect();
     let tys: Vec<_> = fields.iter().map(|field| &field.ty).collect();
@@ -148,18 +148,18 @@ fn default(of: &Struct) -> TokenStream {
 }
 
 /// Implements `Debug` for the entry if the entries of all fields have it, as in `Shop { sold: … }`.
-fn debug(of: &Struct) -> TokenStream {
-    let Struct { name, fields, krate, .. } = of;
-    let mut generics = generics(of);
+fn impl_entry_debug(input: &Struct) -> TokenStream {
+    let Struct { name, fields, krate, .. } = input;
+    let mut generics = generics(input);
     for Member { ty, .. } in fields {
         // The bound is higher-ranked for the reason that `bounded_generics` explains.
         let bound = syn::parse_quote!(for<'crdt> <#ty as #krate::view::Crdt>::Entry: ::core::fmt::Debug);
         generics.make_where_clause().predicates.push(bound);
     }
     let (impls, types, bounds) = generics.split_for_impl();
-    let [entry, ..] = names(of);
+    let [entry, ..] = companion_names(input);
     let text = name.to_string();
-    let fields_shown = fields.iter().map(|field| shown(&field.name));
+    let fields_shown = fields.iter().map(|field| display_name(&field.name));
     let variants = fields.iter().map(|field| &field.variant);
     quote! {
         #[automatically_derived]
@@ -178,14 +178,14 @@ fn debug(of: &Struct) -> TokenStream {
 
 /// Implements `Debug` for the editor if the editors of all fields have it. It prints the value that the
 /// editor reads.
-fn debug_editor(of: &Struct) -> TokenStream {
-    let fields = &of.fields;
-    let generics = bounded_editors(of, &quote!(::core::fmt::Debug));
+fn impl_editor_debug(input: &Struct) -> TokenStream {
+    let fields = &input.fields;
+    let generics = editor_generics(input, &quote!(::core::fmt::Debug));
     let (impls, types, bounds) = generics.split_for_impl();
-    let [.., editor] = names(of);
+    let [.., editor] = companion_names(input);
     let text = editor.to_string();
     let names = fields.iter().map(|field| &field.name);
-    let names_shown = fields.iter().map(|field| shown(&field.name));
+    let names_shown = fields.iter().map(|field| display_name(&field.name));
     quote! {
         #[automatically_derived]
         impl #impls ::core::fmt::Debug for #editor #types #bounds {
@@ -197,24 +197,24 @@ fn debug_editor(of: &Struct) -> TokenStream {
 }
 
 /// Implements `Crdt`. Every call is forwarded to its field.
-fn crdt(of: &Struct) -> TokenStream {
-    let Struct { name, krate, .. } = of;
-    let generics = generics(of);
+fn impl_crdt(input: &Struct) -> TokenStream {
+    let Struct { name, krate, .. } = input;
+    let generics = generics(input);
     let (impls, types, bounds) = generics.split_for_impl();
     let arguments = generics.params.iter().map(argument);
-    let [entry, slot, scratch, editor] = names(of);
+    let [entry, slot, scratch, editor] = companion_names(input);
     let methods = [
-        storing(of),
-        runs::runs(of),
-        finding(of),
-        asking(of),
-        editing(of),
-        undo::undo(of),
-        crate::vet::vet(of),
-        sharing(of),
+        storage_methods(input),
+        runs::runs(input),
+        lookup_methods(input),
+        query_methods(input),
+        edit_methods(input),
+        undo::undo(input),
+        crate::vet::vet(input),
+        escrow_methods(input),
     ];
-    let (.., calls) = parts(of);
-    let has_required = of.fields.iter().any(|field| field.is_required);
+    let (.., calls) = field_parts(input);
+    let has_required = input.fields.iter().any(|field| field.is_required);
     quote! {
         #[automatically_derived]
         impl #impls #krate::view::Crdt for #name #types #bounds {
@@ -246,9 +246,9 @@ fn argument(param: &syn::GenericParam) -> TokenStream {
 }
 
 /// Returns the name of each field, its variant, and the `Crdt` implementation of its type.
-pub(crate) fn parts(of: &Struct) -> (Vec<&syn::Member>, Vec<&syn::Ident>, Vec<TokenStream>) {
-    let krate = &of.krate;
-    let parts = of
+pub(crate) fn field_parts(input: &Struct) -> (Vec<&syn::Member>, Vec<&syn::Ident>, Vec<TokenStream>) {
+    let krate = &input.krate;
+    let parts = input
         .fields
         .iter()
         .map(|Member { name, variant, ty, .. }| ((name, variant), quote!(<#ty as #krate::view::Crdt>)));
@@ -259,17 +259,17 @@ pub(crate) fn parts(of: &Struct) -> (Vec<&syn::Member>, Vec<&syn::Ident>, Vec<To
 
 /// Returns the names and the `Crdt` implementations of the required fields if `is_required`, and otherwise of the
 /// optional fields.
-pub(crate) fn select(of: &Struct, is_required: bool) -> (Vec<&syn::Member>, Vec<TokenStream>) {
-    let krate = &of.krate;
-    let fields = of.fields.iter().filter(|field| field.is_required == is_required);
+pub(crate) fn select_fields(input: &Struct, is_required: bool) -> (Vec<&syn::Member>, Vec<TokenStream>) {
+    let krate = &input.krate;
+    let fields = input.fields.iter().filter(|field| field.is_required == is_required);
     fields.map(|Member { name, ty, .. }| (name, quote!(<#ty as #krate::view::Crdt>))).unzip()
 }
 
 /// Generates the methods that add and remove entries.
-fn storing(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+fn storage_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn take_in(
             &mut self,
@@ -340,10 +340,10 @@ fn storing(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that find entries by their slots.
-fn finding(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+fn lookup_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn entry_at(
             &self,
@@ -384,11 +384,11 @@ fn finding(of: &Struct) -> TokenStream {
 }
 
 /// Generates the read-only methods.
-fn asking(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, ..] = names(of);
-    let (names, variants, calls) = parts(of);
-    let (required, required_calls) = select(of, true);
+fn query_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
+    let (required, required_calls) = select_fields(input, true);
     quote! {
         fn is_bottom(&self) -> bool {
             true #(&& #calls::is_bottom(&self.#names))*
@@ -417,11 +417,11 @@ fn asking(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods for edits.
-fn editing(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, _, _, editor] = names(of);
-    let (names, variants, calls) = parts(of);
-    let (required, required_calls) = select(of, true);
+fn edit_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, _, _, editor] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
+    let (required, required_calls) = select_fields(input, true);
     quote! {
         fn edit<'crdt>(
             base: ::core::option::Option<&'crdt Self>,
@@ -452,10 +452,10 @@ fn editing(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that transfer escrow rights. They skip fields without rights, because those can be large.
-fn sharing(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+fn escrow_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn rights(
             editor: &Self::Editor<'_>,
@@ -487,12 +487,12 @@ fn sharing(of: &Struct) -> TokenStream {
 }
 
 /// Implements `Reset` if all fields have it. A map can then remove the struct.
-fn reset(of: &Struct) -> TokenStream {
-    let Struct { name, krate, .. } = of;
-    let generics = bounded(of, &quote!(#krate::view::Reset));
+fn impl_reset(input: &Struct) -> TokenStream {
+    let Struct { name, krate, .. } = input;
+    let generics = bounded_generics(input, &quote!(#krate::view::Reset));
     let (impls, types, bounds) = generics.split_for_impl();
-    let (names, _, _) = parts(of);
-    let calls = of.fields.iter().map(|Member { ty, .. }| quote!(<#ty as #krate::view::Reset>));
+    let (names, _, _) = field_parts(input);
+    let calls = input.fields.iter().map(|Member { ty, .. }| quote!(<#ty as #krate::view::Reset>));
     quote! {
         #[automatically_derived]
         impl #impls #krate::view::Reset for #name #types #bounds {
@@ -507,19 +507,19 @@ fn reset(of: &Struct) -> TokenStream {
 ///
 /// The bound is higher-ranked, so a field that lacks the trait disables the implementation instead of causing a compile
 /// error. A struct that cannot be encoded or removed is still a CRDT.
-pub(crate) fn bounded(of: &Struct, capability: &TokenStream) -> syn::Generics {
-    let mut generics = of.generics.clone();
-    for Member { ty, .. } in &of.fields {
+pub(crate) fn bounded_generics(input: &Struct, capability: &TokenStream) -> syn::Generics {
+    let mut generics = input.generics.clone();
+    for Member { ty, .. } in &input.fields {
         generics.make_where_clause().predicates.push(syn::parse_quote!(for<'crdt> #ty: #capability));
     }
     generics
 }
 
 /// Returns the editor's generics, with the trait bound `capability` on the editor of every field.
-pub(crate) fn bounded_editors(of: &Struct, capability: &TokenStream) -> syn::Generics {
-    let krate = &of.krate;
-    let mut generics = generics(of);
-    for Member { ty, .. } in &of.fields {
+pub(crate) fn editor_generics(input: &Struct, capability: &TokenStream) -> syn::Generics {
+    let krate = &input.krate;
+    let mut generics = generics(input);
+    for Member { ty, .. } in &input.fields {
         let bound = syn::parse_quote!(<#ty as #krate::view::Crdt>::Editor<'crdt>: #capability);
         generics.make_where_clause().predicates.push(bound);
     }

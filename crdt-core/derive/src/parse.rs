@@ -45,7 +45,7 @@ pub(crate) struct Tag {
     pub(crate) number: u32,
     span: Span,
     /// Whether the tag is the field's position and not an explicit number.
-    pub(crate) is_place: bool,
+    pub(crate) is_positional: bool,
 }
 
 impl TryFrom<DeriveInput> for Struct {
@@ -57,15 +57,16 @@ impl TryFrom<DeriveInput> for Struct {
         if let Some(lifetime) = generics.lifetimes().next() {
             return Err(Error::new(lifetime.span(), "a replicated type owns its data and borrows nothing"));
         }
-        let krate = krate(&attrs)?;
-        let fields = fields.into_iter().zip(1..).map(|(field, place)| member(field, place, &attrs));
+        let krate = crate_path(&attrs)?;
+        let fields =
+            fields.into_iter().zip(1..).map(|(field, position)| parse_field(field, position, &attrs));
         let mut fields = fields.collect::<Result<Vec<_>, _>>()?;
         check_tags(&fields)?;
-        fields.iter().try_for_each(|field| check_end(&name, &field.ty))?;
+        fields.iter().try_for_each(|field| check_not_recursive(&name, &field.ty))?;
         name_variants(&mut fields);
         if generics.params.is_empty() {
             for field in &mut fields {
-                check_once(&mut field.ty, &krate);
+                wrap_plain_type(&mut field.ty, &krate);
             }
         }
         Ok(Self { name, vis, generics, krate, fields, is_tuple })
@@ -91,17 +92,17 @@ fn fields_of(name: &Ident, data: Data) -> Result<(Punctuated<Field, Token![,]>, 
 }
 
 /// Rejects a struct that contains itself. Without this check, the compiler would suggest a box.
-fn check_end(name: &Ident, ty: &Type) -> Result<(), Error> {
-    let Some(itself) = mention_of(name, ty.to_token_stream()) else { return Ok(()) };
+fn check_not_recursive(name: &Ident, ty: &Type) -> Result<(), Error> {
+    let Some(span) = find_mention(name, ty.to_token_stream()) else { return Ok(()) };
     let message = "a replicated type cannot hold itself, not in a map either: paths would have no end; \
                    keep all of them in one map, and let each name the key of its parent";
-    Err(Error::new(itself, message))
+    Err(Error::new(span, message))
 }
 
 /// Wraps a well-known non-CRDT type, such as `String`, so that the compiler reports the field once instead of once per
 /// generated item. This works because the compiler ignores a type whose const argument has an error. A CRDT that merely
 /// shares such a name resolves to itself.
-fn check_once(ty: &mut Type, krate: &Path) {
+fn wrap_plain_type(ty: &mut Type, krate: &Path) {
     const PLAIN: &str = "bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 isize f32 f64 String Option Box Vec \
                          VecDeque HashMap HashSet BTreeMap BTreeSet";
     let is_plain = match &*ty {
@@ -116,7 +117,7 @@ fn check_once(ty: &mut Type, krate: &Path) {
 }
 
 /// Finds the name in a type. The last part of a path does not count, because it can be another type.
-fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
+fn find_mention(name: &Ident, ty: TokenStream) -> Option<Span> {
     let mut is_path = false;
     ty.into_iter().find_map(|token| match token {
         TokenTree::Ident(ident) => {
@@ -124,7 +125,7 @@ fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
             let is_name = ident == *name || ident == "Self";
             (is_name && !follows_path).then(|| ident.span())
         }
-        TokenTree::Group(group) => mention_of(name, group.stream()),
+        TokenTree::Group(group) => find_mention(name, group.stream()),
         TokenTree::Punct(mark) => {
             is_path = mark.as_char() == ':';
             None
@@ -134,37 +135,37 @@ fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
 }
 
 /// Returns the path of `#[crdt(crate = path)]`, or `::crdt_core`.
-fn krate(attributes: &[Attribute]) -> Result<Path, Error> {
+fn crate_path(attributes: &[Attribute]) -> Result<Path, Error> {
     let mut krate = None;
     each_option(attributes, |option| {
         if !option.path.is_ident("crate") {
             return Err(option.error("a struct takes `crate = path`"));
         }
-        once(&mut krate, option.value()?.call(Path::parse_mod_style)?, &option)
+        set_once(&mut krate, option.value()?.call(Path::parse_mod_style)?, &option)
     })?;
     Ok(krate.unwrap_or_else(|| parse_quote!(::crdt_core)))
 }
 
-fn member(field: Field, place: u32, outer: &[Attribute]) -> Result<Member, Error> {
+fn parse_field(field: Field, position: u32, struct_attrs: &[Attribute]) -> Result<Member, Error> {
     let span = field.ident.as_ref().map_or_else(|| field.ty.span(), Ident::span);
     let name = match field.ident {
         Some(name) => syn::Member::Named(name),
-        None => syn::Member::Unnamed(syn::Index { index: place - 1, span }),
+        None => syn::Member::Unnamed(syn::Index { index: position - 1, span }),
     };
     let mut tag = None;
     let mut required = None;
     each_option(&field.attrs, |option| {
         if option.path.is_ident("required") {
-            return once(&mut required, (), &option);
+            return set_once(&mut required, (), &option);
         }
         if !option.path.is_ident("tag") {
             return Err(option.error("a field takes `tag = number` or `required`"));
         }
-        once(&mut tag, explicit_tag(&option.value()?.parse()?)?, &option)
+        set_once(&mut tag, explicit_tag(&option.value()?.parse()?)?, &option)
     })?;
-    let tag = tag.unwrap_or(Tag { number: place, span, is_place: true });
-    let variant = format_ident!("Field{}", place);
-    let serde_name = serde_name(&shown(&name), &field.attrs, outer);
+    let tag = tag.unwrap_or(Tag { number: position, span, is_positional: true });
+    let variant = format_ident!("Field{}", position);
+    let serde_name = serde_name(&display_name(&name), &field.attrs, struct_attrs);
     Ok(Member {
         name,
         vis: field.vis,
@@ -182,7 +183,7 @@ fn name_variants(fields: &mut [Member]) {
     let mut taken = vec!["Self".to_owned(), "Unknown".to_owned()];
     for field in fields {
         let mut name = match &field.name {
-            syn::Member::Named(_) => type_case(&shown(&field.name)),
+            syn::Member::Named(_) => pascal_case(&display_name(&field.name)),
             syn::Member::Unnamed(_) => field.variant.to_string(),
         };
         while taken.contains(&name) {
@@ -194,7 +195,7 @@ fn name_variants(fields: &mut [Member]) {
 }
 
 /// Converts `last_login` to `LastLogin`. Adds the prefix `Field` if the result is not a valid identifier.
-fn type_case(name: &str) -> String {
+fn pascal_case(name: &str) -> String {
     let words = name.split('_').filter_map(|word| {
         let mut letters = word.chars();
         Some(letters.next()?.to_uppercase().chain(letters).collect::<String>())
@@ -219,7 +220,7 @@ fn explicit_tag(literal: &LitInt) -> Result<Tag, Error> {
     if number == LEDGER_TAG {
         return Err(Error::new(span, "this tag is reserved for the receipts of guests"));
     }
-    Ok(Tag { number, span, is_place: false })
+    Ok(Tag { number, span, is_positional: false })
 }
 
 fn each_option(
@@ -231,30 +232,34 @@ fn each_option(
 }
 
 /// Stores `value` in `slot`, and rejects an option that appears twice.
-fn once<T>(place: &mut Option<T>, value: T, option: &ParseNestedMeta<'_>) -> Result<(), Error> {
-    match place.replace(value) {
+fn set_once<T>(slot: &mut Option<T>, value: T, option: &ParseNestedMeta<'_>) -> Result<(), Error> {
+    match slot.replace(value) {
         None => Ok(()),
         Some(_) => Err(option.error("this is said twice")),
     }
 }
 
 /// Returns the name of a field without a raw prefix.
-pub(crate) fn shown(name: &syn::Member) -> String {
+pub(crate) fn display_name(name: &syn::Member) -> String {
     match name {
         syn::Member::Named(name) => name.unraw().to_string(),
-        syn::Member::Unnamed(place) => place.index.to_string(),
+        syn::Member::Unnamed(position) => position.index.to_string(),
     }
 }
 
 /// Rejects two fields with the same tag.
 fn check_tags(fields: &[Member]) -> Result<(), Error> {
-    for (at, field) in fields.iter().enumerate() {
-        if let Some(other) = fields[..at].iter().find(|other| other.tag.number == field.tag.number) {
+    for (index, field) in fields.iter().enumerate() {
+        if let Some(other) = fields[..index].iter().find(|other| other.tag.number == field.tag.number) {
             // If one tag is a position and the other one is explicit, report the explicit one.
-            let (Member { tag, .. }, taken) =
-                if field.tag.is_place && !other.tag.is_place { (other, field) } else { (field, other) };
-            let why = if taken.tag.is_place { ", by its place" } else { "" };
-            let message = format!("tag {} is already that of `{}`{why}", tag.number, shown(&taken.name));
+            let (Member { tag, .. }, taken) = if field.tag.is_positional && !other.tag.is_positional {
+                (other, field)
+            } else {
+                (field, other)
+            };
+            let why = if taken.tag.is_positional { ", by its place" } else { "" };
+            let message =
+                format!("tag {} is already that of `{}`{why}", tag.number, display_name(&taken.name));
             return Err(Error::new(tag.span, message));
         }
     }

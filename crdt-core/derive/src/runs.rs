@@ -3,19 +3,19 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-use crate::expand::{names, parts};
+use crate::expand::{companion_names, field_parts};
 use crate::parse::Struct;
 
-pub(crate) fn runs(of: &Struct) -> TokenStream {
-    let methods = [running(of), spanning(of)];
+pub(crate) fn runs(input: &Struct) -> TokenStream {
+    let methods = [batch_methods(input), text_run_methods(input)];
     quote!(#(#methods)*)
 }
 
 /// Generates the methods that add, remove and copy several entries.
-fn running(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+fn batch_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
             match (one, other) {
@@ -84,10 +84,10 @@ fn running(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods for entries that represent a run of characters.
-fn spanning(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+fn text_run_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn run_entry(
             &self,

@@ -4,12 +4,12 @@ use syn::punctuated::Punctuated;
 use syn::{Attribute, Expr, ExprLit, Lit, Meta, MetaList, Token};
 
 /// Returns the name under which serde writes a field. The field's `rename` overrides the struct's `rename_all`.
-pub(crate) fn serde_name(name: &str, own: &[Attribute], outer: &[Attribute]) -> String {
-    if let Some(name) = option(own, "rename") {
+pub(crate) fn serde_name(name: &str, field_attrs: &[Attribute], struct_attrs: &[Attribute]) -> String {
+    if let Some(name) = serde_option(field_attrs, "rename") {
         return name;
     }
 
-    match option(outer, "rename_all").as_deref() {
+    match serde_option(struct_attrs, "rename_all").as_deref() {
         Some("UPPERCASE" | "SCREAMING_SNAKE_CASE") => name.to_ascii_uppercase(),
         Some("kebab-case") => name.replace('_', "-"),
         Some("SCREAMING-KEBAB-CASE") => name.to_ascii_uppercase().replace('_', "-"),
@@ -34,19 +34,21 @@ fn capitalized(word: &str) -> String {
 }
 
 /// Returns the text of `#[serde(key = "…")]` or `#[serde(key(serialize = "…"))]`. Serde reports malformed attributes.
-fn option(attributes: &[Attribute], key: &str) -> Option<String> {
-    let of_serde = attributes.iter().filter(|attribute| attribute.path().is_ident("serde"));
-    of_serde.filter_map(|attribute| attribute.meta.require_list().ok()).find_map(|list| text_in(list, key))
+fn serde_option(attributes: &[Attribute], key: &str) -> Option<String> {
+    let serde_attrs = attributes.iter().filter(|attribute| attribute.path().is_ident("serde"));
+    serde_attrs
+        .filter_map(|attribute| attribute.meta.require_list().ok())
+        .find_map(|list| string_value(list, key))
 }
 
-fn text_in(list: &MetaList, key: &str) -> Option<String> {
+fn string_value(list: &MetaList, key: &str) -> Option<String> {
     let options = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
     match options.into_iter().find(|option| option.path().is_ident(key))? {
         Meta::NameValue(pair) => match pair.value {
             Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) => Some(text.value()),
             _ => None,
         },
-        Meta::List(list) => text_in(&list, "serialize"),
+        Meta::List(list) => string_value(&list, "serialize"),
         Meta::Path(_) => None,
     }
 }

@@ -3,20 +3,20 @@
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 
-use crate::expand::{bounded_editors, names, parts};
-use crate::parse::{Struct, shown};
+use crate::expand::{companion_names, editor_generics, field_parts};
+use crate::parse::{Struct, display_name};
 
 /// Implements `SetFrom` for the editor if the editors of all fields have it.
-pub(crate) fn set_from(of: &Struct) -> TokenStream {
-    let Struct { krate, is_tuple, .. } = of;
-    let generics = bounded_editors(of, &quote!(#krate::json::SetFrom));
+pub(crate) fn set_from(input: &Struct) -> TokenStream {
+    let Struct { krate, is_tuple, .. } = input;
+    let generics = editor_generics(input, &quote!(#krate::json::SetFrom));
     let (impls, types, bounds) = generics.split_for_impl();
-    let [.., editor] = names(of);
-    let (fields, ..) = parts(of);
-    let texts: Vec<_> = fields.iter().map(|field| shown(field)).collect();
-    let aliases = of.fields.iter().map(|field| &field.serde_name);
+    let [.., editor] = companion_names(input);
+    let (fields, ..) = field_parts(input);
+    let texts: Vec<_> = fields.iter().map(|field| display_name(field)).collect();
+    let aliases = input.fields.iter().map(|field| &field.serde_name);
     let both = quote!([[#(#texts),*], [#(#aliases),*]]);
-    let types_of_fields: Vec<_> = of.fields.iter().map(|field| &field.ty).collect();
+    let types_of_fields: Vec<_> = input.fields.iter().map(|field| &field.ty).collect();
     let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
     let value = quote!(#krate::json::Value);
     let error = quote!(#krate::json::Error);

@@ -3,19 +3,19 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-use crate::expand::{names, parts, select};
+use crate::expand::{companion_names, field_parts, select_fields};
 use crate::parse::Struct;
 
 /// Generates the methods that undo a change.
 ///
 /// If the change created the struct and other replicas have written to it since, the undo keeps the required fields.
 /// Removing them would hide the struct, including those writes.
-pub(crate) fn undo(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, ..] = names(of);
-    let (names, variants, calls) = parts(of);
-    let (required, required_calls) = select(of, true);
-    let (others, other_calls) = select(of, false);
+pub(crate) fn undo(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
+    let (required, required_calls) = select_fields(input, true);
+    let (others, other_calls) = select_fields(input, false);
     let take_back_required = (!required.is_empty()).then(|| {
         quote! {
             let change = change.__keeping_firsts(false #(|| !#other_calls::reads_empty(&editor.#others))*);
@@ -24,7 +24,7 @@ pub(crate) fn undo(of: &Struct) -> TokenStream {
     });
     let is_new =
         quote!(.__or_first(view.is_none_or(|view| true #(&& #other_calls::is_empty(&view.#others))*)));
-    let firsts = of.fields.iter().map(|field| field.is_required.then_some(&is_new));
+    let firsts = input.fields.iter().map(|field| field.is_required.then_some(&is_new));
     quote! {
         fn take_back(editor: &Self::Editor<'_>, change: &#krate::view::Change<'_, Self>) {
             #(#other_calls::take_back(&editor.#others, &change.part(|of| ::core::option::Option::Some(&of.#others)));)*

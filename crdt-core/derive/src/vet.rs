@@ -3,13 +3,13 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-use crate::expand::{names, parts};
+use crate::expand::{companion_names, field_parts};
 use crate::parse::Struct;
 
-pub(crate) fn vet(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, ..] = names(of);
-    let (names, variants, calls) = parts(of);
+pub(crate) fn vet(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
     quote! {
         fn vet(
             view: ::core::option::Option<&Self>,

@@ -3,8 +3,8 @@
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{ToTokens, quote};
 
-use crate::expand::{bounded, names, parts};
-use crate::parse::{Member, Struct, shown};
+use crate::expand::{bounded_generics, companion_names, field_parts};
+use crate::parse::{Member, Struct, display_name};
 
 /// Generates `Wire`. An entry is the tag of its field, then the length of its content unless the length is
 /// known, then the content.
@@ -12,14 +12,21 @@ use crate::parse::{Member, Struct, shown};
 /// Generates nothing for a struct with borrowed values, such as `&'static str`, because they cannot be
 /// decoded. A bound that fails because of a lifetime is a compile error. A bound that fails because of a
 /// trait only disables the implementation.
-pub(crate) fn wire(of: &Struct) -> TokenStream {
-    let Struct { name, fields, krate, .. } = of;
-    if fields.iter().any(|field| borrows(field.ty.to_token_stream())) {
+pub(crate) fn wire(input: &Struct) -> TokenStream {
+    let Struct { name, fields, krate, .. } = input;
+    if fields.iter().any(|field| contains_reference(field.ty.to_token_stream())) {
         return TokenStream::new();
     }
-    let generics = bounded(of, &quote!(#krate::codec::Wire));
+    let generics = bounded_generics(input, &quote!(#krate::codec::Wire));
     let (impls, types, bounds) = generics.split_for_impl();
-    let methods = [shape(of), writing(of), reading(of), passing(of), routing(of), texts(of)];
+    let methods = [
+        shape(input),
+        encode_methods(input),
+        decode_methods(input),
+        skip_methods(input),
+        tree_methods(input),
+        text_methods(input),
+    ];
     quote! {
         #krate::__if_codec! {
             #[automatically_derived]
@@ -31,19 +38,19 @@ pub(crate) fn wire(of: &Struct) -> TokenStream {
 }
 
 /// Returns the tag of each field, and the `Wire` implementation of its type.
-fn tags(of: &Struct) -> (Vec<u32>, Vec<TokenStream>) {
-    let krate = &of.krate;
-    let fields = of.fields.iter();
+fn tags(input: &Struct) -> (Vec<u32>, Vec<TokenStream>) {
+    let krate = &input.krate;
+    let fields = input.fields.iter();
     fields.map(|Member { tag, ty, .. }| (tag.number, quote!(<#ty as #krate::codec::Wire>))).unzip()
 }
 
 /// Generates the method that lists the fields.
-fn shape(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let (tags, calls) = tags(of);
-    let are_places = of.fields.iter().map(|field| field.tag.is_place);
-    let names = of.fields.iter().map(|field| shown(&field.name));
-    let required = of.fields.iter().filter(|field| field.is_required).map(|field| field.tag.number);
+fn shape(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let (tags, calls) = tags(input);
+    let are_places = input.fields.iter().map(|field| field.tag.is_positional);
+    let names = input.fields.iter().map(|field| display_name(&field.name));
+    let required = input.fields.iter().filter(|field| field.is_required).map(|field| field.tag.number);
     quote! {
         fn shape() -> #krate::codec::Shape {
             #krate::codec::Shape::of_fields(&[#((#tags, #are_places, #names, #calls::shape())),*])
@@ -53,11 +60,11 @@ fn shape(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that write entries and that group them.
-fn writing(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, _) = parts(of);
-    let (tags, calls) = tags(of);
+fn encode_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, _) = field_parts(input);
+    let (tags, calls) = tags(input);
     quote! {
         const ENDS_WITH_FIELD: bool = true;
         const IS_STRUCT: bool = true;
@@ -103,10 +110,10 @@ fn writing(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that read entries.
-fn reading(of: &Struct) -> TokenStream {
+fn decode_methods(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let [entry, slot, ..] = names(of);
-    let (names, variants, _) = parts(of);
+    let [entry, slot, ..] = companion_names(of);
+    let (names, variants, _) = field_parts(of);
     let (tags, calls) = tags(of);
     quote! {
         fn decode_entry(
@@ -154,11 +161,11 @@ fn reading(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that skip entries which this build cannot read.
-fn passing(of: &Struct) -> TokenStream {
+fn skip_methods(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let (names, _, _) = parts(of);
+    let (names, _, _) = field_parts(of);
     let (tags, calls) = tags(of);
-    let shown = of.fields.iter().map(|field| shown(&field.name));
+    let shown = of.fields.iter().map(|field| display_name(&field.name));
     quote! {
         fn trace(
             input: &mut #krate::codec::Reader<'_>,
@@ -193,11 +200,11 @@ fn passing(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that write and read an entry as a part of a tree.
-fn routing(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [entry, ..] = names(of);
-    let (_, variants, _) = parts(of);
-    let (tags, calls) = tags(of);
+fn tree_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, ..] = companion_names(input);
+    let (_, variants, _) = field_parts(input);
+    let (tags, calls) = tags(input);
     quote! {
         fn encode_part(
             entry: &Self::Entry,
@@ -221,11 +228,11 @@ fn routing(of: &Struct) -> TokenStream {
 }
 
 /// Generates the methods that encode and decode texts separately from other entries.
-fn texts(of: &Struct) -> TokenStream {
-    let krate = &of.krate;
-    let [_, slot, ..] = names(of);
-    let (names, variants, _) = parts(of);
-    let (tags, calls) = tags(of);
+fn text_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [_, slot, ..] = companion_names(input);
+    let (names, variants, _) = field_parts(input);
+    let (tags, calls) = tags(input);
     quote! {
         const HAS_TEXTS: bool = false #(|| #calls::HAS_TEXTS)*;
 
@@ -263,10 +270,10 @@ fn texts(of: &Struct) -> TokenStream {
 }
 
 /// Returns whether a type mentions a reference.
-fn borrows(ty: TokenStream) -> bool {
+fn contains_reference(ty: TokenStream) -> bool {
     ty.into_iter().any(|token| match token {
         TokenTree::Punct(mark) => mark.as_char() == '&',
-        TokenTree::Group(group) => borrows(group.stream()),
+        TokenTree::Group(group) => contains_reference(group.stream()),
         TokenTree::Ident(_) | TokenTree::Literal(_) => false,
     })
 }

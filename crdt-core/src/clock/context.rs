@@ -292,7 +292,7 @@ impl CausalContext {
         if self.loose[start..].is_sorted_by(|(id, _), (next_id, _)| id < next_id) {
             return;
         }
-        let sets = self.loose.many();
+        let sets = self.loose.vec_mut();
         // A context that grows by one replica at a time would sort all sets for each one.
         if let [_, (id, _)] = sets[start..]
             && let Err(index) = find(&sets[..=start], id)

@@ -115,10 +115,10 @@ impl Intervals {
             self.head.1 = last;
             return true;
         }
-        self.insert_anywhere(first, last)
+        self.insert_slow(first, last)
     }
 
-    fn insert_anywhere(&mut self, first: u64, last: u64) -> bool {
+    fn insert_slow(&mut self, first: u64, last: u64) -> bool {
         let first = first.max(1);
         if first > last || self.covers(first, last) {
             return false;
@@ -139,7 +139,7 @@ impl Intervals {
             self.rest.get_or_insert_default().insert(self.head.0, self.head.1);
             self.head = (first, last);
         } else {
-            let last = self.absorb(self.head.1.max(last));
+            let last = self.coalesce_head(self.head.1.max(last));
             self.head = (self.head.0.min(first), last);
         }
     }
@@ -163,7 +163,7 @@ impl Intervals {
     }
 
     /// Removes the later runs that overlap or adjoin a first run ending at `last`. Returns the end of the merged run.
-    fn absorb(&mut self, mut last: u64) -> u64 {
+    fn coalesce_head(&mut self, mut last: u64) -> u64 {
         let Some(rest) = &mut self.rest else { return last };
         while let Some(run) = rest.first_entry()
             && *run.key() <= last.saturating_add(1)
@@ -193,20 +193,21 @@ impl Intervals {
     /// Returns the numbers of `self` that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        let mut left = Ascending::expecting(self.runs());
+        let mut remaining = IntervalsBuilder::with_capacity(self.runs());
         // `other` has no number between the current run and this bound, so runs up to it need no lookup.
-        let mut free_until = 0;
+        let mut disjoint_until = 0;
         for (first, last) in self.iter() {
-            if last <= free_until {
-                left.push(first, last);
+            if last <= disjoint_until {
+                remaining.push(first, last);
                 continue;
             }
-            other.for_each_gap(first, last, |from, to| left.push(from, to));
+            other.for_each_gap(first, last, |from, to| remaining.push(from, to));
             if self.runs() > other.runs() {
-                free_until = other.overlapping(last, u64::MAX).next().map_or(u64::MAX, |(from, _)| from - 1);
+                disjoint_until =
+                    other.overlapping(last, u64::MAX).next().map_or(u64::MAX, |(from, _)| from - 1);
             }
         }
-        left.finish()
+        remaining.finish()
     }
 
     /// Returns the numbers that are in both sets.
@@ -291,8 +292,8 @@ impl Intervals {
 impl fmt::Debug for Intervals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
-        for (at, (first, last)) in self.iter().enumerate() {
-            let comma = if at == 0 { "" } else { "," };
+        for (index, (first, last)) in self.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             if first == last {
                 write!(f, "{comma}{first}")?;
             } else {
@@ -305,20 +306,23 @@ impl fmt::Debug for Intervals {
 
 /// Builds a set from ascending, non-adjacent runs, without a tree lookup for each run.
 #[derive(Default)]
-pub(crate) struct Ascending {
+pub(crate) struct IntervalsBuilder {
     /// The first `DIRECT_RUNS` runs. For this few, buffering would cost more than it saves.
     set: Intervals,
     /// The remaining runs, which `finish` loads into the tree in bulk.
-    later: Vec<(u64, u64)>,
+    buffered: Vec<(u64, u64)>,
 }
 
-impl Ascending {
+impl IntervalsBuilder {
     const DIRECT_RUNS: usize = 12;
 
     /// Reserves memory for this many runs, because a growing list would allocate up to four times as much.
     #[inline]
-    pub(crate) fn expecting(runs: usize) -> Self {
-        Self { set: Intervals::default(), later: Vec::with_capacity(runs.saturating_sub(Self::DIRECT_RUNS)) }
+    pub(crate) fn with_capacity(runs: usize) -> Self {
+        Self {
+            set: Intervals::default(),
+            buffered: Vec::with_capacity(runs.saturating_sub(Self::DIRECT_RUNS)),
+        }
     }
 
     #[inline]
@@ -326,14 +330,14 @@ impl Ascending {
         match self.set.runs() {
             0 => self.set.head = (first, last),
             1..Self::DIRECT_RUNS => _ = self.set.rest.get_or_insert_default().insert(first, last),
-            _ => self.later.push((first, last)),
+            _ => self.buffered.push((first, last)),
         }
     }
 
     #[inline]
     pub(crate) fn finish(mut self) -> Intervals {
-        if !self.later.is_empty() {
-            let mut rest = sort::map_of(self.later.into_iter());
+        if !self.buffered.is_empty() {
+            let mut rest = sort::collect_map(self.buffered.into_iter());
             rest.extend(self.set.rest());
             self.set.rest = Some(Box::new(rest));
         }

@@ -13,9 +13,9 @@ pub use context::CausalContext;
 #[cfg(feature = "std")]
 pub use hlc::SystemClock;
 pub use hlc::{Clock, Hlc, Stamp};
-#[cfg(feature = "codec")]
-pub(crate) use intervals::Ascending;
 pub use intervals::Intervals;
+#[cfg(feature = "codec")]
+pub(crate) use intervals::IntervalsBuilder;
 #[expect(deprecated, reason = "programs of the first release can use these types")]
 pub use vector::{Causality, VersionVector};
 

@@ -26,12 +26,12 @@ pub(super) struct Packed {
     ids: Box<[ReplicaId]>,
     /// For each id, the index of its set in `sets`. Equal sets are interned, because many replicas have the same write
     /// count.
-    kinds: Box<[u32]>,
+    set_indices: Box<[u32]>,
     sets: Box<[Intervals]>,
     pub(super) dots: u128,
     pub(super) runs: usize,
     /// The part from which this one was derived. This part includes all dots of its parent.
-    before: Weak<Packed>,
+    parent: Weak<Packed>,
     /// The indices of the ids that have more dots than in `parent`.
     grown: Box<[u32]>,
 }
@@ -56,48 +56,49 @@ pub(super) struct Sets<'a> {
 
 impl Packed {
     /// Packs the sets of `parent` and `added`. If a replica is in both, its set in `added` wins.
-    pub(super) fn new(before: Option<&Arc<Self>>, more: &[Set]) -> Self {
-        let all = Sets::new(more, before.map(Arc::as_ref));
+    pub(super) fn new(parent: Option<&Arc<Self>>, added: &[Set]) -> Self {
+        let all = Sets::new(added, parent.map(Arc::as_ref));
         let len = all.len();
         let mut ids = Vec::with_capacity(len);
-        let mut kinds = Vec::with_capacity(len);
+        let mut set_indices = Vec::with_capacity(len);
         let mut sets = Vec::<Intervals>::new();
         let mut grown = Vec::new();
-        let mut known = HashTable::<u32>::new();
+        let mut interned = HashTable::<u32>::new();
         let mut recent = [0u32; 256];
         let hasher = RandomState::default();
         let mut dots = 0;
         let mut runs = 0;
-        let mut more = more.iter().peekable();
-        for (place, (id, seen)) in (0u32..).zip(all) {
+        let mut added = added.iter().peekable();
+        for (index, (id, seen)) in (0u32..).zip(all) {
             // Most sets are one short run that starts at 1. A cache keyed by the end of that run avoids hashing them.
             let cached = &mut recent[seen.prefix() as usize % recent.len()];
             if sets.get(*cached as usize) != Some(seen) {
                 let hash = hasher.hash_one(seen);
                 *cached =
-                    known.find(hash, |kind| sets[*kind as usize] == *seen).copied().unwrap_or_else(|| {
-                        let kind = sets.len() as u32;
+                    interned.find(hash, |slot| sets[*slot as usize] == *seen).copied().unwrap_or_else(|| {
+                        let set_index = sets.len() as u32;
                         sets.push(seen.clone());
-                        known.insert_unique(hash, kind, |kind| hasher.hash_one(&sets[*kind as usize]));
-                        kind
+                        interned
+                            .insert_unique(hash, set_index, |kind| hasher.hash_one(&sets[*kind as usize]));
+                        set_index
                     });
             }
             ids.push(id);
-            kinds.push(*cached);
+            set_indices.push(*cached);
             dots += u128::from(seen.len());
             runs += seen.runs();
-            if before.is_some() && more.next_if(|(other, _)| *other == id).is_some() {
-                grown.push(place);
+            if parent.is_some() && added.next_if(|(other, _)| *other == id).is_some() {
+                grown.push(index);
             }
         }
-        let before = before.map_or_else(Weak::new, Arc::downgrade);
+        let parent = parent.map_or_else(Weak::new, Arc::downgrade);
         Self {
             ids: ids.into(),
-            kinds: kinds.into(),
+            set_indices: set_indices.into(),
             sets: sets.into(),
             dots,
             runs,
-            before,
+            parent,
             grown: grown.into(),
         }
     }
@@ -107,28 +108,28 @@ impl Packed {
     }
 
     pub(super) fn get(&self, id: ReplicaId) -> Option<&Intervals> {
-        let place = self.ids.binary_search_by_key(&id.as_u128(), |id| id.as_u128()).ok()?;
-        Some(self.at(place).1)
+        let index = self.ids.binary_search_by_key(&id.as_u128(), |id| id.as_u128()).ok()?;
+        Some(self.entry_at(index).1)
     }
 
     /// Returns whether this part is `other`, or was derived directly from it.
     pub(super) fn includes(&self, other: &Self) -> bool {
-        core::ptr::eq(self, other) || core::ptr::eq(self.before.as_ptr(), other)
+        core::ptr::eq(self, other) || core::ptr::eq(self.parent.as_ptr(), other)
     }
 
     /// Returns the sets that have more dots than in the parent part.
     pub(super) fn grown(&self) -> impl Iterator<Item = (ReplicaId, &Intervals)> {
-        self.grown.iter().map(|place| self.at(*place as usize))
+        self.grown.iter().map(|index| self.entry_at(*index as usize))
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let lists = size_of_val(&*self.ids) + size_of_val(&*self.kinds) + size_of_val(&*self.grown);
+        let lists = size_of_val(&*self.ids) + size_of_val(&*self.set_indices) + size_of_val(&*self.grown);
         let sets = size_of_val(&*self.sets) + self.sets.iter().map(Intervals::heap_bytes).sum::<usize>();
         size_of::<Self>() + lists + sets
     }
 
-    fn at(&self, place: usize) -> (ReplicaId, &Intervals) {
-        (self.ids[place], &self.sets[self.kinds[place] as usize])
+    fn entry_at(&self, index: usize) -> (ReplicaId, &Intervals) {
+        (self.ids[index], &self.sets[self.set_indices[index] as usize])
     }
 }
 
@@ -174,22 +175,22 @@ impl<'a> Sets<'a> {
     /// Takes the first packed set, unless a loose one comes before it or replaces it.
     #[inline]
     fn first_packed(&mut self) -> Option<(ReplicaId, &'a Intervals)> {
-        let (packed, places) = self.packed.as_mut()?;
-        let (id, seen) = packed.at(places.clone().next()?);
+        let (packed, indices) = self.packed.as_mut()?;
+        let (id, seen) = packed.entry_at(indices.clone().next()?);
         let loose = self.loose.first().map(|(id, _)| *id);
         if loose.is_none_or(|loose| id <= loose) {
-            places.next();
+            indices.next();
         }
         loose.is_none_or(|loose| id < loose).then_some((id, seen))
     }
 
     /// Takes the last packed set, unless a loose one comes after it or replaces it.
     fn last_packed(&mut self) -> Option<(ReplicaId, &'a Intervals)> {
-        let (packed, places) = self.packed.as_mut()?;
-        let (id, seen) = packed.at(places.clone().next_back()?);
+        let (packed, indices) = self.packed.as_mut()?;
+        let (id, seen) = packed.entry_at(indices.clone().next_back()?);
         let loose = self.loose.last().map(|(id, _)| *id);
         if loose.is_none_or(|loose| id >= loose) {
-            places.next_back();
+            indices.next_back();
         }
         loose.is_none_or(|loose| id > loose).then_some((id, seen))
     }
@@ -210,8 +211,8 @@ impl<'a> Iterator for Sets<'a> {
 
     #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let Some((packed, places)) = &self.packed else { return (self.loose.len(), Some(self.loose.len())) };
-        let ids = &packed.ids[places.clone()];
+        let Some((packed, indices)) = &self.packed else { return (self.loose.len(), Some(self.loose.len())) };
+        let ids = &packed.ids[indices.clone()];
         let len = ids.len() + self.loose.iter().filter(|(id, _)| ids.binary_search(id).is_err()).count();
         (len, Some(len))
     }

@@ -61,7 +61,7 @@ fn dots<'a>(sets: impl Iterator<Item = (ReplicaId, &'a Intervals)>) -> Vec<Dot> 
 /// A context, and the dots that it must have.
 type Modelled = (CausalContext, BTreeSet<Dot>);
 
-fn take_step((context, model): &mut Modelled, step: Step, all: &[Modelled]) {
+fn apply_step((context, model): &mut Modelled, step: Step, all: &[Modelled]) {
     match step {
         Step::Insert(dot) => assert_eq!(context.insert(dot), model.insert(dot)),
         Step::Extend(dots) => {
@@ -81,7 +81,7 @@ fn take_step((context, model): &mut Modelled, step: Step, all: &[Modelled]) {
     }
 }
 
-fn check((context, model): &Modelled, (other, other_model): &Modelled) {
+fn assert_matches_model((context, model): &Modelled, (other, other_model): &Modelled) {
     let flat: CausalContext = model.iter().copied().collect();
     assert_eq!(dots(context.iter()), Vec::from_iter(model.iter().copied()));
     assert!(context.iter().rev().eq(flat.iter().rev()));
@@ -104,9 +104,9 @@ proptest! {
         let mut all: [Modelled; 3] = Default::default();
         for (at, step) in steps {
             let before = all.clone();
-            take_step(&mut all[at], step, &before);
-            check(&all[at], &all[(at + 1) % 3]);
-            check(&all[(at + 2) % 3], &all[at]);
+            apply_step(&mut all[at], step, &before);
+            assert_matches_model(&all[at], &all[(at + 1) % 3]);
+            assert_matches_model(&all[(at + 2) % 3], &all[at]);
         }
     }
 

@@ -23,11 +23,11 @@ pub struct Writer {
 impl Writer {
     /// Creates a writer with capacity for this many bytes.
     pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), ..Self::checked() }
+        Self { bytes: Vec::with_capacity(bytes), ..Self::verifying() }
     }
 
     /// Creates a writer that checks user values by reading them back.
-    pub(super) fn checked() -> Self {
+    pub(super) fn verifying() -> Self {
         Self { checks: true, ..Self::default() }
     }
 
@@ -82,7 +82,7 @@ impl Writer {
     }
 
     /// Writes a string of fewer than 32 bytes as a MessagePack `fixstr`.
-    pub(super) fn short_text(&mut self, text: &str) {
+    pub(super) fn write_fixstr(&mut self, text: &str) {
         self.bytes.push(0xa0 | text.len() as u8);
         self.raw(text.as_bytes());
     }
@@ -92,12 +92,12 @@ impl Writer {
         let number = number.into();
         // Nearly all numbers fit into 64 bits and so into one register.
         match u64::try_from(number) {
-            Ok(number) => self.short_number(number),
-            Err(_) => self.wide_number(number),
+            Ok(number) => self.write_varint_u64(number),
+            Err(_) => self.write_varint_u128(number),
         }
     }
 
-    fn short_number(&mut self, mut rest: u64) {
+    fn write_varint_u64(&mut self, mut rest: u64) {
         while rest >= 0x80 {
             self.bytes.push((rest & 0x7f) as u8 | 0x80);
             rest >>= 7;
@@ -105,7 +105,7 @@ impl Writer {
         self.bytes.push(rest as u8);
     }
 
-    fn wide_number(&mut self, mut rest: u128) {
+    fn write_varint_u128(&mut self, mut rest: u128) {
         while rest >= 0x80 {
             self.bytes.push((rest & 0x7f) as u8 | 0x80);
             rest >>= 7;
@@ -119,25 +119,25 @@ impl Writer {
     /// If the value cannot be serialised. Drop the written bytes then.
     pub fn value<V: Serialize + ?Sized>(&mut self, value: &V) -> Result<(), EncodeError> {
         let written = rmp_serde::encode::write_named(&mut self.bytes, value);
-        written.map_err(|error| EncodeError::refused(&error))
+        written.map_err(|error| EncodeError::serialize_failed(&error))
     }
 
     /// Returns whether values of this type must be read back after they are written.
     #[inline]
-    pub(super) fn checks<V: 'static>(&self) -> bool {
+    pub(super) fn needs_round_trip<V: 'static>(&self) -> bool {
         !is_plain::<V>() && self.checks
     }
 
     /// Checks that `read` can decode all bytes written since `start`.
     #[cold]
-    pub(super) fn check<R>(
+    pub(super) fn check_round_trip<R>(
         &self,
         start: usize,
         read: impl FnOnce(&mut Reader<'_>) -> Result<R, DecodeError>,
     ) -> Result<(), EncodeError> {
         let mut input = Reader::new(&self.bytes[start..], &Limits::default());
         let read = read(&mut input).and_then(|_| input.finish());
-        read.map_err(|error| EncodeError::one_way(&error))
+        read.map_err(|error| EncodeError::round_trip_failed(&error))
     }
 
     /// Writes the tag, the length and the content of a field, so that readers can skip it. It omits the
@@ -201,14 +201,14 @@ impl<'a> Reader<'a> {
 
     /// Creates a reader with the same limits for an entry of known length. Its first `shared` bytes are those
     /// of the previous entry.
-    pub(super) fn of_entry<'b, T: Wire>(&self, entry: &'b [u8], shared: usize) -> Reader<'b> {
+    pub(super) fn for_entry<'b, T: Wire>(&self, entry: &'b [u8], shared: usize) -> Reader<'b> {
         let fresh = entry.len() - shared;
         Reader { rest: entry, fresh, is_measured: T::ENDS_WITH_FIELD, ..*self }
     }
 
     /// Creates a reader with the same limits for the rest of an entry. If `is_measured`, its first field has no length
     /// prefix.
-    pub(super) fn of_part<'b>(&self, rest: &'b [u8], is_measured: bool) -> Reader<'b> {
+    pub(super) fn for_part<'b>(&self, rest: &'b [u8], is_measured: bool) -> Reader<'b> {
         Reader { rest, fresh: usize::MAX, is_measured, ..*self }
     }
 
@@ -220,7 +220,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns a reader with the same settings over other bytes.
-    pub(super) fn at<'b>(&self, rest: &'b [u8]) -> Reader<'b> {
+    pub(super) fn with_bytes<'b>(&self, rest: &'b [u8]) -> Reader<'b> {
         Reader { rest, ..*self }
     }
 
@@ -271,11 +271,11 @@ impl<'a> Reader<'a> {
             self.rest = rest;
             return Ok(u64::from(*byte));
         }
-        self.long_number()
+        self.read_long_varint()
     }
 
     /// Reads a multi-byte varint. The first nine bytes carry 63 bits, so they need no overflow check.
-    fn long_number(&mut self) -> Result<u64, DecodeError> {
+    fn read_long_varint(&mut self) -> Result<u64, DecodeError> {
         let mut number = 0;
         let mut shift = 0;
         let mut rest = self.rest;
@@ -336,11 +336,11 @@ impl<'a> Reader<'a> {
     /// If the bytes are not a MessagePack value, nest too deep, or do not match the type.
     pub fn value<V: DeserializeOwned>(&mut self) -> Result<V, DecodeError> {
         let len = self.value_len()?;
-        self.value_of(len)
+        self.value_with_len(len)
     }
 
     /// Reads a user's value [of this length](Reader::value_len).
-    pub(super) fn value_of<V: DeserializeOwned>(&mut self, len: usize) -> Result<V, DecodeError> {
+    pub(super) fn value_with_len<V: DeserializeOwned>(&mut self, len: usize) -> Result<V, DecodeError> {
         let value = Value { bytes: self.raw(len)?, max_depth: self.max_depth };
         V::deserialize(value)
     }

@@ -9,7 +9,7 @@ use foldhash::quality::FixedState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::value::{head, value_len};
+use super::value::{read_token, value_len};
 use super::{DecodeError, EncodeError, Reader, Wire, Writer};
 use crate::doc::{Delta, Doc};
 use crate::register::Stamped;
@@ -18,12 +18,12 @@ use crate::sort;
 
 /// A sentinel error which signals that the type skipped a part of a value. The decoder then keeps the entry's original
 /// bytes.
-pub(super) const IN_PART: DecodeError = DecodeError::Value { reason: String::new() };
+pub(super) const PARTIALLY_READ: DecodeError = DecodeError::Value { reason: String::new() };
 
 /// The prefix of a value in human-readable format: an array of one MessagePack extension. Its length and type follow.
 ///
 /// Older builds keep it as an unreadable value. Without the extension, they would read it and then fail to write it.
-const READABLE: [u8; 2] = [0x91, 0xc9];
+const READABLE_PREFIX: [u8; 2] = [0x91, 0xc9];
 const READABLE_TYPE: u8 = b'h';
 
 /// Returns whether `V` is a primitive type that always round-trips. The compiler folds the result to a constant.
@@ -71,20 +71,20 @@ impl Writer {
     ) -> Result<(), EncodeError> {
         // Short strings bypass serde, whose speed depends on how a program's codegen units are split.
         if let Some(short) = (value as &dyn Any).downcast_ref::<String>().filter(|text| text.len() < 32) {
-            self.short_text(short);
+            self.write_fixstr(short);
             return Ok(());
         }
-        if !self.checks::<V>() {
+        if !self.needs_round_trip::<V>() {
             return self.value(value);
         }
         let start = self.len();
         self.value(value)?;
-        let Err(error) = self.check(start, |input| input.value::<V>()) else { return Ok(()) };
+        let Err(error) = self.check_round_trip(start, |input| input.value::<V>()) else { return Ok(()) };
         // Serde reads the content of tagged, untagged and flattened types as human-readable in every format.
         self.truncate(start);
-        let bytes = readable(value).ok_or_else(|| error.clone())?;
+        let bytes = encode_readable(value).ok_or_else(|| error.clone())?;
         self.raw(&bytes);
-        self.check(start, |input| input.checked_value::<V>()).map_err(|_| error)
+        self.check_round_trip(start, |input| input.checked_value::<V>()).map_err(|_| error)
     }
 }
 
@@ -97,20 +97,20 @@ impl Reader<'_> {
     #[inline]
     pub fn checked_value<V: Serialize + DeserializeOwned + 'static>(&mut self) -> Result<V, DecodeError> {
         let len = self.value_len()?;
-        self.checked_value_of(len)
+        self.checked_value_with_len(len)
     }
 
     /// Reads a round-trip-checked value [of this length](Reader::value_len).
     #[inline]
-    pub(super) fn checked_value_of<V: Serialize + DeserializeOwned + 'static>(
+    pub(super) fn checked_value_with_len<V: Serialize + DeserializeOwned + 'static>(
         &mut self,
         len: usize,
     ) -> Result<V, DecodeError> {
         if is_plain::<V>() {
-            return self.value_of(len);
+            return self.value_with_len(len);
         }
         let bytes = self.rest().get(..len).unwrap_or_default();
-        let value = match self.value_of::<V>(len) {
+        let value = match self.value_with_len::<V>(len) {
             Ok(value) => value,
             Err(error) => return self.readable_value(bytes).unwrap_or(Err(error)),
         };
@@ -118,8 +118,12 @@ impl Reader<'_> {
             return Ok(value);
         }
         // Serde does not report ignored fields, so re-encode the value and compare to detect them.
-        let mut again = Writer::with_capacity(len);
-        if again.value(&value).is_ok() && contains(again.bytes(), bytes) { Ok(value) } else { Err(IN_PART) }
+        let mut reencoded = Writer::with_capacity(len);
+        if reencoded.value(&value).is_ok() && contains_all_parts(reencoded.bytes(), bytes) {
+            Ok(value)
+        } else {
+            Err(PARTIALLY_READ)
+        }
     }
 
     /// Reads a value in human-readable format. Returns `None` if the bytes have a different format.
@@ -128,48 +132,50 @@ impl Reader<'_> {
         &self,
         bytes: &[u8],
     ) -> Option<Result<V, DecodeError>> {
-        let content =
-            readable_content(bytes).filter(|content| self.at(content).value_len() == Ok(content.len()))?;
+        let content = readable_content(bytes)
+            .filter(|content| self.with_bytes(content).value_len() == Ok(content.len()))?;
         let mut reader = rmp_serde::Deserializer::from_read_ref(content).with_human_readable();
         let value = V::deserialize(&mut reader).map_err(|error| DecodeError::value(&error));
         Some(match value {
-            Ok(value) if self.is_strict() && !has_all_of(&value, content) => Err(IN_PART),
+            Ok(value) if self.is_strict() && !preserves_content(&value, content) => Err(PARTIALLY_READ),
             value => value,
         })
     }
 }
 
 /// Returns whether a value has kept all parts of the human-readable `content` from which it was read.
-fn has_all_of<V: Serialize + DeserializeOwned>(value: &V, content: &[u8]) -> bool {
-    let Some(written) = readable(value) else { return false };
-    readable_content(&written).is_some_and(|written| contains(written, content))
+fn preserves_content<V: Serialize + DeserializeOwned>(value: &V, content: &[u8]) -> bool {
+    let Some(written) = encode_readable(value) else { return false };
+    readable_content(&written).is_some_and(|written| contains_all_parts(written, content))
 }
 
 /// Encodes a value in serde's human-readable format, wrapped in an extension.
 #[cold]
-fn readable<V: Serialize>(value: &V) -> Option<Vec<u8>> {
+fn encode_readable<V: Serialize>(value: &V) -> Option<Vec<u8>> {
     let mut content = Vec::new();
     value
         .serialize(&mut rmp_serde::Serializer::new(&mut content).with_struct_map().with_human_readable())
         .ok()?;
     let len = u32::try_from(content.len()).ok()?.to_be_bytes();
-    Some([&READABLE[..], &len, &[READABLE_TYPE], &content].concat())
+    Some([&READABLE_PREFIX[..], &len, &[READABLE_TYPE], &content].concat())
 }
 
 fn readable_content(bytes: &[u8]) -> Option<&[u8]> {
-    let [_, _, _, _, READABLE_TYPE, content @ ..] = bytes.strip_prefix(&READABLE)? else { return None };
+    let [_, _, _, _, READABLE_TYPE, content @ ..] = bytes.strip_prefix(&READABLE_PREFIX)? else {
+        return None;
+    };
     Some(content)
 }
 
 /// Returns whether the encoded `value` contains all parts of `other`. It may have extra fields, or a different order,
 /// as with a `HashMap`.
-fn contains(value: &[u8], other: &[u8]) -> bool {
+fn contains_all_parts(value: &[u8], other: &[u8]) -> bool {
     if value == other {
         return true;
     }
     let [parts, wanted] = [value, other].map(|mut bytes| {
         let mut parts = Vec::new();
-        add_parts(&mut bytes, 0, &mut parts);
+        hash_parts(&mut bytes, 0, &mut parts);
         sort::ascending(&mut parts);
         parts
     });
@@ -179,17 +185,18 @@ fn contains(value: &[u8], other: &[u8]) -> bool {
 
 /// Consumes a value whose depth was already checked, and pushes one hash for the value and for each nested part. Each
 /// hash includes `path`, the hash of the enclosing keys.
-fn add_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
+fn hash_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
     let hash = |bytes: &[u8]| FixedState::default().hash_one((path, bytes));
-    let (len, items) = head(bytes).ok()?;
-    let own = bytes.split_off(..len)?;
-    let is_map = matches!(own[0], 0x80..=0x8f | 0xde | 0xdf);
-    let is_array = matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd);
-    let own = hash(if is_map || is_array { &[] } else { own });
-    parts.push(own);
+    let (len, items) = read_token(bytes).ok()?;
+    let node = bytes.split_off(..len)?;
+    let is_map = matches!(node[0], 0x80..=0x8f | 0xde | 0xdf);
+    let is_array = matches!(node[0], 0x90..=0x9f | 0xdc | 0xdd);
+    let node_hash = hash(if is_map || is_array { &[] } else { node });
+    parts.push(node_hash);
     for _ in 0..items >> u8::from(is_map) {
-        let path = if is_map { hash(bytes.split_off(..value_len(bytes, usize::MAX).ok()?)?) } else { own };
-        add_parts(bytes, path, parts)?;
+        let path =
+            if is_map { hash(bytes.split_off(..value_len(bytes, usize::MAX).ok()?)?) } else { node_hash };
+        hash_parts(bytes, path, parts)?;
     }
     Some(())
 }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::head::{count, decode_dots, encode_head};
+use super::head::{count_entries, decode_dots, encode_header};
 use super::{DecodeError, Limits, Reader};
 use crate::clock::CausalContext;
 use crate::doc::Digest;
@@ -34,7 +34,7 @@ impl Digest {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (live, dead) = self.dots();
-        encode_head(DIGEST, &live, &dead, 0).into_bytes()
+        encode_header(DIGEST, &live, &dead, 0).into_bytes()
     }
 
     /// Decodes a digest.
@@ -54,8 +54,8 @@ impl Digest {
         let mut live = Few::default();
         let mut dead = CausalContext::default();
         decode_dots(&mut input, limits, true, &mut live, &mut dead)?;
-        count(&live, limits)?;
+        count_entries(&live, limits)?;
         input.finish()?;
-        Ok(Self::of_dots(&live, &dead))
+        Ok(Self::from_dots(&live, &dead))
     }
 }

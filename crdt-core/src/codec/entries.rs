@@ -5,13 +5,13 @@
 
 use alloc::vec::Vec;
 
-use super::front::unfold;
-use super::grouped::Order;
+use super::front::front_decode;
+use super::grouped::StepDecoder;
 use super::head::{GROUPED, PLAIN};
-use super::unread::{self, Found};
+use super::unread::{self, DecodedEntry};
 use super::{DecodeError, Reader, Wire};
 use crate::clock::{CausalContext, Intervals};
-use crate::doc::{Delta, Doc, Filling, UnreadEntries};
+use crate::doc::{Delta, Doc, DocBuilder, RawEntries};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::sort;
@@ -24,12 +24,12 @@ pub(super) fn decode_entries<T: Wire>(
     version: u8,
     input: &mut Reader<'_>,
     live: &[(ReplicaId, Intervals)],
-    mut room: usize,
-    into: &mut impl Sink<T>,
+    mut byte_budget: usize,
+    sink: &mut impl Sink<T>,
 ) -> Result<(), DecodeError> {
-    let mut order = if version == GROUPED { Some(Order::new(live)) } else { None };
+    let mut order = if version == GROUPED { Some(StepDecoder::new(live)) } else { None };
     // The previous entry, expanded. A front-coded entry copies its prefix from here.
-    let mut unfolded = Vec::new();
+    let mut expanded = Vec::new();
     let mut position = 0;
     for (replica, (_, seqs)) in (0u32..).zip(live) {
         for (first, last) in seqs.iter() {
@@ -37,7 +37,7 @@ pub(super) fn decode_entries<T: Wire>(
                 let mut at = (position, LocalDot::new(replica, seq));
                 position += 1;
                 if version == PLAIN {
-                    decode_plain_entry(input, at, into)?;
+                    decode_plain_entry(input, at, sink)?;
                     continue;
                 }
                 // In version 3, each entry encodes its dot. The loops then only count, as there is one entry for each
@@ -45,8 +45,8 @@ pub(super) fn decode_entries<T: Wire>(
                 if let Some(order) = &mut order {
                     at = order.next(input.number()?)?;
                 }
-                let shared = unfold(input, &mut unfolded, &mut room)?;
-                decode_unfolded_entry(input, &unfolded, shared, at, into)?;
+                let shared = front_decode(input, &mut expanded, &mut byte_budget)?;
+                decode_expanded_entry(input, &expanded, shared, at, sink)?;
             }
         }
     }
@@ -58,35 +58,35 @@ pub(super) fn decode_entries<T: Wire>(
 fn decode_plain_entry<T: Wire>(
     input: &mut Reader<'_>,
     at: (usize, LocalDot),
-    into: &mut impl Sink<T>,
+    sink: &mut impl Sink<T>,
 ) -> Result<(), DecodeError> {
     let start = input.rest();
-    let Err(error) = into.read(at, input) else { return Ok(()) };
+    let Err(error) = sink.read(at, input) else { return Ok(()) };
     // The failed read has stopped inside the entry, which has no length. `recover` finds its end, or returns the error if
     // more than a key or value is wrong.
-    let (found, len) = unread::recover::<T>(error, input.at(start), false)?;
-    into.keep(at, found);
-    *input = input.at(start);
+    let (found, len) = unread::recover::<T>(error, input.with_bytes(start), false)?;
+    sink.keep(at, found);
+    *input = input.with_bytes(start);
     input.raw(len)?;
     Ok(())
 }
 
 /// Passes an expanded version 2 or 3 entry to `sink`. Its first `shared` bytes equal those of the previous entry.
 #[inline]
-fn decode_unfolded_entry<T: Wire>(
+fn decode_expanded_entry<T: Wire>(
     input: &Reader<'_>,
     bytes: &[u8],
     shared: usize,
     at: (usize, LocalDot),
-    into: &mut impl Sink<T>,
+    sink: &mut impl Sink<T>,
 ) -> Result<(), DecodeError> {
-    let mut entry = input.of_entry::<T>(bytes, shared);
-    match into.read(at, &mut entry) {
+    let mut entry = input.for_entry::<T>(bytes, shared);
+    match sink.read(at, &mut entry) {
         // Reject trailing bytes, because one delta would otherwise have several encodings.
         Ok(()) => entry.finish(),
         Err(error) => {
-            let (found, _) = unread::recover::<T>(error, input.of_entry::<T>(bytes, shared), true)?;
-            into.keep(at, found);
+            let (found, _) = unread::recover::<T>(error, input.for_entry::<T>(bytes, shared), true)?;
+            sink.keep(at, found);
             Ok(())
         }
     }
@@ -99,18 +99,18 @@ pub(super) trait Sink<T: Wire> {
     fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError>;
 
     /// Keeps the next entry, which could not be read in full.
-    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>);
+    fn keep(&mut self, at: (usize, LocalDot), found: DecodedEntry<T::Entry>);
 }
 
 /// The order in which a decoder has passed the entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Arrival {
+pub(super) enum EntryOrder {
     ByDot,
     Unordered,
 }
 
 /// Collects decoded entries in a delta.
-pub(super) struct IntoDelta<'a, T: Wire> {
+pub(super) struct DeltaSink<'a, T: Wire> {
     /// The live dots from the header. They map replica indices to replica ids.
     live: &'a [(ReplicaId, Intervals)],
     /// The number of entries that the header declares.
@@ -123,34 +123,36 @@ pub(super) struct IntoDelta<'a, T: Wire> {
 #[derive(Default)]
 struct KeptEntries {
     /// The entries that this build cannot read.
-    unread: UnreadEntries,
+    unread: RawEntries,
     /// The original bytes of the entries that were read in part.
-    originals: UnreadEntries,
+    originals: RawEntries,
 }
 
-impl<'a, T: Wire> IntoDelta<'a, T> {
+impl<'a, T: Wire> DeltaSink<'a, T> {
     pub(super) fn new(live: &'a [(ReplicaId, Intervals)], count: usize, dead: CausalContext) -> Self {
         Self { live, count, delta: Delta::new(Few::default(), dead), kept: None }
     }
 
     /// Adds an entry with its dot.
     #[inline(never)]
-    pub(super) fn push(&mut self, dot: Dot, found: Found<T::Entry>) {
+    pub(super) fn push(&mut self, dot: Dot, found: DecodedEntry<T::Entry>) {
         let entry = match found {
-            Found::Read(entry) => entry,
-            Found::InPart(entry, original) => {
+            DecodedEntry::Complete(entry) => entry,
+            DecodedEntry::Partial(entry, original) => {
                 self.kept.get_or_insert_default().originals.push((dot, original));
                 entry
             }
-            Found::Kept(kept) => return self.kept.get_or_insert_default().unread.push((dot, kept)),
+            DecodedEntry::Unreadable(kept) => {
+                return self.kept.get_or_insert_default().unread.push((dot, kept));
+            }
         };
         self.delta.entries.push((dot, entry));
     }
 
     /// Returns the delta, with all its lists sorted by dot.
     #[inline]
-    pub(super) fn finish(mut self, arrival: Arrival) -> Delta<T> {
-        if arrival == Arrival::Unordered {
+    pub(super) fn finish(mut self, order: EntryOrder) -> Delta<T> {
+        if order == EntryOrder::Unordered {
             sort::by_dot(&mut self.delta.entries);
         }
         if let Some(KeptEntries { mut unread, mut originals }) = self.kept {
@@ -162,7 +164,7 @@ impl<'a, T: Wire> IntoDelta<'a, T> {
     }
 }
 
-impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
+impl<T: Wire> Sink<T> for DeltaSink<'_, T> {
     #[inline]
     fn read(&mut self, (_, dot): (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
         let entry = T::decode_entry(entry)?;
@@ -175,21 +177,21 @@ impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     }
 
     #[cold]
-    fn keep(&mut self, (_, dot): (usize, LocalDot), found: Found<T::Entry>) {
+    fn keep(&mut self, (_, dot): (usize, LocalDot), found: DecodedEntry<T::Entry>) {
         self.push(Dot::new(self.live[dot.replica() as usize].0, dot.seq()), found);
     }
 }
 
 /// Puts decoded entries straight into the view of a new document, without a delta in between.
-pub(super) struct IntoDoc<'a, T: Wire> {
-    filling: Filling<'a, T>,
+pub(super) struct DocSink<'a, T: Wire> {
+    filling: DocBuilder<'a, T>,
     /// The slot of the previous entry, if it was readable.
-    before: Option<T::Slot>,
+    previous_slot: Option<T::Slot>,
 }
 
-impl<'a, T: Wire> IntoDoc<'a, T> {
-    pub(super) fn new(filling: Filling<'a, T>) -> Self {
-        Self { filling, before: None }
+impl<'a, T: Wire> DocSink<'a, T> {
+    pub(super) fn new(filling: DocBuilder<'a, T>) -> Self {
+        Self { filling, previous_slot: None }
     }
 
     /// Returns the document after all entries were added.
@@ -198,22 +200,23 @@ impl<'a, T: Wire> IntoDoc<'a, T> {
     }
 }
 
-impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
+impl<T: Wire> Sink<T> for DocSink<'_, T> {
     #[inline]
     fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let before = self.before;
-        let decode = |root: &mut T, at: &mut At<'_>, dot: LocalDot| root.decode_slot(at, dot, before, entry);
-        self.before = Some(self.filling.insert_entry(at, decode)?);
+        let previous = self.previous_slot;
+        let decode =
+            |root: &mut T, at: &mut At<'_>, dot: LocalDot| root.decode_slot(at, dot, previous, entry);
+        self.previous_slot = Some(self.filling.insert_entry(at, decode)?);
         Ok(())
     }
 
     #[cold]
-    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>) {
-        self.before = None;
+    fn keep(&mut self, at: (usize, LocalDot), found: DecodedEntry<T::Entry>) {
+        self.previous_slot = None;
         match found {
-            Found::Read(entry) => self.filling.add(at, entry, None),
-            Found::InPart(entry, original) => self.filling.add(at, entry, Some(original)),
-            Found::Kept(kept) => self.filling.keep(at, kept),
+            DecodedEntry::Complete(entry) => self.filling.add(at, entry, None),
+            DecodedEntry::Partial(entry, original) => self.filling.add(at, entry, Some(original)),
+            DecodedEntry::Unreadable(kept) => self.filling.insert_unreadable(at, kept),
         }
     }
 }

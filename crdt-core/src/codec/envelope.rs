@@ -19,19 +19,21 @@
 use alloc::vec::Vec;
 use core::cell::Cell;
 
-use super::entries::{Arrival, IntoDelta, IntoDoc, decode_entries};
-use super::front::Folder;
+use super::entries::{DeltaSink, DocSink, EntryOrder, decode_entries};
+use super::front::FrontEncoder;
 use super::grouped::Groups;
-use super::head::{FOLDED, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
+use super::head::{
+    FRONT_CODED, GROUPED, PLAIN, TEXTS, begin_envelope, decode_header, encode_dots, encode_header,
+};
 use super::hidden::HiddenRecords;
-use super::shape::named;
-use super::v6::{DEEP, Tree, V6};
+use super::shape::decode_named;
+use super::v6::{MIN_STEM_DEPTH, Tree, V6};
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
-use crate::doc::{Delta, Doc, Filling};
+use crate::doc::{Delta, Doc, DocBuilder};
 use crate::dot::Dot;
 use crate::few::Few;
-use crate::view::{Kept, runs};
+use crate::view::{RawEntry, runs};
 
 impl<T: Wire> Delta<T> {
     /// Encodes the delta. Equal deltas have equal bytes. The [module](crate::codec) describes the format.
@@ -77,8 +79,9 @@ impl<T: Wire> Delta<T> {
         max_bytes: usize,
     ) -> Result<Option<Vec<u8>>, EncodeError> {
         // In version 1, each character would repeat its whole path.
-        let is_folded = is_measured || (T::SHARES_PATHS && self.has_several_dots());
-        let bytes = if is_folded { self.encode_folded(max_bytes)? } else { Some(self.encode_plain()?) };
+        let is_front_coded = is_measured || (T::SHARES_PATHS && self.has_several_dots());
+        let bytes =
+            if is_front_coded { self.encode_front_coded(max_bytes)? } else { Some(self.encode_plain()?) };
         Ok(bytes.filter(|bytes| bytes.len() <= max_bytes))
     }
 
@@ -107,7 +110,7 @@ impl<T: Wire> Delta<T> {
         if self.needs_v6() {
             return self.encode_v6();
         }
-        Ok(self.encode_folded(usize::MAX)?.unwrap_or_default())
+        Ok(self.encode_front_coded(usize::MAX)?.unwrap_or_default())
     }
 
     /// Returns whether there are several live dots.
@@ -124,12 +127,14 @@ impl<T: Wire> Delta<T> {
 
     /// Returns whether an element of a text or list has a path that version 6 writes as its stem.
     fn has_deep_path(&self) -> bool {
-        self.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|found| found.depth >= DEEP))
+        self.entries
+            .iter()
+            .any(|(_, entry)| T::positioned(entry).is_some_and(|found| found.depth >= MIN_STEM_DEPTH))
     }
 
     /// Writes version 1. No entry is a run.
     fn encode_plain(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_head(PLAIN);
+        let mut out = self.encode_header(PLAIN);
         // Only a delta with kept entries has a carrier. The usual delta needs no merge of its lists.
         if self.entries.carrier().is_some() {
             self.try_for_each(|_, entry| entry.write(&mut out))?;
@@ -142,27 +147,27 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Writes version 2. Returns `None` if the expanded entries exceed `max_bytes`.
-    fn encode_folded(&self, room: usize) -> Result<Option<Vec<u8>>, EncodeError> {
-        let mut out = self.encode_head(FOLDED);
-        let mut folder = Folder::default();
+    fn encode_front_coded(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
+        let mut out = self.encode_header(FRONT_CODED);
+        let mut encoder = FrontEncoder::default();
         // The callback of `runs::cut` cannot fail or stop the iteration. So an error or an exceeded limit sets this
         // flag, and all later entries are skipped. Otherwise a later success would overwrite the error.
         let mut result = Ok(());
         let has_stopped = Cell::new(false);
-        let mut add = |entry: Outgoing<'_, T>| {
+        let mut add = |entry: EntryRef<'_, T>| {
             if !has_stopped.get() {
-                result = folder.entry::<T>(&mut out, |out| entry.write(out));
-                has_stopped.set(result.is_err() || folder.full_bytes() > room);
+                result = encoder.write_entry::<T>(&mut out, |out| entry.write(out));
+                has_stopped.set(result.is_err() || encoder.expanded_len() > max_bytes);
             }
         };
 
         self.try_for_each(|_, entry| {
             match entry {
                 // This version has no runs, so each character becomes an entry.
-                Outgoing::Read(run) if T::HAS_RUNS && runs::span::<T>(&run.1) > 1 => {
+                EntryRef::Read(run) if T::HAS_RUNS && runs::span::<T>(&run.1) > 1 => {
                     let seqs = (run.0.seq..=runs::last_seq::<T>(run)).take_while(|_| !has_stopped.get());
-                    runs::cut::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |single| {
-                        add(Outgoing::Read(&single))
+                    runs::split::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |single| {
+                        add(EntryRef::Read(&single))
                     });
                 }
                 entry => add(entry),
@@ -175,10 +180,10 @@ impl<T: Wire> Delta<T> {
 
     /// Writes version 6.
     fn encode_v6(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut tree = Tree::with_room(self.entries.len());
+        let mut tree = Tree::with_capacity(self.entries.len());
         self.try_for_each(|dot, entry| match entry {
-            Outgoing::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
-            Outgoing::Kept(kept) => {
+            EntryRef::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
+            EntryRef::Kept(kept) => {
                 tree.begin(dot, 1).raw_entry(T::ENDS_WITH_FIELD, &|out| unread::write(kept, T::trace, out))
             }
         })?;
@@ -188,21 +193,21 @@ impl<T: Wire> Delta<T> {
     /// Calls `each` for every entry, readable or not, in the order of dots, until a call fails.
     fn try_for_each(
         &self,
-        mut each: impl FnMut(Dot, Outgoing<'_, T>) -> Result<(), EncodeError>,
+        mut each: impl FnMut(Dot, EntryRef<'_, T>) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let mut unread = self.unread().iter().peekable();
         for entry in self.entries.iter() {
             // Both lists ascend. Versions 1 and 2 pair entries with dots only by their order, so the lists must be merged.
             while let Some((dot, kept)) = unread.next_if(|(dot, _)| *dot < entry.0) {
-                each(*dot, Outgoing::Kept(kept))?;
+                each(*dot, EntryRef::Kept(kept))?;
             }
             if self.originals().is_empty() {
-                each(entry.0, Outgoing::Read(entry))?;
+                each(entry.0, EntryRef::Read(entry))?;
             } else {
                 self.try_for_each_part(entry, &mut each)?;
             }
         }
-        unread.try_for_each(|(dot, kept)| each(*dot, Outgoing::Kept(kept)))
+        unread.try_for_each(|(dot, kept)| each(*dot, EntryRef::Kept(kept)))
     }
 
     /// Calls `each` for the original bytes of an entry, and for the parts of a run that have none.
@@ -211,27 +216,27 @@ impl<T: Wire> Delta<T> {
     fn try_for_each_part(
         &self,
         entry: &(Dot, T::Entry),
-        each: &mut EachPart<'_, T>,
+        each: &mut PartVisitor<'_, T>,
     ) -> Result<(), EncodeError> {
         let first = entry.0;
         let last = Dot::new(first.replica, runs::last_seq::<T>(entry));
         let originals = &self.originals()[self.originals().partition_point(|(dot, _)| *dot < first)..];
         if originals.first().is_none_or(|(dot, _)| *dot > last) {
             // This entry was read in full.
-            return each(first, Outgoing::Read(entry));
+            return each(first, EntryRef::Read(entry));
         }
         if !T::HAS_RUNS {
-            return each(first, Outgoing::Kept(&originals[0].1));
+            return each(first, EntryRef::Kept(&originals[0].1));
         }
 
         // Original bytes belong to a single dot, so split the run into its characters.
         let mut originals = originals.iter().peekable();
         let mut seqs = (first.seq..=last.seq).map(|seq| (seq, seq));
         let mut result = Ok(());
-        runs::cut::<T>(entry, &mut seqs, &mut |single| {
+        runs::split::<T>(entry, &mut seqs, &mut |single| {
             let part = match originals.next_if(|(dot, _)| *dot == single.0) {
-                Some((_, kept)) => Outgoing::Kept(kept),
-                None => Outgoing::Read(&single),
+                Some((_, kept)) => EntryRef::Kept(kept),
+                None => EntryRef::Read(&single),
             };
             if result.is_ok() {
                 result = each(single.0, part);
@@ -241,19 +246,19 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Writes the header, and reserves memory for the entries.
-    fn encode_head(&self, version: u8) -> Writer {
+    fn encode_header(&self, version: u8) -> Writer {
         // Fast path: most updates have one entry, and remove only entries of the same writer. This writes the same
         // bytes as the general path, without building the set of live dots.
         if let ([(dot, entry)], []) = (&*self.entries, self.unread()) {
             let live = Intervals::from_run(dot.seq, dot.seq + runs::span::<T>(entry) - 1);
             let dead = self.dead.get(dot.replica);
             if self.dead.replicas() == usize::from(dead.is_some()) {
-                let mut out = begin(version, 1);
+                let mut out = begin_envelope(version, 1);
                 encode_dots(&[(dot.replica, Some(&live), dead)], &mut out);
                 return out;
             }
         }
-        encode_head(version, &self.live(), &self.dead, self.entries.len())
+        encode_header(version, &self.live(), &self.dead, self.entries.len())
     }
 
     /// Decodes a delta.
@@ -274,35 +279,35 @@ impl<T: Wire> Delta<T> {
         let mut input = Reader::new(bytes, limits).strict(is_strict);
         let mut live = Few::default();
         let mut dead = CausalContext::default();
-        let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
-            Ok(head) => head,
+        let (version, count) = match decode_header(&mut input, limits, &mut live, &mut dead) {
+            Ok(header) => header,
             Err(error) => {
                 // Version 5 has a different header. `decode_named` propagates any other error, and rejects a nested
                 // shape, which bounds this recursion.
-                let (_, document) = named(error, bytes, T::shape, limits)?;
+                let (_, document) = decode_named(error, bytes, T::shape, limits)?;
                 return Self::decode(document, limits);
             }
         };
         if version == TEXTS {
             return Self::decode_texts(input, limits, (&live, count), &dead);
         }
-        let mut into = IntoDelta::new(&live, count, dead);
-        decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)?;
-        Ok(into.finish(if version == GROUPED { Arrival::Unordered } else { Arrival::ByDot }))
+        let mut sink = DeltaSink::new(&live, count, dead);
+        decode_entries(version, &mut input, &live, limits.max_bytes, &mut sink)?;
+        Ok(sink.finish(if version == GROUPED { EntryOrder::Unordered } else { EntryOrder::ByDot }))
     }
 }
 
-type EachPart<'a, T> = dyn FnMut(Dot, Outgoing<'_, T>) -> Result<(), EncodeError> + 'a;
+type PartVisitor<'a, T> = dyn FnMut(Dot, EntryRef<'_, T>) -> Result<(), EncodeError> + 'a;
 
 /// An entry to encode.
-enum Outgoing<'a, T: Wire> {
+enum EntryRef<'a, T: Wire> {
     /// A decoded entry, which its type encodes.
     Read(&'a (Dot, T::Entry)),
     /// An unreadable or partially read entry, whose original bytes are copied.
-    Kept(&'a Kept),
+    Kept(&'a RawEntry),
 }
 
-impl<T: Wire> Outgoing<'_, T> {
+impl<T: Wire> EntryRef<'_, T> {
     fn write(self, out: &mut Writer) -> Result<(), EncodeError> {
         match self {
             Self::Read((_, entry)) => T::encode_entry(entry, out),
@@ -332,7 +337,7 @@ impl<T: Wire> Doc<T> {
             return self.encode_old();
         }
         // Only a delta writes kept entries, and decides whether a single entry stays in version 1.
-        if self.has_kept() || self.live_len() <= 1 {
+        if self.has_kept_bytes() || self.live_len() <= 1 {
             return self.to_delta().encode();
         }
         let mut tree = Tree::new();
@@ -345,7 +350,7 @@ impl<T: Wire> Doc<T> {
 
     /// Returns whether all entries are characters of texts. Version 4 stores those in text order, which loads fastest.
     fn has_only_texts(&self) -> bool {
-        T::HAS_TEXTS && !self.has_kept() && self.all_slots(T::is_character)
+        T::HAS_TEXTS && !self.has_kept_bytes() && self.all_slots(T::is_character)
     }
 
     /// Encodes the whole document for programs of release 0.1.1, which cannot read version 6 of the
@@ -354,7 +359,7 @@ impl<T: Wire> Doc<T> {
     /// # Errors
     /// If a user's key or value cannot be serialised.
     pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.has_kept() {
+        if self.has_kept_bytes() {
             return self.to_delta().encode_old();
         }
         // The first version that fits the content is used, in the order 4, 3, 2, 1.
@@ -363,13 +368,13 @@ impl<T: Wire> Doc<T> {
         {
             return Ok(bytes);
         }
-        if let Some(groups) = Groups::of(self) {
+        if let Some(groups) = Groups::from_doc(self) {
             return self.encode_grouped(&groups);
         }
         if T::SHARES_PATHS && self.live_len() > 1 {
-            return self.encode_folded();
+            return self.encode_front_coded();
         }
-        let mut out = self.encode_head(PLAIN);
+        let mut out = self.encode_header(PLAIN);
         self.try_for_each_slot(|at, dot, slot| T::encode_slot(self, at, dot, slot, &mut out))?;
         Ok(out.into_bytes())
     }
@@ -380,39 +385,39 @@ impl<T: Wire> Doc<T> {
     /// # Errors
     /// If a user's key or value cannot be serialised.
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.has_kept() {
+        if self.has_kept_bytes() {
             return self.to_delta().encode_compact();
         }
         if T::SHARES_PATHS {
             return self.encode();
         }
-        match Groups::of(self) {
+        match Groups::from_doc(self) {
             Some(groups) => self.encode_grouped(&groups),
-            None => self.encode_folded(),
+            None => self.encode_front_coded(),
         }
     }
 
     /// Writes version 2.
-    fn encode_folded(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_head(FOLDED);
-        let mut folder = Folder::default();
+    fn encode_front_coded(&self) -> Result<Vec<u8>, EncodeError> {
+        let mut out = self.encode_header(FRONT_CODED);
+        let mut encoder = FrontEncoder::default();
         self.try_for_each_slot(|at, dot, slot| {
-            folder.entry::<T>(&mut out, |out| T::encode_slot(self, at, dot, slot, out))
+            encoder.write_entry::<T>(&mut out, |out| T::encode_slot(self, at, dot, slot, out))
         })?;
         Ok(out.into_bytes())
     }
 
     /// Writes version 3.
     fn encode_grouped(&self, groups: &Groups) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_head(GROUPED);
+        let mut out = self.encode_header(GROUPED);
         groups.encode(self, &mut out)?;
         Ok(out.into_bytes())
     }
 
     /// Writes the header, and reserves memory for the entries.
-    fn encode_head(&self, version: u8) -> Writer {
+    fn encode_header(&self, version: u8) -> Writer {
         let (live, dead) = self.dots();
-        encode_head(version, &live, &dead, self.live_len())
+        encode_header(version, &live, &dead, self.live_len())
     }
 
     /// Decodes a document. It gets the public fingerprint key.
@@ -441,19 +446,19 @@ impl<T: Wire> Doc<T> {
     #[doc(alias("load", "from_bytes"))]
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&V6) {
-            let doc = Self::decode_v6(bytes, limits).map_err(DecodeError::of_document)?;
+            let doc = Self::decode_v6(bytes, limits).map_err(DecodeError::into_document_error)?;
             doc.check_type()?;
             return Ok(doc);
         }
         let mut input = Reader::new(bytes, limits).strict(true);
         let mut live = Few::default();
         let mut dead = CausalContext::default();
-        let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
-            Ok(head) => head,
+        let (version, count) = match decode_header(&mut input, limits, &mut live, &mut dead) {
+            Ok(header) => header,
             Err(error) => {
                 // Version 5 has a different header. `decode_named` propagates any other error, and checks the stored
                 // shape against the type.
-                let (shape, document) = named(error, bytes, T::shape, limits)?;
+                let (shape, document) = decode_named(error, bytes, T::shape, limits)?;
                 let mut doc = Self::decode(document, limits)?;
                 HiddenRecords::protect(&mut doc, shape);
                 return Ok(doc);
@@ -461,13 +466,13 @@ impl<T: Wire> Doc<T> {
         };
         if version == TEXTS {
             return Self::decode_texts(input, limits, (&live, count), &dead)
-                .map_err(DecodeError::of_document);
+                .map_err(DecodeError::into_document_error);
         }
-        let mut into = IntoDoc::new(Filling::<T>::new(&live, count));
-        decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)
-            .map_err(DecodeError::of_document)?;
-        let mut doc = into.finish();
-        doc.see(dead);
+        let mut sink = DocSink::new(DocBuilder::<T>::new(&live, count));
+        decode_entries(version, &mut input, &live, limits.max_bytes, &mut sink)
+            .map_err(DecodeError::into_document_error)?;
+        let mut doc = sink.finish();
+        doc.mark_seen(dead);
         // Unreadable values are tolerated above, so a document of another type could otherwise load as an empty one.
         doc.check_type()?;
         Ok(doc)

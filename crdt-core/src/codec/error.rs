@@ -92,9 +92,9 @@ impl DecodeError {
     /// Maps a format error in a document's entries to `OtherType`. After a valid header, a type mismatch is the likely
     /// cause.
     #[cold]
-    pub(super) fn of_document(self) -> Self {
+    pub(super) fn into_document_error(self) -> Self {
         match self {
-            error if error == super::v6::COPIES => error,
+            error if error == super::v6::BUDGET_EXCEEDED => error,
             Self::Truncated | Self::Malformed { .. } => Self::OtherType { reason: self.to_string() },
             error => error,
         }
@@ -168,13 +168,13 @@ pub struct EncodeError {
 }
 
 impl EncodeError {
-    pub(super) fn refused(reason: &impl fmt::Display) -> Self {
+    pub(super) fn serialize_failed(reason: &impl fmt::Display) -> Self {
         Self { reason: format!("a key or value cannot be serialised: {reason}") }
     }
 
     /// Converts the error from reading back newly written bytes.
     #[cold]
-    pub(super) fn one_way(error: &DecodeError) -> Self {
+    pub(super) fn round_trip_failed(error: &DecodeError) -> Self {
         let reason = match error {
             DecodeError::Value { reason } => reason.clone(),
             DecodeError::TooLarge { .. } => "it nests deeper than 64 levels".to_owned(),

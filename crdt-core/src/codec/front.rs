@@ -15,45 +15,45 @@ use super::{DecodeError, EncodeError, Reader, Wire, Writer};
 const MAX_SHARED: usize = 63;
 
 /// Front-codes a sequence of entries, reusing two buffers.
-pub(super) struct Folder {
-    before: Writer,
-    next: Writer,
-    full_bytes: usize,
+pub(super) struct FrontEncoder {
+    previous: Writer,
+    current: Writer,
+    expanded_len: usize,
 }
 
-impl Default for Folder {
+impl Default for FrontEncoder {
     fn default() -> Self {
-        Self { before: Writer::checked(), next: Writer::checked(), full_bytes: 0 }
+        Self { previous: Writer::verifying(), current: Writer::verifying(), expanded_len: 0 }
     }
 }
 
-impl Folder {
+impl FrontEncoder {
     /// Writes the entry that `encode` produces.
-    pub(super) fn entry<T: Wire>(
+    pub(super) fn write_entry<T: Wire>(
         &mut self,
         out: &mut Writer,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        self.next.clear();
-        self.next.begin_measured::<T>();
-        encode(&mut self.next)?;
-        fold(self.before.bytes(), self.next.bytes(), out);
-        self.full_bytes = self.full_bytes.saturating_add(self.next.len());
-        mem::swap(&mut self.before, &mut self.next);
+        self.current.clear();
+        self.current.begin_measured::<T>();
+        encode(&mut self.current)?;
+        front_encode(self.previous.bytes(), self.current.bytes(), out);
+        self.expanded_len = self.expanded_len.saturating_add(self.current.len());
+        mem::swap(&mut self.previous, &mut self.current);
         Ok(())
     }
 
     /// Returns the total length of the entries before front coding.
-    pub(super) fn full_bytes(&self) -> usize {
-        self.full_bytes
+    pub(super) fn expanded_len(&self) -> usize {
+        self.expanded_len
     }
 }
 
 /// Writes `next` without the prefix that it shares with `previous`.
-pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
-    let shared = common_prefix_len(before, next).min(MAX_SHARED);
+pub(super) fn front_encode(previous: &[u8], next: &[u8], out: &mut Writer) {
+    let shared = common_prefix_len(previous, next).min(MAX_SHARED);
     let (_, rest) = next.split_at(shared);
-    let same_length = before.len() == next.len();
+    let same_length = previous.len() == next.len();
     out.number((shared as u64) << 1 | u64::from(same_length));
     if !same_length {
         out.number(rest.len() as u64);
@@ -62,36 +62,36 @@ pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
 }
 
 /// Returns the length of the common prefix, comparing eight bytes at a time. Stops counting soon after `MAX_SHARED`.
-fn common_prefix_len(one: &[u8], two: &[u8]) -> usize {
-    let words = one.as_chunks::<8>().0.iter().zip(two.as_chunks::<8>().0).take(MAX_SHARED / 8 + 1);
+fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
+    let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0).take(MAX_SHARED / 8 + 1);
     let mut prefix_len = 0;
-    for (one, two) in words {
-        let differ = u64::from_le_bytes(*one) ^ u64::from_le_bytes(*two);
+    for (left, right) in words {
+        let differ = u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right);
         prefix_len += (differ.trailing_zeros() / 8) as usize;
         if differ != 0 {
             return prefix_len;
         }
     }
-    let rest = one[prefix_len..].iter().zip(&two[prefix_len..]);
+    let rest = left[prefix_len..].iter().zip(&right[prefix_len..]);
     prefix_len + rest.take(7).take_while(|(one, two)| one == two).count()
 }
 
 /// Replaces `previous` with the next entry, and returns the length of their shared prefix. Subtracts the entry's
 /// expanded length from `byte_budget`, so that a small input cannot expand beyond the reader's limit.
-pub(super) fn unfold(
+pub(super) fn front_decode(
     input: &mut Reader<'_>,
-    before: &mut Vec<u8>,
-    room: &mut usize,
+    previous: &mut Vec<u8>,
+    byte_budget: &mut usize,
 ) -> Result<usize, DecodeError> {
-    const RULE: DecodeError =
+    const PREFIX_TOO_LONG: DecodeError =
         DecodeError::Malformed { rule: "an entry shares no more bytes than the previous one has" };
-    let head = input.number()?;
-    let shared = usize::try_from(head >> 1).map_err(|_| RULE)?;
+    let header = input.number()?;
+    let shared = usize::try_from(header >> 1).map_err(|_| PREFIX_TOO_LONG)?;
     if shared > MAX_SHARED {
-        return Err(RULE);
+        return Err(PREFIX_TOO_LONG);
     }
-    let length = before.len().checked_sub(shared).ok_or(RULE)?;
-    let same_length = head & 1 == 1;
+    let length = previous.len().checked_sub(shared).ok_or(PREFIX_TOO_LONG)?;
+    let same_length = header & 1 == 1;
     let rest = if same_length { length } else { input.count()? };
     if !same_length && rest == length {
         return Err(DecodeError::Malformed {
@@ -99,13 +99,14 @@ pub(super) fn unfold(
         });
     }
     let rest = input.raw(rest)?;
-    if shared < MAX_SHARED && !rest.is_empty() && rest.first() == before.get(shared) {
+    if shared < MAX_SHARED && !rest.is_empty() && rest.first() == previous.get(shared) {
         return Err(DecodeError::Malformed {
             rule: "an entry shares its whole common prefix with the previous one",
         });
     }
-    before.truncate(shared);
-    before.extend_from_slice(rest);
-    *room = room.checked_sub(before.len()).ok_or(DecodeError::TooLarge { limit: "max_bytes" })?;
+    previous.truncate(shared);
+    previous.extend_from_slice(rest);
+    *byte_budget =
+        byte_budget.checked_sub(previous.len()).ok_or(DecodeError::TooLarge { limit: "max_bytes" })?;
     Ok(shared)
 }

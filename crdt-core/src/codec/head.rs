@@ -1,14 +1,14 @@
 //! The envelope header, which precedes the entries: the version, the replica ids and the dots.
 
 use super::{DecodeError, Limits, Reader, Writer};
-use crate::clock::{Ascending, CausalContext, Intervals};
+use crate::clock::{CausalContext, Intervals, IntervalsBuilder};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 
 /// The first byte of version 1: entries are written in full.
 pub(super) const PLAIN: u8 = 1;
 /// The first byte of version 2: each entry omits the prefix that it shares with the previous one.
-pub(super) const FOLDED: u8 = 2;
+pub(super) const FRONT_CODED: u8 = 2;
 /// The first byte of version 3: like version 2, with the entries grouped by key.
 pub(super) const GROUPED: u8 = 3;
 /// The first byte of version 4: like version 3, without the characters of texts, which come first.
@@ -16,7 +16,7 @@ pub(super) const TEXTS: u8 = 4;
 
 /// Reads the header. Returns the version and the number of entries.
 #[inline]
-pub(super) fn decode_head(
+pub(super) fn decode_header(
     input: &mut Reader<'_>,
     limits: &Limits,
     live: &mut Few<(ReplicaId, Intervals)>,
@@ -30,14 +30,14 @@ pub(super) fn decode_head(
         return Err(DecodeError::Version { found: version });
     }
     decode_dots(input, limits, version == TEXTS, live, dead)?;
-    let entries = count(live, limits)?;
+    let entries = count_entries(live, limits)?;
     // The minimum size of an entry: the shared length, and in version 3 also the step.
-    let least = if version >= GROUPED { 2 } else { 1 };
-    if entries > input.len() / least { Err(DecodeError::Truncated) } else { Ok((version, entries)) }
+    let min_entry_len = if version >= GROUPED { 2 } else { 1 };
+    if entries > input.len() / min_entry_len { Err(DecodeError::Truncated) } else { Ok((version, entries)) }
 }
 
 /// Returns the number of entries, or an error if it exceeds the limits.
-pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<usize, DecodeError> {
+pub(super) fn count_entries(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<usize, DecodeError> {
     let count = live.iter().fold(0u64, |sum, (_, seqs)| sum.saturating_add(seqs.len()));
     let count = usize::try_from(count).map_err(|_| DecodeError::Truncated)?;
     if count > limits.max_entries { Err(DecodeError::TooLarge { limit: "max_entries" }) } else { Ok(count) }
@@ -46,13 +46,18 @@ pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<
 /// Writes the header, and reserves memory for this many entries.
 ///
 /// Nodes omit the usual first bytes of version 1 in their frames: see `crdt-sync/src/proto/frame/packed.rs`.
-pub(super) fn encode_head(version: u8, live: &CausalContext, dead: &CausalContext, entries: usize) -> Writer {
-    let mut out = begin(version, entries);
+pub(super) fn encode_header(
+    version: u8,
+    live: &CausalContext,
+    dead: &CausalContext,
+    entries: usize,
+) -> Writer {
+    let mut out = begin_envelope(version, entries);
     encode_dots(&by_replica(live, dead), &mut out);
     out
 }
 
-pub(super) fn begin(version: u8, entries: usize) -> Writer {
+pub(super) fn begin_envelope(version: u8, entries: usize) -> Writer {
     // A guess that avoids reallocations: one or two ids with their runs, and short entries.
     let mut out = Writer::with_capacity(64 + 16 * entries);
     out.raw(&[version]);
@@ -60,9 +65,9 @@ pub(super) fn begin(version: u8, entries: usize) -> Writer {
 }
 
 /// A replica with its live and its removed dots.
-type Dots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
+type ReplicaDots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
 
-pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
+pub(super) fn encode_dots(replicas: &[ReplicaDots<'_>], out: &mut Writer) {
     out.number(replicas.len() as u64);
     for (id, ..) in replicas {
         out.raw(id.as_bytes());
@@ -74,11 +79,11 @@ pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
 }
 
 /// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
-fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<Dots<'a>> {
+fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<ReplicaDots<'a>> {
     let mut all = Few::with_capacity(live.replicas().max(dead.replicas()));
     let mut live = live.iter();
     let mut next = live.next();
-    for (id, gone) in dead.iter() {
+    for (id, removed) in dead.iter() {
         let mut alive = None;
         while let Some((writer, seqs)) = next.filter(|(writer, _)| *writer <= id) {
             if writer == id {
@@ -88,7 +93,7 @@ fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<Dots<
             }
             next = live.next();
         }
-        all.push_with(|| (id, alive, Some(gone)));
+        all.push_with(|| (id, alive, Some(removed)));
     }
     all.extend(next.into_iter().chain(live).map(|(id, seqs)| (id, Some(seqs), None)));
     all
@@ -99,7 +104,7 @@ fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<Dots<
 pub(super) fn decode_dots(
     input: &mut Reader<'_>,
     limits: &Limits,
-    lists_all: bool,
+    include_empty: bool,
     live: &mut Few<(ReplicaId, Intervals)>,
     dead: &mut CausalContext,
 ) -> Result<(), DecodeError> {
@@ -111,19 +116,19 @@ pub(super) fn decode_dots(
     }
     for id in ids.iter().copied().map(ReplicaId::from_bytes) {
         let alive = decode_runs(input)?;
-        let gone = decode_runs(input)?;
-        if alive.is_empty() && gone.is_empty() {
+        let removed = decode_runs(input)?;
+        if alive.is_empty() && removed.is_empty() {
             return Err(DecodeError::Malformed { rule: "every replica id has at least one dot" });
         }
-        let (few, many) = if alive.runs() < gone.runs() { (&alive, &gone) } else { (&gone, &alive) };
+        let (few, many) = if alive.runs() < removed.runs() { (&alive, &removed) } else { (&removed, &alive) };
         if !few.is_empty() && few.iter().any(|(first, last)| many.overlapping(first, last).next().is_some()) {
             return Err(DecodeError::Malformed { rule: "a dot is either live or removed" });
         }
-        if lists_all || !alive.is_empty() {
+        if include_empty || !alive.is_empty() {
             live.push_with(|| (id, alive));
         }
-        if !gone.is_empty() {
-            dead.sets_mut().push_with(|| (id, gone));
+        if !removed.is_empty() {
+            dead.sets_mut().push_with(|| (id, removed));
         }
     }
     Ok(())
@@ -146,12 +151,12 @@ pub(super) fn decode_ids<'a>(input: &mut Reader<'a>, limits: &Limits) -> Result<
 pub(super) fn encode_runs(runs: Option<&Intervals>, out: &mut Writer) {
     let Some(runs) = runs else { return out.number(0u8) };
     out.number(runs.runs() as u64);
-    let mut least = 1;
+    let mut min_start = 1;
     for (first, last) in runs.iter() {
-        out.number(first - least);
+        out.number(first - min_start);
         out.number(last - first);
         // Runs are maximal, so at least one missing number separates this run from the next.
-        least = last.saturating_add(2);
+        min_start = last.saturating_add(2);
     }
 }
 
@@ -165,19 +170,19 @@ pub(super) fn decode_runs(input: &mut Reader<'_>) -> Result<Intervals, DecodeErr
 }
 
 fn decode_many_runs(input: &mut Reader<'_>, count: usize) -> Result<Intervals, DecodeError> {
-    let mut runs = Ascending::expecting(count);
-    let mut least = 1;
+    let mut runs = IntervalsBuilder::with_capacity(count);
+    let mut min_start = 1;
     for _ in 0..count {
-        let (first, last) = decode_run(input, least)?;
+        let (first, last) = decode_run(input, min_start)?;
         runs.push(first, last);
-        least = last + 2;
+        min_start = last + 2;
     }
     Ok(runs.finish())
 }
 
 #[cfg_attr(not(target_family = "wasm"), inline(always))]
-fn decode_run(input: &mut Reader<'_>, least: u64) -> Result<(u64, u64), DecodeError> {
-    let first = least.saturating_add(input.number()?);
+fn decode_run(input: &mut Reader<'_>, min_start: u64) -> Result<(u64, u64), DecodeError> {
+    let first = min_start.saturating_add(input.number()?);
     let last = first.saturating_add(input.number()?);
     if last > Dot::MAX_SEQ {
         return Err(DecodeError::Malformed { rule: "sequence numbers are at most 2^62" });

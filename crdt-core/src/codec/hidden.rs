@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::unread::{KEPT, Tracer};
+use super::unread::{NO_LIMITS, Tracer};
 use super::{Reader, Shape, Step, Trace, Wire, Writer};
 use crate::clock::CausalContext;
 use crate::doc::Doc;
@@ -73,7 +73,7 @@ impl HiddenRecords {
 
     #[cold]
     fn find<T: Wire>(doc: &Doc<T>, stored: &[u8]) -> Option<Self> {
-        Self::among(T::shape(), stored, T::trace, &|each| {
+        Self::from_leftovers(T::shape(), stored, T::trace, &|each| {
             let mut tombstones = Vec::new();
             T::tombstones(doc, &mut |dots| tombstones.extend(dots.iter().map(|dot| doc.ids().dot(*dot))));
             let tombstones: CausalContext = tombstones.into_iter().collect();
@@ -90,7 +90,12 @@ impl HiddenRecords {
     }
 
     /// Counts the records among `leftovers` whose struct has a required field that the `stored` shape lacks.
-    fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
+    fn from_leftovers(
+        mut shape: Shape,
+        stored: &[u8],
+        tracer: Tracer,
+        leftovers: &EntrySource<'_>,
+    ) -> Option<Self> {
         let mut fields = Vec::new();
         let mut records = BTreeSet::new();
         shape.remove_new_required(stored, (&[], false), &mut fields).ok()?;
@@ -99,8 +104,8 @@ impl HiddenRecords {
         }
         leftovers(&mut |entry| {
             let mut trace = Trace::default();
-            let _ = skip(&mut Reader::new(entry, &KEPT), &mut trace);
-            records.extend(fields.iter().find_map(|field| record(&trace.path, field)));
+            let _ = tracer(&mut Reader::new(entry, &NO_LIMITS), &mut trace);
+            records.extend(fields.iter().find_map(|field| record_prefix(&trace.path, field)));
         });
         let fields = fields.iter().map(|field| field.join(".")).collect();
         (!records.is_empty()).then_some(Self { records: records.len(), fields, shape })
@@ -120,16 +125,16 @@ impl fmt::Display for HiddenRecords {
 }
 
 /// Passes the encoded bytes of each entry to a callback.
-type Entries<'a> = dyn Fn(&mut dyn FnMut(&[u8])) + 'a;
+type EntrySource<'a> = dyn Fn(&mut dyn FnMut(&[u8])) + 'a;
 
 /// Returns the prefix of `path` that identifies the record containing `field`, or `None` if the path leads elsewhere.
-fn record(path: &[Step], field: &[&str]) -> Option<Vec<String>> {
+fn record_prefix(path: &[Step], field: &[&str]) -> Option<Vec<String>> {
     let (_, outer) = field.split_last()?;
-    let mut names = path.iter().enumerate().filter_map(|(at, step)| match step {
-        Step::Field { name, .. } => Some((at, name)),
+    let mut names = path.iter().enumerate().filter_map(|(index, step)| match step {
+        Step::Field { name, .. } => Some((index, name)),
         Step::Key(_) => None,
     });
     let is_inside = outer.iter().all(|outer| names.next().is_some_and(|(_, name)| name == outer));
-    let end = names.next().map_or(path.len(), |(at, _)| at);
+    let end = names.next().map_or(path.len(), |(index, _)| index);
     is_inside.then(|| path[..end].iter().map(ToString::to_string).collect())
 }

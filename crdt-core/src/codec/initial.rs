@@ -35,20 +35,20 @@ impl<T: Wire> Delta<T> {
     /// Returns any error from `write`. Also fails if the content cannot be encoded, or has a non-zero
     /// [`BoundedCounter`](crate::BoundedCounter), because no replica could spend its escrow rights.
     pub fn initial<E: From<InitialError>>(write: impl Fn(T::Editor<'_>) -> Result<(), E>) -> Result<Self, E> {
-        Self::addressed_by_content(write, |_, hash| hash)
+        Self::content_addressed(write, |_, hash| hash)
     }
 
     /// Writes into an empty document, under the id that `id_of` returns for the content and its hash.
-    pub(super) fn addressed_by_content<E: From<InitialError>>(
+    pub(super) fn content_addressed<E: From<InitialError>>(
         write: impl Fn(T::Editor<'_>) -> Result<(), E>,
         id_of: impl Fn(&Self, ReplicaId) -> ReplicaId,
     ) -> Result<Self, E> {
         // The id depends on the content, so write once under a placeholder to hash it, and then again under the real
         // id.
         let mut draft = Doc::<T>::new();
-        let nobody = ReplicaId::from_u128(0);
-        let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
-        if draft.has_rights_of(nobody) {
+        let placeholder = ReplicaId::from_u128(0);
+        let ((), delta) = draft.try_update(&mut Replica::new(placeholder), &write)?;
+        if draft.has_rights_of(placeholder) {
             return Err(InitialError::Rights.into());
         }
         let id = id_of(&delta, delta.content_id().map_err(InitialError::Encode)?);
@@ -82,9 +82,9 @@ fn check_hash(
         return None;
     }
     let (id, _) = dots.iter().next()?;
-    let nobody = ReplicaId::from_u128(0);
-    let dead = dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
-    let bytes = encode(dead, &|dot| Some(Dot { replica: nobody, ..dot })).ok()?;
+    let placeholder = ReplicaId::from_u128(0);
+    let dead = dead.get(id).map(|seqs| (placeholder, seqs.clone())).into_iter().collect();
+    let bytes = encode(dead, &|dot| Some(Dot { replica: placeholder, ..dot })).ok()?;
     (SipHasher24::new().hash(&bytes).as_bytes() == *id.as_bytes()).then_some((id, bytes))
 }
 

@@ -104,10 +104,10 @@ impl<T: Wire> Delta<T> {
         if !runs.is_empty() {
             return Ok(remove_losers(doc, &runs));
         }
-        Self::addressed_by_content(write, |content, hash| {
+        Self::content_addressed(write, |content, hash| {
             let size = u128::from(content.live().len().min((1 << SIZE_BITS) - 1));
             let hash = hash.as_u128() >> (u128::BITS - CONTENT_BITS);
-            ReplicaId::from_u128(prefix_of(name) | size << CONTENT_BITS | hash)
+            ReplicaId::from_u128(name_prefix(name) | size << CONTENT_BITS | hash)
         })
     }
 }
@@ -129,7 +129,7 @@ impl Migrations {
 
     /// Registers the name of a migration.
     pub fn insert(&mut self, name: &str) {
-        self.prefixes.insert(prefix_of(name));
+        self.prefixes.insert(name_prefix(name));
     }
 
     /// Returns a delta that removes the losing runs of all registered migrations. It is empty if they have no live
@@ -143,36 +143,38 @@ impl Migrations {
     /// Call it before an undo or a redo. A node does this itself.
     pub fn repair_log<T: Crdt>(&self, doc: &Doc<T>, log: &mut UndoLog<T>) {
         let runs = self.all_runs(doc);
-        log.forget_removed(&losers(&runs).filter_map(|run| Some((run, doc.seen_of(run)?.clone()))).collect());
+        log.forget_removed(
+            &losers(&runs).filter_map(|run| Some((run, doc.seen_seqs(run)?.clone()))).collect(),
+        );
     }
 
     fn all_runs<T: Crdt>(&self, doc: &Doc<T>) -> Vec<ReplicaId> {
-        doc.replicas_where(|id| self.prefixes.contains(&prefix(id)))
+        doc.replicas_where(|id| self.prefixes.contains(&run_prefix(id)))
     }
 }
 
-fn prefix_of(name: &str) -> u128 {
+fn name_prefix(name: &str) -> u128 {
     SipHasher24::new_with_key(b"crdt-core/migrat").hash(name.as_bytes()).as_u128() & !RUN_MASK
 }
 
-fn prefix(run: ReplicaId) -> u128 {
+fn run_prefix(run: ReplicaId) -> u128 {
     run.as_u128() & !RUN_MASK
 }
 
 fn runs_of<T: Crdt>(doc: &Doc<T>, name: &str) -> Vec<ReplicaId> {
-    let wanted = prefix_of(name);
-    doc.replicas_where(|id| prefix(id) == wanted)
+    let wanted = name_prefix(name);
+    doc.replicas_where(|id| run_prefix(id) == wanted)
 }
 
 /// Returns all runs except the last of each name. `runs` must be sorted.
 fn losers(runs: &[ReplicaId]) -> impl Iterator<Item = ReplicaId> {
-    runs.windows(2).filter(|pair| prefix(pair[0]) == prefix(pair[1])).map(|pair| pair[0])
+    runs.windows(2).filter(|pair| run_prefix(pair[0]) == run_prefix(pair[1])).map(|pair| pair[0])
 }
 
 fn remove_losers<T: Crdt>(doc: &Doc<T>, runs: &[ReplicaId]) -> Delta<T> {
     let dead: CausalContext = losers(runs)
         .filter(|loser| doc.has_entries_of(*loser))
-        .filter_map(|loser| Some((loser, doc.seen_of(loser)?.clone())))
+        .filter_map(|loser| Some((loser, doc.seen_seqs(loser)?.clone())))
         .collect();
     Delta::new(Vec::new(), dead)
 }

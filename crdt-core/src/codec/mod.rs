@@ -186,7 +186,7 @@ pub use group::Group;
 pub use hidden::HiddenRecords;
 pub use initial::InitialError;
 pub use migration::Migrations;
-pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER, decode_path, encode_item, encode_path};
+pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER_REPLICA, decode_path, encode_item, encode_path};
 pub use shape::Shape;
 pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};

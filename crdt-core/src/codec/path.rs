@@ -33,14 +33,14 @@ pub(crate) const INSERTION: u8 = 0;
 pub(crate) const MOVE: u8 = 1;
 pub(crate) const CONTENT: u8 = 2;
 /// Added to the kind if the item's replica differs from that of the entry's dot.
-pub(crate) const OTHER: u8 = 3;
+pub(crate) const OTHER_REPLICA: u8 = 3;
 
 /// Writes the kind of a list entry and its item id. `replica` is `None` if it equals the replica of the entry's dot.
 pub(crate) fn encode_item(kind: u8, replica: Option<ReplicaId>, seq: u64, out: &mut Writer) {
     match replica {
         None => out.number(kind),
         Some(replica) => {
-            out.number(kind + OTHER);
+            out.number(kind + OTHER_REPLICA);
             out.raw(replica.as_bytes());
         }
     }
@@ -50,8 +50,8 @@ pub(crate) fn encode_item(kind: u8, replica: Option<ReplicaId>, seq: u64, out: &
 /// Writes a path. `is_back` is true if the entry's key is negative.
 pub(crate) fn encode_path(path: &Path, is_back: bool, out: &mut Writer) {
     let mut last_key = 0;
-    for (place, step) in path.steps().enumerate() {
-        let more = place + 1 < path.depth();
+    for (index, step) in path.steps().enumerate() {
+        let more = index + 1 < path.depth();
         let flag = if more { step.owner != OWN } else { is_back };
         encode_step(step, (flag, more), &mut last_key, out);
         if more && flag {
@@ -81,17 +81,17 @@ pub(super) fn encode_step(step: Step, (flag, more): (bool, bool), last_key: &mut
 
 /// Reads a path from [`encode_path`].
 pub(crate) fn decode_path(input: &mut Reader<'_>) -> Result<(Path, bool), DecodeError> {
-    let mut before = None;
+    let mut prefix = None;
     let mut steps = Few::default();
     let mut last_key = 0;
     loop {
         if steps.len() == SEGMENT {
-            before = Some(Path::new(before, mem::take(&mut steps)));
+            prefix = Some(Path::new(prefix, mem::take(&mut steps)));
         }
         let (step, (flag, more)) = decode_step(input, &mut last_key)?;
         if !more {
             steps.push(step);
-            return Ok((Path::new(before, steps), flag));
+            return Ok((Path::new(prefix, steps), flag));
         }
         let owner = if flag { u32::from_be_bytes(input.array()?) } else { OWN };
         if flag && owner == OWN {
@@ -106,8 +106,8 @@ pub(super) fn decode_step(
     input: &mut Reader<'_>,
     last_key: &mut i64,
 ) -> Result<(Step, (bool, bool)), DecodeError> {
-    let head = input.wide()?;
-    let mut kind = (head >> 1 & 3) as u64;
+    let header = input.wide()?;
+    let mut kind = (header >> 1 & 3) as u64;
     let mut rank = 0;
     if kind == 3 {
         let special = input.number()?;
@@ -118,12 +118,12 @@ pub(super) fn decode_step(
             return Err(malformed("a step has the long form only for a rank or for the start of its parent"));
         }
     }
-    let after = after(kind, head >> 4, last_key)?;
-    Ok((Step { after, rank, owner: OWN }, (head & FLAG != 0, head & MORE != 0)))
+    let after = decode_anchor(kind, header >> 4, last_key)?;
+    Ok((Step { after, rank, owner: OWN }, (header & FLAG != 0, header & MORE != 0)))
 }
 
 /// Returns the anchor of a branch: the parent's key that it follows, or `START` or `END`.
-fn after(kind: u64, distance: u128, last_key: &mut i64) -> Result<i64, DecodeError> {
+fn decode_anchor(kind: u64, distance: u128, last_key: &mut i64) -> Result<i64, DecodeError> {
     let distance = i128::try_from(distance).unwrap_or(i128::MAX);
     let key = match (kind, distance) {
         (2, 0) => return Ok(END),
@@ -155,8 +155,8 @@ mod tests {
 
     #[test]
     fn every_path_has_one_form() {
-        let far = Dot::MAX_SEQ as i64;
-        let keys = [0, 1, -1, 7, 8, -300, far, -far, START, END];
+        let max_key = Dot::MAX_SEQ as i64;
+        let keys = [0, 1, -1, 7, 8, -300, max_key, -max_key, START, END];
         let ranks = [0, 1, -1, 70_000, i32::MIN, i32::MAX];
         let all = keys.iter().flat_map(|after| ranks.iter().map(|rank| (*after, *rank)));
         let steps: Vec<_> = all.flat_map(|at| [(at, OWN), (at, 1), (at, u32::MAX)]).collect();
@@ -168,15 +168,15 @@ mod tests {
             ];
             for (path, is_back) in [(&path[..], false), (&path[..], true), (&path[1..], true)] {
                 let mut out = Writer::default();
-                encode_path(&Path::of(path).expect("a step"), is_back, &mut out);
+                encode_path(&Path::from_steps(path).expect("a step"), is_back, &mut out);
                 let bytes = out.into_bytes();
                 let (decoded, back) = decode(&bytes).expect("what was written is read");
                 assert_eq!((&*decoded.steps().collect::<Vec<_>>(), back), (path, is_back));
-                for (place, change) in
+                for (index, change) in
                     (0..bytes.len()).flat_map(|place| (1..=255u8).map(move |change| (place, change)))
                 {
                     let mut other = bytes.clone();
-                    other[place] ^= change;
+                    other[index] ^= change;
                     if let Ok((decoded, back)) = decode(&other) {
                         let mut out = Writer::default();
                         encode_path(&decoded, back, &mut out);

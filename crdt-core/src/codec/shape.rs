@@ -17,7 +17,7 @@ const CHECKSUM_LEN: usize = 16;
 
 /// The header of the pseudo-field that holds a file's checksum: its tag, its length, a cleared position flag and an
 /// empty name. It is the last part of the shape. No real field has this tag, so releases without checksums skip it.
-const CHECKSUM_HEAD: [u8; 7] = {
+const CHECKSUM_HEADER: [u8; 7] = {
     let tag = LEDGER_TAG;
     [
         tag as u8 | 0x80,
@@ -152,13 +152,13 @@ impl Shape {
     /// Returns the bytes for [`check`](Shape::check).
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.to_bytes_before(0)
+        self.encode_with_extra(0)
     }
 
     /// Returns the bytes of version 5 for an encoded document.
     fn to_file(&self, document: &[u8]) -> Vec<u8> {
-        let mut shape = self.to_bytes_before(1);
-        shape.extend(CHECKSUM_HEAD);
+        let mut shape = self.encode_with_extra(1);
+        shape.extend(CHECKSUM_HEADER);
         shape.extend(checksum(&shape, document));
         let mut out = Writer::default();
         out.raw(&[NAMED]);
@@ -168,10 +168,10 @@ impl Shape {
     }
 
     /// Encodes the shape, with a part count that includes the `extra_parts` which the caller will append.
-    fn to_bytes_before(&self, further: u64) -> Vec<u8> {
+    fn encode_with_extra(&self, extra_parts: u64) -> Vec<u8> {
         let mut out = Writer::default();
         write_bytes(self.name.as_bytes(), &mut out);
-        out.number(self.parts.len() as u64 + further);
+        out.number(self.parts.len() as u64 + extra_parts);
         for part in &self.parts {
             let mut rest = Writer::default();
             rest.number(part.is_position);
@@ -190,7 +190,7 @@ impl Shape {
     /// [`DecodeError::OtherType`] if a part has another type, or if a field without `#[crdt(tag = N)]` has another
     /// position. Another error if the bytes are not a shape.
     pub fn check(&self, stored: &[u8]) -> Result<(), DecodeError> {
-        match self.mismatch(stored, "")? {
+        match self.find_mismatch(stored, "")? {
             Some(reason) => Err(DecodeError::OtherType { reason }),
             None => Ok(()),
         }
@@ -198,7 +198,7 @@ impl Shape {
 
     /// Describes the first difference from a stored shape. `path` holds the names of the enclosing fields. The
     /// recursion depth depends only on `self`, so untrusted bytes cannot overflow the stack.
-    fn mismatch(&self, stored: &[u8], path: &str) -> Result<Option<String>, DecodeError> {
+    fn find_mismatch(&self, stored: &[u8], path: &str) -> Result<Option<String>, DecodeError> {
         let mut input = Reader::new(stored, &Limits::TRUSTED);
         let name = read_name(&mut input)?;
         if name.is_empty() || self.name.is_empty() {
@@ -220,7 +220,7 @@ impl Shape {
                 }
                 let dot = if path.is_empty() || part.name.is_empty() { "" } else { "." };
                 let path = format!("{path}{dot}{}", part.name);
-                match part.shape.mismatch(rest.rest(), &path)? {
+                match part.shape.find_mismatch(rest.rest(), &path)? {
                     None if has_moved => {
                         let moved = format!("the field `{path}` had the number {tag}, and has {}", part.tag);
                         return Ok(Some(moved + "; if it is a new field with an old name, give it a tag"));
@@ -266,7 +266,9 @@ impl<T: Wire> Doc<T> {
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
         let loaded = self.source().and_then(|source| source.v6_bytes.as_deref());
         let document = match loaded {
-            Some(loaded) if self.live_len() > 1 && !self.has_kept() => self.encode_like(loaded)?,
+            Some(loaded) if self.live_len() > 1 && !self.has_kept_bytes() => {
+                self.encode_with_source(loaded)?
+            }
             _ => self.encode()?,
         };
         Ok(Shape::of(self).to_file(&document))
@@ -276,7 +278,7 @@ impl<T: Wire> Doc<T> {
 /// Decodes version 5 after the regular header decoder has failed with `error`. Verifies the checksum and the shape, and
 /// returns the stored shape and the inner document. Returns `error` for any other version.
 #[cold]
-pub(super) fn named<'a>(
+pub(super) fn decode_named<'a>(
     error: DecodeError,
     bytes: &'a [u8],
     shape: fn() -> Shape,
@@ -294,7 +296,7 @@ pub(super) fn named<'a>(
         return Err(DecodeError::Malformed { rule: "a document has one shape" });
     }
     if let Some((covered, sum)) = stored.split_last_chunk()
-        && ends_with_checksum_head(covered)
+        && has_checksum_header(covered)
         && *sum != checksum(covered, document)
     {
         return Err(DecodeError::Checksum);
@@ -306,12 +308,12 @@ pub(super) fn named<'a>(
 /// Returns whether `shape` ends with the checksum header. One wrong byte is tolerated, so that a file with a corrupt
 /// header does not pass as a file without a checksum. The browser build requires an exact match, since the content of
 /// such a file is intact.
-fn ends_with_checksum_head(shape: &[u8]) -> bool {
+fn has_checksum_header(shape: &[u8]) -> bool {
     if cfg!(crdt_guest) {
-        return shape.ends_with(&CHECKSUM_HEAD);
+        return shape.ends_with(&CHECKSUM_HEADER);
     }
-    let pairs = shape.iter().rev().zip(CHECKSUM_HEAD.iter().rev());
-    pairs.filter(|(found, expected)| found == expected).count() >= CHECKSUM_HEAD.len() - 1
+    let pairs = shape.iter().rev().zip(CHECKSUM_HEADER.iter().rev());
+    pairs.filter(|(found, expected)| found == expected).count() >= CHECKSUM_HEADER.len() - 1
 }
 
 fn checksum(shape: &[u8], document: &[u8]) -> [u8; CHECKSUM_LEN] {

@@ -11,7 +11,7 @@ fn decode(bytes: &[u8]) -> Result<Delta<OrSet<String>>, DecodeError> {
     Delta::decode(bytes, &Limits::default())
 }
 
-fn one_add() -> Vec<u8> {
+fn sample_delta_bytes() -> Vec<u8> {
     let mut me = Replica::new(ReplicaId::from_u128(0x0102));
     let mut set = Doc::<OrSet<String>>::default();
     let _ = set.update(&mut me, |set| set.insert("gone".to_owned()));
@@ -29,15 +29,15 @@ fn an_addition_and_a_removal_to_the_byte() {
     expected.extend([1, 1, 0]); // one live run: one number before it, one number long
     expected.extend([1, 0, 0]); // one run that is gone: number 1
     expected.extend([0xa2, b'a', b'b']);
-    assert_eq!(one_add(), expected);
+    assert_eq!(sample_delta_bytes(), expected);
 }
 
 #[test]
 fn a_digest_to_the_byte() {
-    let here: Doc<OrSet<String>> = decode(&one_add()).unwrap().into();
+    let here: Doc<OrSet<String>> = decode(&sample_delta_bytes()).unwrap().into();
     let bytes = here.digest().encode();
-    let dots = one_add().len() - 3;
-    assert_eq!((bytes[0], &bytes[1..]), (0xd1, &one_add()[1..dots]), "a delta without its entry");
+    let dots = sample_delta_bytes().len() - 3;
+    assert_eq!((bytes[0], &bytes[1..]), (0xd1, &sample_delta_bytes()[1..dots]), "a delta without its entry");
     for end in 0..bytes.len() {
         assert!(Digest::decode(&bytes[..end], &Limits::default()).is_err());
     }
@@ -46,7 +46,10 @@ fn a_digest_to_the_byte() {
     // Without live dots, a digest and a delta would have the same bytes if their first byte did not differ.
     let removed = Doc::<OrSet<String>>::default().digest().encode();
     assert_eq!(decode(&removed), Err(DecodeError::Version { found: 0xd1 }));
-    assert_eq!(Digest::decode(&one_add(), &Limits::default()), Err(DecodeError::Version { found: 1 }));
+    assert_eq!(
+        Digest::decode(&sample_delta_bytes(), &Limits::default()),
+        Err(DecodeError::Version { found: 1 })
+    );
 }
 
 /// Uses several blocks of dots from two replicas, with runs that begin and end at block edges.
@@ -57,28 +60,28 @@ fn a_digest_survives_its_bytes_and_selects_the_missing_entries() {
     let _ = here.update(&mut a, |set| set.extend(0..1_000));
     let lost = here.update(&mut b, |set| set.extend(1_000..1_700));
     let mut there = here.clone();
-    let gone = |n: &u64| n % 7 == 3 || (254..258).contains(n) || (500..800).contains(n);
-    let _ = here.update(&mut a, |set| set.retain(|n| !gone(n)));
+    let is_removed = |n: &u64| n % 7 == 3 || (254..258).contains(n) || (500..800).contains(n);
+    let _ = here.update(&mut a, |set| set.retain(|n| !is_removed(n)));
     for doc in [&here, &there, &lost.into(), &Doc::default()] {
         assert_eq!(Digest::decode(&doc.digest().encode(), &Limits::default()), Ok(doc.digest()));
     }
-    let question = Digest::decode(&there.digest().encode(), &Limits::default()).unwrap();
-    there.merge(here.delta_since(&question));
+    let request = Digest::decode(&there.digest().encode(), &Limits::default()).unwrap();
+    there.merge(here.delta_since(&request));
     assert_eq!(there, here);
 }
 
 #[test]
 fn a_digest_says_no_more_is_live_than_the_limits_allow() {
-    let of = |live: u64| {
+    let decode_digest = |live: u64| {
         let mut out = Writer::default();
         out.raw(&[0xd1, 1]);
         out.raw(&[7; 16]);
         [1u64, 0, live - 1, 0].into_iter().for_each(|number| out.number(number));
         Digest::decode(&out.into_bytes(), &Limits { max_entries: 1000, ..Limits::default() })
     };
-    assert!(of(1000).is_ok());
+    assert!(decode_digest(1000).is_ok());
     for live in [1001, 1 << 61] {
-        assert_eq!(of(live), Err(DecodeError::TooLarge { limit: "max_entries" }));
+        assert_eq!(decode_digest(live), Err(DecodeError::TooLarge { limit: "max_entries" }));
     }
 }
 
@@ -111,22 +114,26 @@ fn entries_that_begin_alike_to_the_byte() {
 
 #[test]
 fn an_entry_that_shares_wrong_bytes_is_refused() {
-    let refused = |second: &[u8]| decode(&version_2(2, &[&[0, 3, 0xa2], b"ab", second]));
+    let decode_second = |second: &[u8]| decode(&version_2(2, &[&[0, 3, 0xa2], b"ab", second]));
     let malformed = |rule| Err(DecodeError::Malformed { rule });
-    let shares = malformed("an entry shares no more bytes than the previous one has");
-    assert_eq!(refused(&[4 * 2]), shares, "more than there is");
-    assert_eq!(refused(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]), shares);
-    let most = malformed("an entry shares its whole common prefix with the previous one");
-    assert_eq!(refused(&[2 * 2 + 1, b'b']), most);
-    assert_eq!(refused(&[1, 0xa2, b'x', b'y']), most);
+    let too_long = malformed("an entry shares no more bytes than the previous one has");
+    assert_eq!(decode_second(&[4 * 2]), too_long, "more than there is");
+    assert_eq!(decode_second(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]), too_long);
+    let too_short = malformed("an entry shares its whole common prefix with the previous one");
+    assert_eq!(decode_second(&[2 * 2 + 1, b'b']), too_short);
+    assert_eq!(decode_second(&[1, 0xa2, b'x', b'y']), too_short);
     assert_eq!(
-        refused(&[2 * 2, 1, b'x']),
+        decode_second(&[2 * 2, 1, b'x']),
         malformed("a length is given only if it differs from the previous one")
     );
-    assert_eq!(refused(&[3 * 2 + 1, 0]), malformed("no bytes follow the end"));
-    assert_eq!(refused(&[0, 2, 0xa0, 0]), malformed("no bytes follow the end"), "after an entry");
-    assert_eq!(refused(&[0, 1, 0xa1]), Err(DecodeError::Truncated), "an entry does not go on in the next");
-    assert!(refused(&[2 * 2 + 1, b'c']).is_ok());
+    assert_eq!(decode_second(&[3 * 2 + 1, 0]), malformed("no bytes follow the end"));
+    assert_eq!(decode_second(&[0, 2, 0xa0, 0]), malformed("no bytes follow the end"), "after an entry");
+    assert_eq!(
+        decode_second(&[0, 1, 0xa1]),
+        Err(DecodeError::Truncated),
+        "an entry does not go on in the next"
+    );
+    assert!(decode_second(&[2 * 2 + 1, b'c']).is_ok());
 }
 
 #[test]
@@ -147,7 +154,7 @@ fn an_entry_shares_at_most_63_bytes() {
 #[test]
 fn every_truncation_is_refused() {
     let two = version_2(2, &[&[0, 3, 0xa2], b"ab", &[2 * 2 + 1, b'c']]);
-    for bytes in [one_add(), two] {
+    for bytes in [sample_delta_bytes(), two] {
         for len in 0..bytes.len() {
             assert_eq!(decode(&bytes[..len]), Err(DecodeError::Truncated), "cut to {len}");
         }
@@ -214,8 +221,8 @@ fn nesting_is_bounded_before_it_is_followed() {
     deep.extend([7; 16]);
     deep.extend([1, 0, 0, 0]);
     deep.extend([0x91; 100_000]);
-    let refused = Delta::<OrSet<Vec<u8>>>::decode(&deep, &Limits::default());
-    assert_eq!(refused, Err(DecodeError::TooLarge { limit: "max_depth" }));
+    let rejected = Delta::<OrSet<Vec<u8>>>::decode(&deep, &Limits::default());
+    assert_eq!(rejected, Err(DecodeError::TooLarge { limit: "max_depth" }));
 }
 
 #[test]
@@ -354,7 +361,7 @@ proptest! {
 
     #[test]
     fn flipped_bytes_never_panic(at in 0usize..27, to: u8) {
-        let mut bytes = one_add();
+        let mut bytes = sample_delta_bytes();
         let at = at % bytes.len();
         bytes[at] = to;
         if let Ok(delta) = decode(&bytes) {
@@ -371,11 +378,11 @@ fn shared_bytes_count_for_each_entry_against_the_limit() {
     let keys = (100..200).map(|n| format!("{}{n}", "a".repeat(57)));
     let delta = set.update(&mut me, |set| set.extend(keys));
     let bytes = delta.encode_compact().unwrap();
-    let in_full = 100 * (2 + 60);
+    let expanded_len = 100 * (2 + 60);
     assert!(bytes.len() < 1_000);
 
     let decode = |max_bytes| Delta::decode(&bytes, &Limits { max_bytes, ..Limits::default() });
-    assert_eq!(decode(in_full), Ok(delta));
-    let refused = DecodeError::TooLarge { limit: "max_bytes" };
-    assert_eq!(decode(in_full - 1), Err(refused));
+    assert_eq!(decode(expanded_len), Ok(delta));
+    let too_large = DecodeError::TooLarge { limit: "max_bytes" };
+    assert_eq!(decode(expanded_len - 1), Err(too_large));
 }

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::value::{check_texts, write_value};
+use super::value::{check_utf8, write_value};
 use super::{DecodeError, Reader};
 use crate::clock::Stamp;
 
@@ -52,7 +52,7 @@ impl Trace {
     /// # Errors
     /// If the next bytes are not a MessagePack value.
     pub fn key(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let key = self.pass(input)?;
+        let key = self.skip_value(input)?;
         self.path.push(Step::Key(key.into()));
         Ok(())
     }
@@ -62,16 +62,16 @@ impl Trace {
     /// # Errors
     /// If the next bytes are not a MessagePack value.
     pub fn value(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
-        self.pass(input).map(drop)
+        self.skip_value(input).map(drop)
     }
 
     /// Skips a value and returns its bytes. Rejects invalid UTF-8 in a string, because that is corruption and not a
     /// newer build's value.
-    fn pass<'a>(&mut self, input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
+    fn skip_value<'a>(&mut self, input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
         let len = input.value_len()?;
         let value = input.raw(len)?;
         self.is_compound = matches!(value.first(), Some(0x80..=0x9f | 0xdc..=0xdf));
-        check_texts(value).map(|()| value)
+        check_utf8(value).map(|()| value)
     }
 
     /// Reads a timestamp and records it as the entry's timestamp.

@@ -15,10 +15,10 @@ use crate::view::{Lineage, Renames, Standing};
 const VERSION: u32 = 1;
 /// A sentinel in the second field of a `standings` row, which marks the row as a set of creators. Version 0.1.4 can
 /// load such rows, because it looks up only removed entries in that list.
-const CREATORS: u8 = u8::MAX;
+const CREATORS_MARKER: u8 = u8::MAX;
 /// A sentinel which announces that the next row, the last one of the first step, holds the log's recorded dots. That
 /// row names no container, so it has no effect on an undo in version 0.1.4.
-const RECORDED: u8 = u8::MAX - 1;
+const RECORDED_MARKER: u8 = u8::MAX - 1;
 
 /// The serialised form of an undo log. `D` is a delta, or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -45,16 +45,16 @@ struct SavedStep<D> {
 impl<T: Wire> Serialize for UndoLog<T> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let [mut past, mut future]: [Vec<_>; 2] =
-            [&self.past, &self.future].map(|stack| stack.steps.iter().map(save).collect());
+            [&self.undo_stack, &self.redo_stack].map(|stack| stack.steps.iter().map(save_step).collect());
         if T::HAS_GROW_ONLY
             && let Some(first) = past.first_mut().or(future.first_mut())
         {
-            first.standings.push((0, RECORDED, false, CausalContext::default()));
+            first.standings.push((0, RECORDED_MARKER, false, CausalContext::default()));
             first.standings.push((0, 0, false, self.lineage.recorded.clone()));
         }
         let names = self.lineage.runs.names.iter().map(|(old, new)| (*old, *new)).collect();
         let writers = self.lineage.writers.iter().copied().collect();
-        Saved { version: VERSION, steps: self.steps, past, future, names, writers }.serialize(to)
+        Saved { version: VERSION, steps: self.max_steps, past, future, names, writers }.serialize(to)
     }
 }
 
@@ -75,8 +75,8 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
             added
         });
         let mut log = Self::with_steps(steps);
-        [log.past, log.future] =
-            [past, future].map(|steps| Stack::new(steps.into_iter().map(load).collect()));
+        [log.undo_stack, log.redo_stack] =
+            [past, future].map(|steps| Stack::new(steps.into_iter().map(load_step).collect()));
         let runs = Renames { names: names.into_iter().collect() };
         log.lineage = Lineage { runs, recorded, writers: writers.into_iter().collect() };
         Ok(log)
@@ -85,27 +85,30 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
 
 /// Removes the recorded dots and their marker from the first step. Returns `None` if it has no marker.
 fn take_recorded<D>(first: &mut SavedStep<D>) -> Option<CausalContext> {
-    let mark = first.standings.iter().position(|saved| saved.1 == RECORDED)?;
+    let mark = first.standings.iter().position(|saved| saved.1 == RECORDED_MARKER)?;
     first.standings.drain(mark..).nth(1).map(|saved| saved.3)
 }
 
-fn save<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
-    let standings = step.standings.iter().map(|(at, dots)| (at.shown, at.firm, at.is_cut, dots.clone()));
-    let creators = step.creators.iter().map(|(shown, dots)| (*shown, CREATORS, false, dots.clone()));
+fn save_step<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
+    let standings = step
+        .standings
+        .iter()
+        .map(|(standing, dots)| (standing.shown, standing.firm, standing.is_cut, dots.clone()));
+    let creators = step.creators.iter().map(|(shown, dots)| (*shown, CREATORS_MARKER, false, dots.clone()));
     SavedStep {
         added: &step.added,
         removed: &step.removed,
         firsts: step.firsts.clone(),
-        spared: step.spared.clone(),
+        spared: step.preserved.clone(),
         standings: standings.chain(creators).collect(),
     }
 }
 
-fn load<T: Wire>(
+fn load_step<T: Wire>(
     SavedStep { added, removed, firsts, spared, standings }: SavedStep<Delta<T>>,
 ) -> UndoStep<T> {
     let (creators, standings): (Vec<_>, Vec<_>) =
-        standings.into_iter().partition(|saved| saved.1 == CREATORS);
+        standings.into_iter().partition(|saved| saved.1 == CREATORS_MARKER);
     let creators = creators.into_iter().map(|(shown, _, _, dots)| (shown, dots)).collect();
     let standings = standings
         .into_iter()
@@ -114,9 +117,9 @@ fn load<T: Wire>(
         added,
         removed,
         firsts,
-        spared,
+        preserved: spared,
         creators,
-        minted: CausalContext::default(),
+        new_dots: CausalContext::default(),
         standings: standings.collect(),
     }
 }

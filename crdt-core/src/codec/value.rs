@@ -18,7 +18,7 @@ pub(super) struct Value<'de> {
 
 impl<'de> Value<'de> {
     /// Returns the string if the value is a `fixstr` with valid UTF-8.
-    fn text(&self) -> Option<&'de str> {
+    fn as_fixstr(&self) -> Option<&'de str> {
         let (0xa0..=0xbf, text) = self.bytes.split_first()? else { return None };
         // `utf8_chunks` checks byte by byte. `from_utf8` branches on the alignment of the text in memory,
         // which a processor cannot predict.
@@ -47,7 +47,7 @@ impl<'de> Deserializer<'de> for Value<'de> {
     type Error = DecodeError;
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        match self.text() {
+        match self.as_fixstr() {
             Some(text) => visitor.visit_borrowed_str(text),
             None => self.reader().deserialize_str(visitor).map_err(|error| DecodeError::value(&error)),
         }
@@ -113,7 +113,7 @@ fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
     // The number of unread values in each open array or map.
     let mut open = Vec::new();
     loop {
-        let (skip, items) = head(rest)?;
+        let (skip, items) = read_token(rest)?;
         rest = rest.get(skip..).ok_or(DecodeError::Truncated)?;
         if items > rest.len() as u64 {
             return Err(DecodeError::Truncated);
@@ -125,9 +125,9 @@ fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
             open.push(items);
             continue;
         }
-        while let Some(left) = open.last_mut() {
-            *left -= 1;
-            if *left > 0 {
+        while let Some(remaining) = open.last_mut() {
+            *remaining -= 1;
+            if *remaining > 0 {
                 break;
             }
             open.pop();
@@ -140,14 +140,14 @@ fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
 
 /// Returns the length of the first token, and the number of nested values that follow. A token is a scalar, or the
 /// header of an array or map.
-pub(super) fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
+pub(super) fn read_token(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
     let marker = *bytes.first().ok_or(DecodeError::Truncated)?;
-    let sized = |width: usize| -> Result<u64, DecodeError> {
+    let read_len = |width: usize| -> Result<u64, DecodeError> {
         let size = bytes.get(1..=width).ok_or(DecodeError::Truncated)?;
         Ok(size.iter().fold(0, |size, byte| size << 8 | u64::from(*byte)))
     };
     let blob = |width: usize, extra: usize| -> Result<(usize, u64), DecodeError> {
-        let size = usize::try_from(sized(width)?).map_err(|_| DecodeError::Truncated)?;
+        let size = usize::try_from(read_len(width)?).map_err(|_| DecodeError::Truncated)?;
         Ok((size.checked_add(1 + width + extra).ok_or(DecodeError::Truncated)?, 0))
     };
     Ok(match marker {
@@ -167,39 +167,39 @@ pub(super) fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
         0xca | 0xce | 0xd2 => (5, 0),
         0xcb | 0xcf | 0xd3 => (9, 0),
         0xd4..=0xd8 => (2 + (1 << (marker - 0xd4)), 0),
-        0xdc => (3, sized(2)?),
-        0xdd => (5, sized(4)?),
-        0xde => (3, sized(2)? * 2),
-        0xdf => (5, sized(4)? * 2),
+        0xdc => (3, read_len(2)?),
+        0xdd => (5, read_len(4)?),
+        0xde => (3, read_len(2)? * 2),
+        0xdf => (5, read_len(4)? * 2),
     })
 }
 
 /// Calls `each` with the bytes of every token in a value, and with its number of nested values. The length of the value
 /// must have been checked.
-fn each_head<E>(mut value: &[u8], mut each: impl FnMut(&[u8], u64) -> Result<(), E>) -> Result<(), E> {
-    while let Ok((len, items)) = head(value) {
-        let (own, rest) = value.split_at_checked(len).unwrap_or((value, &[]));
-        each(own, items)?;
+fn for_each_token<E>(mut value: &[u8], mut each: impl FnMut(&[u8], u64) -> Result<(), E>) -> Result<(), E> {
+    while let Ok((len, items)) = read_token(value) {
+        let (token, rest) = value.split_at_checked(len).unwrap_or((value, &[]));
+        each(token, items)?;
         value = rest;
     }
     Ok(())
 }
 
 /// Returns the content of a token if it is a string.
-fn text_of(own: &[u8]) -> Option<&[u8]> {
-    let start = match own.first()? {
+fn string_bytes(token: &[u8]) -> Option<&[u8]> {
+    let start = match token.first()? {
         0xa0..=0xbf => 1,
         0xd9 => 2,
         0xda => 3,
         0xdb => 5,
         _ => return None,
     };
-    own.get(start..)
+    token.get(start..)
 }
 
 /// Checks that every string in a value is valid UTF-8. The length of the value must have been checked.
-pub(super) fn check_texts(value: &[u8]) -> Result<(), DecodeError> {
-    each_head(value, |own, _| match text_of(own).map(str::from_utf8) {
+pub(super) fn check_utf8(value: &[u8]) -> Result<(), DecodeError> {
+    for_each_token(value, |token, _| match string_bytes(token).map(str::from_utf8) {
         Some(Err(_)) => Err(DecodeError::Malformed { rule: "text is UTF-8" }),
         _ => Ok(()),
     })
@@ -208,7 +208,7 @@ pub(super) fn check_texts(value: &[u8]) -> Result<(), DecodeError> {
 /// Writes a value for display: text and numbers as such, all other values as bytes. The length of the value
 /// must have been checked.
 pub(super) fn write_value(value: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if let Some(Ok(text)) = text_of(value).map(str::from_utf8) {
+    if let Some(Ok(text)) = string_bytes(value).map(str::from_utf8) {
         return write!(f, "{text:?}");
     }
     if let Ok(number) = rmp_serde::from_slice::<i64>(value) {

@@ -25,10 +25,10 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::fmt;
 
-use self::corrections::NOBODY;
+use self::corrections::CORRECTION_ID;
 pub(crate) use self::corrections::{Correction, POOL};
 use self::records::{Line, Lines, Record, Records};
-use super::undo::take_back_rights;
+use super::undo::undo_bounded;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
@@ -153,8 +153,8 @@ impl BoundedCounter {
 
     /// Returns the known rights of a replica. A replica always knows its own rights.
     #[must_use]
-    pub fn rights(&self, of: ReplicaId) -> u128 {
-        self.records.read(|lines| lines.net_rights(of))
+    pub fn rights(&self, replica: ReplicaId) -> u128 {
+        self.records.read(|lines| lines.net_rights(replica))
     }
 
     /// Returns the replicas with rights and their number of rights, sorted by id.
@@ -165,7 +165,7 @@ impl BoundedCounter {
 
     /// Returns the sum of all additions, and that of all subtractions.
     pub(super) fn totals(&self) -> (u128, u128) {
-        self.records.read(Lines::accounts)
+        self.records.read(Lines::account_totals)
     }
 
     /// Returns whether nothing was ever added.
@@ -232,7 +232,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
-        editor.seen().records.is_empty()
+        editor.live_lines().records.is_empty()
     }
 
     fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, RightsEntry)) {
@@ -245,7 +245,7 @@ impl Crdt for BoundedCounter {
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-        take_back_rights(editor, change);
+        undo_bounded(editor, change);
     }
 
     fn rights(editor: &Self::Editor<'_>, _at: &RightsEntry, with: &mut dyn FnMut(&dyn Rights)) {
@@ -254,23 +254,23 @@ impl Crdt for BoundedCounter {
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(RightsEntry)) {
         if self.records.read(|lines| lines.rights(holder)) > 0 {
-            each(HERE);
+            each(PATH_MARKER);
         }
     }
 
     /// Reports the missing rights of a subtraction. The reserved value `u64::MAX` reports a transfer instead.
     fn rights_drawn(scratch: &RightsScratch, each: &mut dyn FnMut(RightsEntry, u64)) {
-        if let Some(lacking) = scratch.drawn.get() {
-            each(HERE, lacking.min(u64::MAX - 1));
+        if let Some(shortfall) = scratch.drawn.get() {
+            each(PATH_MARKER, shortfall.min(u64::MAX - 1));
         }
         if scratch.transferred.get() {
-            each(HERE, u64::MAX);
+            each(PATH_MARKER, u64::MAX);
         }
     }
 }
 
 /// A placeholder entry. Containers wrap it to form the path to this counter, and its totals are ignored.
-const HERE: RightsEntry = RightsEntry::Account { made: 0, used: 0 };
+const PATH_MARKER: RightsEntry = RightsEntry::Account { made: 0, used: 0 };
 
 /// Changes a [`BoundedCounter`] within one update.
 #[derive(Clone, Copy)]
@@ -283,38 +283,38 @@ pub struct BoundedCounterEditor<'a> {
 
 impl Rights for BoundedCounterEditor<'_> {
     fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        let mut holders = self.balanced().holders();
-        holders.retain(|(id, _)| ![NOBODY, POOL].contains(id));
+        let mut holders = self.corrected_lines().holders();
+        holders.retain(|(id, _)| ![CORRECTION_ID, POOL].contains(id));
         holders
     }
 
     fn held_back(&self) -> u128 {
-        self.balanced().rights(NOBODY)
+        self.corrected_lines().rights(CORRECTION_ID)
     }
 
-    fn give(&self, to: ReplicaId, most: u128) -> u128 {
+    fn give(&self, to: ReplicaId, max_amount: u128) -> u128 {
         if to == self.tx.replica() {
             return 0;
         }
-        let amount = self.rights().min(most);
-        self.grow(Some(to), (amount, 0));
+        let amount = self.rights().min(max_amount);
+        self.add_to_totals(Some(to), (amount, 0));
         amount
     }
 
-    fn together(&self, of: &[ReplicaId]) -> u128 {
-        self.balanced().together(of)
+    fn together(&self, replica_ids: &[ReplicaId]) -> u128 {
+        self.corrected_lines().combined_balance(replica_ids)
     }
 
-    fn inherit(&self, of: &[ReplicaId], to: ReplicaId) -> u128 {
+    fn inherit(&self, predecessor_ids: &[ReplicaId], successor: ReplicaId) -> u128 {
         // Unlike `give`, this overdraws the writer. The writer is in `predecessor_ids`, so a second call finds a sum of
         // zero.
-        let amount = self.balanced().together(of);
-        self.grow(Some(to), (amount, 0));
+        let amount = self.corrected_lines().combined_balance(predecessor_ids);
+        self.add_to_totals(Some(successor), (amount, 0));
         amount
     }
 
-    fn mark_inherited(&self, of: &[ReplicaId]) -> bool {
-        self.mark_one(of)
+    fn mark_inherited(&self, predecessor_ids: &[ReplicaId]) -> bool {
+        self.mark_next_predecessor(predecessor_ids)
     }
 }
 
@@ -322,7 +322,7 @@ impl BoundedCounterEditor<'_> {
     /// Adds `amount` and creates the same number of rights for this replica. Zero sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        self.grow(None, (amount.into(), 0));
+        self.add_to_totals(None, (amount.into(), 0));
     }
 
     /// Subtracts `amount`. This replica needs that many rights. Zero sends nothing.
@@ -333,13 +333,13 @@ impl BoundedCounterEditor<'_> {
     /// `update` would keep them.
     #[doc(alias("decrement", "dec"))]
     pub fn sub(&self, amount: u64) -> Result<(), InsufficientRights> {
-        let checked = self.check(amount);
+        let checked = self.check_rights(amount);
         if amount > 0 {
-            let lacking = checked.map_or_else(InsufficientRights::lacking, |()| 0);
-            self.scratch.drawn.set(self.scratch.drawn.get().max(Some(lacking)));
+            let shortfall = checked.map_or_else(InsufficientRights::lacking, |()| 0);
+            self.scratch.drawn.set(self.scratch.drawn.get().max(Some(shortfall)));
         }
         checked?;
-        self.grow(None, (0, amount.into()));
+        self.add_to_totals(None, (0, amount.into()));
         Ok(())
     }
 
@@ -350,10 +350,10 @@ impl BoundedCounterEditor<'_> {
     /// # Errors
     /// [`InsufficientRights`]. Nothing has changed.
     pub fn transfer(&self, to: ReplicaId, amount: u64) -> Result<(), InsufficientRights> {
-        self.check(amount)?;
+        self.check_rights(amount)?;
         if to != self.tx.replica() {
             self.scratch.transferred.set(self.scratch.transferred.get() || amount > 0);
-            self.grow(Some(to), (amount.into(), 0));
+            self.add_to_totals(Some(to), (amount.into(), 0));
         }
         Ok(())
     }
@@ -361,34 +361,36 @@ impl BoundedCounterEditor<'_> {
     /// Returns the rights of this replica, including the changes of this update.
     #[must_use]
     pub fn rights(&self) -> u128 {
-        self.balanced().rights(self.tx.replica())
+        self.corrected_lines().rights(self.tx.replica())
     }
 
     /// Returns the value, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.balanced().value()
+        self.corrected_lines().value()
     }
 
-    fn check(&self, asked: u64) -> Result<(), InsufficientRights> {
+    fn check_rights(&self, asked: u64) -> Result<(), InsufficientRights> {
         let held = self.rights();
         if u128::from(asked) > held { Err(InsufficientRights { asked, held }) } else { Ok(()) }
     }
 
     /// Increases the totals of the local replica's account, or of its transfers to `to`.
-    fn grow(&self, to: Option<ReplicaId>, by: (u128, u128)) {
-        if by != (0, 0) {
-            self.rewrite(to, |before| (before.0.saturating_add(by.0), before.1.saturating_add(by.1)));
+    fn add_to_totals(&self, to: Option<ReplicaId>, amounts: (u128, u128)) {
+        if amounts != (0, 0) {
+            self.rewrite(to, |before| {
+                (before.0.saturating_add(amounts.0), before.1.saturating_add(amounts.1))
+            });
         }
     }
 
     /// Replaces the entries of one line of this replica. Zero totals get no entry, because a transfer of zero would be
     /// read as the mark of a takeover.
     fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce((u128, u128)) -> (u128, u128)) {
-        let seen = self.seen();
+        let lines = self.live_lines();
         let line = Line { of: self.tx.replica(), to };
-        let totals = change(seen.totals(line));
-        for record in seen.records.iter().filter(|record| record.line == line) {
+        let totals = change(lines.totals(line));
+        for record in lines.records.iter().filter(|record| record.line == line) {
             self.tx.supersede_total(record.dot);
             self.scratch.records.borrow_mut().remove(record.dot);
         }
@@ -401,20 +403,20 @@ impl BoundedCounterEditor<'_> {
     ///
     /// This reads all entries, even if the edit may see only an older version. Otherwise the replica could
     /// overlook its own subtractions, and spend the same rights again.
-    fn seen(&self) -> Lines {
-        let mut seen = Lines::default();
-        let own = self.scratch.records.borrow();
-        for records in self.base.into_iter().chain([&*own]) {
+    fn live_lines(&self) -> Lines {
+        let mut live = Lines::default();
+        let staged = self.scratch.records.borrow();
+        for records in self.base.into_iter().chain([&*staged]) {
             records.read(|lines| {
                 for record in &lines.records {
                     if !self.tx.has_superseded(record.dot) {
-                        seen.records.push(*record);
+                        live.records.push(*record);
                     }
                 }
             });
         }
         // A writer supersedes all entries of a line. So the entries of a line are in only one of the two
         // lists.
-        seen
+        live
     }
 }

@@ -6,36 +6,36 @@ use crate::few::push_tight;
 
 /// The length at which a leaf splits, which bounds the slots that an insertion or a removal moves. Unit tests use a
 /// small value, to get many leaves from few records.
-const LEAF: usize = if cfg!(test) { 4 } else { 512 };
+const LEAF_CAPACITY: usize = if cfg!(test) { 4 } else { 512 };
 
 /// Slots (indices into the caller's list) in the order of their items, as a tree of two levels.
 ///
 /// A `BTreeMap` would need a copy of each key, and leaves half of its memory unused. No leaf is empty.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Order(Vec<Vec<u32>>);
+pub(super) struct SortedIndex(Vec<Vec<u32>>);
 
 /// A position between two slots: a leaf, and an offset in it. Only the very first position has the offset 0.
 pub(super) type Gap = (usize, usize);
 
-impl Order {
+impl SortedIndex {
     #[inline]
-    pub(super) fn insert(&mut self, (leaf, at): Gap, slot: u32) {
+    pub(super) fn insert(&mut self, (leaf, offset): Gap, slot: u32) {
         if self.0.is_empty() {
             push_tight(&mut self.0, Vec::new());
         }
         let slots = &mut self.0[leaf];
-        make_room(slots);
-        slots.insert(at, slot);
-        if slots.len() == LEAF {
-            let upper = slots.split_off(LEAF / 2);
+        reserve_one(slots);
+        slots.insert(offset, slot);
+        if slots.len() == LEAF_CAPACITY {
+            let upper = slots.split_off(LEAF_CAPACITY / 2);
             slots.shrink_to_fit();
             self.0.insert(leaf + 1, upper);
         }
     }
 
-    pub(super) fn remove_before(&mut self, (leaf, at): Gap) {
+    pub(super) fn remove_before(&mut self, (leaf, offset): Gap) {
         let slots = &mut self.0[leaf];
-        slots.remove(at - 1);
+        slots.remove(offset - 1);
         if slots.is_empty() {
             self.0.remove(leaf);
             self.0.shrink_to(2 * self.0.len());
@@ -44,8 +44,8 @@ impl Order {
         }
     }
 
-    pub(super) fn replace_before(&mut self, (leaf, at): Gap, slot: u32) {
-        self.0[leaf][at - 1] = slot;
+    pub(super) fn replace_before(&mut self, (leaf, offset): Gap, slot: u32) {
+        self.0[leaf][offset - 1] = slot;
     }
 
     /// Returns the gap after the slots for which `is_before` holds. Those slots must come first.
@@ -60,12 +60,12 @@ impl Order {
         (leaf, self.0[leaf].partition_point(|slot| is_before(*slot)))
     }
 
-    pub(super) fn before(&self, (leaf, at): Gap) -> Option<u32> {
-        at.checked_sub(1).map(|at| self.0[leaf][at])
+    pub(super) fn before(&self, (leaf, offset): Gap) -> Option<u32> {
+        offset.checked_sub(1).map(|at| self.0[leaf][at])
     }
 
-    pub(super) fn after(&self, (leaf, at): Gap) -> impl Iterator<Item = u32> + '_ {
-        self.0[leaf..].iter().flatten().skip(at).copied()
+    pub(super) fn after(&self, (leaf, offset): Gap) -> impl Iterator<Item = u32> + '_ {
+        self.0[leaf..].iter().flatten().skip(offset).copied()
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -76,7 +76,7 @@ impl Order {
 
 /// Reserves capacity for one more item. A long list grows by an eighth. A short one grows by less, because its
 /// counter's fixed overhead is already spread over few records.
-pub(super) fn make_room<T>(list: &mut Vec<T>) {
+pub(super) fn reserve_one<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact((list.len() / 8).max(4) - 2);
     }

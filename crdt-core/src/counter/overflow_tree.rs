@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use super::order::{Gap, Order, make_room};
+use super::order::{Gap, SortedIndex, reserve_one};
 use super::records::{Kind, Lists, Record, last_of_run};
 use super::runs::Tally;
 use super::sums::Sums;
@@ -17,19 +17,19 @@ use crate::view::LocalDot;
 #[derive(Clone, Debug, Default)]
 pub(super) struct OverflowTree {
     /// Each record once, in any order. Its index is its *slot*.
-    records: Vec<Stored>,
+    records: Vec<PackedRecord>,
     /// The heap memory of large records. It spares `heap_bytes` a scan of the list.
     boxed_bytes: usize,
-    by_dot: Order,
+    by_dot: SortedIndex,
     /// The slots of each [`Kind`], in the order of [`Record`].
-    by_run: [Order; 2],
+    by_run: [SortedIndex; 2],
     /// The cached sums. Each incarnation of a writer leaves a run, so summing them on every read would be too slow.
     sums: Sums,
 }
 
 /// A record and its kind in 56 bytes. Only a record with huge numbers needs more.
 #[derive(Clone, Debug)]
-enum Stored {
+enum PackedRecord {
     Small { kind: Kind, dot: LocalDot, owner: ReplicaId, first: u32, count: u32, plus: u64, minus: u64 },
     Large(Kind, Box<Record>),
 }
@@ -39,29 +39,29 @@ impl OverflowTree {
     pub(super) fn add(&mut self, kind: Kind, record: Record) {
         let (gap, None) = self.seek_dot(record.dot) else { return };
         let slot = u32::try_from(self.len()).expect("four billion records do not fit into memory");
-        let (without, with) = self.shares(kind, &record);
+        let (without, with) = self.contributions(kind, &record);
         self.sums.remove(without);
         self.sums.add(with);
         self.by_dot.insert(gap, slot);
         let gap = self.seek_record(kind, &record);
         self.by_run[kind as usize].insert(gap, slot);
-        make_room(&mut self.records);
-        self.records.push(Stored::new(kind, record));
-        self.boxed_bytes += self.at(slot).heap_bytes();
+        reserve_one(&mut self.records);
+        self.records.push(PackedRecord::new(kind, record));
+        self.boxed_bytes += self.packed(slot).heap_bytes();
     }
 
     pub(super) fn remove(&mut self, dot: LocalDot) {
         let (gap, Some(slot)) = self.seek_dot(dot) else { return };
-        let (kind, record) = self.at(slot).unpack();
+        let (kind, record) = self.packed(slot).unpack();
         self.by_dot.remove_before(gap);
         let gap = self.seek_record(kind, &record);
         self.by_run[kind as usize].remove_before(gap);
-        let (without, with) = self.shares(kind, &record);
+        let (without, with) = self.contributions(kind, &record);
         self.sums.remove(with);
         self.sums.add(without);
 
         // The last record moves into the free slot, so that the list can shrink.
-        if let Some((kind, last)) = self.records[slot as usize + 1..].last().map(Stored::unpack) {
+        if let Some((kind, last)) = self.records[slot as usize + 1..].last().map(PackedRecord::unpack) {
             self.by_dot.replace_before(self.seek_dot(last.dot).0, slot);
             let gap = self.seek_record(kind, &last);
             self.by_run[kind as usize].replace_before(gap, slot);
@@ -81,28 +81,30 @@ impl OverflowTree {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let indexes: usize = self.by_run.iter().chain([&self.by_dot]).map(Order::heap_bytes).sum();
-        size_of::<Self>() + indexes + self.records.capacity() * size_of::<Stored>() + self.boxed_bytes
+        let indexes: usize = self.by_run.iter().chain([&self.by_dot]).map(SortedIndex::heap_bytes).sum();
+        size_of::<Self>() + indexes + self.records.capacity() * size_of::<PackedRecord>() + self.boxed_bytes
     }
 
     pub(super) fn get(&self, dot: LocalDot) -> Option<(Kind, Record)> {
         // If each writer of the document has one record here, its local number is usually the slot.
         let guess = self.records.get(dot.replica() as usize).filter(|stored| stored.record().dot == dot);
-        guess.or_else(|| Some(self.at(self.seek_dot(dot).1?))).map(Stored::unpack)
+        guess.or_else(|| Some(self.packed(self.seek_dot(dot).1?))).map(PackedRecord::unpack)
     }
 
     /// Returns the highest tally among a run's records of this kind.
     #[inline]
-    pub(super) fn longest(&self, kind: Kind, run: Dot) -> Option<Tally> {
+    pub(super) fn max_tally(&self, kind: Kind, run: Dot) -> Option<Tally> {
         let order = &self.by_run[kind as usize];
-        let last = self.at(order.before(order.seek(|slot| key(self.at(slot).record().run) <= key(run)))?);
+        let last = self.packed(
+            order.before(order.seek(|slot| sort_key(self.packed(slot).record().run) <= sort_key(run)))?,
+        );
         (last.record().run == run).then(|| last.record().tally)
     }
 
     /// Returns the owner of the run of each record whose dot is in this range.
     pub(super) fn owners(&self, dots: RangeInclusive<LocalDot>) -> impl Iterator<Item = ReplicaId> + '_ {
-        let start = self.by_dot.seek(|slot| self.at(slot).record().dot < *dots.start());
-        let records = self.by_dot.after(start).map(|slot| self.at(slot));
+        let start = self.by_dot.seek(|slot| self.packed(slot).record().dot < *dots.start());
+        let records = self.by_dot.after(start).map(|slot| self.packed(slot));
         records
             .take_while(move |stored| stored.record().dot <= *dots.end())
             .map(|stored| stored.record().run.replica)
@@ -112,20 +114,20 @@ impl OverflowTree {
     fn iter(&self, kind: Kind, replica: Option<ReplicaId>) -> impl Iterator<Item = Record> + '_ {
         let order = &self.by_run[kind as usize];
         let first = replica.map_or(0, ReplicaId::as_u128);
-        let start = order.seek(|slot| self.at(slot).record().run.replica.as_u128() < first);
-        let records = order.after(start).map(|slot| self.at(slot).record());
+        let start = order.seek(|slot| self.packed(slot).record().run.replica.as_u128() < first);
+        let records = order.after(start).map(|slot| self.packed(slot).record());
         records.take_while(move |record| replica.is_none_or(|id| record.run.replica == id))
     }
 
     pub(super) fn each(&self, each: &mut dyn FnMut(Record)) {
         for slot in self.by_run.iter().flat_map(|order| order.after((0, 0))) {
-            each(self.at(slot).record());
+            each(self.packed(slot).record());
         }
     }
 
     /// Copies all records, or those for the runs of one replica.
     #[cold]
-    pub(super) fn lists(&self, replica: Option<ReplicaId>) -> Lists {
+    pub(super) fn to_lists(&self, replica: Option<ReplicaId>) -> Lists {
         let copy = |kind| self.iter(kind, replica).collect();
         Lists { runs: copy(Kind::Run), taken: copy(Kind::Taken) }
     }
@@ -133,7 +135,7 @@ impl OverflowTree {
     /// Copies the prefixes, their runs, and the runs of their writers, which may have restored them.
     ///
     /// Nodes search for tombstones regularly under their lock, and no other record affects that search.
-    pub(super) fn prefixes_and_their_runs(&self) -> Lists {
+    pub(super) fn tombstone_candidates(&self) -> Lists {
         let taken: Vec<_> = self.iter(Kind::Taken, None).collect();
         if taken.is_empty() {
             return Lists::default();
@@ -146,21 +148,21 @@ impl OverflowTree {
         Lists { runs: runs.collect(), taken }
     }
 
-    fn at(&self, slot: u32) -> &Stored {
+    fn packed(&self, slot: u32) -> &PackedRecord {
         &self.records[slot as usize]
     }
 
     /// Returns the gap after a dot, and the slot of its record.
     fn seek_dot(&self, dot: LocalDot) -> (Gap, Option<u32>) {
-        let gap = self.by_dot.seek(|slot| self.at(slot).record().dot <= dot);
-        (gap, self.by_dot.before(gap).filter(|slot| self.at(*slot).record().dot == dot))
+        let gap = self.by_dot.seek(|slot| self.packed(slot).record().dot <= dot);
+        (gap, self.by_dot.before(gap).filter(|slot| self.packed(*slot).record().dot == dot))
     }
 
     /// Returns the gap after a record.
     fn seek_record(&self, kind: Kind, record: &Record) -> Gap {
         self.by_run[kind as usize].seek(|slot| {
-            let other = self.at(slot);
-            let by_run = key(other.record().run).cmp(&key(record.run));
+            let other = self.packed(slot);
+            let by_run = sort_key(other.record().run).cmp(&sort_key(record.run));
             by_run.then_with(|| other.record().cmp(record)).is_le()
         })
     }
@@ -168,17 +170,17 @@ impl OverflowTree {
     /// Returns a run's contribution to the sums, first without and then with `record`, which must not be indexed. A
     /// contribution consists of the newest tally and the longest removed prefix.
     #[inline]
-    fn shares(&self, kind: Kind, record: &Record) -> ((Tally, Tally), (Tally, Tally)) {
-        let newest = self.longest(Kind::Run, record.run).unwrap_or_default();
-        let taken = self.longest(Kind::Taken, record.run).unwrap_or_default();
+    fn contributions(&self, kind: Kind, record: &Record) -> ((Tally, Tally), (Tally, Tally)) {
+        let newest = self.max_tally(Kind::Run, record.run).unwrap_or_default();
+        let removed = self.max_tally(Kind::Taken, record.run).unwrap_or_default();
         match kind {
-            Kind::Run => ((newest, taken), (newest.max(record.tally), taken)),
-            Kind::Taken => ((newest, taken), (newest, taken.max(record.tally))),
+            Kind::Run => ((newest, removed), (newest.max(record.tally), removed)),
+            Kind::Taken => ((newest, removed), (newest, removed.max(record.tally))),
         }
     }
 }
 
-impl Stored {
+impl PackedRecord {
     fn new(kind: Kind, record: Record) -> Self {
         let Record { run, tally, dot } = record;
         match (run.seq.try_into(), tally.count.try_into(), tally.plus.try_into(), tally.minus.try_into()) {
@@ -211,6 +213,6 @@ impl Stored {
 }
 
 /// Returns a key with the order of dots. Numbers compare faster than the bytes of an id.
-fn key(run: Dot) -> (u128, u64) {
+fn sort_key(run: Dot) -> (u128, u64) {
     (run.replica.as_u128(), run.seq)
 }

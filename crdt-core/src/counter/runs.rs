@@ -28,7 +28,7 @@
 use alloc::vec::Vec;
 use core::cell::RefCell;
 
-use super::records::{Kind, Lists, Record, Runs, last_of_run, marks_return, of_run};
+use super::records::{Kind, Lists, Record, Runs, last_of_run, records_of_run, restore_marker_test};
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::replica::RunEvent;
@@ -78,7 +78,7 @@ pub struct CounterScratch(pub(super) RefCell<Runs>);
 
 impl Tally {
     /// Returns the amounts of the steps after a removed prefix.
-    pub(super) fn without(self, prefix: Self) -> Amounts {
+    pub(super) fn after_prefix(self, prefix: Self) -> Amounts {
         // A prefix can be longer than the run, if the removal arrives before the steps that it saw.
         if prefix.count >= self.count {
             return Amounts::ZERO;
@@ -141,12 +141,12 @@ impl RunsEditor<'_> {
         // An edit can be limited to an older state of the document. `is_superseded` would then also hide the
         // newer records, and the step could drop a prefix while a record of that run is still live.
         let writer = self.tx.replica();
-        let own = self.select(Some(writer), |dot| self.tx.has_superseded(dot));
-        let open = self.open_run(&own);
-        self.supersede_obsolete(&own, open);
+        let local = self.select(Some(writer), |dot| self.tx.has_superseded(dot));
+        let open = self.open_run(&local);
+        self.supersede_obsolete(&local, open);
 
         let Some(newest) = open else {
-            return Some(self.begin_run(&own, amounts));
+            return Some(self.begin_run(&local, amounts));
         };
         // The entry under a dot never changes (I2), so the new tally needs a new dot.
         let dot = self.tx.mint();
@@ -173,12 +173,12 @@ impl RunsEditor<'_> {
     /// run.
     ///
     /// `local` holds the records of this replica's runs. If several runs are open, the latest one continues.
-    fn open_run(self, own: &Lists) -> Option<&Record> {
-        own.newest().filter(|newest| self.is_open(own, newest)).last()
+    fn open_run(self, local: &Lists) -> Option<&Record> {
+        local.newest().filter(|newest| self.is_open(local, newest)).last()
     }
 
     /// Returns whether the next step may continue the run that ends with `newest`.
-    fn is_open(self, own: &Lists, newest: &Record) -> bool {
+    fn is_open(self, local: &Lists, newest: &Record) -> bool {
         // The edit belongs to a fork, a private copy that reuses the replica of an earlier fork. While it is open,
         // nodes can remove that fork's run and garbage-collect the prefix. A step would then revive the run.
         if newest.run.seq <= self.tx.closed {
@@ -190,17 +190,17 @@ impl RunsEditor<'_> {
             return false;
         }
         // A reset has removed a prefix. The run ends here, so that the prefix need not be kept forever.
-        if own.longest_taken(newest.run).count > 0 {
+        if local.longest_prefix(newest.run).count > 0 {
             return false;
         }
-        self.is_current(own, newest)
+        self.is_current(local, newest)
     }
 
     /// Returns whether no other copy of the document can have continued or ended the run of this record.
     ///
     /// One replica can edit several copies. If two of them continued the same tally, their merge would keep
     /// only one of the two steps. And a step in a run whose prefix is gone would revive the removed steps.
-    fn is_current(self, own: &Lists, newest: &Record) -> bool {
+    fn is_current(self, local: &Lists, newest: &Record) -> bool {
         let run = newest.run;
         if let Some(lengths) = self.tx.run_lengths {
             // The replica has edited a copy that lacked some of its writes, and has tracked the lengths of its runs
@@ -212,27 +212,27 @@ impl RunsEditor<'_> {
         // replica's removal of the run, whose prefix a step in another copy has dropped since. That step went
         // into a later run, so the last run is safe. `last_ended` alone is too strict, because it covers all
         // counters of the replica.
-        let is_last_run = own.runs.last().is_some_and(|last| last.run == run);
+        let is_last_run = local.runs.last().is_some_and(|last| last.run == run);
         let may_have_ended = !is_last_run && run.seq <= self.tx.last_ended;
         if may_have_ended {
             return false;
         }
         // The run may only seem to be the last, because a removal has replaced the later run by a prefix.
-        own.taken.last().is_none_or(|prefix| prefix.run < run)
+        local.taken.last().is_none_or(|prefix| prefix.run < run)
     }
 
     /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished
     /// runs.
-    fn supersede_obsolete(self, own: &Lists, open: Option<&Record>) {
+    fn supersede_obsolete(self, local: &Lists, open: Option<&Record>) {
         // Usually no removal has touched the local runs. Then the records of other replicas need not be read.
-        if own.taken.iter().any(|prefix| self.is_finished(own, prefix.run)) {
-            self.supersede_finished_prefixes(own);
+        if local.taken.iter().any(|prefix| self.is_finished(local, prefix.run)) {
+            self.supersede_finished_prefixes(local);
         }
-        for record in &own.runs {
+        for record in &local.runs {
             // The new tally includes those of the open run. The records of a finished run must go with its
             // prefixes, or the removed steps would count again.
             let is_continued = open.is_some_and(|open| open.run == record.run);
-            if is_continued || self.is_finished(own, record.run) {
+            if is_continued || self.is_finished(local, record.run) {
                 self.supersede(record.dot);
             }
         }
@@ -240,31 +240,31 @@ impl RunsEditor<'_> {
 
     /// Supersedes the prefixes of finished runs. Only the owner knows that no further step is in flight. Other replicas
     /// must wait for causal stability (I35).
-    fn supersede_finished_prefixes(self, own: &Lists) {
+    fn supersede_finished_prefixes(self, local: &Lists) {
         let live = self.select(None, |dot| self.tx.has_superseded(dot));
-        let is_return_mark = marks_return(&live.runs, &live.taken);
-        for prefix in &own.taken {
+        let is_restore_marker = restore_marker_test(&live.runs, &live.taken);
+        for prefix in &local.taken {
             // A prefix that `restore` has written marks its steps as restored. Without it, another user's undo would
             // restore them a second time.
-            if self.is_finished(own, prefix.run) && !is_return_mark(prefix) {
+            if self.is_finished(local, prefix.run) && !is_restore_marker(prefix) {
                 self.supersede(prefix.dot);
                 // From now on, no copy of the document may continue the run.
-                self.tx.note_run(prefix.run.seq, RunEvent::Ended);
+                self.tx.record_run_event(prefix.run.seq, RunEvent::Ended);
             }
         }
     }
 
     /// Returns whether resets have removed every step that a local run has in any copy of the document.
-    fn is_finished(self, own: &Lists, run: Dot) -> bool {
-        let removed_steps = own.longest_taken(run).count;
+    fn is_finished(self, local: &Lists, run: Dot) -> bool {
+        let removed_steps = local.longest_prefix(run).count;
         let has_steps_left =
-            last_of_run(&own.runs, run).is_some_and(|newest| newest.tally.count > removed_steps);
+            last_of_run(&local.runs, run).is_some_and(|newest| newest.tally.count > removed_steps);
         if has_steps_left {
             return false;
         }
         // If another copy has continued the run, its longer tally can still arrive, and needs the prefix.
         self.tx.has_minted(run.seq)
-            || self.tx.run_lengths.is_none_or(|lengths| lengths.is_whole(run.seq, removed_steps))
+            || self.tx.run_lengths.is_none_or(|lengths| lengths.is_complete(run.seq, removed_steps))
     }
 
     /// Writes the newest record of a local run.
@@ -272,7 +272,7 @@ impl RunsEditor<'_> {
         debug_assert!(record.run.replica == self.tx.replica(), "only its owner continues a run");
         debug_assert!(record.tally.count > 0, "a run has at least one step");
         // The replica learns the new length, so that a copy with the shorter tally does not continue it too.
-        self.tx.note_run(record.run.seq, RunEvent::Grew(record.tally.count));
+        self.tx.record_run_event(record.run.seq, RunEvent::Grew(record.tally.count));
         self.scratch.borrow_mut().add(Kind::Run, record);
     }
 
@@ -289,27 +289,27 @@ impl RunsEditor<'_> {
 impl RunsEditor<'_> {
     /// Removes the steps that the edit sees.
     pub(super) fn reset(self) {
-        let seen = self.seen();
+        let seen = self.visible_records();
         // If no step counts, new prefixes would only repeat the present ones.
         if seen.is_empty() {
             return;
         }
         for newest in seen.newest() {
-            self.take(&seen, newest.run);
+            self.remove_run(&seen, newest.run);
         }
     }
 
     /// Replaces the `seen` records of a run by one prefix that removes all their steps.
-    pub(super) fn take(self, seen: &Lists, run: Dot) {
-        self.take_at_least(seen, run, Tally::default());
+    pub(super) fn remove_run(self, seen: &Lists, run: Dot) {
+        self.remove_at_least(seen, run, Tally::default());
     }
 
     /// Works like `remove_run`, with a prefix that is no shorter than `minimum`.
-    fn take_at_least(self, seen: &Lists, run: Dot, minimum: Tally) {
+    fn remove_at_least(self, seen: &Lists, run: Dot, minimum: Tally) {
         // The new prefix must cover the older prefixes too, because it supersedes them. One of them can be
         // longer than the newest record of the run here. Tallies compare by their number of steps first.
         let mut longest = minimum;
-        for record in of_run(&seen.runs, run).iter().chain(of_run(&seen.taken, run)) {
+        for record in records_of_run(&seen.runs, run).iter().chain(records_of_run(&seen.taken, run)) {
             self.supersede(record.dot);
             longest = longest.max(record.tally);
         }
@@ -327,7 +327,7 @@ impl RunsEditor<'_> {
         // Write the prefixes again, under the dots directly after the start of the run. `restore_marker_test`
         // recognises this pattern, so that other users' undos skip the restored steps.
         for removal in removals {
-            self.take_at_least(seen, removal.run, removal.tally);
+            self.remove_at_least(seen, removal.run, removal.tally);
         }
         run
     }
@@ -339,7 +339,7 @@ impl RunsEditor<'_> {
     pub(super) fn totals(self) -> Amounts {
         match self.corrected_sums() {
             Some(sums) => sums.into(),
-            None => self.seen().totals(),
+            None => self.visible_records().totals(),
         }
     }
 
@@ -347,12 +347,12 @@ impl RunsEditor<'_> {
     pub(super) fn is_empty(self) -> bool {
         match self.corrected_sums() {
             Some(sums) => sums.is_empty(),
-            None => self.seen().is_empty(),
+            None => self.visible_records().is_empty(),
         }
     }
 
     /// Returns the records that the edit sees: its own, and those of the base that it has not superseded.
-    pub(super) fn seen(self) -> Lists {
+    pub(super) fn visible_records(self) -> Lists {
         self.select(None, |dot| self.tx.is_superseded(dot))
     }
 
@@ -396,7 +396,7 @@ impl RunsEditor<'_> {
         // Replace the contribution of each such owner: subtract its runs in the base, and add those that the edit sees.
         let mut sums = *tree.sums();
         for owner in owners {
-            for tallies in tree.lists(Some(owner)).tallies() {
+            for tallies in tree.to_lists(Some(owner)).tallies() {
                 sums.remove(tallies);
             }
             for tallies in self.select(Some(owner), |dot| self.tx.has_superseded(dot)).tallies() {
@@ -410,18 +410,18 @@ impl RunsEditor<'_> {
     ///
     /// With an `owner`, it copies only the records about that replica's runs, including prefixes that other replicas
     /// wrote.
-    fn select(self, owner: Option<ReplicaId>, is_gone: impl Fn(LocalDot) -> bool) -> Lists {
+    fn select(self, owner: Option<ReplicaId>, is_excluded: impl Fn(LocalDot) -> bool) -> Lists {
         let mut selected = Lists::default();
         let scratch = self.scratch.borrow();
         for records in self.base.into_iter().chain([&*scratch]) {
             records.read(owner, |runs, taken| {
                 for record in runs {
-                    if !is_gone(record.dot) {
+                    if !is_excluded(record.dot) {
                         selected.runs.push(*record);
                     }
                 }
                 for prefix in taken {
-                    if !is_gone(prefix.dot) {
+                    if !is_excluded(prefix.dot) {
                         selected.taken.push(*prefix);
                     }
                 }

@@ -20,17 +20,17 @@ struct Wide {
 
 impl Sums {
     /// Adds a run, given as its newest tally and its longest removed prefix.
-    pub(super) fn add(&mut self, (newest, taken): (Tally, Tally)) {
-        let Amounts { plus, minus } = newest.without(taken);
-        self.runs += usize::from(taken.count < newest.count);
+    pub(super) fn add(&mut self, (newest, prefix): (Tally, Tally)) {
+        let Amounts { plus, minus } = newest.after_prefix(prefix);
+        self.runs += usize::from(prefix.count < newest.count);
         self.plus.add(plus);
         self.minus.add(minus);
     }
 
     /// Subtracts a run that was added with the same tallies.
-    pub(super) fn remove(&mut self, (newest, taken): (Tally, Tally)) {
-        let Amounts { plus, minus } = newest.without(taken);
-        self.runs -= usize::from(taken.count < newest.count);
+    pub(super) fn remove(&mut self, (newest, prefix): (Tally, Tally)) {
+        let Amounts { plus, minus } = newest.after_prefix(prefix);
+        self.runs -= usize::from(prefix.count < newest.count);
         self.plus.remove(plus);
         self.minus.remove(minus);
     }

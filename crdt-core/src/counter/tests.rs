@@ -38,14 +38,14 @@ fn sorted(model: &Model, kind: Kind, keep: impl Fn(Dot) -> bool) -> Vec<Record> 
     records
 }
 
-fn check(tree: &OverflowTree, model: &Model, changed: Record) {
+fn assert_matches_model(tree: &OverflowTree, model: &Model, changed: Record) {
     assert_eq!(tree.len(), model.len());
     for dot in model.keys().chain([&changed.dot]) {
         assert_eq!(tree.get(*dot).as_ref(), model.get(dot));
     }
     for kind in [Kind::Run, Kind::Taken] {
         let longest = sorted(model, kind, |run| run == changed.run).pop().map(|record| record.tally);
-        assert_eq!(tree.longest(kind, changed.run), longest);
+        assert_eq!(tree.max_tally(kind, changed.run), longest);
     }
     let dots = changed.dot..=LocalDot::new(changed.dot.replica(), changed.dot.seq() + 9);
     assert!(tree.owners(dots.clone()).eq(model.range(dots).map(|(_, (_, record))| record.run.replica)));
@@ -55,7 +55,7 @@ fn check(tree: &OverflowTree, model: &Model, changed: Record) {
             .map(|kind| sorted(model, kind, |run| owner.is_none_or(|id| run.replica == id)))
     };
     for owner in [None, Some(changed.run.replica)] {
-        let Lists { runs, taken } = tree.lists(owner);
+        let Lists { runs, taken } = tree.to_lists(owner);
         assert_eq!([runs, taken], lists(owner));
     }
     let reads = |runs: Runs| {
@@ -90,12 +90,12 @@ proptest! {
                 tree.remove(removed.dot);
                 model.remove(&removed.dot);
             }
-            check(&tree, &model, record);
+            assert_matches_model(&tree, &model, record);
         }
         for ((_, record), _) in steps {
             tree.remove(record.dot);
             model.remove(&record.dot);
-            check(&tree, &model, record);
+            assert_matches_model(&tree, &model, record);
         }
         prop_assert_eq!(tree.heap_bytes(), size_of::<OverflowTree>());
     }

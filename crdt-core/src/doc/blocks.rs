@@ -9,7 +9,7 @@ use core::ops::RangeInclusive;
 use crate::clock::{BLOCK, Bits};
 
 /// The callback of [`Blocks::reassign_slots`], for dots of the type `D`.
-pub(super) type NewSlots<'a, D, S> = dyn FnMut(D, u64, S, &mut dyn FnMut(u64, S)) + 'a;
+pub(super) type SlotMapper<'a, D, S> = dyn FnMut(D, u64, S, &mut dyn FnMut(u64, S)) + 'a;
 
 /// Blocks by number. Empty blocks are removed.
 ///
@@ -33,9 +33,9 @@ pub(super) struct Block<S> {
     /// One slot per run. A run extends from a dot in `run_starts` up to the next one.
     slots: Vec<S>,
     /// The first dot of each run.
-    starts: Bits,
+    run_starts: Bits,
     /// The dots without a slot, because this build cannot read their entries. Usually `None`.
-    unread: Option<Box<Bits>>,
+    unreadable: Option<Box<Bits>>,
     /// The hash of the bits when it was last computed, and 0 before that.
     pub(super) hash: u128,
 }
@@ -65,10 +65,10 @@ impl<S: Copy> Blocks<S> {
 
     /// Returns the block with this number. If it is missing, adds it to the earlier blocks.
     #[inline]
-    pub(super) fn get_or_new(&mut self, number: u64) -> &mut Block<S> {
+    pub(super) fn get_or_insert(&mut self, number: u64) -> &mut Block<S> {
         match &mut self.last {
             Some((last, block)) if *last == number => block,
-            _ => self.earlier.entry(number).or_insert_with(|| Block::with_room(0)),
+            _ => self.earlier.entry(number).or_insert_with(|| Block::with_capacity(0)),
         }
     }
 
@@ -89,9 +89,9 @@ impl<S: Copy> Blocks<S> {
     pub(super) fn push(&mut self, number: u64) {
         // The block after a full block usually fills up too.
         let is_last_full = self.last.as_ref().is_some_and(|(_, last)| last.slots.len() == BLOCK as usize);
-        let room = if is_last_full { BLOCK as usize } else { 0 };
-        let before = self.last.replace((number, Block::with_room(room)));
-        self.earlier.extend(before);
+        let capacity = if is_last_full { BLOCK as usize } else { 0 };
+        let previous = self.last.replace((number, Block::with_capacity(capacity)));
+        self.earlier.extend(previous);
     }
 
     pub(super) fn remove(&mut self, number: u64) {
@@ -104,20 +104,24 @@ impl<S: Copy> Blocks<S> {
 
     /// Replaces all slots. Calls `map_run` with the first dot, length and old slot of each run. `map_run` passes the
     /// new slots to its last argument, in order, each with its number of dots.
-    pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, u64, S>, is_same: impl Fn(S, S) -> bool) {
+    pub(super) fn reassign_slots(
+        &mut self,
+        map_run: &mut SlotMapper<'_, u64, S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
         let earlier = self.earlier.iter_mut().map(|(number, block)| (*number, block));
         let last = self.last.iter_mut().map(|(number, block)| (*number, block));
         for (number, block) in earlier.chain(last) {
-            let mut new = Block::with_room(0);
+            let mut new = Block::with_capacity(0);
             for (mut bit, count, old) in block.runs(block.bits) {
-                slots(number * BLOCK + bit, count, old, &mut |count, slot| {
+                map_run(number * BLOCK + bit, count, old, &mut |count, slot| {
                     new.add_run(bit, count, slot, &is_same);
                     bit += count;
                 });
             }
             new.slots.shrink_to_fit();
             block.slots = new.slots;
-            block.starts = new.starts;
+            block.run_starts = new.run_starts;
         }
     }
 
@@ -146,10 +150,10 @@ impl<S: Copy> Blocks<S> {
 }
 
 impl<S: Copy> Block<S> {
-    fn with_room(dots: usize) -> Self {
+    fn with_capacity(dots: usize) -> Self {
         let bits = Bits::default();
         let starts = Bits::default();
-        Self { bits, slots: Vec::with_capacity(dots), starts, unread: None, hash: 0 }
+        Self { bits, slots: Vec::with_capacity(dots), run_starts: starts, unreadable: None, hash: 0 }
     }
 
     /// Adds a dot that is not in the block yet. `is_same` returns whether two slots are equal.
@@ -159,7 +163,7 @@ impl<S: Copy> Block<S> {
             self.add_within(bit, slot, &is_same);
         } else if !self.slots.last().is_some_and(|last| is_same(*last, slot)) {
             self.slots.push(slot);
-            self.starts.set(bit);
+            self.run_starts.set(bit);
         }
         self.bits.set(bit);
     }
@@ -167,19 +171,19 @@ impl<S: Copy> Block<S> {
     /// The slow path of `add`, for a dot that precedes an existing one.
     #[inline(never)]
     fn add_within(&mut self, bit: u64, slot: S, is_same: &dyn Fn(S, S) -> bool) {
-        let place = self.starts.rank(bit);
-        let before = place.checked_sub(1).map(|before| self.slots[before]);
-        let next = self.read().first_from(bit);
+        let index = self.run_starts.rank(bit);
+        let before = index.checked_sub(1).map(|before| self.slots[before]);
+        let next = self.readable().first_from(bit);
         let joins_before = before.is_some_and(|before| is_same(before, slot));
         if let Some(next) =
-            next.filter(|next| self.starts.contains(*next) && is_same(slot, self.slots[place]))
+            next.filter(|next| self.run_starts.contains(*next) && is_same(slot, self.slots[index]))
         {
             // The dot becomes the start of the next run, and may join that run to the previous one.
-            self.starts.clear(next);
+            self.run_starts.clear(next);
             if joins_before {
-                self.slots.remove(place);
+                self.slots.remove(index);
             } else {
-                self.starts.set(bit);
+                self.run_starts.set(bit);
             }
             return;
         }
@@ -187,42 +191,42 @@ impl<S: Copy> Block<S> {
             return;
         }
         if let Some((next, before)) = next.zip(before)
-            && !self.starts.contains(next)
+            && !self.run_starts.contains(next)
         {
             // The dot splits a run.
-            self.starts.set(next);
-            self.slots.insert(place, before);
+            self.run_starts.set(next);
+            self.slots.insert(index, before);
         }
-        self.starts.set(bit);
-        self.slots.insert(place, slot);
+        self.run_starts.set(bit);
+        self.slots.insert(index, slot);
     }
 
     /// Adds a dot without a slot. The dot must not be in the block yet.
-    pub(super) fn add_unread(&mut self, bit: u64) {
+    pub(super) fn add_unreadable(&mut self, bit: u64) {
         self.bits.set(bit);
-        self.unread.get_or_insert_default().set(bit);
+        self.unreadable.get_or_insert_default().set(bit);
     }
 
     /// Removes a dot without a slot. Returns `None` if there was none.
-    pub(super) fn remove_unread(&mut self, bit: u64) -> Option<()> {
-        let unread = self.unread.as_mut().filter(|unread| unread.contains(bit))?;
+    pub(super) fn remove_unreadable(&mut self, bit: u64) -> Option<()> {
+        let unread = self.unreadable.as_mut().filter(|unread| unread.contains(bit))?;
         unread.clear(bit);
         if unread.is_empty() {
-            self.unread = None;
+            self.unreadable = None;
         }
         self.bits.clear(bit);
         Some(())
     }
 
     /// Returns the dots with a slot.
-    fn read(&self) -> Bits {
-        self.unread.as_ref().map_or(self.bits, |unread| self.bits & !**unread)
+    fn readable(&self) -> Bits {
+        self.unreadable.as_ref().map_or(self.bits, |unread| self.bits & !**unread)
     }
 
     /// Returns the index in `slots` for a readable dot.
     #[inline]
-    fn place(&self, bit: u64) -> usize {
-        self.starts.rank(bit) + usize::from(self.starts.contains(bit)) - 1
+    fn slot_index(&self, bit: u64) -> usize {
+        self.run_starts.rank(bit) + usize::from(self.run_starts.contains(bit)) - 1
     }
 
     /// Adds `count` dots from `bit` on. They must come after all others.
@@ -235,11 +239,11 @@ impl<S: Copy> Block<S> {
         is_same: impl Fn(S, S) -> bool,
     ) {
         self.bits.set_range(bit, bit + (count - 1));
-        self.starts.set_range(bit, bit + (count - 1));
+        self.run_starts.set_range(bit, bit + (count - 1));
         self.slots.reserve(count as usize);
         for (bit, slot) in (bit..bit + count).zip(slots) {
             if self.slots.last().is_some_and(|last| is_same(*last, slot)) {
-                self.starts.clear(bit);
+                self.run_starts.clear(bit);
             } else {
                 self.slots.push(slot);
             }
@@ -256,56 +260,56 @@ impl<S: Copy> Block<S> {
     }
 
     pub(super) fn get(&self, bit: u64) -> Option<S> {
-        let has_slot = self.bits.contains(bit) && !self.is_unread(bit);
-        if has_slot { Some(self.slots[self.place(bit)]) } else { None }
+        let has_slot = self.bits.contains(bit) && !self.is_unreadable(bit);
+        if has_slot { Some(self.slots[self.slot_index(bit)]) } else { None }
     }
 
     #[inline]
-    fn is_unread(&self, bit: u64) -> bool {
-        self.unread.as_ref().is_some_and(|unread| unread.contains(bit))
+    fn is_unreadable(&self, bit: u64) -> bool {
+        self.unreadable.as_ref().is_some_and(|unread| unread.contains(bit))
     }
 
     /// Returns the readable dots among `dots` with their slots, ascending.
     pub(super) fn slots(&self, dots: Bits) -> impl Iterator<Item = (u64, S)> + '_ {
         // Fast path: the whole block is requested and each dot has its own slot, so no rank lookup is needed.
-        let all = dots == self.bits && self.starts == dots;
-        dots.iter().enumerate().filter_map(move |(place, bit)| {
-            let slot = if all { self.slots.get(place).copied() } else { self.get(bit) };
+        let is_one_to_one = dots == self.bits && self.run_starts == dots;
+        dots.iter().enumerate().filter_map(move |(index, bit)| {
+            let slot = if is_one_to_one { self.slots.get(index).copied() } else { self.get(bit) };
             Some((bit, slot?))
         })
     }
 
     /// Returns the readable dots among `dots` as ascending runs of `(first dot, length, slot)`.
     pub(super) fn runs(&self, dots: Bits) -> impl Iterator<Item = (u64, u64, S)> + '_ {
-        let mut left = dots & self.read();
+        let mut remaining = dots & self.readable();
         from_fn(move || {
-            let first = left.first_from(0)?;
-            let end = (!left | self.starts).first_from(first + 1).unwrap_or(BLOCK);
-            left = left & !Bits::range(first, end - 1);
-            Some((first, end - first, self.slots[self.place(first)]))
+            let first = remaining.first_from(0)?;
+            let end = (!remaining | self.run_starts).first_from(first + 1).unwrap_or(BLOCK);
+            remaining = remaining & !Bits::range(first, end - 1);
+            Some((first, end - first, self.slots[self.slot_index(first)]))
         })
     }
 
     pub(super) fn remove(&mut self, bit: u64) -> Option<S> {
-        if !self.bits.contains(bit) || self.is_unread(bit) {
+        if !self.bits.contains(bit) || self.is_unreadable(bit) {
             return None;
         }
-        let place = self.place(bit);
-        let slot = self.slots[place];
+        let index = self.slot_index(bit);
+        let slot = self.slots[index];
         self.bits.clear(bit);
-        if self.starts.contains(bit) {
-            self.starts.clear(bit);
-            match self.read().first_from(bit) {
+        if self.run_starts.contains(bit) {
+            self.run_starts.clear(bit);
+            match self.readable().first_from(bit) {
                 // The run now starts at its next dot.
-                Some(next) if !self.starts.contains(next) => self.starts.set(next),
-                _ => self.remove_slot(place),
+                Some(next) if !self.run_starts.contains(next) => self.run_starts.set(next),
+                _ => self.remove_slot(index),
             }
         }
         Some(slot)
     }
 
-    fn remove_slot(&mut self, place: usize) {
-        self.slots.remove(place);
+    fn remove_slot(&mut self, index: usize) {
+        self.slots.remove(index);
         if self.slots.len() < self.slots.capacity() / 4 * 3 {
             self.slots.shrink_to_fit();
         }
@@ -313,17 +317,18 @@ impl<S: Copy> Block<S> {
 
     /// Removes the readable dots among `dots`.
     pub(super) fn remove_all(&mut self, dots: Bits) {
-        let left = self.read() & !dots;
+        let remaining = self.readable() & !dots;
         let mut starts = Bits::default();
-        let mut old = self.starts.iter().chain([BLOCK]).peekable();
+        let mut old_starts = self.run_starts.iter().chain([BLOCK]).peekable();
         self.slots.retain(|_| {
-            let run = old.next().zip(old.peek()).map(|(first, next)| Bits::range(first, next - 1));
-            let Some(first) = run.and_then(|run| (left & run).first_from(0)) else { return false };
+            let run =
+                old_starts.next().zip(old_starts.peek()).map(|(first, next)| Bits::range(first, next - 1));
+            let Some(first) = run.and_then(|run| (remaining & run).first_from(0)) else { return false };
             starts.set(first);
             true
         });
-        self.bits = self.bits & !(dots & self.read());
-        self.starts = starts;
+        self.bits = self.bits & !(dots & self.readable());
+        self.run_starts = starts;
         if self.slots.len() < self.slots.capacity() / 4 * 3 {
             self.slots.shrink_to_fit();
         }

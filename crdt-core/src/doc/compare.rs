@@ -48,12 +48,12 @@ use crate::view::Crdt;
 pub struct Past {
     dots: CausalContext,
     /// The segments of consecutive blocks, in dot order.
-    rows: Vec<Row>,
+    rows: Vec<Segment>,
     /// The number of blocks in `rows`.
     len: u64,
     /// Segments that would raise the number of blocks above `u64::MAX`. No real replica has seen this many dots. These
     /// segments are not compared and count as different.
-    beyond: Vec<Row>,
+    beyond: Vec<Segment>,
     /// The hash key, derived from the salt.
     key: [u8; 16],
 }
@@ -74,7 +74,7 @@ pub struct Span {
 
 /// Consecutive blocks of one replica.
 #[derive(Clone, Copy, Debug)]
-struct Row {
+struct Segment {
     id: ReplicaId,
     /// The numbers of its first and last block.
     first: u64,
@@ -84,46 +84,46 @@ struct Row {
 }
 
 /// A block with a live dot: its position among all blocks, and its hash.
-type Hashed = (u64, u64);
+type BlockHash = (u64, u64);
 
 /// A source of live dots.
-pub(super) trait Live {
+pub(super) trait LiveDots {
     /// Calls `visit` with the number and the live dots of each non-empty block of `id` in the range, ascending.
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits));
+    fn for_each_live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, visit: &mut dyn FnMut(u64, Bits));
 }
 
-impl Live for Digest {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+impl LiveDots for Digest {
+    fn for_each_live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, visit: &mut dyn FnMut(u64, Bits)) {
         let Some(known) = self.get(id) else { return };
         for (&number, &bits) in known.live.range(blocks) {
-            each(number, bits);
+            visit(number, bits);
         }
     }
 }
 
-impl<T: Crdt> Live for Doc<T> {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+impl<T: Crdt> LiveDots for Doc<T> {
+    fn for_each_live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, visit: &mut dyn FnMut(u64, Bits)) {
         let Some(replica) = self.replica_index(id) else { return };
         let first = blocks.start() * BLOCK;
         let last = blocks.end() * BLOCK + (BLOCK - 1);
-        replica.for_each_block(first, last, &mut |base, bits| each(base / BLOCK, bits));
+        replica.for_each_block(first, last, &mut |base, bits| visit(base / BLOCK, bits));
     }
 }
 
 /// The dots that are live in either of two sources.
-pub(super) struct Union<'a>(pub(super) [&'a dyn Live; 2]);
+pub(super) struct Union<'a>(pub(super) [&'a dyn LiveDots; 2]);
 
-impl Live for Union<'_> {
-    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+impl LiveDots for Union<'_> {
+    fn for_each_live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, visit: &mut dyn FnMut(u64, Bits)) {
         let mut union = BTreeMap::<u64, Bits>::new();
         for source in self.0 {
-            source.live(id, blocks.clone(), &mut |number, bits| {
+            source.for_each_live(id, blocks.clone(), &mut |number, bits| {
                 let block = union.entry(number).or_default();
                 *block = *block | bits;
             });
         }
         for (number, bits) in union {
-            each(number, bits);
+            visit(number, bits);
         }
     }
 }
@@ -141,14 +141,14 @@ impl Past {
         let mut rows = Vec::new();
         let mut beyond = Vec::new();
         let mut len = 0u64;
-        for mut row in rows_of(&dots) {
-            match len.checked_add(row.last - row.first + 1) {
+        for mut segment in segments_of(&dots) {
+            match len.checked_add(segment.last - segment.first + 1) {
                 Some(sum) => {
-                    row.at = len;
+                    segment.at = len;
                     len = sum;
-                    rows.push(row);
+                    rows.push(segment);
                 }
-                None => beyond.push(row),
+                None => beyond.push(segment),
             }
         }
         Self { dots, rows, len, beyond, key }
@@ -160,54 +160,54 @@ impl Past {
     /// omitted, because no removal can be missing in it. Beyond `most` ranges in total, ranges are no longer split. The
     /// response therefore has at most `most` more ranges than `questions`.
     pub fn answer<T: Crdt>(&self, doc: &Doc<T>, questions: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        self.answer_of(doc, questions, pieces, most)
+        self.respond(doc, questions, pieces, most)
     }
 
     /// Implements `answer` for any source of live dots.
-    pub(super) fn answer_of(
+    pub(super) fn respond(
         &self,
-        live: &dyn Live,
-        questions: &[Span],
+        live: &dyn LiveDots,
+        requests: &[Span],
         pieces: usize,
-        most: usize,
+        max_spans: usize,
     ) -> Vec<Span> {
-        let mut answers = Vec::new();
-        for question in apart(questions) {
-            let live = self.hashed(live, &question);
-            if sum(&live) != question.hash && !live.is_empty() {
-                let pieces = if answers.len().saturating_add(pieces) > most { 1 } else { pieces };
-                answers.extend(live.chunks(live.len().div_ceil(pieces.max(1))).map(tight));
+        let mut responses = Vec::new();
+        for request in disjoint(requests) {
+            let live = self.block_hashes(live, &request);
+            if sum_hashes(&live) != request.hash && !live.is_empty() {
+                let pieces = if responses.len().saturating_add(pieces) > max_spans { 1 } else { pieces };
+                responses.extend(live.chunks(live.len().div_ceil(pieces.max(1))).map(covering_span));
             }
         }
-        answers
+        responses
     }
 
     /// Returns the hash of each block in `span` that has a live dot.
-    fn hashed(&self, of: &dyn Live, span: &Span) -> Vec<Hashed> {
+    fn block_hashes(&self, source: &dyn LiveDots, span: &Span) -> Vec<BlockHash> {
         let first = span.first;
         let end = span.first.saturating_add(span.blocks).min(self.len);
-        let mut hashed = Vec::new();
-        for row in self.rows_in(first, end) {
-            let Some(seen) = self.dots.get(row.id) else { continue };
-            of.live(row.id, row.blocks_in(first, end), &mut |number, bits| {
+        let mut hashes = Vec::new();
+        for segment in self.segments_in(first, end) {
+            let Some(seen) = self.dots.get(segment.id) else { continue };
+            source.for_each_live(segment.id, segment.blocks_in(first, end), &mut |number, bits| {
                 let bits = bits & seen.mask(number);
                 if !bits.is_empty() {
                     // Half of the hash is enough, because the next comparison repairs a miss.
-                    let hash = hash_block(&self.key, row.id, number, bits) as u64;
-                    hashed.push((row.at + (number - row.first), hash));
+                    let hash = hash_block(&self.key, segment.id, number, bits) as u64;
+                    hashes.push((segment.at + (number - segment.first), hash));
                 }
             });
         }
-        hashed
+        hashes
     }
 
     /// Returns the segments that have a block in `first..end`.
-    fn rows_in(&self, first: u64, end: u64) -> impl Iterator<Item = &Row> {
-        let from = self.rows.partition_point(|row| row.at <= first).saturating_sub(1);
-        self.rows[from..].iter().take_while(move |row| row.at < end).filter(move |_| first < end)
+    fn segments_in(&self, first: u64, end: u64) -> impl Iterator<Item = &Segment> {
+        let from = self.rows.partition_point(|segment| segment.at <= first).saturating_sub(1);
+        self.rows[from..].iter().take_while(move |segment| segment.at < end).filter(move |_| first < end)
     }
 
-    fn whole(&self) -> Span {
+    fn full_span(&self) -> Span {
         Span { first: 0, blocks: self.len, hash: 0 }
     }
 
@@ -217,15 +217,15 @@ impl Past {
         for span in spans {
             let first = span.first;
             let end = span.first.saturating_add(span.blocks).min(self.len);
-            let rows = self.rows_in(first, end);
-            blocks.extend(rows.map(|row| row.dots(row.blocks_in(first, end))));
+            let segments = self.segments_in(first, end);
+            blocks.extend(segments.map(|segment| segment.dots(segment.blocks_in(first, end))));
         }
-        blocks.extend(self.beyond.iter().map(|row| row.dots(row.first..=row.last)));
+        blocks.extend(self.beyond.iter().map(|segment| segment.dots(segment.first..=segment.last)));
         blocks.intersection(&self.dots)
     }
 }
 
-impl Row {
+impl Segment {
     /// Returns the numbers of the segment's blocks at positions in `first..end`. There must be at least one.
     fn blocks_in(&self, first: u64, end: u64) -> RangeInclusive<u64> {
         let from = self.first + first.saturating_sub(self.at);
@@ -241,21 +241,21 @@ impl Row {
 }
 
 /// Groups the blocks of these dots into segments. Each block occurs once, even if several runs share it.
-fn rows_of(dots: &CausalContext) -> Vec<Row> {
-    let mut rows = Vec::<Row>::new();
+fn segments_of(dots: &CausalContext) -> Vec<Segment> {
+    let mut segments = Vec::<Segment>::new();
     for (id, seen) in dots.iter() {
         for (first, last) in seen.iter().map(|(first, last)| (first / BLOCK, last / BLOCK)) {
-            match rows.last_mut() {
-                Some(row) if row.id == id && first <= row.last + 1 => row.last = last,
-                _ => rows.push(Row { id, first, last, at: 0 }),
+            match segments.last_mut() {
+                Some(segment) if segment.id == id && first <= segment.last + 1 => segment.last = last,
+                _ => segments.push(Segment { id, first, last, at: 0 }),
             }
         }
     }
-    rows
+    segments
 }
 
 /// Makes the spans disjoint by trimming each one to start after the previous span.
-fn apart(spans: &[Span]) -> impl Iterator<Item = Span> + '_ {
+fn disjoint(spans: &[Span]) -> impl Iterator<Item = Span> + '_ {
     spans.iter().scan(0, |end, span| {
         let first = span.first.max(*end);
         *end = span.first.saturating_add(span.blocks).max(first);
@@ -263,15 +263,15 @@ fn apart(spans: &[Span]) -> impl Iterator<Item = Span> + '_ {
     })
 }
 
-fn sum(live: &[Hashed]) -> u64 {
+fn sum_hashes(live: &[BlockHash]) -> u64 {
     live.iter().fold(0, |sum, (_, hash)| sum.wrapping_add(*hash))
 }
 
 /// Returns the range from the first of these blocks to the last.
-fn tight(live: &[Hashed]) -> Span {
+fn covering_span(live: &[BlockHash]) -> Span {
     let first = live.first().map_or(0, |(at, _)| *at);
     let last = live.last().map_or(0, |(at, _)| *at);
-    Span { first, blocks: last - first + 1, hash: sum(live) }
+    Span { first, blocks: last - first + 1, hash: sum_hashes(live) }
 }
 
 /// The donor's side of the comparison, with the differing ranges found so far.
@@ -285,29 +285,29 @@ impl Comparison {
     /// Begins the comparison with the state that `start` describes, and returns the first requests.
     pub(super) fn begin(dots: CausalContext, salt: u64, start: &Digest, pieces: usize) -> (Self, Vec<Span>) {
         let mut comparison = Self { past: Past::new(dots, salt), different: Vec::new() };
-        let whole = comparison.past.whole();
-        let live = comparison.past.hashed(start, &whole);
-        let questions = comparison.divide(whole, &live, pieces);
-        (comparison, questions)
+        let whole = comparison.past.full_span();
+        let live = comparison.past.block_hashes(start, &whole);
+        let requests = comparison.split(whole, &live, pieces);
+        (comparison, requests)
     }
 
     /// Processes the receiver's responses and returns the next requests.
     pub(super) fn narrow(
         &mut self,
         start: &Digest,
-        answers: &[Span],
+        responses: &[Span],
         pieces: usize,
-        most: usize,
+        max_spans: usize,
     ) -> Vec<Span> {
-        let mut questions = Vec::new();
-        for answer in apart(answers) {
-            let live = self.past.hashed(start, &answer);
-            if sum(&live) != answer.hash {
-                let pieces = if questions.len().saturating_add(pieces) > most { 1 } else { pieces };
-                questions.extend(self.divide(answer, &live, pieces));
+        let mut requests = Vec::new();
+        for response in disjoint(responses) {
+            let live = self.past.block_hashes(start, &response);
+            if sum_hashes(&live) != response.hash {
+                let pieces = if requests.len().saturating_add(pieces) > max_spans { 1 } else { pieces };
+                requests.extend(self.split(response, &live, pieces));
             }
         }
-        questions
+        requests
     }
 
     /// Returns the dots of the blocks that differ.
@@ -317,7 +317,7 @@ impl Comparison {
 
     /// Splits a differing range into spans that cover it completely, including the gaps between the locally live
     /// blocks. The peer may have live dots in those gaps. A range that cannot be split is recorded as different.
-    fn divide(&mut self, span: Span, live: &[Hashed], pieces: usize) -> Vec<Span> {
+    fn split(&mut self, span: Span, live: &[BlockHash], pieces: usize) -> Vec<Span> {
         if live.len() <= 1 || pieces <= 1 {
             self.different.push(span);
             return Vec::new();
@@ -325,12 +325,12 @@ impl Comparison {
         let mut chunks = live.chunks(live.len().div_ceil(pieces)).peekable();
         let mut first = span.first;
         let end = span.first.saturating_add(span.blocks);
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         while let Some(chunk) = chunks.next() {
             let next = chunks.peek().and_then(|next| next.first()).map_or(end, |(at, _)| *at);
-            questions.push(Span { first, blocks: next - first, hash: sum(chunk) });
+            requests.push(Span { first, blocks: next - first, hash: sum_hashes(chunk) });
             first = next;
         }
-        questions
+        requests
     }
 }

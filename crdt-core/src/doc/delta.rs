@@ -18,7 +18,7 @@ use core::{fmt, mem};
 
 use once_cell::race::OnceBox;
 
-use super::unread::{Mixed, join_kept};
+use super::unreadable::{MixedEntries, join_kept};
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::dot::Dot;
 use crate::few::{ColdBox, Few};
@@ -48,22 +48,22 @@ use crate::view::{Crdt, runs};
 pub struct Delta<T: Crdt> {
     /// The readable entries, ascending by dot and without duplicates. Any kept bytes are stored in the list's
     /// *carrier*, so deltas without them need no extra field.
-    pub(crate) entries: Few<(Dot, T::Entry), ColdBox<Mixed<T>>>,
+    pub(crate) entries: Few<(Dot, T::Entry), ColdBox<MixedEntries<T>>>,
     /// Dots that were seen and are not live. It contains no dot of an entry.
     pub(crate) dead: CausalContext,
     /// The cache of [`entries`](Self::entries): the same entries, with each run split into single characters. The list
     /// is empty if there is no run.
-    singles: OnceBox<Vec<(Dot, T::Entry)>>,
+    expanded: OnceBox<Vec<(Dot, T::Entry)>>,
 }
 
 impl<T: Crdt> Delta<T> {
     /// Creates a delta. The entries must ascend by dot, and `dead` must have none of their dots.
     #[inline]
     pub(crate) fn new(
-        entries: impl Into<Few<(Dot, T::Entry), ColdBox<Mixed<T>>>>,
+        entries: impl Into<Few<(Dot, T::Entry), ColdBox<MixedEntries<T>>>>,
         dead: CausalContext,
     ) -> Self {
-        Self { entries: entries.into(), dead, singles: OnceBox::new() }
+        Self { entries: entries.into(), dead, expanded: OnceBox::new() }
     }
 
     /// Returns whether merging the delta changes nothing in any state.
@@ -81,9 +81,9 @@ impl<T: Crdt> Delta<T> {
         if !T::HAS_RUNS {
             return &self.entries;
         }
-        let singles = self.singles.get_or_init(|| Box::new(self.cut_into_singles()));
+        let expanded = self.expanded.get_or_init(|| Box::new(self.expand_runs()));
         // An empty cache means that no entry is a run, so the stored list already has one entry for each dot.
-        if singles.is_empty() { &self.entries } else { singles }
+        if expanded.is_empty() { &self.entries } else { expanded }
     }
 
     /// Returns the dots of the readable entries, ascending. Of a run of characters, it returns only the first dot.
@@ -179,7 +179,7 @@ impl<T: Crdt> Delta<T> {
         }
         self.entries = entries.into();
         // The cache describes the old entries.
-        self.singles = OnceBox::new();
+        self.expanded = OnceBox::new();
 
         // A dead dot stays even if it has just cancelled an entry, because a receiver may have that entry
         // already.
@@ -222,15 +222,15 @@ impl<T: Crdt> Delta<T> {
     }
 
     /// Returns one entry for each dot, or an empty list if no entry is a run.
-    fn cut_into_singles(&self) -> Vec<(Dot, T::Entry)> {
-        let mut singles = Vec::new();
+    fn expand_runs(&self) -> Vec<(Dot, T::Entry)> {
+        let mut expanded = Vec::new();
         if self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1) {
             for entry @ (first, _) in self.entries.iter() {
                 let mut ranges = (first.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
-                runs::cut::<T>(entry, &mut ranges, &mut |single| singles.push(single));
+                runs::split::<T>(entry, &mut ranges, &mut |single| expanded.push(single));
             }
         }
-        singles
+        expanded
     }
 
     /// Returns a measure of the work to merge this delta into another one.
@@ -286,7 +286,7 @@ fn append_new_part<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::
             // it.
             if T::HAS_RUNS {
                 let covered = Intervals::from_run(1, previous_end);
-                runs::cut_out::<T>(entry, Some(&covered), &mut |part| entries.push(part));
+                runs::split_excluding::<T>(entry, Some(&covered), &mut |part| entries.push(part));
             }
         }
         _ => entries.push(entry),

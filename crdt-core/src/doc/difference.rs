@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
-use super::digest::{Digest, Known};
+use super::diff::{DotDiff, ReplicaDots};
+use super::digest::{Digest, ReplicaDigest};
 use super::index::ReplicaIndex;
-use super::news::{Knows, News};
-use super::unread::join_kept;
+use super::unreadable::join_kept;
 use super::{Delta, Doc};
 use crate::clock::CausalContext;
 use crate::dot::ReplicaId;
@@ -17,7 +17,7 @@ impl<T: Crdt> Doc<T> {
     /// Returns the smallest delta that brings `other` up to date with `self`, removals included: other ⊔ d =
     /// other ⊔ self.
     pub fn difference(&self, other: &Self) -> Delta<T> {
-        self.copy_of(self.news_since(other))
+        self.build_delta(self.diff_since(other))
     }
 
     /// Returns the part of a delta that would change this document.
@@ -26,22 +26,22 @@ impl<T: Crdt> Doc<T> {
         let kept = join_kept(delta.take_kept(), Default::default(), [&seen; 2]);
         let mut entries = Vec::new();
         runs::extend_without::<T>(&mut entries, delta.entries.into_vec(), &|id| seen.get(id));
-        Delta::new(entries, self.news_among(&delta.dead, &seen)).with_kept(kept)
+        Delta::new(entries, self.effective_removals(&delta.dead, &seen)).with_kept(kept)
     }
 
     /// Returns the dots of `dead` that can change this document. `seen` is the document's context.
-    pub(crate) fn news_among(&self, dead: &CausalContext, seen: &CausalContext) -> CausalContext {
-        if !self.unread.is_empty() {
+    pub(crate) fn effective_removals(&self, dead: &CausalContext, seen: &CausalContext) -> CausalContext {
+        if !self.unreadable.is_empty() {
             return dead.clone();
         }
-        let mut news = dead.difference(seen);
-        news.union_with(&self.entries_of(dead).live());
-        news
+        let mut removals = dead.difference(seen);
+        removals.union_with(&self.entries_of(dead).live());
+        removals
     }
 
     /// Returns the smallest delta that brings a state with this digest up to date with the document.
     pub fn delta_since(&self, since: &Digest) -> Delta<T> {
-        self.copy_of(self.news_for(|id| since.get(id), None, |_, _| false))
+        self.build_delta(self.diff_against(|id| since.get(id), None, |_, _| false))
     }
 
     /// Returns the whole document as a delta.
@@ -51,9 +51,9 @@ impl<T: Crdt> Doc<T> {
 
     /// Returns the dots and entries that another document lacks. A replica on which both documents agree costs only a
     /// comparison of two hashes, and its dots are not visited.
-    pub(super) fn news_since(&self, other: &Self) -> News {
+    pub(super) fn diff_since(&self, other: &Self) -> DotDiff {
         let is_comparable = self.index.key() == other.index.key();
-        self.news_for(
+        self.diff_against(
             |id| other.replica_index(id),
             other.index.ended().dots(),
             |replica, known| is_comparable && replica.agrees_with(known),
@@ -63,44 +63,44 @@ impl<T: Crdt> Doc<T> {
     /// Returns the dots and entries that another state lacks. `known` returns that state's dots for a replica, and
     /// `ended` is the fallback for replicas outside its id table. Skips the replicas for which `is_up_to_date` returns
     /// true.
-    fn news_for<'a, K: Knows + 'a>(
+    fn diff_against<'a, K: ReplicaDots + 'a>(
         &self,
         known: impl Fn(ReplicaId) -> Option<&'a K>,
         ended: Option<&CausalContext>,
-        is_all: impl Fn(&ReplicaIndex<T::Slot>, &K) -> bool,
-    ) -> News {
+        is_up_to_date: impl Fn(&ReplicaIndex<T::Slot>, &K) -> bool,
+    ) -> DotDiff {
         let mut replicas = Vec::new();
-        for (place, replica) in (0..).zip(self.index.replicas()) {
+        for (position, replica) in (0..).zip(self.index.replicas()) {
             let known = known(replica.id);
-            if known.is_none_or(|known| !is_all(replica, known)) {
-                replicas.push((place, replica, known));
+            if known.is_none_or(|known| !is_up_to_date(replica, known)) {
+                replicas.push((position, replica, known));
             }
         }
         sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
-        let mut news = News::default();
-        for (place, replica, known) in replicas {
-            gather(&mut news, place, replica, known, ended);
+        let mut diff = DotDiff::default();
+        for (position, replica, known) in replicas {
+            diff_replica(&mut diff, position, replica, known, ended);
         }
-        if let Some(own) = self.index.ended().dots() {
+        if let Some(local_ended) = self.index.ended().dots() {
             // These replicas have no live dots, so they need no position.
-            let mut gone = News::default();
-            for (id, seen) in own.iter() {
+            let mut ended_diff = DotDiff::default();
+            for (id, seen) in local_ended.iter() {
                 let replica = ReplicaIndex::<T::Slot>::idle(id, seen.clone());
-                gather(&mut gone, u32::MAX, &replica, known(id), ended);
+                diff_replica(&mut ended_diff, u32::MAX, &replica, known(id), ended);
             }
-            news.dead.union_with(&gone.dead);
+            diff.dead.union_with(&ended_diff.dead);
         }
-        news
+        diff
     }
 
     /// Builds the delta with these differences.
-    fn copy_of(&self, News { live, dead }: News) -> Delta<T> {
-        let unread = self.unread.among(&self.ids, &live);
-        let room = if T::HAS_RUNS { 0 } else { live.iter().map(|(.., dots)| dots.len()).sum() };
-        let mut entries = Vec::with_capacity(room);
-        for (place, number, dots) in live {
-            let Some(replica) = self.index.replica(place) else { continue };
-            self.copy_entries((place, replica), number, dots, &mut entries);
+    fn build_delta(&self, DotDiff { live, dead }: DotDiff) -> Delta<T> {
+        let unread = self.unreadable.entries_in(&self.ids, &live);
+        let capacity = if T::HAS_RUNS { 0 } else { live.iter().map(|(.., dots)| dots.len()).sum() };
+        let mut entries = Vec::with_capacity(capacity);
+        for (position, number, dots) in live {
+            let Some(replica) = self.index.replica(position) else { continue };
+            self.copy_entries((position, replica), number, dots, &mut entries);
         }
         self.delta_of(entries, unread, dead)
     }
@@ -108,18 +108,18 @@ impl<T: Crdt> Doc<T> {
 
 /// Adds to `diff` the dots of one replica that another state lacks. `known` has that state's dots for the replica, and
 /// `ended` is the fallback.
-fn gather<S: Copy>(
-    news: &mut News,
-    place: u32,
+fn diff_replica<S: Copy>(
+    diff: &mut DotDiff,
+    position: u32,
     replica: &ReplicaIndex<S>,
-    known: Option<&impl Knows>,
+    known: Option<&impl ReplicaDots>,
     ended: Option<&CausalContext>,
 ) {
     match known {
-        Some(known) => news.gather(place, replica, known),
+        Some(known) => diff.add_replica(position, replica, known),
         None => {
-            let gone = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
-            news.gather(place, replica, &Known { context: gone, ..Known::default() });
+            let dead = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
+            diff.add_replica(position, replica, &ReplicaDigest { context: dead, ..ReplicaDigest::default() });
         }
     }
 }

@@ -28,12 +28,12 @@ use crate::sort;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Digest {
     /// Ascending by id.
-    replicas: Vec<(ReplicaId, Known)>,
+    replicas: Vec<(ReplicaId, ReplicaDigest)>,
 }
 
 /// The seen and the live dots of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct ReplicaDigest {
     pub(super) context: Intervals,
     /// The live dots by block, without empty blocks.
     pub(super) live: BTreeMap<u64, Bits>,
@@ -46,7 +46,13 @@ impl Digest {
         let mut live = live.into_iter().peekable();
         let replicas = seen.iter().map(|(id, seen)| {
             let blocks = live.next_if(|(other, _)| *other == id).map(|(_, blocks)| blocks);
-            (id, Known { context: seen.clone(), live: sort::map_of(blocks.unwrap_or_default().into_iter()) })
+            (
+                id,
+                ReplicaDigest {
+                    context: seen.clone(),
+                    live: sort::collect_map(blocks.unwrap_or_default().into_iter()),
+                },
+            )
         });
         Self { replicas: replicas.collect() }
     }
@@ -74,28 +80,28 @@ impl Digest {
     /// Builds a digest from the live dots and the dead dots. `live` ascends by id and contains every id of
     /// `dead`.
     #[cfg(feature = "codec")]
-    pub(crate) fn of_dots(live: &[(ReplicaId, Intervals)], dead: &CausalContext) -> Self {
+    pub(crate) fn from_dots(live: &[(ReplicaId, Intervals)], dead: &CausalContext) -> Self {
         let replicas = live.iter().map(|(id, live)| {
             let mut context = live.clone();
-            if let Some(gone) = dead.get(*id) {
-                context.union_with(gone);
+            if let Some(dead_seqs) = dead.get(*id) {
+                context.union_with(dead_seqs);
             }
-            (*id, Known { context, live: blocks_of(live) })
+            (*id, ReplicaDigest { context, live: blocks_of(live) })
         });
         Self { replicas: replicas.collect() }
     }
 
-    pub(super) fn get(&self, id: ReplicaId) -> Option<&Known> {
+    pub(super) fn get(&self, id: ReplicaId) -> Option<&ReplicaDigest> {
         let at = self.replicas.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         Some(&self.replicas[at].1)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &(ReplicaId, Known)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(ReplicaId, ReplicaDigest)> {
         self.replicas.iter()
     }
 }
 
-impl Known {
+impl ReplicaDigest {
     #[cfg(feature = "codec")]
     fn live_runs(&self) -> Intervals {
         let mut runs = Intervals::default();

@@ -321,10 +321,10 @@ impl<T: Crdt> Doc<T> {
         let id = me.id();
         // An edit must not change the id table. A writer that is not in it uses the first position after its
         // end.
-        let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
+        let place = self.ids.position(id).unwrap_or_else(|| self.ids.next_position());
         // The document can also have dead dots of a writer that has left the table (I44).
         let seen_seqs =
-            self.index.replica(place).map(|replica| &replica.context).or_else(|| self.seen_of(id));
+            self.index.replica(place).map(|replica| &replica.context).or_else(|| self.seen_seqs(id));
         // Start above all seen dots of this id. The merge would ignore an entry under one of them.
         let first_seq = me.next_seq(seen_seqs.map_or(0, Intervals::max));
 
@@ -340,10 +340,10 @@ impl<T: Crdt> Doc<T> {
         let keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         TxStart {
             ids: &self.ids,
-            place,
+            position: place,
             first_seq,
             observed: observed.map(|observed| &observed.context),
-            latest_unread: self.unread.latest(),
+            latest_unread: self.unreadable.latest(),
             has_all_causes: self.has_all_causes,
             keeps_leftovers,
         }
@@ -374,9 +374,9 @@ impl<T: Crdt> Doc<T> {
     fn move_superseded_dots(&self, tx: &mut Tx<'_>, delta: &mut Delta<T>) {
         let Some(superseded) = tx.take_superseded() else { return };
         // Positions in the id table mean nothing to other replicas, so the delta gets full ids.
-        delta.dead.extend(superseded.into_iter().map(|(place, seqs)| {
+        delta.dead.extend(superseded.into_iter().map(|(position, seqs)| {
             // A new writer can supersede its own new dots, and the id table does not have that writer yet.
-            let id = if place == tx.me() { tx.replica() } else { self.ids.id(place) };
+            let id = if position == tx.me() { tx.replica() } else { self.ids.id(position) };
             (id, seqs)
         }));
     }

@@ -106,7 +106,7 @@ impl<T: Crdt> Doc<T> {
         if !T::standing(None, &self.entry(dot)?, dot).is_count {
             return None;
         }
-        let local = LocalDot::new(self.ids.place(dot.replica)?, dot.seq);
+        let local = LocalDot::new(self.ids.position(dot.replica)?, dot.seq);
         let mut len = 0;
         self.root.siblings(local, self.slot(dot)?, &mut |_| len += 1);
         Some(len)
@@ -135,8 +135,8 @@ impl<T: Crdt> Doc<T> {
     pub(super) fn collect(
         &self,
         stable: &CausalContext,
-        most: usize,
-        takes: impl Fn(Dot) -> bool,
+        max_dots: usize,
+        filter: impl Fn(Dot) -> bool,
     ) -> Delta<T> {
         let mut dots = Vec::new();
         if self.is_collection_blocked() {
@@ -144,10 +144,10 @@ impl<T: Crdt> Doc<T> {
         }
         self.root.tombstones(&mut |group| {
             let group = group.iter().map(|dot| self.ids.dot(*dot));
-            if dots.len() >= most || !group.clone().all(|dot| stable.contains(dot)) {
+            if dots.len() >= max_dots || !group.clone().all(|dot| stable.contains(dot)) {
                 return;
             }
-            if group.clone().next().is_some_and(&takes) {
+            if group.clone().next().is_some_and(&filter) {
                 dots.extend(group);
             }
         });

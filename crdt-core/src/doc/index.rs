@@ -7,10 +7,10 @@ use core::ops::RangeInclusive;
 
 use siphasher::sip128::SipHasher24;
 
-use super::blocks::{Block, Blocks, NewSlots};
-use super::crowd::Crowd;
+use super::blocks::{Block, Blocks, SlotMapper};
+use super::cache::IndexCache;
 use super::digest::Digest;
-use super::ended::Ended;
+use super::ended::EndedReplicas;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::ReplicaId;
 use crate::few::{Few, push_tight};
@@ -18,21 +18,21 @@ use crate::view::LocalDot;
 
 /// A document that never had more live entries than this is not repacked, because it would free little
 /// memory.
-const THIN: usize = 1_024;
+const MIN_REPACK_PEAK: usize = 1_024;
 /// The minimum number of idle replicas (those without entries) that triggers a repack.
-pub(super) const IDLE: usize = 64;
+pub(super) const MIN_IDLE_REPLICAS: usize = 64;
 /// A replica with more runs of seen dots stays in the id table, because each re-entry would hash all of them.
-pub(super) const IDLE_RUNS: usize = 8;
+pub(super) const MAX_IDLE_RUNS: usize = 8;
 /// The id table length from which the caches are used. Idle replicas alone do not reach it in a small document.
-const CACHED: usize = 2 * IDLE;
+const MIN_CACHED_REPLICAS: usize = 2 * MIN_IDLE_REPLICAS;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
 #[derive(Clone, Debug)]
 pub(super) struct Index<S> {
     replicas: Vec<ReplicaIndex<S>>,
-    ended: Ended,
+    ended: EndedReplicas,
     /// `None` until the id table has had [`MIN_IDLE_REPLICAS`] replicas.
-    crowd: Option<Box<Crowd>>,
+    cache: Option<Box<IndexCache>>,
     /// The number of live dots.
     live: usize,
     /// The largest number of live dots since the slots were last reassigned.
@@ -47,12 +47,12 @@ pub(super) struct ReplicaIndex<S> {
     pub(super) id: ReplicaId,
     pub(super) context: Intervals,
     /// `None` without live dots.
-    live: Option<Box<Live<S>>>,
+    live: Option<Box<LiveBlocks<S>>>,
 }
 
 /// The live dots of one replica, and their hash.
 #[derive(Clone, Debug)]
-struct Live<S> {
+struct LiveBlocks<S> {
     id: ReplicaId,
     blocks: Blocks<S>,
     /// The earlier block that changed last, if any. Its hash is not in the sum.
@@ -64,10 +64,10 @@ struct Live<S> {
 
 impl<S: Copy> Index<S> {
     pub(super) fn with_key(key: [u8; 16]) -> Self {
-        Self { replicas: Vec::new(), ended: Ended::default(), crowd: None, live: 0, peak: 0, key }
+        Self { replicas: Vec::new(), ended: EndedReplicas::default(), cache: None, live: 0, peak: 0, key }
     }
 
-    pub(super) fn live(&self) -> usize {
+    pub(super) fn live_len(&self) -> usize {
         self.live
     }
 
@@ -79,29 +79,29 @@ impl<S: Copy> Index<S> {
         &self.replicas
     }
 
-    pub(super) fn replica(&self, place: u32) -> Option<&ReplicaIndex<S>> {
-        self.replicas.get(place as usize)
+    pub(super) fn replica(&self, position: u32) -> Option<&ReplicaIndex<S>> {
+        self.replicas.get(position as usize)
     }
 
-    pub(super) fn ended(&self) -> &Ended {
+    pub(super) fn ended(&self) -> &EndedReplicas {
         &self.ended
     }
 
     /// Adds the replica index for the next position in the id table.
     #[cold]
     pub(super) fn push_replica(&mut self, id: ReplicaId) {
-        self.note_change(self.replicas.len() as u32);
+        self.mark_changed(self.replicas.len() as u32);
         push_tight(&mut self.replicas, ReplicaIndex::idle(id, self.ended.take(id, &self.key)));
-        if self.replicas.len() >= IDLE {
-            self.crowd.get_or_insert_default();
+        if self.replicas.len() >= MIN_IDLE_REPLICAS {
+            self.cache.get_or_insert_default();
         }
     }
 
     /// Invalidates the cache for a replica. Must be called before each change to its seen or live dots.
     #[inline]
-    fn note_change(&mut self, place: u32) {
-        if let Some(crowd) = &mut self.crowd {
-            crowd.note_change(place, self.replicas.len(), &|place| {
+    fn mark_changed(&mut self, position: u32) {
+        if let Some(cache) = &mut self.cache {
+            cache.mark_changed(position, self.replicas.len(), &|place| {
                 self.replicas.get(place as usize).map_or(0, |replica| replica.fingerprint(&self.key))
             });
         }
@@ -109,27 +109,27 @@ impl<S: Copy> Index<S> {
 
     /// Removes the idle replicas from the list. The others keep their order.
     pub(super) fn end_idle_replicas(&mut self) {
-        let mut left = Vec::new();
+        let mut removed = Vec::new();
         self.replicas.retain(|replica| {
             let is_idle = replica.is_idle();
             if is_idle {
-                left.push((replica.id, replica.context.clone()));
+                removed.push((replica.id, replica.context.clone()));
             }
             !is_idle
         });
         self.replicas.shrink_to_fit();
-        if let Some(crowd) = &mut self.crowd {
-            crowd.count_at = self.replicas.len() + IDLE;
+        if let Some(cache) = &mut self.cache {
+            cache.recount_at = self.replicas.len() + MIN_IDLE_REPLICAS;
         }
-        self.end(&left.into_iter().collect());
+        self.add_ended(&removed.into_iter().collect());
     }
 
     /// Records all dots of replicas that have no entries, and no position in the id table.
-    pub(super) fn end(&mut self, dots: &CausalContext) {
+    pub(super) fn add_ended(&mut self, dots: &CausalContext) {
         self.ended.add(dots, &self.key);
         // The cached context can lack these dots, and the positions of the other replicas can be new.
-        if let Some(crowd) = &mut self.crowd {
-            crowd.clear_caches();
+        if let Some(cache) = &mut self.cache {
+            cache.clear_caches();
         }
     }
 
@@ -140,9 +140,9 @@ impl<S: Copy> Index<S> {
 
     /// Marks dots as seen. The cost is proportional to the smaller of the old and the new set.
     #[cfg(feature = "codec")]
-    pub(super) fn see_all(&mut self, place: u32, mut seqs: Intervals) {
-        self.note_change(place);
-        let context = &mut self.replicas[place as usize].context;
+    pub(super) fn mark_all_seen(&mut self, position: u32, mut seqs: Intervals) {
+        self.mark_changed(position);
+        let context = &mut self.replicas[position as usize].context;
         if seqs.runs() >= context.runs() {
             core::mem::swap(context, &mut seqs);
         }
@@ -150,18 +150,18 @@ impl<S: Copy> Index<S> {
     }
 
     /// Marks dots as seen and returns whether any was new.
-    pub(super) fn see(&mut self, place: u32, first: u64, last: u64) -> bool {
-        self.note_change(place);
-        self.replicas[place as usize].context.insert_range(first, last)
+    pub(super) fn mark_seen(&mut self, position: u32, first: u64, last: u64) -> bool {
+        self.mark_changed(position);
+        self.replicas[position as usize].context.insert_range(first, last)
     }
 
     /// Adds a live dot that is not in the index yet. `is_same` returns whether two slots are equal.
     #[inline]
-    pub(super) fn add(&mut self, place: u32, seq: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
-        self.note_change(place);
-        self.replicas[place as usize]
+    pub(super) fn add(&mut self, position: u32, seq: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
+        self.mark_changed(position);
+        self.replicas[position as usize]
             .live_mut()
-            .add_by(&self.key, seq, |block, bit| block.add(bit, slot, is_same));
+            .add_with(&self.key, seq, |block, bit| block.add(bit, slot, is_same));
         self.live += 1;
         self.peak = self.peak.max(self.live);
     }
@@ -169,20 +169,20 @@ impl<S: Copy> Index<S> {
     /// Adds consecutive live dots from `first` on, with one slot. They must not be in the index yet.
     pub(super) fn add_run(
         &mut self,
-        place: u32,
+        position: u32,
         (first, count): (u64, u64),
         slot: S,
         is_same: impl Fn(S, S) -> bool,
     ) {
-        self.note_change(place);
-        let replica = &mut self.replicas[place as usize];
+        self.mark_changed(position);
+        let replica = &mut self.replicas[position as usize];
         let mut next = first;
         let end = first + count;
         while next < end {
             let count = (BLOCK - next % BLOCK).min(end - next);
             replica
                 .live_mut()
-                .add_by(&self.key, next, |block, bit| block.add_run(bit, count, slot, &is_same));
+                .add_with(&self.key, next, |block, bit| block.add_run(bit, count, slot, &is_same));
             next += count;
         }
         self.live += count as usize;
@@ -194,34 +194,34 @@ impl<S: Copy> Index<S> {
     #[cfg(feature = "codec")]
     pub(super) fn extend(
         &mut self,
-        place: u32,
+        position: u32,
         first: u64,
         slots: impl ExactSizeIterator<Item = S>,
         is_same: impl Fn(S, S) -> bool,
     ) {
         self.live += slots.len();
         self.peak = self.peak.max(self.live);
-        self.note_change(place);
-        self.replicas[place as usize].live_mut().extend(&self.key, first, slots, is_same);
+        self.mark_changed(position);
+        self.replicas[position as usize].live_mut().extend(&self.key, first, slots, is_same);
     }
 
     /// Removes a live dot and returns its slot.
-    pub(super) fn remove(&mut self, place: u32, seq: u64) -> Option<S> {
-        self.note_change(place);
-        let slot = self.replicas[place as usize].remove_by(&self.key, seq, Block::remove)?;
+    pub(super) fn remove(&mut self, position: u32, seq: u64) -> Option<S> {
+        self.mark_changed(position);
+        let slot = self.replicas[position as usize].remove_with(&self.key, seq, Block::remove)?;
         self.live -= 1;
         Some(slot)
     }
 
     /// Removes the readable live dots in `first..=last`, which must lie in one block. Returns them as ascending runs of
     /// `(first dot, length, slot)`.
-    pub(super) fn remove_runs(&mut self, place: u32, first: u64, last: u64) -> Few<(u64, u64, S)> {
-        self.note_change(place);
-        let replica = &mut self.replicas[place as usize];
+    pub(super) fn remove_runs(&mut self, position: u32, first: u64, last: u64) -> Few<(u64, u64, S)> {
+        self.mark_changed(position);
+        let replica = &mut self.replicas[position as usize];
         let base = first / BLOCK * BLOCK;
         let dots = Bits::range(first % BLOCK, last % BLOCK);
         let mut runs = Few::default();
-        _ = replica.remove_by(&self.key, first, |block, _| {
+        _ = replica.remove_with(&self.key, first, |block, _| {
             runs.extend(block.runs(dots).map(|(bit, count, slot)| (base + bit, count, slot)));
             block.remove_all(dots);
             if runs.is_empty() { None } else { Some(()) }
@@ -231,17 +231,19 @@ impl<S: Copy> Index<S> {
     }
 
     /// Adds a live dot whose entry has no slot. The dot must not be in the index yet.
-    pub(super) fn add_unread(&mut self, place: u32, seq: u64) {
-        self.note_change(place);
-        self.replicas[place as usize].live_mut().add_by(&self.key, seq, |block, bit| block.add_unread(bit));
+    pub(super) fn add_unreadable(&mut self, position: u32, seq: u64) {
+        self.mark_changed(position);
+        self.replicas[position as usize]
+            .live_mut()
+            .add_with(&self.key, seq, |block, bit| block.add_unreadable(bit));
         self.live += 1;
         self.peak = self.peak.max(self.live);
     }
 
     /// Removes a live dot that has no slot.
-    pub(super) fn remove_unread(&mut self, place: u32, seq: u64) {
-        self.note_change(place);
-        if self.replicas[place as usize].remove_by(&self.key, seq, Block::remove_unread).is_some() {
+    pub(super) fn remove_unreadable(&mut self, position: u32, seq: u64) {
+        self.mark_changed(position);
+        if self.replicas[position as usize].remove_with(&self.key, seq, Block::remove_unreadable).is_some() {
             self.live -= 1;
         }
     }
@@ -250,13 +252,13 @@ impl<S: Copy> Index<S> {
     pub(super) fn heap_bytes(&self) -> usize {
         let replicas = self.replicas.iter().map(|replica| {
             let live =
-                replica.live.as_ref().map_or(0, |live| size_of::<Live<S>>() + live.blocks.heap_bytes());
+                replica.live.as_ref().map_or(0, |live| size_of::<LiveBlocks<S>>() + live.blocks.heap_bytes());
             replica.context.heap_bytes() + live
         });
         self.replicas.capacity() * size_of::<ReplicaIndex<S>>()
             + replicas.sum::<usize>()
             + self.ended.heap_bytes()
-            + self.crowd.as_ref().map_or(0, |crowd| crowd.heap_bytes())
+            + self.cache.as_ref().map_or(0, |crowd| crowd.heap_bytes())
     }
 
     /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
@@ -265,26 +267,30 @@ impl<S: Copy> Index<S> {
     /// A repack visits every entry, but the cost is amortized: at most one entry per three preceding removals, or two
     /// entries per replica that leaves the id table.
     #[inline]
-    pub(super) fn wants_repack(&mut self) -> bool {
-        let is_thin = self.peak > THIN && self.live < self.peak / 4;
-        is_thin || (self.replicas.len() >= IDLE && self.has_many_idle())
+    pub(super) fn should_repack(&mut self) -> bool {
+        let is_sparse = self.peak > MIN_REPACK_PEAK && self.live < self.peak / 4;
+        is_sparse || (self.replicas.len() >= MIN_IDLE_REPLICAS && self.has_many_idle())
     }
 
     fn has_many_idle(&mut self) -> bool {
         let len = self.replicas.len();
-        let Some(crowd) = self.crowd.as_mut().filter(|crowd| len >= crowd.count_at) else { return false };
-        let many = IDLE.max(self.live / 2);
+        let Some(crowd) = self.cache.as_mut().filter(|cache| len >= cache.recount_at) else { return false };
+        let threshold = MIN_IDLE_REPLICAS.max(self.live / 2);
         // Counting visits every replica, so count again only after the table has grown by an eighth.
-        crowd.count_at = len + 1 + len / 8;
-        self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
+        crowd.recount_at = len + 1 + len / 8;
+        self.replicas.iter().filter(|replica| replica.is_idle()).count() >= threshold
     }
 
     /// Replaces the slots of all live dots. See [`Blocks::reassign_slots`].
-    pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, LocalDot, S>, is_same: impl Fn(S, S) -> bool) {
-        for (place, replica) in (0u32..).zip(&mut self.replicas) {
+    pub(super) fn reassign_slots(
+        &mut self,
+        map_run: &mut SlotMapper<'_, LocalDot, S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
+        for (position, replica) in (0u32..).zip(&mut self.replicas) {
             let Some(live) = &mut replica.live else { continue };
-            live.blocks.give_out(
-                &mut |first, count, old, new| slots(LocalDot::new(place, first), count, old, new),
+            live.blocks.reassign_slots(
+                &mut |first, count, old, new| map_run(LocalDot::new(position, first), count, old, new),
                 &is_same,
             );
         }
@@ -293,25 +299,25 @@ impl<S: Copy> Index<S> {
 
     /// Returns the sum of the keyed hashes of every block of live dots and every run of seen dots.
     pub(super) fn fingerprint(&self) -> u128 {
-        let hash = |place: u32| self.replicas[place as usize].fingerprint(&self.key);
+        let hash = |position: u32| self.replicas[position as usize].fingerprint(&self.key);
         let compute = || (0..self.replicas.len() as u32).map(hash).fold(0, u128::wrapping_add);
-        let in_table = self.caches().map_or_else(compute, |crowd| crowd.fingerprint(&compute, &hash));
+        let in_table = self.caches().map_or_else(compute, |cache| cache.fingerprint(&compute, &hash));
         in_table.wrapping_add(self.ended.fingerprint(&self.key))
     }
 
     /// Returns every seen dot.
     #[inline(never)]
     pub(super) fn context(&self) -> CausalContext {
-        let Some(crowd) = self.caches() else { return self.compute_context() };
-        let (mut context, changed) = crowd.context(&|| self.compute_context());
-        let changed = changed.iter().map(|place| &self.replicas[*place as usize]);
+        let Some(cache) = self.caches() else { return self.compute_context() };
+        let (mut context, changed) = cache.context(&|| self.compute_context());
+        let changed = changed.iter().map(|position| &self.replicas[*position as usize]);
         let mut sets = changed.map(|replica| (replica.id, replica.context.clone()));
         context.extend(&mut sets as &mut dyn Iterator<Item = _>);
         context
     }
 
-    fn caches(&self) -> Option<&Crowd> {
-        if self.replicas.len() < CACHED { None } else { self.crowd.as_deref() }
+    fn caches(&self) -> Option<&IndexCache> {
+        if self.replicas.len() < MIN_CACHED_REPLICAS { None } else { self.cache.as_deref() }
     }
 
     fn compute_context(&self) -> CausalContext {
@@ -333,7 +339,7 @@ impl<S: Copy> Index<S> {
     }
 }
 
-impl<S: Copy> Live<S> {
+impl<S: Copy> LiveBlocks<S> {
     #[cold]
     fn new(id: ReplicaId) -> Box<Self> {
         Box::new(Self { id, blocks: Blocks::new(), pending_block: None, hashed_sum: 0 })
@@ -341,7 +347,7 @@ impl<S: Copy> Live<S> {
 
     /// Appends an empty block with this number, if it is larger than all existing ones.
     #[inline]
-    fn reach(&mut self, key: &[u8; 16], number: u64) {
+    fn grow_to(&mut self, key: &[u8; 16], number: u64) {
         if self.blocks.are_before(number) {
             self.add_hash(key, self.blocks.last());
             self.blocks.push(number);
@@ -360,47 +366,47 @@ impl<S: Copy> Live<S> {
         while slots.len() > 0 {
             let count = (BLOCK - next % BLOCK).min(slots.len() as u64);
             // This is the last block, whose hash is not in the sum.
-            self.reach(key, next / BLOCK);
-            self.blocks.get_or_new(next / BLOCK).extend(next % BLOCK, count, &mut slots, &is_same);
+            self.grow_to(key, next / BLOCK);
+            self.blocks.get_or_insert(next / BLOCK).extend(next % BLOCK, count, &mut slots, &is_same);
             next += count;
         }
     }
 
     #[inline]
-    fn add_by(&mut self, key: &[u8; 16], seq: u64, add: impl FnOnce(&mut Block<S>, u64)) {
+    fn add_with(&mut self, key: &[u8; 16], seq: u64, add: impl FnOnce(&mut Block<S>, u64)) {
         let number = seq / BLOCK;
-        self.reach(key, number);
-        let block = self.blocks.get_or_new(number);
+        self.grow_to(key, number);
+        let block = self.blocks.get_or_insert(number);
         add(block, seq % BLOCK);
-        let summed = block.hash;
-        self.subtract_hash(key, number, summed);
+        let old_hash = block.hash;
+        self.subtract_hash(key, number, old_hash);
     }
 
     #[inline]
-    fn remove_by<R>(
+    fn remove_with<R>(
         &mut self,
         key: &[u8; 16],
         seq: u64,
-        take: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
+        remove: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
     ) -> Option<R> {
         let number = seq / BLOCK;
         let block = self.blocks.get_mut(number)?;
-        let taken = take(block, seq % BLOCK)?;
-        let summed = block.hash;
+        let removed = remove(block, seq % BLOCK)?;
+        let old_hash = block.hash;
         let is_empty = block.bits.is_empty();
-        self.subtract_hash(key, number, summed);
+        self.subtract_hash(key, number, old_hash);
         if is_empty {
             self.blocks.remove(number);
             self.pending_block = self.pending_block.filter(|pending| *pending != number);
         }
-        Some(taken)
+        Some(removed)
     }
 
     /// Removes the hash of a changed block from the sum, if the sum includes it.
-    fn subtract_hash(&mut self, key: &[u8; 16], number: u64, summed: u128) {
+    fn subtract_hash(&mut self, key: &[u8; 16], number: u64, old_hash: u128) {
         if self.blocks.last() != Some(number) && self.pending_block != Some(number) {
             self.add_hash(key, self.pending_block);
-            self.hashed_sum = self.hashed_sum.wrapping_sub(summed);
+            self.hashed_sum = self.hashed_sum.wrapping_sub(old_hash);
             self.pending_block = Some(number);
         }
     }
@@ -425,7 +431,7 @@ impl<S: Copy> Live<S> {
     }
 
     /// Returns the live dots of a block and its part of the sum.
-    fn summed(&self, number: u64) -> (Bits, u128) {
+    fn bits_and_hash(&self, number: u64) -> (Bits, u128) {
         let Some(block) = self.blocks.get(number) else { return (Bits::default(), 0) };
         let is_hashed = self.unhashed().all(|other| other != number);
         (block.bits, if is_hashed { block.hash } else { 0 })
@@ -439,17 +445,17 @@ impl<S: Copy> Live<S> {
             let are_same = self.blocks.last().is_none_or(is_same) && self.pending_block.is_none_or(is_same);
             return are_same && self.hashed_sum == other.hashed_sum;
         }
-        let mut here = self.hashed_sum;
-        let mut there = other.hashed_sum;
-        let mut same = true;
+        let mut self_sum = self.hashed_sum;
+        let mut other_sum = other.hashed_sum;
+        let mut same_bits = true;
         for number in self.unhashed().chain(other.unhashed()) {
-            let one = self.summed(number);
-            let two = other.summed(number);
-            same &= one.0 == two.0;
-            here = here.wrapping_sub(one.1);
-            there = there.wrapping_sub(two.1);
+            let ours = self.bits_and_hash(number);
+            let theirs = other.bits_and_hash(number);
+            same_bits &= ours.0 == theirs.0;
+            self_sum = self_sum.wrapping_sub(ours.1);
+            other_sum = other_sum.wrapping_sub(theirs.1);
         }
-        same && here == there
+        same_bits && self_sum == other_sum
     }
 
     /// Returns the sum of the hashes of all blocks.
@@ -468,7 +474,7 @@ impl<S: Copy> ReplicaIndex<S> {
 
     /// Returns whether the replica leaves the id table at the next repack.
     pub(super) fn is_idle(&self) -> bool {
-        self.live.is_none() && self.context.runs() <= IDLE_RUNS
+        self.live.is_none() && self.context.runs() <= MAX_IDLE_RUNS
     }
 
     pub(super) fn has_live_dots(&self) -> bool {
@@ -476,23 +482,23 @@ impl<S: Copy> ReplicaIndex<S> {
     }
 
     #[inline]
-    fn live_mut(&mut self) -> &mut Live<S> {
-        self.live.get_or_insert_with(|| Live::new(self.id))
+    fn live_mut(&mut self) -> &mut LiveBlocks<S> {
+        self.live.get_or_insert_with(|| LiveBlocks::new(self.id))
     }
 
     #[inline]
-    fn remove_by<R>(
+    fn remove_with<R>(
         &mut self,
         key: &[u8; 16],
         seq: u64,
-        take: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
+        remove: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
     ) -> Option<R> {
         let live = self.live.as_mut()?;
-        let taken = live.remove_by(key, seq, take);
+        let removed = live.remove_with(key, seq, remove);
         if live.blocks.is_empty() {
             self.live = None;
         }
-        taken
+        removed
     }
 
     /// Returns whether two indexes of one replica have the same seen and live dots, except by chance. Both
@@ -500,8 +506,8 @@ impl<S: Copy> ReplicaIndex<S> {
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         self.context == other.context
             && match (&self.live, &other.live) {
-                (Some(here), Some(there)) => here.agrees_with(there),
-                (here, there) => here.is_none() && there.is_none(),
+                (Some(ours), Some(theirs)) => ours.agrees_with(theirs),
+                (ours, theirs) => ours.is_none() && theirs.is_none(),
             }
     }
 
@@ -550,11 +556,11 @@ impl<S: Copy> ReplicaIndex<S> {
     #[cfg(feature = "codec")]
     pub(super) fn try_for_each_slot<E>(
         &self,
-        mut each: impl FnMut(u64, S) -> Result<(), E>,
+        mut visit: impl FnMut(u64, S) -> Result<(), E>,
     ) -> Result<(), E> {
         for (number, block) in self.range(0..=u64::MAX) {
             // A `for` loop within a block would move every slot out of the iterator.
-            block.slots(block.bits).try_for_each(|(bit, slot)| each(number * BLOCK + bit, slot))?;
+            block.slots(block.bits).try_for_each(|(bit, slot)| visit(number * BLOCK + bit, slot))?;
         }
         Ok(())
     }
@@ -566,9 +572,9 @@ impl<S: Copy> ReplicaIndex<S> {
 
     /// Calls `visit` for the items of [`bits_in`](Self::bits_in). All callers share one copy of the loop.
     #[inline(never)]
-    pub(super) fn for_each_block(&self, first: u64, last: u64, each: &mut dyn FnMut(u64, Bits)) {
+    pub(super) fn for_each_block(&self, first: u64, last: u64, visit: &mut dyn FnMut(u64, Bits)) {
         for (base, bits) in self.bits_in(first, last) {
-            each(base, bits);
+            visit(base, bits);
         }
     }
 

@@ -56,7 +56,7 @@ impl<T: Crdt> Journal<T> {
         // Without the dead dots, each edit that supersedes its own entry would leave a gap.
         self.added.union_with(delta.dead());
         self.has_unreadable =
-            self.has_unreadable || delta.unreadable_len() > 0 || doc.has_unread_among(delta.dead());
+            self.has_unreadable || delta.unreadable_len() > 0 || doc.has_unreadable_among(delta.dead());
     }
 
     /// Records the entries of a state transfer. Call this immediately before moving them into `doc`.

@@ -31,8 +31,8 @@
 use alloc::vec::Vec;
 use core::hint::black_box;
 
+use super::diff::DotDiff;
 use super::index::ReplicaIndex;
-use super::news::News;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
@@ -65,12 +65,12 @@ impl<T: Crdt> Doc<T> {
         let has_all_causes = self.has_all_causes && other.has_all_causes;
         // These are the dots of the smallest delta from `other`. Its entries are copied straight from view to
         // view.
-        let News { live, dead } = other.news_since(self);
+        let DotDiff { live, dead } = other.diff_since(self);
 
         // Rule 1, beginning with the entries that have no slot because this build cannot read them.
         let mut changed = false;
-        for (dot, kept) in other.unread.among(&other.ids, &live) {
-            changed |= self.join_unread(dot, kept);
+        for (dot, kept) in other.unreadable.entries_in(&other.ids, &live) {
+            changed |= self.join_unreadable(dot, kept);
         }
         // The *source* has the original bytes of entries that this build reads only in part. They must go
         // before their entries, because they are accepted only while the dot is new.
@@ -78,9 +78,9 @@ impl<T: Crdt> Doc<T> {
             self.join_source(other, source, &live);
         }
         let mut buffer = Vec::new();
-        for (other_place, block, dots) in live {
-            let Some(replica) = other.index.replica(other_place) else { continue };
-            changed |= self.join_block(other, (other_place, replica), block, dots, &mut buffer);
+        for (other_position, block, dots) in live {
+            let Some(replica) = other.index.replica(other_position) else { continue };
+            changed |= self.join_block(other, (other_position, replica), block, dots, &mut buffer);
         }
 
         // Rule 2.
@@ -119,7 +119,7 @@ impl<T: Crdt> Doc<T> {
     fn join_live(&mut self, delta: &mut Delta<T>) -> bool {
         // Bytes that this build cannot fully read go first. The original bytes of an entry are accepted only
         // while its dot is new, so they would be lost after the entry itself.
-        let mut changed = delta.has_kept_bytes() && self.join_unread_of(delta);
+        let mut changed = delta.has_kept_bytes() && self.join_kept_bytes(delta);
 
         if T::HAS_RUNS && delta.entries.windows(2).any(|pair| continues_run::<T>(&pair[0], &pair[1])) {
             // A view inserts a run faster than its single characters, but only by reference.
@@ -144,29 +144,29 @@ impl<T: Crdt> Doc<T> {
     fn join_entry(
         &mut self,
         dot: Dot,
-        take_in: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
+        insert: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
     ) -> bool {
-        let place = self.intern_replica(dot.replica);
-        self.insert_entry(place, dot.seq, take_in)
+        let position = self.intern_replica(dot.replica);
+        self.insert_entry(position, dot.seq, insert)
     }
 
     /// Works like [`join_entry`](Self::join_entry), for a replica whose position is known.
     fn insert_entry(
         &mut self,
-        place: u32,
+        position: u32,
         seq: u64,
-        take_in: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
+        insert: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
     ) -> bool {
         // `mark_seen` adds the dot to the context, and returns whether it was new.
-        if !self.index.see(place, seq, seq) {
+        if !self.index.mark_seen(position, seq, seq) {
             // If the dot is live, the view already has this very entry (I2). If it is dead, a late duplicate
             // must not revive the entry.
             return false;
         }
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        let slot = take_in(&mut self.root, &mut at, LocalDot::new(place, seq));
+        let slot = insert(&mut self.root, &mut at, LocalDot::new(position, seq));
         // A removal names only the dot. The index keeps the slot, so that rule 2 finds the entry in the view.
-        self.index.add(place, seq, slot, T::is_same_slot);
+        self.index.add(position, seq, slot, T::is_same_slot);
         true
     }
 
@@ -196,13 +196,13 @@ impl<T: Crdt> Doc<T> {
     fn join_block(
         &mut self,
         other: &Self,
-        (other_place, replica): (u32, &ReplicaIndex<T::Slot>),
+        (other_position, replica): (u32, &ReplicaIndex<T::Slot>),
         block: u64,
         dots: Bits,
         buffer: &mut Vec<(Dot, T::Entry)>,
     ) -> bool {
         // The two id tables can list the same replica at different positions.
-        let place = self.intern_replica(replica.id);
+        let position = self.intern_replica(replica.id);
 
         // Prefetch the memory of all insertions, so that their cache misses overlap. The value is meaningless, and
         // `black_box` keeps the compiler from dropping the reads.
@@ -212,13 +212,13 @@ impl<T: Crdt> Doc<T> {
         if T::HAS_RUNS && replica.runs(block, dots).any(|(_, count, _)| count > 1) {
             // A view inserts a run faster than its single characters, but only as a list of copies.
             buffer.clear();
-            other.copy_entries((other_place, replica), block, dots, buffer);
+            other.copy_entries((other_position, replica), block, dots, buffer);
             return self.join_copies(buffer);
         }
         let mut changed = false;
         for (seq, slot) in replica.slots(block, dots) {
-            let origin = (LocalDot::new(other_place, seq), slot);
-            changed |= self.insert_entry(place, seq, |view, at, dot| {
+            let origin = (LocalDot::new(other_position, seq), slot);
+            changed |= self.insert_entry(position, seq, |view, at, dot| {
                 view.take_in_from(at, dot, &other.root, other.look(), origin)
             });
         }
@@ -230,15 +230,15 @@ impl<T: Crdt> Doc<T> {
         // Every new dot passes through here, and a delta does not list its causal dependencies. A caller that knows
         // that they are present restores the flag.
         self.has_all_causes = false;
-        let place = self.ids.intern(id);
-        if self.index.replica(place).is_none() {
+        let position = self.ids.intern(id);
+        if self.index.replica(position).is_none() {
             self.index.push_replica(id);
         }
         debug_assert!(
-            self.index.replica(place).is_some_and(|replica| replica.id == id),
+            self.index.replica(position).is_some_and(|replica| replica.id == id),
             "the id table and the index have each replica at the same place"
         );
-        place
+        position
     }
 }
 
@@ -260,46 +260,46 @@ impl<T: Crdt> Doc<T> {
             if self.index.ended().get(id).is_some_and(|ended| ended.is_superset(dead_seqs)) {
                 continue;
             }
-            let place = self.intern_replica(id);
+            let position = self.intern_replica(id);
             for (first, last) in dead_seqs.iter().rev() {
-                changed |= self.remove_dots(place, first, last);
+                changed |= self.remove_dots(position, first, last);
             }
         }
         // A repack invalidates positions and slots, so it must run after the loop.
-        if self.index.wants_repack() {
+        if self.index.should_repack() {
             self.repack();
         }
         changed
     }
 
     /// Marks the dots `first..=last` of one replica as seen, and removes the live ones.
-    fn remove_dots(&mut self, place: u32, first: u64, mut last: u64) -> bool {
+    fn remove_dots(&mut self, position: u32, first: u64, mut last: u64) -> bool {
         // A removal can overtake its entry. The context must get the dot now, so that rule 1 ignores the entry later.
         // That changes the state, even if no entry is removed.
-        let mut changed = self.index.see(place, first, last);
+        let mut changed = self.index.mark_seen(position, first, last);
         // An entry that this build has read only in part also has its original bytes here.
-        if let Some(source) = &mut self.unread.source {
-            source.remove(place, first, last);
+        if let Some(source) = &mut self.unreadable.source {
+            source.remove(position, first, last);
         }
         // Visit only live dots. A few bytes from a peer can name a range of 2⁶² dots (I5).
-        while let Some(seq) = self.last_live(place, first, last) {
+        while let Some(seq) = self.last_live(position, first, last) {
             changed = true;
-            let gone_from = self.remove_last(place, first, seq);
+            let removed_from = self.remove_last(position, first, seq);
             debug_assert!(
-                (first..=seq).contains(&gone_from),
+                (first..=seq).contains(&removed_from),
                 "each step shrinks the range, and stays within it"
             );
-            if gone_from == first {
+            if removed_from == first {
                 break;
             }
-            last = gone_from - 1;
+            last = removed_from - 1;
         }
         changed
     }
 
     /// Returns the highest live dot of a replica in `first..=last`.
-    fn last_live(&self, place: u32, first: u64, last: u64) -> Option<u64> {
-        let replica = self.index.replica(place)?;
+    fn last_live(&self, position: u32, first: u64, last: u64) -> Option<u64> {
+        let replica = self.index.replica(position)?;
         if first == last {
             // An overwrite supersedes a single dot, which needs no search through blocks.
             replica.is_live(first).then_some(first)
@@ -310,18 +310,18 @@ impl<T: Crdt> Doc<T> {
 
     /// Removes the live dot `seq`. With runs, it can remove lower dots too, down to `first`. Returns the start of the
     /// cleared range, which ends at `seq`.
-    fn remove_last(&mut self, place: u32, first: u64, seq: u64) -> u64 {
-        let dot = LocalDot::new(place, seq);
+    fn remove_last(&mut self, position: u32, first: u64, seq: u64) -> u64 {
+        let dot = LocalDot::new(position, seq);
         // An unreadable entry has no slot in the view.
-        if !self.unread.is_empty() && self.remove_unread(dot) {
+        if !self.unreadable.is_empty() && self.remove_unreadable(dot) {
             return seq;
         }
         // Run removal handles only entries with a slot, but reports its whole range as cleared. It would therefore
         // leave an unreadable entry in that range alive.
-        if T::HAS_RUNS && seq != first && self.unread.is_empty() {
-            return self.remove_runs_in_block(place, first, seq);
+        if T::HAS_RUNS && seq != first && self.unreadable.is_empty() {
+            return self.remove_runs_in_block(position, first, seq);
         }
-        if let Some(slot) = self.index.remove(place, seq) {
+        if let Some(slot) = self.index.remove(position, seq) {
             let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
             self.root.take_out(&mut at, dot, slot);
         }
@@ -336,41 +336,41 @@ impl<T: Crdt> Doc<T> {
     fn try_append_run(&mut self, run: &[(Dot, T::Entry)]) -> bool {
         let first = run[0].0;
         let count = run.len() as u64;
-        let place = self.intern_replica(first.replica);
-        if self.index.replica(place).is_some_and(|replica| replica.context.max() >= first.seq) {
+        let position = self.intern_replica(first.replica);
+        if self.index.replica(position).is_some_and(|replica| replica.context.max() >= first.seq) {
             // Some of the characters may be live or removed already.
             return false;
         }
-        let is_new = self.index.see(place, first.seq, first.seq + (count - 1));
+        let is_new = self.index.mark_seen(position, first.seq, first.seq + (count - 1));
         debug_assert!(is_new, "dots above the largest seen one are new");
 
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         let entries = &mut run.iter().map(|(_, entry)| entry);
-        let slot = self.root.take_in_run(&mut at, LocalDot::new(place, first.seq), entries);
-        self.index.add_run(place, (first.seq, count), slot, T::is_same_slot);
+        let slot = self.root.take_in_run(&mut at, LocalDot::new(position, first.seq), entries);
+        self.index.add_run(position, (first.seq, count), slot, T::is_same_slot);
         true
     }
 
     /// Adds the new parts of one entry that stands for several characters, each with its own dot.
     fn join_characters(&mut self, run: &(Dot, T::Entry)) -> bool {
         let Dot { replica: id, seq: first } = run.0;
-        let place = self.intern_replica(id);
+        let position = self.intern_replica(id);
         let last = runs::last_seq::<T>(run);
 
         // Find the new ranges before the context gets the dots, because all of them count as seen afterwards.
         let mut unseen = <Few<_>>::default();
-        if let Some(replica) = self.index.replica(place) {
+        if let Some(replica) = self.index.replica(position) {
             replica.context.for_each_gap(first, last, |from, to| unseen.push((from, to)));
         }
-        self.index.see(place, first, last);
+        self.index.mark_seen(position, first, last);
 
         if *unseen == [(first, last)] {
-            self.insert_characters(place, run);
+            self.insert_characters(position, run);
         } else {
             // Rule 1 holds for each character. The whole run would repeat the live ones, and revive the
             // removed ones.
-            runs::cut::<T>(run, &mut unseen.iter().copied(), &mut |part| {
-                self.insert_characters(place, &part)
+            runs::split::<T>(run, &mut unseen.iter().copied(), &mut |part| {
+                self.insert_characters(position, &part)
             });
         }
         !unseen.is_empty()
@@ -379,22 +379,22 @@ impl<T: Crdt> Doc<T> {
     /// Puts a copy of characters into the view and the index. The caller has just added their dots to the
     /// context.
     #[inline]
-    fn insert_characters(&mut self, place: u32, (first, entry): &(Dot, T::Entry)) {
+    fn insert_characters(&mut self, position: u32, (first, entry): &(Dot, T::Entry)) {
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        let slot = self.root.take_in_copy(&mut at, LocalDot::new(place, first.seq), entry);
-        self.index.add_run(place, (first.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
+        let slot = self.root.take_in_copy(&mut at, LocalDot::new(position, first.seq), entry);
+        self.index.add_run(position, (first.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
     }
 
     /// Removes those live dots of `first..=last` that are in the block of `last`. Returns the start of that
     /// part.
     #[inline]
-    fn remove_runs_in_block(&mut self, place: u32, first: u64, last: u64) -> u64 {
+    fn remove_runs_in_block(&mut self, position: u32, first: u64, last: u64) -> u64 {
         // The index removes runs from one block at a time. The caller comes back for the lower blocks.
         let block_start = last / BLOCK * BLOCK;
         let from = first.max(block_start);
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        for &(seq, count, slot) in self.index.remove_runs(place, from, last).iter().rev() {
-            let dot = LocalDot::new(place, seq);
+        for &(seq, count, slot) in self.index.remove_runs(position, from, last).iter().rev() {
+            let dot = LocalDot::new(position, seq);
             if count == 1 {
                 self.root.take_out(&mut at, dot, slot);
             } else {

@@ -15,7 +15,7 @@ const ENTRY_BYTES: usize = 128;
 const RUN_BYTES: usize = 32;
 /// The number of entries copied per batch. Batching bounds memory, because entries are larger in a delta than in a
 /// document.
-const COPIED_AT_ONCE: usize = 1024;
+const COPY_BATCH_LEN: usize = 1024;
 
 /// Buffers the received chunks of a state transfer ([`Walk`](super::Walk)), which are not yet visible in the document.
 ///
@@ -26,7 +26,7 @@ pub struct Pending<T: Crdt> {
     entries: Doc<T>,
     /// Entries from earlier donors that the current donor has never seen. They are held back, because it cannot send
     /// the rest of their updates.
-    spare: Doc<T>,
+    deferred: Doc<T>,
     /// The dots that are dead at the current donor.
     dead: CausalContext,
     entry_bytes: usize,
@@ -40,7 +40,7 @@ impl<T: Crdt> Pending<T> {
     pub fn beside(doc: &Doc<T>) -> Self {
         Self {
             entries: empty_like(doc),
-            spare: empty_like(doc),
+            deferred: empty_like(doc),
             dead: CausalContext::default(),
             entry_bytes: 0,
             dead_bytes: 0,
@@ -51,15 +51,15 @@ impl<T: Crdt> Pending<T> {
     pub fn begin(&mut self, common: &CausalContext) {
         // An earlier donor's removals may cover only part of an update. The new donor sends all of its removals anyway.
         drop(self.take_removals());
-        absorb(&mut self.entries, &mut self.spare);
+        absorb(&mut self.entries, &mut self.deferred);
         let unseen = self.entries.context().difference(common);
         if unseen.is_empty() {
             return;
         }
-        mem::swap(&mut self.entries, &mut self.spare);
-        self.entries = copy_without(&self.spare, &unseen);
+        mem::swap(&mut self.entries, &mut self.deferred);
+        self.entries = copy_without(&self.deferred, &unseen);
         if self.entries.live_len() > 0 {
-            self.spare = copy_without(&self.spare, common);
+            self.deferred = copy_without(&self.deferred, common);
         }
     }
 
@@ -74,7 +74,7 @@ impl<T: Crdt> Pending<T> {
         // replaces `doc`.
         let live = chunk.live();
         let seen: CausalContext =
-            live.iter().filter_map(|(id, seqs)| Some((id, seqs.intersection(doc.seen_of(id)?)))).collect();
+            live.iter().filter_map(|(id, seqs)| Some((id, seqs.intersection(doc.seen_seqs(id)?)))).collect();
         if !seen.is_empty() {
             chunk = chunk.without(&seen);
         }
@@ -89,13 +89,14 @@ impl<T: Crdt> Pending<T> {
     /// Moves the [entries](Self::entries) of a completed transfer into `doc`, without removing any. Returns whether
     /// `doc` has changed. Merge the [removals](Self::take_removals) next.
     pub fn move_entries(&mut self, doc: &mut Doc<T>) -> bool {
-        let before = doc.live_len();
-        let all = self.entries.live_len() + self.spare.live_len();
+        let old_len = doc.live_len();
+        let buffered = self.entries.live_len() + self.deferred.live_len();
         // Only the deferred entries stay buffered, so scale the estimate down to their share.
-        self.entry_bytes = self.entry_bytes.div_ceil(all.max(1)).saturating_mul(self.spare.live_len());
+        self.entry_bytes =
+            self.entry_bytes.div_ceil(buffered.max(1)).saturating_mul(self.deferred.live_len());
         absorb(doc, &mut self.entries);
-        debug_assert!(doc.live_len() >= before, "pending entries come without dead dots");
-        doc.live_len() > before
+        debug_assert!(doc.live_len() >= old_len, "pending entries come without dead dots");
+        doc.live_len() > old_len
     }
 
     /// Takes the removals of the current transfer.
@@ -114,7 +115,7 @@ impl<T: Crdt> Pending<T> {
     #[must_use]
     pub fn dots(&self) -> CausalContext {
         let mut dots = self.entries.context();
-        dots.union_with(&self.spare.context());
+        dots.union_with(&self.deferred.context());
         dots
     }
 
@@ -135,7 +136,7 @@ impl<T: Crdt> Pending<T> {
         pieces: usize,
         most: usize,
     ) -> Vec<Span> {
-        past.answer_of(&Union([doc, &self.entries]), questions, pieces, most)
+        past.respond(&Union([doc, &self.entries]), questions, pieces, most)
     }
 }
 
@@ -164,8 +165,8 @@ fn absorb<T: Crdt>(doc: &mut Doc<T>, other: &mut Doc<T>) {
 #[inline(never)]
 fn copy_without<T: Crdt>(doc: &Doc<T>, dots: &CausalContext) -> Doc<T> {
     let mut copy = empty_like(doc);
-    let mut walk = doc.walk(dots, 0).in_runs();
-    while let Some(chunk) = walk.next_chunk(doc, COPIED_AT_ONCE, usize::MAX, |_| 0) {
+    let mut transfer = doc.walk(dots, 0).in_runs();
+    while let Some(chunk) = transfer.next_chunk(doc, COPY_BATCH_LEN, usize::MAX, |_| 0) {
         copy.merge(chunk);
     }
     copy

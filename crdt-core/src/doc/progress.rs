@@ -17,24 +17,24 @@ impl Progress {
     ///
     /// Returns `None` if `wants_delta` is false, or if the id table does not extend the previous one, as after a
     /// reload.
-    pub(crate) fn advance<T: Crdt>(&mut self, doc: &Doc<T>, wants_news: bool) -> Option<Delta<T>> {
+    pub(crate) fn advance<T: Crdt>(&mut self, doc: &Doc<T>, wants_delta: bool) -> Option<Delta<T>> {
         let replicas = doc.index.replicas();
-        let mut continues = wants_news && self.0.len() <= replicas.len();
-        let mut news = CausalContext::default();
+        let mut is_incremental = wants_delta && self.0.len() <= replicas.len();
+        let mut added = CausalContext::default();
         self.0.resize_with(replicas.len(), || (ReplicaId::from_u128(0), Intervals::default()));
         for ((id, seen), replica) in self.0.iter_mut().zip(replicas) {
             if *id == replica.id && *seen == replica.context {
                 continue;
             }
-            continues &= seen.is_empty() || (*id == replica.id && replica.context.is_superset(seen));
-            if continues {
+            is_incremental &= seen.is_empty() || (*id == replica.id && replica.context.is_superset(seen));
+            if is_incremental {
                 for (first, last) in replica.context.difference(seen).iter() {
-                    news.insert_range(replica.id, first, last);
+                    added.insert_range(replica.id, first, last);
                 }
             }
             *id = replica.id;
             seen.clone_from(&replica.context);
         }
-        if continues { Some(doc.entries_of(&news)) } else { None }
+        if is_incremental { Some(doc.entries_of(&added)) } else { None }
     }
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{Doc, ROOT};
-use crate::view::{At, Crdt, Ids, LocalDot, Look, Unknown};
+use crate::view::{At, Crdt, Ids, LocalDot, Look, UnknownFields};
 
 impl<T: Crdt> Doc<T> {
     /// Rebuilds the view from its entries, in slots without holes. Replicas without entries leave the id table, and
@@ -11,13 +11,13 @@ impl<T: Crdt> Doc<T> {
     #[cold]
     pub(super) fn repack(&mut self) {
         let mut ids = Ids::default();
-        let mut places = Vec::with_capacity(self.index.replicas().len());
+        let mut new_positions = Vec::with_capacity(self.index.replicas().len());
         for replica in self.index.replicas() {
-            places.push(if replica.is_idle() { None } else { Some(ids.intern(replica.id)) });
+            new_positions.push(if replica.is_idle() { None } else { Some(ids.intern(replica.id)) });
         }
-        let moved = |dot: LocalDot| {
-            let place = places[dot.replica() as usize].expect("the replica of a live dot stays");
-            LocalDot::new(place, dot.seq())
+        let remap = |dot: LocalDot| {
+            let position = new_positions[dot.replica() as usize].expect("the replica of a live dot stays");
+            LocalDot::new(position, dot.seq())
         };
 
         let mut copy = ViewCopy {
@@ -25,17 +25,17 @@ impl<T: Crdt> Doc<T> {
             old_look: Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT },
             ids: &ids,
             root: T::default(),
-            unknown: Unknown::default(),
+            unknown: UnknownFields::default(),
             run: Vec::new(),
         };
-        self.index.give_out(
-            &mut |first, count, slot, report| copy.add_slot(first, moved(first), count, slot, report),
+        self.index.reassign_slots(
+            &mut |first, count, slot, emit| copy.add_slot(first, remap(first), count, slot, emit),
             T::is_same_slot,
         );
         let ViewCopy { mut root, mut unknown, .. } = copy;
 
-        self.unread.move_dots(&moved);
-        for (dot, kept) in self.unread.iter() {
+        self.unreadable.remap_dots(&remap);
+        for (dot, kept) in self.unreadable.iter() {
             let mut at = At::new(&ids, &mut unknown, ROOT);
             (kept.mark)(&mut root, &mut at, dot, &kept.bytes, true);
         }
@@ -52,7 +52,7 @@ struct ViewCopy<'a, T: Crdt> {
     old_look: Look<'a>,
     ids: &'a Ids,
     root: T,
-    unknown: Unknown,
+    unknown: UnknownFields,
     /// A buffer for the entries of one old slot.
     run: Vec<T::Entry>,
 }
@@ -66,7 +66,7 @@ impl<T: Crdt> ViewCopy<'_, T> {
         new_first: LocalDot,
         count: u64,
         old_slot: T::Slot,
-        report: &mut dyn FnMut(u64, T::Slot),
+        emit: &mut dyn FnMut(u64, T::Slot),
     ) {
         let mut at = At::new(self.ids, &mut self.unknown, ROOT);
         if !T::HAS_RUNS || count == 1 {
@@ -74,12 +74,12 @@ impl<T: Crdt> ViewCopy<'_, T> {
                 let old_dot = LocalDot::new(old_first.replica(), seq);
                 let new_dot = LocalDot::new(new_first.replica(), seq);
                 let entry = self.old_root.entry_at(self.old_look, old_dot, old_slot);
-                report(1, self.root.take_in(&mut at, new_dot, entry));
+                emit(1, self.root.take_in(&mut at, new_dot, entry));
             }
             return;
         }
         if let Some(entry) = self.old_root.run_entry(self.old_look, old_first, count, old_slot) {
-            report(count, self.root.take_in(&mut at, new_first, entry));
+            emit(count, self.root.take_in(&mut at, new_first, entry));
             return;
         }
 
@@ -92,7 +92,7 @@ impl<T: Crdt> ViewCopy<'_, T> {
                 [entry] => self.root.take_in_copy(&mut at, dot, entry),
                 _ => self.root.take_in_run(&mut at, dot, &mut part.iter()),
             };
-            report(part.len() as u64, slot);
+            emit(part.len() as u64, slot);
             dot = LocalDot::new(dot.replica(), dot.seq() + part.len() as u64);
         }
     }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::compare::{Comparison, Past};
 use super::digest::Digest;
 use super::index::Index;
-use super::walk::Dead;
+use super::walk::DeadCursor;
 use crate::clock::CausalContext;
 use crate::dot::{Dot, ReplicaId};
 
@@ -28,7 +28,7 @@ fn steps() -> impl Strategy<Value = Vec<(u32, u64, bool)>> {
 }
 
 /// Works like `steps`, but also generates sparse blocks, which sometimes become empty.
-fn sparse() -> impl Strategy<Value = Vec<(u32, u64, bool)>> {
+fn sparse_steps() -> impl Strategy<Value = Vec<(u32, u64, bool)>> {
     prop_oneof![
         prop::collection::vec((0u32..2, (0u64..9).prop_map(|n| n * 150), any::<bool>()), 0..100),
         steps()
@@ -42,14 +42,14 @@ fn index() -> Index<u64> {
 }
 
 /// Applies the steps to an index and to a model of its live dots, and returns both.
-fn play(steps: &[(u32, u64, bool)]) -> (Index<u64>, BTreeMap<u32, BTreeSet<u64>>) {
+fn apply_steps(steps: &[(u32, u64, bool)]) -> (Index<u64>, BTreeMap<u32, BTreeSet<u64>>) {
     let (mut index, mut live) = (index(), BTreeMap::from([(0, BTreeSet::new()), (1, BTreeSet::new())]));
-    for &(place, seq, add) in steps {
-        let live = live.get_mut(&place).unwrap();
+    for &(position, seq, add) in steps {
+        let live = live.get_mut(&position).unwrap();
         if add && live.insert(seq) {
-            index.add(place, seq, slot(seq), is_same);
+            index.add(position, seq, slot(seq), is_same);
         } else if !add {
-            assert_eq!(index.remove(place, seq), live.remove(&seq).then_some(slot(seq)));
+            assert_eq!(index.remove(position, seq), live.remove(&seq).then_some(slot(seq)));
         }
     }
     (index, live)
@@ -60,8 +60,8 @@ proptest! {
 
     #[test]
     fn an_index_finds_every_live_dot_and_no_other(steps in steps(), first in 0u64..900, len in 0u64..400) {
-        let (index, live) = play(&steps);
-        prop_assert_eq!(index.live(), live.values().map(BTreeSet::len).sum::<usize>());
+        let (index, live) = apply_steps(&steps);
+        prop_assert_eq!(index.live_len(), live.values().map(BTreeSet::len).sum::<usize>());
         for (&place, live) in &live {
             let replica = index.replica(place).unwrap();
             for seq in 0..900 {
@@ -79,7 +79,7 @@ replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().m
 
     #[test]
     fn runs_come_and_go_as_their_dots_do(steps in steps(), first in 1u64..900, len in 0u64..256, count in 1u64..600) {
-        let (mut index, mut live) = play(&steps);
+        let (mut index, mut live) = apply_steps(&steps);
         let last = (first + len).min(first | 255);
         let gone = index.remove_runs(0, first, last);
         let dots = gone.iter().flat_map(|(first, count, slot)| (*first..first + count).map(|seq| (seq, *slot)));
@@ -90,7 +90,7 @@ replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().m
 
         index.add_run(0, (1_000, count), 7, is_same);
         mine.extend(1_000..1_000 + count);
-        prop_assert_eq!(index.live(), live.values().map(BTreeSet::len).sum::<usize>());
+        prop_assert_eq!(index.live_len(), live.values().map(BTreeSet::len).sum::<usize>());
         let slot = |seq| if seq < 1_000 { slot(seq) } else { 7 };
         for seq in 0..1_700 {
             let found = index.replica(0).unwrap().slot(seq);
@@ -105,15 +105,15 @@ replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().m
 
     /// The hash is stored in parts and updated lazily, which must not affect the result.
     #[test]
-    fn a_fingerprint_depends_on_the_dots_alone(steps in sparse()) {
-        let (index, live) = play(&steps);
+    fn a_fingerprint_depends_on_the_dots_alone(steps in sparse_steps()) {
+        let (index, live) = apply_steps(&steps);
         let mut fresh = self::index();
         for (&place, live) in &live {
             live.iter().rev().for_each(|&seq| fresh.add(place, seq, 0, is_same));
         }
         prop_assert_eq!(index.fingerprint(), fresh.fingerprint());
 
-        fresh.see(0, 5_000, 5_000);
+        fresh.mark_seen(0, 5_000, 5_000);
         prop_assert_ne!(index.fingerprint(), fresh.fingerprint());
         let mut more = self::index();
         live.iter().for_each(|(&place, live)| live.iter().for_each(|&seq| more.add(place, seq, 0, is_same)));
@@ -128,41 +128,46 @@ proptest! {
     /// A comparison of replica indexes skips most of their blocks. The indexes must still agree if and only if their
     /// dots do.
     #[test]
-    fn indexes_agree_when_their_dots_do(steps in sparse(), more in sparse(), few in 0usize..40, backwards: bool) {
-        let (here, live) = play(&steps);
+    fn indexes_agree_when_their_dots_do(steps in sparse_steps(), more in sparse_steps(), few in 0usize..40, backwards: bool) {
+        let (here, live) = apply_steps(&steps);
         let mut again: Vec<_> = live.iter().flat_map(|(&place, live)| live.iter().map(move |&seq| (place, seq)))
             .map(|(place, seq)| (place, seq, true)).collect();
         if backwards {
             again.reverse();
         }
         again.extend(&more[..few.min(more.len())]);
-        let (mut there, live_there) = play(&again);
+        let (mut there, live_there) = apply_steps(&again);
         for place in [0, 1] {
             let (one, two) = (here.replica(place).unwrap(), there.replica(place).unwrap());
             prop_assert_eq!(one.agrees_with(two), live[&place] == live_there[&place]);
             prop_assert_eq!(two.agrees_with(one), live[&place] == live_there[&place]);
         }
-        there.see(0, 5_000, 5_000);
+        there.mark_seen(0, 5_000, 5_000);
         prop_assert!(!here.replica(0).unwrap().agrees_with(there.replica(0).unwrap()), "of a dot that is gone");
     }
 }
 
 #[test]
 fn the_key_and_the_replica_change_the_fingerprint() {
-    let with = |key, place| {
+    let fingerprint = |key, position| {
         let mut index = Index::with_key(key);
         [1, 2].map(ReplicaId::from_u128).into_iter().for_each(|id| index.push_replica(id));
-        index.add(place, 1, 0u64, is_same);
+        index.add(position, 1, 0u64, is_same);
         index.fingerprint()
     };
-    let prints = BTreeSet::from([with(KEY, 0), with(KEY, 1), with([8; 16], 0), with([8; 16], 1)]);
-    assert_eq!(prints.len(), 4);
+    let fingerprints = BTreeSet::from([
+        fingerprint(KEY, 0),
+        fingerprint(KEY, 1),
+        fingerprint([8; 16], 0),
+        fingerprint([8; 16], 1),
+    ]);
+    assert_eq!(fingerprints.len(), 4);
 }
 
 #[test]
 fn dead_dots_come_in_parts_and_each_once() {
     let mut index = index();
-    assert!(index.see(0, 1, 600) && index.see(1, 1, 600));
+    assert!(index.mark_seen(0, 1, 600) && index.mark_seen(1, 1, 600));
     (1..=600).filter(|seq| seq % 3 == 0).for_each(|seq| index.add(0, seq, 0, is_same));
     let (start, [one, two]) = (index.digest(), [1, 2].map(ReplicaId::from_u128));
     let mut wanted = CausalContext::default();
@@ -172,7 +177,8 @@ fn dead_dots_come_in_parts_and_each_once() {
     let live = (1..=600).filter(|seq| seq % 3 == 0).map(|seq| Dot::new(one, seq));
     let expected = wanted.difference(&live.collect());
     for max in [1, 2, 7, 1_000] {
-        let (mut dead, mut got) = (Dead { dots: wanted.clone(), up_to: None }, CausalContext::default());
+        let (mut dead, mut got) =
+            (DeadCursor { dots: wanted.clone(), last_sent: None }, CausalContext::default());
         loop {
             let part = dead.next(&start, max);
             if part.is_empty() {
@@ -189,20 +195,20 @@ fn dead_dots_come_in_parts_and_each_once() {
 /// trips.
 fn compare(
     dots: &CausalContext,
-    (here, there): (&Digest, &Digest),
-    (pieces, most): (usize, usize),
+    (donor, receiver): (&Digest, &Digest),
+    (pieces, max_spans): (usize, usize),
 ) -> (CausalContext, usize) {
     let past = Past::new(dots.clone(), 7);
-    let (mut comparison, mut questions) = Comparison::begin(dots.clone(), 7, here, pieces);
-    let mut asked = 0;
-    while !questions.is_empty() {
-        assert!(questions.len() <= most.max(pieces), "{} questions", questions.len());
-        let answers = past.answer_of(there, &questions, pieces, most);
-        assert!(answers.len() <= most + questions.len(), "{} answers", answers.len());
-        questions = comparison.narrow(here, &answers, pieces, most);
-        asked += 1;
+    let (mut comparison, mut requests) = Comparison::begin(dots.clone(), 7, donor, pieces);
+    let mut rounds = 0;
+    while !requests.is_empty() {
+        assert!(requests.len() <= max_spans.max(pieces), "{} questions", requests.len());
+        let responses = past.respond(receiver, &requests, pieces, max_spans);
+        assert!(responses.len() <= max_spans + requests.len(), "{} answers", responses.len());
+        requests = comparison.narrow(donor, &responses, pieces, max_spans);
+        rounds += 1;
     }
-    (comparison.different(), asked)
+    (comparison.different(), rounds)
 }
 
 /// Returns the blocks of the dots, each as a replica and a number.
@@ -230,9 +236,9 @@ proptest! {
             dots.insert_range(ids[1], first, last);
         }
         let digest = |steps: &[_]| {
-            let (mut index, live) = play(steps);
-            index.see(0, 1, 899);
-            index.see(1, 1, 899);
+            let (mut index, live) = apply_steps(steps);
+            index.mark_seen(0, 1, 899);
+            index.mark_seen(1, 1, 899);
             let live = live.iter().flat_map(|(&place, live)| {
                 live.iter().map(move |&seq| Dot::new(ids[place as usize], seq))
             });
@@ -258,17 +264,17 @@ proptest! {
 #[test]
 fn a_few_differences_among_many_blocks_cost_a_few_ranges() {
     let one = ReplicaId::from_u128(1);
-    let (mut here, mut there) = (index(), index());
-    for index in [&mut here, &mut there] {
-        index.see(0, 1, 1_000_000);
+    let (mut donor, mut receiver) = (index(), index());
+    for index in [&mut donor, &mut receiver] {
+        index.mark_seen(0, 1, 1_000_000);
         (1..=1_000_000).step_by(4).for_each(|seq| index.add(0, seq, seq, is_same));
     }
     (1..=100).for_each(|n| {
-        here.remove(0, 1 + n * 9_996);
+        donor.remove(0, 1 + n * 9_996);
     });
     let mut dots = CausalContext::default();
     dots.insert_range(one, 1, 1_000_000);
-    let (found, asked) = compare(&dots, (&here.digest(), &there.digest()), (16, 10_000));
+    let (found, asked) = compare(&dots, (&donor.digest(), &receiver.digest()), (16, 10_000));
     assert!((1..=100).all(|n| found.contains(Dot::new(one, 1 + n * 9_996))));
     assert!(found.len() <= 100 * 256, "{} dots", found.len());
     assert!(asked <= 2, "{asked} questions");
@@ -281,10 +287,10 @@ fn a_past_beyond_counting_differs() {
     for id in 0..5_000u128 {
         dots.insert_range(ReplicaId::from_u128(id), 1, Dot::MAX_SEQ);
     }
-    seen.see(0, 1, Dot::MAX_SEQ);
+    seen.mark_seen(0, 1, Dot::MAX_SEQ);
     [10, 100_000].into_iter().for_each(|seq| seen.add(0, seq, 0, is_same));
     let (digest, last) = (seen.digest(), ReplicaId::from_u128(4_999));
-    let (found, asked) = compare(&dots, (&digest, &digest), (16, 1_000));
-    assert!(asked > 0 && found.contains(Dot::new(last, 3)) && !found.contains(Dot::new(last, 0)));
+    let (found, rounds) = compare(&dots, (&digest, &digest), (16, 1_000));
+    assert!(rounds > 0 && found.contains(Dot::new(last, 3)) && !found.contains(Dot::new(last, 0)));
     assert!(!found.contains(Dot::new(ReplicaId::from_u128(1), 3)), "what can be compared is equal");
 }

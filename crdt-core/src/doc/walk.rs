@@ -4,22 +4,22 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::bitmap::DotBitmap;
 use super::compare::{Comparison, Span};
-use super::digest::Known;
-use super::todo::Todo;
-use super::unread::{Unread, UnreadEntries};
+use super::digest::ReplicaDigest;
+use super::unreadable::{RawEntries, UnreadableStore};
 use super::{Delta, Digest, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::{ColdBox, Few};
 use crate::sort;
-use crate::view::{At, Crdt, Ids, Kept, LocalDot, Unknown, runs};
+use crate::view::{At, Crdt, Ids, LocalDot, RawEntry, UnknownFields, runs};
 
 /// The maximum number of dead runs in a chunk of dots that the receiver has already seen.
 ///
 /// This limits the chunk to several megabytes. A second chunk is necessary only if millions of keys were removed or
 /// overwritten. Between the two chunks, a key may be invisible.
-const AT_ONCE: usize = 1 << 21;
+const MAX_REMOVAL_RUNS: usize = 1 << 21;
 
 /// A state transfer: sends a document *as it was when the transfer began*, in chunks, while writes continue.
 ///
@@ -63,7 +63,7 @@ const AT_ONCE: usize = 1 << 21;
 pub struct Walk<T: Crdt> {
     plan: ColdBox<Plan>,
     /// For each [`Phase`], the entries that were removed before they were sent, with their siblings.
-    kept: ColdBox<[VecDeque<Group<T::Entry>>; 2]>,
+    retained: ColdBox<[VecDeque<Group<T::Entry>>; 2]>,
     /// A view for testing whether entries are visible. It is empty between tests, and reused to save allocations.
     scratch_view: T,
 }
@@ -72,43 +72,43 @@ pub struct Walk<T: Crdt> {
 #[derive(Default)]
 struct Plan {
     /// The live entries of each [`Phase`] that are still to be sent.
-    todo: [Todo; 2],
+    unsent: [DotBitmap; 2],
     /// Live entries that this build cannot read. They are sent first, because they may be visible to the receiver.
-    unread: Todo,
+    unreadable: DotBitmap,
     /// Unreadable entries that were removed before they were sent.
-    kept_unread: UnreadEntries,
+    retained_unreadable: RawEntries,
     /// The original bytes of the retained entries that were only partly decoded.
-    originals: BTreeMap<Dot, Kept>,
+    originals: BTreeMap<Dot, RawEntry>,
     /// Whether a run of characters counts as one entry.
     in_runs: bool,
     /// The number of entries retained after their removal.
-    kept: usize,
-    keep_at_most: usize,
+    retained_len: usize,
+    max_retained: usize,
     /// The state at the start, from which the dead dots are computed.
     start: Digest,
     /// The dots of `start` that the receiver had not seen.
-    news: Dead,
+    unseen: DeadCursor,
     /// The dots of `start` that the receiver had seen.
-    known: Dead,
+    common: DeadCursor,
     /// The set reconciliation of the live dots in `common`, while it is in progress.
     comparison: Option<Comparison>,
     /// The unknown fields of the scratch view.
-    unknown: Unknown,
+    unknown: UnknownFields,
 }
 
 /// A cursor over the dots in `dots` that were dead when the transfer began.
 #[derive(Default)]
-pub(super) struct Dead {
+pub(super) struct DeadCursor {
     pub(super) dots: CausalContext,
     /// The last dot sent, or `None` at the beginning.
-    pub(super) up_to: Option<(ReplicaId, u64)>,
+    pub(super) last_sent: Option<(ReplicaId, u64)>,
 }
 
 /// The step of the transfer in which a live entry is sent.
 #[derive(Clone, Copy)]
-enum Part {
+enum Phase {
     /// Entries that are visible, or have not been tested yet.
-    Showing,
+    Visible,
     /// Entries that are invisible themselves, and may hide others.
     Hiding,
 }
@@ -135,18 +135,18 @@ impl<T: Crdt> Doc<T> {
     /// The transfer retains at most `keep_at_most` entries that are removed before they are sent.
     #[doc(alias = "state transfer")]
     pub fn walk(&self, receiver: &CausalContext, keep_at_most: usize) -> Walk<T> {
-        let plan = Plan::new(self.digest(), (&self.unread, &self.ids), receiver, keep_at_most);
-        Walk { plan, kept: ColdBox::new(Default::default()), scratch_view: T::default() }
+        let plan = Plan::new(self.digest(), (&self.unreadable, &self.ids), receiver, keep_at_most);
+        Walk { plan, retained: ColdBox::new(Default::default()), scratch_view: T::default() }
     }
 }
 
 /// Returns the live dots of one replica that the receiver has not seen.
-fn unseen_of(known: &Known, receiver: &CausalContext, id: ReplicaId) -> BTreeMap<u64, Bits> {
+fn unseen_dots(known: &ReplicaDigest, receiver: &CausalContext, id: ReplicaId) -> BTreeMap<u64, Bits> {
     let blocks = known.live.iter().map(|(&number, &bits)| {
         let seen = receiver.get(id).map_or_else(Bits::default, |seen| seen.mask(number));
         (number, bits & !seen)
     });
-    sort::map_of(blocks.filter(|(_, bits)| !bits.is_empty()))
+    sort::collect_map(blocks.filter(|(_, bits)| !bits.is_empty()))
 }
 
 impl<T: Crdt> Walk<T> {
@@ -168,10 +168,10 @@ impl<T: Crdt> Walk<T> {
     pub fn before_merge(&mut self, doc: &Doc<T>, delta: &Delta<T>) -> Result<(), WalkOverflow> {
         doc.for_each_block(&delta.dead, &mut |(_, replica), number, bits| {
             for bit in bits.iter() {
-                self.keep(doc, Dot::new(replica.id, number * BLOCK + bit));
+                self.retain(doc, Dot::new(replica.id, number * BLOCK + bit));
             }
         });
-        if self.plan.kept > self.plan.keep_at_most { Err(WalkOverflow) } else { Ok(()) }
+        if self.plan.retained_len > self.plan.max_retained { Err(WalkOverflow) } else { Ok(()) }
     }
 
     /// Begins set reconciliation of the dots that both replicas have seen, so that only differing blocks are sent.
@@ -181,13 +181,13 @@ impl<T: Crdt> Walk<T> {
     /// `pieces / 2` runs, and the method then returns no requests. For `salt`, see [`Past`](super::Past).
     pub fn compare(&mut self, salt: u64, pieces: usize) -> Vec<Span> {
         let plan = &mut *self.plan;
-        if plan.known.is_short(&plan.start, pieces / 2) {
+        if plan.common.has_at_most(&plan.start, pieces / 2) {
             return Vec::new();
         }
-        let dots = plan.known.dots.clone();
-        let (comparison, questions) = Comparison::begin(dots, salt, &plan.start, pieces);
-        plan.comparison = if questions.is_empty() { None } else { Some(comparison) };
-        questions
+        let dots = plan.common.dots.clone();
+        let (comparison, requests) = Comparison::begin(dots, salt, &plan.start, pieces);
+        plan.comparison = if requests.is_empty() { None } else { Some(comparison) };
+        requests
     }
 
     /// Processes the receiver's responses to all previous requests, and returns the next requests.
@@ -197,12 +197,12 @@ impl<T: Crdt> Walk<T> {
     pub fn narrow(&mut self, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
         let plan = &mut *self.plan;
         let Some(comparison) = &mut plan.comparison else { return Vec::new() };
-        let questions = comparison.narrow(&plan.start, answers, pieces, most);
-        if questions.is_empty() {
-            plan.known.dots = comparison.different();
+        let requests = comparison.narrow(&plan.start, answers, pieces, most);
+        if requests.is_empty() {
+            plan.common.dots = comparison.different();
             plan.comparison = None;
         }
-        questions
+        requests
     }
 
     /// Returns whether the transfer is waiting for the receiver's response. Chunks that do not depend on the response
@@ -227,17 +227,17 @@ impl<T: Crdt> Walk<T> {
     ) -> Option<Delta<T>> {
         let max_entries = max_entries.max(1);
         let max_weight = max_weight.max(1);
-        let unread = self.plan.next_unread((&doc.unread, &doc.ids), max_entries, max_weight);
+        let unread = self.plan.next_unreadable((&doc.unreadable, &doc.ids), max_entries, max_weight);
         let mut entries = Vec::new();
-        let mut looked_at = unread.len();
+        let mut visited = unread.len();
         let mut weight = 0usize;
         let mut originals = Vec::new();
-        while unread.is_empty() && looked_at < max_entries && weight < max_weight {
-            let Some((group, goes)) = self.next_group(doc) else { break };
-            looked_at += group.len().max(1);
-            if !goes {
+        while unread.is_empty() && visited < max_entries && weight < max_weight {
+            let Some((group, send_now)) = self.next_group(doc) else { break };
+            visited += group.len().max(1);
+            if !send_now {
                 for (dot, _) in group.iter() {
-                    self.plan.todo[Part::Hiding as usize].insert(*dot);
+                    self.plan.unsent[Phase::Hiding as usize].insert(*dot);
                 }
                 continue;
             }
@@ -253,33 +253,33 @@ impl<T: Crdt> Walk<T> {
             }
         }
         // Send removals only after all entries, so that no value disappears before its replacement arrives.
-        let dead = if looked_at == 0 { self.plan.next_dead(max_entries)? } else { CausalContext::default() };
+        let dead = if visited == 0 { self.plan.next_dead(max_entries)? } else { CausalContext::default() };
         sort::by_dot(&mut entries);
         sort::by_dot(&mut originals);
         Some(Delta::new(entries, dead).with_kept([unread, originals]))
     }
 
     /// Retains an unsent entry that is about to be removed, with its siblings.
-    fn keep(&mut self, doc: &Doc<T>, dot: Dot) {
-        let Some(part) = self.plan.keep((&doc.unread, &doc.ids), dot) else { return };
-        let group = self.take_group(doc, part, dot);
-        self.plan.kept += group.len();
+    fn retain(&mut self, doc: &Doc<T>, dot: Dot) {
+        let Some(phase) = self.plan.retain((&doc.unreadable, &doc.ids), dot) else { return };
+        let group = self.take_group(doc, phase, dot);
+        self.plan.retained_len += group.len();
         self.plan.originals.extend(doc.originals_among(&group));
-        let part = if self.shows(doc, &group) { Part::Showing } else { Part::Hiding };
-        self.kept[part as usize].push_back(group);
+        let phase = if self.is_visible(doc, &group) { Phase::Visible } else { Phase::Hiding };
+        self.retained[phase as usize].push_back(group);
     }
 
     /// Returns the next entries of one path, and whether to send them now.
     fn next_group(&mut self, doc: &Doc<T>) -> Option<(Group<T::Entry>, bool)> {
-        for part in [Part::Showing, Part::Hiding] {
-            if let Some(group) = self.kept[part as usize].pop_front() {
-                self.plan.kept -= group.len();
+        for phase in [Phase::Visible, Phase::Hiding] {
+            if let Some(group) = self.retained[phase as usize].pop_front() {
+                self.plan.retained_len -= group.len();
                 return Some((group, true));
             }
-            if let Some(dot) = self.plan.todo[part as usize].first() {
-                let group = self.take_group(doc, part, dot);
-                let goes = matches!(part, Part::Hiding) || self.shows(doc, &group);
-                return Some((group, goes));
+            if let Some(dot) = self.plan.unsent[phase as usize].first() {
+                let group = self.take_group(doc, phase, dot);
+                let send_now = matches!(phase, Phase::Hiding) || self.is_visible(doc, &group);
+                return Some((group, send_now));
             }
         }
         None
@@ -287,20 +287,20 @@ impl<T: Crdt> Walk<T> {
 
     /// Takes the entry of a dot and the unsent entries of its path. They count as sent.
     #[inline(never)]
-    fn take_group(&mut self, doc: &Doc<T>, part: Part, dot: Dot) -> Group<T::Entry> {
+    fn take_group(&mut self, doc: &Doc<T>, phase: Phase, dot: Dot) -> Group<T::Entry> {
         let in_runs = self.plan.in_runs;
-        let todo = &mut self.plan.todo[part as usize];
+        let unsent = &mut self.plan.unsent[phase as usize];
         if T::HAS_RUNS
             && in_runs
-            && let Some(run) = doc.run_from(dot, todo.block(dot))
+            && let Some(run) = doc.run_from(dot, unsent.block(dot))
         {
-            todo.remove_run(dot, runs::span::<T>(&run));
+            unsent.remove_run(dot, runs::span::<T>(&run));
             return Few::One(Some((dot, run)));
         }
-        todo.remove(dot);
+        unsent.remove(dot);
         let mut group = Few::One(doc.entry(dot).map(|entry| (dot, entry)));
         for &sibling in doc.siblings(dot).iter() {
-            if sibling != dot && todo.remove(sibling) {
+            if sibling != dot && unsent.remove(sibling) {
                 group.extend(doc.entry(sibling).map(|entry| (sibling, entry)));
             }
         }
@@ -309,7 +309,7 @@ impl<T: Crdt> Walk<T> {
 
     /// Returns whether a view with only these entries shows anything.
     #[inline(never)]
-    fn shows(&mut self, doc: &Doc<T>, group: &[(Dot, T::Entry)]) -> bool {
+    fn is_visible(&mut self, doc: &Doc<T>, group: &[(Dot, T::Entry)]) -> bool {
         // Fast path for sequence entries: the general test below would traverse the whole path.
         if let Some(positioned) = group.first().and_then(|(_, entry)| T::positioned(entry)) {
             return positioned.shows;
@@ -318,63 +318,64 @@ impl<T: Crdt> Walk<T> {
         let mut at = At::new(&doc.ids, &mut plan.unknown, ROOT);
         let mut slots = <Few<_>>::default();
         for (dot, entry) in group {
-            let Some(place) = doc.ids.place(dot.replica) else { continue };
-            let dot = LocalDot::new(place, dot.seq);
+            let Some(position) = doc.ids.position(dot.replica) else { continue };
+            let dot = LocalDot::new(position, dot.seq);
             slots.push((dot, scratch_view.take_in_copy(&mut at, dot, entry)));
         }
-        let shows = !scratch_view.is_empty();
+        let is_visible = !scratch_view.is_empty();
         // Go backwards, because views find the newest entries fastest.
         for (dot, slot) in slots.iter().rev() {
             scratch_view.take_out(&mut at, *dot, *slot);
         }
-        shows
+        is_visible
     }
 }
 
 impl Plan {
     fn new(
         start: Digest,
-        (unread, ids): (&Unread, &Ids),
+        (unread, ids): (&UnreadableStore, &Ids),
         receiver: &CausalContext,
-        keep_at_most: usize,
+        max_retained: usize,
     ) -> ColdBox<Self> {
-        let mut plan = Self { keep_at_most, ..Self::default() };
-        let mut todo: Todo = start.iter().map(|(id, known)| (*id, unseen_of(known, receiver, *id))).collect();
+        let mut plan = Self { max_retained, ..Self::default() };
+        let mut unsent: DotBitmap =
+            start.iter().map(|(id, known)| (*id, unseen_dots(known, receiver, *id))).collect();
         for dot in unread.iter().map(|(dot, _)| ids.dot(dot)) {
-            if todo.remove(dot) {
-                plan.unread.insert(dot);
+            if unsent.remove(dot) {
+                plan.unreadable.insert(dot);
             }
         }
         let context = start.context();
-        plan.news.dots = context.difference(receiver);
-        plan.known.dots = context.intersection(receiver);
-        ColdBox::new(Self { todo: [todo, Todo::default()], start, ..plan })
+        plan.unseen.dots = context.difference(receiver);
+        plan.common.dots = context.intersection(receiver);
+        ColdBox::new(Self { unsent: [unsent, DotBitmap::default()], start, ..plan })
     }
 
     /// Handles an unsent entry that is about to be removed. Retains an unreadable entry directly. For a readable one,
     /// returns its phase, and the caller retains it.
-    fn keep(&mut self, (unread, ids): (&Unread, &Ids), dot: Dot) -> Option<Part> {
-        if self.kept > self.keep_at_most {
+    fn retain(&mut self, (unread, ids): (&UnreadableStore, &Ids), dot: Dot) -> Option<Phase> {
+        if self.retained_len > self.max_retained {
             return None;
         }
-        if self.unread.remove(dot) {
-            self.kept_unread.extend(unread.copy(ids, dot));
-            self.kept += 1;
+        if self.unreadable.remove(dot) {
+            self.retained_unreadable.extend(unread.get_cloned(ids, dot));
+            self.retained_len += 1;
         }
-        [Part::Showing, Part::Hiding].into_iter().find(|part| self.todo[*part as usize].contains(dot))
+        [Phase::Visible, Phase::Hiding].into_iter().find(|phase| self.unsent[*phase as usize].contains(dot))
     }
 
     /// Returns up to `max_entries` unreadable entries, stopping once they reach `max_weight` bytes.
-    fn next_unread(
+    fn next_unreadable(
         &mut self,
-        (unread, ids): (&Unread, &Ids),
-        most: usize,
+        (unread, ids): (&UnreadableStore, &Ids),
+        max_entries: usize,
         max_weight: usize,
-    ) -> UnreadEntries {
+    ) -> RawEntries {
         let mut entries = Vec::new();
         let mut weight = 0;
-        while entries.len() < most && weight < max_weight {
-            let Some((dot, kept)) = self.pop_unread(unread, ids) else { break };
+        while entries.len() < max_entries && weight < max_weight {
+            let Some((dot, kept)) = self.pop_unreadable(unread, ids) else { break };
             weight += kept.bytes.len();
             entries.push((dot, kept));
         }
@@ -383,66 +384,66 @@ impl Plan {
     }
 
     /// Takes the next unreadable entry. Retained entries come first.
-    fn pop_unread(&mut self, unread: &Unread, ids: &Ids) -> Option<(Dot, Kept)> {
-        if let Some(entry) = self.kept_unread.pop() {
-            self.kept -= 1;
+    fn pop_unreadable(&mut self, unread: &UnreadableStore, ids: &Ids) -> Option<(Dot, RawEntry)> {
+        if let Some(entry) = self.retained_unreadable.pop() {
+            self.retained_len -= 1;
             return Some(entry);
         }
-        let dot = self.unread.first()?;
-        self.unread.remove(dot);
-        unread.copy(ids, dot)
+        let dot = self.unreadable.first()?;
+        self.unreadable.remove(dot);
+        unread.get_cloned(ids, dot)
     }
 
     /// Moves the original bytes of a run of dots to `out`, and returns their total length.
-    fn take_originals(&mut self, first: Dot, last: u64, to: &mut UnreadEntries) -> usize {
-        let start = to.len();
+    fn take_originals(&mut self, first: Dot, last: u64, out: &mut RawEntries) -> usize {
+        let start = out.len();
         let dots = (first.seq..=last).map(|seq| Dot::new(first.replica, seq));
-        to.extend(dots.filter_map(|dot| self.originals.remove_entry(&dot)));
-        to[start..].iter().map(|(_, kept)| kept.bytes.len()).sum()
+        out.extend(dots.filter_map(|dot| self.originals.remove_entry(&dot)));
+        out[start..].iter().map(|(_, kept)| kept.bytes.len()).sum()
     }
 
     /// Returns the next runs of dots that were dead at the start.
     fn next_dead(&mut self, max_runs: usize) -> Option<CausalContext> {
-        let mut dead = self.news.next(&self.start, max_runs);
+        let mut dead = self.unseen.next(&self.start, max_runs);
         if dead.is_empty() && self.comparison.is_none() {
-            dead = self.known.next(&self.start, AT_ONCE);
+            dead = self.common.next(&self.start, MAX_REMOVAL_RUNS);
         }
         (!dead.is_empty()).then_some(dead)
     }
 }
 
-impl Dead {
+impl DeadCursor {
     /// Returns whether there are at most `max_runs` runs of dead dots.
-    fn is_short(&self, start: &Digest, most: usize) -> bool {
+    fn has_at_most(&self, start: &Digest, max_runs: usize) -> bool {
         let known = self.dots.iter().filter_map(|(id, dots)| Some((start.get(id)?, dots)));
-        known.flat_map(|(known, dots)| known.dead_in(dots, 1)).nth(most).is_none()
+        known.flat_map(|(known, dots)| known.dead_in(dots, 1)).nth(max_runs).is_none()
     }
 
     /// Returns up to `max_runs` of the next runs.
     pub(super) fn next(&mut self, start: &Digest, max_runs: usize) -> CausalContext {
         let mut dead = CausalContext::default();
-        let mut left = max_runs;
-        let from = self.up_to.map_or(ReplicaId::from_u128(0), |(id, _)| id);
+        let mut remaining = max_runs;
+        let from = self.last_sent.map_or(ReplicaId::from_u128(0), |(id, _)| id);
         for (id, dots) in self.dots.range(from..=ReplicaId::from_u128(u128::MAX)) {
-            if left == 0 {
+            if remaining == 0 {
                 break;
             }
-            let next = match self.up_to {
+            let next = match self.last_sent {
                 Some((done, last)) if id == done => last.checked_add(1),
                 _ => Some(1),
             };
             let Some((known, next)) = start.get(id).zip(next) else { continue };
-            for (first, last) in known.dead_in(dots, next).take(left) {
+            for (first, last) in known.dead_in(dots, next).take(remaining) {
                 dead.insert_range(id, first, last);
-                self.up_to = Some((id, last));
-                left -= 1;
+                self.last_sent = Some((id, last));
+                remaining -= 1;
             }
         }
         dead
     }
 }
 
-impl Known {
+impl ReplicaDigest {
     /// Returns the runs of dots of `seen` from `next` on that are not live.
     fn dead_in<'a>(&'a self, seen: &'a Intervals, next: u64) -> impl Iterator<Item = (u64, u64)> + 'a {
         let runs = seen.overlapping(next, u64::MAX);
@@ -457,17 +458,17 @@ impl Known {
         let mut next = first;
         live.chain([None]).filter_map(move |live| {
             let run = (next, live.map_or(last, |seq| seq - 1));
-            let open = next <= last;
+            let in_range = next <= last;
             next = live.map_or(u64::MAX, |seq| seq + 1);
-            (open && run.0 <= run.1).then_some(run)
+            (in_range && run.0 <= run.1).then_some(run)
         })
     }
 }
 
 impl<T: Crdt> fmt::Debug for Walk<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let todo: usize = self.plan.todo.iter().map(Todo::len).sum();
-        let kept: usize = self.kept.iter().map(VecDeque::len).sum();
+        let todo: usize = self.plan.unsent.iter().map(DotBitmap::len).sum();
+        let kept: usize = self.retained.iter().map(VecDeque::len).sum();
         f.debug_struct("Walk").field("todo", &todo).field("kept", &kept).finish_non_exhaustive()
     }
 }

@@ -80,18 +80,18 @@ impl<T: Wire> Doc<T> {
         latest: Stamp,
         read: &mut usize,
     ) -> Result<Screened<T>, Objection> {
-        let has_seen = |dot: Dot| self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq));
-        let of = Vetting { has_seen: &has_seen, own, is_removal: false, is_nested: false };
-        check_dots(change.unreadable(), &change.live(), &change.dead, of)?;
+        let has_seen = |dot: Dot| self.seen_seqs(dot.replica).is_some_and(|seen| seen.contains(dot.seq));
+        let vetting = Vetting { has_seen: &has_seen, client_ids: own, is_removal: false, is_nested: false };
+        check_dots(change.unreadable(), &change.live(), &change.dead, vetting)?;
         let removed = self.entries_of(&change.dead);
         *read = removed.entries.len();
         for (dot, entry) in removed.entries.iter() {
-            self.flaw(*dot, entry, Vetting { is_removal: true, ..of })?;
+            self.validate_entry(*dot, entry, Vetting { is_removal: true, ..vetting })?;
         }
         let mut dead = removed.live();
-        let seen = |id| self.seen_of(id);
-        let (mut guests, has_all) = add_unseen(&mut dead, &change.dead, &seen, of);
-        let mut is_whole = has_all && !self.has_unread_among(&change.dead);
+        let seen = |id| self.seen_seqs(id);
+        let (mut guests, has_all) = add_unseen(&mut dead, &change.dead, &seen, vetting);
+        let mut is_whole = has_all && !self.has_unreadable_among(&change.dead);
         let overtakes = !guests.is_empty();
         let mut unseen = Vec::new();
         let mut entries = Vec::new();
@@ -99,7 +99,7 @@ impl<T: Wire> Doc<T> {
         let has_seen_removed = is_whole;
         let mut has_moot = false;
         for (dot, entry) in unseen {
-            match self.flaw(dot, &entry, of)? {
+            match self.validate_entry(dot, &entry, vetting)? {
                 None => entries.push((dot, entry)),
                 Some(Flaw::Moot) if has_seen_removed => has_moot |= dead.insert(dot),
                 Some(_) => {
@@ -120,8 +120,13 @@ impl<T: Wire> Doc<T> {
 
     /// Validates one entry, and returns the reason to omit it, if any. A forbidden entry is an error.
     #[inline(never)]
-    fn flaw(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<Option<Flaw>, Objection> {
-        match T::vet(Some(self), entry, dot, of) {
+    fn validate_entry(
+        &self,
+        dot: Dot,
+        entry: &T::Entry,
+        vetting: Vetting<'_>,
+    ) -> Result<Option<Flaw>, Objection> {
+        match T::vet(Some(self), entry, dot, vetting) {
             Err(Flaw::Forbidden(what)) => Err(format!("a guest cannot {what}").into()),
             vetted => Ok(vetted.err()),
         }
@@ -131,25 +136,25 @@ impl<T: Wire> Doc<T> {
 /// Adds to `out` the dots in `dead` that belong to the client and are unseen. Returns their replica ids, and whether
 /// all other dots in `dead` were seen.
 fn add_unseen(
-    to: &mut CausalContext,
+    out: &mut CausalContext,
     dead: &CausalContext,
-    seen: &runs::SeqsOf<'_>,
-    of: Vetting<'_>,
+    seen: &runs::SeqLookup<'_>,
+    vetting: Vetting<'_>,
 ) -> (Vec<ReplicaId>, bool) {
-    let mut guests = Vec::new();
+    let mut clients = Vec::new();
     let mut has_all = true;
     for (id, seqs) in dead.iter() {
         let unseen = seen(id).map_or_else(|| seqs.clone(), |seen| seqs.difference(seen));
-        if !of.is_own(id) {
+        if !vetting.is_own(id) {
             has_all &= unseen.is_empty();
         } else if !unseen.is_empty() {
             for (first, last) in unseen.iter() {
-                to.insert_range(id, first, last);
+                out.insert_range(id, first, last);
             }
-            guests.push(id);
+            clients.push(id);
         }
     }
-    (guests, has_all)
+    (clients, has_all)
 }
 
 /// Rejects unreadable values, entries of other writers, and sequence numbers above `MAX_SEQ`.
@@ -157,18 +162,18 @@ fn check_dots(
     unreadable: Vec<Unreadable>,
     live: &CausalContext,
     dead: &CausalContext,
-    of: Vetting<'_>,
+    vetting: Vetting<'_>,
 ) -> Result<(), Objection> {
     if let Some(unreadable) = unreadable.first() {
         return Err(format!("the server cannot read a value: {unreadable}").into());
     }
-    if !live.iter().all(|(id, _)| of.is_own(id)) {
+    if !live.iter().all(|(id, _)| vetting.is_own(id)) {
         return Err(
             "the change has entries of another writer, for example from an import or an earlier release"
                 .into(),
         );
     }
-    if of.own.iter().any(|id| live.max(*id).max(dead.max(*id)) > MAX_SEQ) {
+    if vetting.client_ids.iter().any(|id| live.max(*id).max(dead.max(*id)) > MAX_SEQ) {
         return Err("a guest cannot have written so many entries".into());
     }
     Ok(())

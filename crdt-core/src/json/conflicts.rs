@@ -82,7 +82,7 @@ impl Json {
                 reason: Reason::Reused,
             });
         }
-        if let Some(sum) = self.unchecked().filter(|sum| *sum < 0 && !self.has_accepted(*sum)) {
+        if let Some(sum) = self.unchecked_sum().filter(|sum| *sum < 0 && !self.has_accepted(*sum)) {
             found.push(Conflict { at: at.into(), value: integer(sum), reason: Reason::Unchecked });
         }
         if self.kind() == Some(Kind::Map) {
@@ -92,7 +92,7 @@ impl Json {
                     children.push((key, json));
                 }
             });
-            for (key, json) in sort::map_of(children.into_iter()) {
+            for (key, json) in sort::collect_map(children.into_iter()) {
                 json.find_conflicts(&format!("{at}/{}", path::escape_key(key)), found);
             }
         } else if self.kind() == Some(Kind::List) {
@@ -101,13 +101,13 @@ impl Json {
             {
                 json.find_conflicts(&format!("{at}/{index}"), found);
             }
-            for json in sort::map_of(self.leftover_items()).into_values() {
+            for json in sort::collect_map(self.leftover_items()).into_values() {
                 json.find_conflicts(&format!("{at}/-"), found);
             }
         } else if self.kind() == Some(Kind::Stock) {
             for (_, receipts) in self.indexed_notes(RECEIPT) {
                 // If the node also has a plain counter, the receipts belong to that counter.
-                if self.unchecked().is_some() {
+                if self.unchecked_sum().is_some() {
                     break;
                 }
                 for receipt in receipts.iter().skip(1) {
@@ -122,7 +122,7 @@ impl Json {
     }
 
     fn may_have_conflicts(&self) -> bool {
-        !self.is_plain() || self.held().inner.iter().len() > 1
+        !self.is_plain() || self.register().inner.iter().len() > 1
     }
 
     /// Returns the siblings: values that a concurrent write to this node hides. The next
@@ -130,20 +130,20 @@ impl Json {
     #[must_use]
     #[doc(alias = "siblings")]
     pub fn others(&self) -> Vec<Value> {
-        let shown = self.kind();
-        let atoms: Vec<&Atom> = self.held().inner.iter().map(|written| &written.value).collect();
+        let visible = self.kind();
+        let atoms: Vec<&Atom> = self.register().inner.iter().map(|written| &written.value).collect();
         let mut starts = Vec::new();
         let mut others = Vec::new();
-        for written in self.held().inner.iter() {
+        for written in self.register().inner.iter() {
             match written.value.integer() {
-                Some(start) if shown == Some(Kind::Counter) && self.hides_fragments() => {
+                Some(start) if visible == Some(Kind::Counter) && self.hides_fragments() => {
                     starts.push((written.stamp, start))
                 }
                 _ if Some(&&written.value) == atoms.first() => {}
                 _ => others.extend(written.value.plain()),
             }
         }
-        if shown == Some(Kind::Counter) {
+        if visible == Some(Kind::Counter) {
             starts.extend(self.notes_on(START).map(|start| (start.stamp, notes::number(start))));
             let latest = starts.iter().max().map(|(_, start)| *start);
             others.extend(
@@ -156,9 +156,9 @@ impl Json {
                 distinct.push(value);
             }
         }
-        let is_counted = self.unchecked().is_some_and(|sum| sum < 0 || self.has_accepted(sum));
+        let is_counted = self.unchecked_sum().is_some_and(|sum| sum < 0 || self.has_accepted(sum));
         for kind in Kind::CONTAINERS.into_iter().chain([Kind::Stock]) {
-            if Some(kind) == shown || (kind == Kind::Counter && is_counted) {
+            if Some(kind) == visible || (kind == Kind::Counter && is_counted) {
                 continue;
             }
             if let Some(fragment) = self.fragment(kind) {
@@ -185,16 +185,17 @@ impl Json {
                         pairs.push((key.into(), value));
                     }
                 });
-                let map = sort::map_of(pairs.into_iter());
+                let map = sort::collect_map(pairs.into_iter());
                 (!map.is_empty()).then_some(Value::Map(map))
             }
             Kind::List => {
-                let hidden =
-                    sort::map_of(self.leftover_items()).into_values().filter_map(Self::value_or_fragment);
+                let hidden = sort::collect_map(self.leftover_items())
+                    .into_values()
+                    .filter_map(Self::value_or_fragment);
                 let items: Vec<Value> = self.items().map(|(_, json)| json.value()).chain(hidden).collect();
                 (!items.is_empty()).then_some(Value::List(items))
             }
-            _ => self.has(kind).then(|| self.content(kind)),
+            _ => self.has_content(kind).then(|| self.content(kind)),
         }
     }
 

@@ -12,7 +12,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
-use super::creation::strengthened;
+use super::creation::strong_stamp;
 use super::node::child::ChildEntry;
 use super::node::register::Atom;
 use super::{Content, Json, JsonEditor, JsonEntry, Value, Write};
@@ -69,8 +69,8 @@ impl Doc<Json> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn text_conversion(&self, pointer: &str) -> Delta<Json> {
-        let shown = self.pointer(pointer).and_then(|node| node.held().inner.dots().next());
-        let conversion = shown.and_then(|dot| self.conversion(self.ids().dot(dot)));
+        let visible = self.pointer(pointer).and_then(|node| node.register().inner.dots().next());
+        let conversion = visible.and_then(|dot| self.conversion(self.ids().dot(dot)));
         conversion.map(|conversion| conversion.to_delta()).unwrap_or_default()
     }
 
@@ -82,12 +82,14 @@ impl Doc<Json> {
         dead.insert(string);
         let found = self.entries_of(&dead);
         let (_, entry) = found.entries.first()?;
-        let node = self.stored_below(Write::new(string, entry, false).path.steps())?;
-        let Stamped { stamp, value: Atom::String(plain) } = node.held().inner.first()? else { return None };
+        let node = self.stored_descendant(Write::new(string, entry, false).path.steps())?;
+        let Stamped { stamp, value: Atom::String(plain) } = node.register().inner.first()? else {
+            return None;
+        };
         if plain.is_empty() {
             return None;
         }
-        let write = |id| text_beside((string, entry), id, strengthened(*stamp), plain);
+        let write = |id| text_delta_at((string, entry), id, strong_stamp(*stamp), plain);
         // The id is a hash of the content, so build the text once with a placeholder id.
         let id = write(ReplicaId::from_u128(0)).content_id().ok()?;
         let kind = Dot::new(id, 1);
@@ -102,7 +104,7 @@ impl Doc<Json> {
             // The text was removed, and an undo or a creation has brought the string back. A merge never revives a dot.
             return None;
         }
-        for dot in node.held().inner.dots().map(|dot| self.ids().dot(dot)).filter(|dot| *dot != kind) {
+        for dot in node.register().inner.dots().map(|dot| self.ids().dot(dot)).filter(|dot| *dot != kind) {
             dead.insert(dot);
         }
         Some(Conversion { string, kind, text: write(id), removal: Delta::new(Vec::new(), dead) })
@@ -123,10 +125,10 @@ impl Ledger {
         {
             let Content::Value(Value::String(string)) = write.content else { continue };
             // A small change must not make the host convert large strings.
-            if !self.is_of_guest(doc.look(), dot.replica)
-                && let Some(left) = bytes.checked_sub(string.len())
+            if !self.is_client(doc.look(), dot.replica)
+                && let Some(remaining) = bytes.checked_sub(string.len())
             {
-                bytes = left;
+                bytes = remaining;
                 adopted.extend(doc.conversion(dot).map(|conversion| conversion.kind.replica));
             }
         }
@@ -136,22 +138,22 @@ impl Ledger {
 
 /// Returns a delta with a text at the path of `target`. The text is built in an empty document, so that no other
 /// content changes its hash.
-fn text_beside(place: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &str) -> Delta<Json> {
+fn text_delta_at(target: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &str) -> Delta<Json> {
     let Ok(((), mut text)) = Doc::<Json>::new().stage(&mut Replica::new(id), |root: JsonEditor<'_>| {
         root.value.inner.write(Stamped { stamp, value: Atom::Text });
         root.text.open().push_str(content);
         Ok::<_, Infallible>(())
     });
     for (_, entry) in text.entries.iter_mut() {
-        *entry = moved_to(place, entry);
+        *entry = with_path_of(target, entry);
     }
     text
 }
 
 /// Returns a copy of the root-level `entry`, moved to the path of `target`.
-fn moved_to((dot, place): (Dot, &JsonEntry), entry: &JsonEntry) -> JsonEntry {
-    let child = |below: &ChildEntry| ChildEntry(Box::new(moved_to((dot, &below.0), entry)));
-    match place {
+fn with_path_of((dot, target): (Dot, &JsonEntry), entry: &JsonEntry) -> JsonEntry {
+    let child = |below: &ChildEntry| ChildEntry(Box::new(with_path_of((dot, &below.0), entry)));
+    match target {
         JsonEntry::Map((key, below)) => JsonEntry::Map((key.clone(), child(below))),
         JsonEntry::List(item) => {
             let below = item.content().expect("the path of a value leads through the content of items");

@@ -27,7 +27,7 @@ fn offset(atoms: &[&Stamped<Atom>], starts: &[&Note], hides_fragments: bool) -> 
 }
 
 /// Returns the total that duplicate executions of one addition have contributed.
-fn repeated<'a>(receipts: impl Iterator<Item = &'a Note>) -> i128 {
+fn duplicate_amount<'a>(receipts: impl Iterator<Item = &'a Note>) -> i128 {
     receipts.skip(1).map(notes::number).sum()
 }
 
@@ -35,11 +35,11 @@ impl Json {
     /// Returns the value of a counter.
     pub(super) fn count(&self) -> i128 {
         let added = self.parts().and_then(|parts| parts.count.get()).map_or(0, PnCounter::value);
-        let atoms: Vec<_> = self.held().inner.iter().collect();
+        let atoms: Vec<_> = self.register().inner.iter().collect();
         let starts: Vec<_> = self.notes_on(START).collect();
         let receipts = self.indexed_notes(RECEIPT);
-        let repeated: i128 = receipts.map(|(_, place)| repeated(place.iter())).sum();
-        added.saturating_add(offset(&atoms, &starts, self.hides_fragments()) - repeated)
+        let duplicates: i128 = receipts.map(|(_, cell)| duplicate_amount(cell.iter())).sum();
+        added.saturating_add(offset(&atoms, &starts, self.hides_fragments()) - duplicates)
     }
 }
 
@@ -58,16 +58,16 @@ impl JsonEditor<'_> {
             (Some(found), _, Some(needed @ Kind::Stock)) => return Err(Error::Kind { found, needed }),
             (Some(Kind::Value), Some((stamp, start)), _) => {
                 // Keep the old timestamp, so that a concurrent write wins as it would against the integer.
-                self.start_at(stamp, start);
-                self.step(amount.into());
+                self.reset_counter(stamp, start);
+                self.increment_by(amount.into());
             }
             (Some(Kind::Counter), ..) => {
-                self.keep_kind(Atom::Counter);
-                self.step(amount.into());
+                self.ensure_kind(Atom::Counter);
+                self.increment_by(amount.into());
             }
             _ => {
                 self.declare(Atom::Counter)?;
-                self.step(amount.into());
+                self.increment_by(amount.into());
             }
         }
         self.write_receipt(amount.into());
@@ -88,23 +88,23 @@ impl JsonEditor<'_> {
     /// Makes this node a counter with this value. Additions that this replica has not seen count on top of it.
     pub(super) fn assign_count(&self, number: i128) {
         if self.kind() != Some(Kind::Counter) || self.count() != number {
-            return self.start_at(self.stamp(), number);
+            return self.reset_counter(self.stamp(), number);
         }
         self.remove_content_except(Kind::Counter);
         if self.value.inner.read(|seen| seen.iter().any(|seen| seen.value != Atom::Counter) && seen.len() > 1)
         {
-            self.start_at(self.stamp(), number);
+            self.reset_counter(self.stamp(), number);
         }
     }
 
-    fn start_at(&self, stamp: Stamp, number: i128) {
+    fn reset_counter(&self, stamp: Stamp, number: i128) {
         self.remove_content_except(Kind::Value);
         self.write_stamped(stamp, Atom::Counter);
         self.write_note(START, stamp, number);
-        self.step(number);
+        self.increment_by(number);
     }
 
-    fn step(&self, amount: i128) {
+    fn increment_by(&self, amount: i128) {
         let count = self.count.open();
         let size = amount.unsigned_abs() as u64;
         if amount < 0 { count.sub(size) } else { count.add(size) }
@@ -113,12 +113,13 @@ impl JsonEditor<'_> {
     /// Returns the value of a counter, including the changes of this edit.
     pub(super) fn count(&self) -> i128 {
         let receipts = self.base.into_iter().flat_map(|base| base.indexed_notes(RECEIPT));
-        let repeated: i128 =
-            receipts.map(|(topic, _)| self.note(topic).read(|seen| repeated(seen.iter().copied()))).sum();
+        let duplicates: i128 = receipts
+            .map(|(topic, _)| self.note(topic).read(|seen| duplicate_amount(seen.iter().copied())))
+            .sum();
         let hides = self.hides_fragments();
         let offset =
             self.value.inner.read(|atoms| self.note(START).read(|starts| offset(atoms, starts, hides)));
-        self.count.open().value().saturating_add(offset - repeated)
+        self.count.open().value().saturating_add(offset - duplicates)
     }
 
     /// Removes the start values and the receipts, which describe the increments.
@@ -132,7 +133,7 @@ impl JsonEditor<'_> {
     }
 
     /// Undoes changes to the start value. Other notes stay, because they record past requests.
-    pub(super) fn take_back_start(&self, change: &Change<'_, Notes>) {
+    pub(super) fn undo_start_value(&self, change: &Change<'_, Notes>) {
         let change = change.part(|notes| notes.get(&START));
         if !change.is_empty() {
             Place::<Note, Latest>::take_back(&self.note(START), &change);

@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::creation::{CREATION, weak};
-use super::node::notes::{self, ANSWER, CLAIM, Claim, Identity, LASTING, Note, RUN, Topic};
+use super::creation::{CREATION, weak_stamp};
+use super::node::notes::{self, CLAIM, Claim, Identity, LASTING, Note, RESPONSE, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
@@ -28,15 +28,15 @@ use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
 /// The default retention time of idempotency keys.
-const KEPT_MILLIS: u64 = 10 * 60_000;
+const KEY_RETENTION_MS: u64 = 10 * 60_000;
 /// This many of the latest keys are retained regardless of their age.
-const KEPT_KEYS: usize = 256;
+const MIN_RETAINED_KEYS: usize = 256;
 /// The retention time of [lasting](Request::lasting) keys.
-const LASTING_MILLIS: u64 = 7 * 24 * 3_600_000;
+const LASTING_RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 /// The approximate maximum number of lasting keys.
-const LASTING_KEYS: usize = 10_000;
+const MAX_LASTING_KEYS: usize = 10_000;
 /// The lower and upper bound on the average number of requests between two sweeps of expired keys.
-const SWEEP: (usize, usize) = (64, 2048);
+const SWEEP_INTERVAL: (usize, usize) = (64, 2048);
 
 /// A request with an idempotency key, for [`JsonEditor::run_once`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,18 +56,18 @@ impl Request {
     /// Equal JSON values are the same request. Spaces, escapes and the order of keys do not matter.
     #[must_use]
     pub fn new(key: &[u8], content: &Value) -> Self {
-        Self { hashes: [content.stable_hash(); 2], holds_units: true, ..Self::of_bytes(key, &[]) }
+        Self { hashes: [content.stable_hash(); 2], holds_units: true, ..Self::from_bytes(key, &[]) }
     }
 
     /// Describes a request as version 0.1.2 does.
-    fn of_bytes(key: &[u8], bytes: &[u8]) -> Self {
+    fn from_bytes(key: &[u8], bytes: &[u8]) -> Self {
         let hash = |bytes| SipHasher24::new().hash(bytes).as_u64();
         Self {
             key: hash(key),
             hashes: [hash(bytes).0; 2],
             holds_units: false,
             is_lasting: false,
-            kept_millis: KEPT_MILLIS,
+            kept_millis: KEY_RETENTION_MS,
         }
     }
 
@@ -91,7 +91,7 @@ impl Request {
     #[must_use]
     pub fn or_bytes(self, bytes: &[u8], are_all_upgraded: bool) -> Self {
         let parsed = self.hashes[0];
-        let raw = Self::of_bytes(&[], bytes).hashes[0];
+        let raw = Self::from_bytes(&[], bytes).hashes[0];
         let hashes = if are_all_upgraded { [parsed, raw] } else { [raw, parsed] };
         Self { hashes, holds_units: are_all_upgraded, ..self }
     }
@@ -186,7 +186,7 @@ impl JsonEditor<'_> {
     /// # Errors
     /// If the document has the key for another request.
     pub fn once(&self, key: &[u8], request: &[u8]) -> Result<bool, Error> {
-        self.claim(&Request::of_bytes(key, request))
+        self.claim(&Request::from_bytes(key, request))
     }
 
     /// Writes the claim of a request and begins its run. Returns `false` if the document has the claim.
@@ -198,13 +198,13 @@ impl JsonEditor<'_> {
         let (high, low) = request.key;
         let [hash, _] = request.hashes;
         // A sweep reads all notes, so sweep less often as their number grows.
-        let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
-        if low % gap as u64 == 0 {
-            self.forget_keys(stamp, request.kept_millis);
+        let interval = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP_INTERVAL.0, SWEEP_INTERVAL.1);
+        if low % interval as u64 == 0 {
+            self.expire_keys(stamp, request.kept_millis);
         }
         let is_upgraded = self.tx.json.is_upgraded.get();
         let identity = if is_upgraded { Identity::Key } else { Identity::KeyAndContent };
-        self.note(request.topic(CLAIM)).write(Claim { identity, content: hash }.stamped(stamp));
+        self.note(request.topic(CLAIM)).write(Claim { identity, content: hash }.to_note(stamp));
         if request.is_lasting {
             self.write_note(request.topic(LASTING), stamp, hash.into());
         }
@@ -226,14 +226,14 @@ impl JsonEditor<'_> {
     /// Returns a timestamp that makes the first run win, if the runs of this request can differ.
     pub(super) fn stamp_of_run(&self) -> Option<Stamp> {
         let run = self.tx.run.get()?;
-        self.tx.json.is_upgraded.get().then(|| weak(run.stamp))
+        self.tx.json.is_upgraded.get().then(|| weak_stamp(run.stamp))
     }
 
     /// Stores a part of the response to a request that has just run, for [`Json::answer`].
     #[doc(hidden)]
-    pub fn keep_answer(&self, request: &Request, answer: u128) {
+    pub fn keep_answer(&self, request: &Request, response: u128) {
         let stamp = self.note(request.topic(CLAIM)).first().map(|claim| claim.stamp).unwrap_or_default();
-        for (subject, half) in ANSWER.into_iter().zip([(answer >> 64) as u64, answer as u64]) {
+        for (subject, half) in RESPONSE.into_iter().zip([(response >> 64) as u64, response as u64]) {
             self.write_note(request.topic(subject), stamp, half.into());
         }
     }
@@ -246,40 +246,46 @@ impl JsonEditor<'_> {
     }
 
     /// Records that the run writes data that [`Doc::repair_repeats`] may have to remove.
-    pub(super) fn note_values(&self) {
+    pub(super) fn track_write(&self) {
         let Some(run) = self.tx.run.get() else { return };
-        let before =
-            self.base.into_iter().flat_map(|base| base.held().inner.iter()).map(|value| value.stamp).max();
+        let before = self
+            .base
+            .into_iter()
+            .flat_map(|base| base.register().inner.iter())
+            .map(|value| value.stamp)
+            .max();
         let replaced = run.replaced.max(before.or(Some(Stamp::default())));
         self.tx.run.set(Some(KeyedRun { replaced, ..run }));
     }
 
     /// Removes the notes of expired requests. A key with a conflict stays.
-    fn forget_keys(&self, now: Stamp, kept_millis: u64) {
+    fn expire_keys(&self, now: Stamp, retention_ms: u64) {
         let Some(base) = self.base else { return };
 
         // Measure the age from a stored key, so that a clock that jumps ahead does not expire recent keys.
-        let Some(time) = base.oldest_kept_millis(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
-        let lasting_end = time
-            .saturating_sub(LASTING_MILLIS)
-            .max(base.oldest_kept_millis(LASTING, LASTING_KEYS).unwrap_or(0));
+        let Some(time) = base.oldest_kept_millis(CLAIM, MIN_RETAINED_KEYS).min(Some(now.millis())) else {
+            return;
+        };
+        let lasting_cutoff = time
+            .saturating_sub(LASTING_RETENTION_MS)
+            .max(base.oldest_kept_millis(LASTING, MAX_LASTING_KEYS).unwrap_or(0));
         let mut dots = Vec::new();
-        for (topic, place) in base.notes() {
-            let end = match notes::subject(*topic) {
-                LASTING => lasting_end,
-                subject if subject == CLAIM || subject == RUN || ANSWER.contains(&subject) => {
-                    time.saturating_sub(kept_millis)
+        for (topic, cell) in base.notes() {
+            let cutoff = match notes::subject(*topic) {
+                LASTING => lasting_cutoff,
+                subject if subject == CLAIM || subject == RUN || RESPONSE.contains(&subject) => {
+                    time.saturating_sub(retention_ms)
                 }
                 _ => continue,
             };
             let claim = notes::with_subject(*topic, CLAIM);
-            if latest_millis(place) < end && claim != CREATION && !base.is_reused(claim) {
-                dots.extend(place.dots());
+            if latest_millis(cell) < cutoff && claim != CREATION && !base.is_reused(claim) {
+                dots.extend(cell.dots());
             }
         }
         sort::by_key(&mut dots, |dot| (dot.seq(), self.tx.ids().id(dot.replica())));
         // The limit keeps the update small, but still exceeds the number of notes added before the next sweep.
-        for dot in dots.into_iter().take(16 * SWEEP.1) {
+        for dot in dots.into_iter().take(16 * SWEEP_INTERVAL.1) {
             self.tx.supersede(dot);
         }
     }
@@ -287,8 +293,8 @@ impl JsonEditor<'_> {
     /// Resolves the conflicts of reused keys in favour of each key's first request.
     pub(super) fn accept_reused_keys(&self) {
         for (topic, claims) in self.base.into_iter().flat_map(Json::reused_keys) {
-            let first = claims.iter().next_back().map(Claim::of);
-            self.note(topic).retain(|claim| Some(Claim::of(claim)) == first);
+            let first = claims.iter().next_back().map(Claim::from_note);
+            self.note(topic).retain(|claim| Some(Claim::from_note(claim)) == first);
         }
     }
 }
@@ -304,7 +310,7 @@ impl Json {
         if claims.peek().is_none() {
             return Ok(false);
         }
-        let is_same_request = claims.any(|claim| request.hashes.contains(&Claim::of(claim).content));
+        let is_same_request = claims.any(|claim| request.hashes.contains(&Claim::from_note(claim).content));
         if is_same_request { Ok(true) } else { Err(Error::KeyReused) }
     }
 
@@ -314,7 +320,7 @@ impl Json {
     pub fn answer(&self, request: &Request) -> Option<u128> {
         let half =
             |subject| Some(u128::from(notes::magnitude(self.notes_on(request.topic(subject)).last()?)));
-        Some(half(ANSWER[0])? << 64 | half(ANSWER[1])?)
+        Some(half(RESPONSE[0])? << 64 | half(RESPONSE[1])?)
     }
 
     /// Returns a number that changes when a request gets a further run, or 0 if no request has two. The cost is constant.
@@ -326,7 +332,7 @@ impl Json {
 
     /// Returns whether different requests have run with the key of this claim.
     pub(super) fn is_reused(&self, claim: Topic) -> bool {
-        let mut hashes = self.notes_on(claim).map(|claim| Claim::of(claim).content);
+        let mut hashes = self.notes_on(claim).map(|claim| Claim::from_note(claim).content);
         hashes.next().is_some_and(|first| hashes.any(|hash| hash != first))
     }
 
@@ -337,7 +343,7 @@ impl Json {
     /// Returns the time of the oldest among the latest `kept` topics of a subject, or `None` if there are fewer.
     fn oldest_kept_millis(&self, subject: u8, kept: usize) -> Option<u64> {
         let notes = self.notes().filter(|(topic, _)| notes::subject(**topic) == subject);
-        let mut times: Vec<u64> = notes.map(|(_, place)| latest_millis(place)).collect();
+        let mut times: Vec<u64> = notes.map(|(_, cell)| latest_millis(cell)).collect();
         let at = times.len().checked_sub(kept)?;
         let (_, time, _) = times.select_nth_unstable(at);
         Some(*time)
@@ -345,13 +351,13 @@ impl Json {
 }
 
 /// Returns the time of the latest note on a topic.
-fn latest_millis(place: &Place<Note, Latest>) -> u64 {
-    place.first().map_or(0, |note| note.stamp.millis())
+fn latest_millis(cell: &Place<Note, Latest>) -> u64 {
+    cell.first().map_or(0, |note| note.stamp.millis())
 }
 
 /// Returns a grouping key: two claims on one idempotency key are runs of the same request if this value is equal.
-fn request_of(claim: &Note) -> Option<u64> {
-    let claim = Claim::of(claim);
+fn request_identity(claim: &Note) -> Option<u64> {
+    let claim = Claim::from_note(claim);
     match claim.identity {
         Identity::Key => None,
         Identity::KeyAndContent => Some(claim.content),
@@ -364,16 +370,16 @@ struct Run {
     entries: Delta<Json>,
     /// The run may have replaced any value with a timestamp up to this one, even if that value is still in this
     /// document.
-    doubtful: Option<u64>,
+    replaced_up_to: Option<u64>,
     /// The time of the earliest other run of the request. A value of the first run is later than this only if it
     /// replaced a value from a clock that is ahead. It then counts as a value of a later run.
-    rival_ms: Option<u64>,
+    other_run_ms: Option<u64>,
     /// The writer, if the run is the creation of the document.
     creator: Option<ReplicaId>,
 }
 
 /// The characters of one run in each text, with their dots.
-type Inserted<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
+type InsertedText<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
 
 /// # Repeated requests
 impl Doc<Json> {
@@ -389,26 +395,32 @@ impl Doc<Json> {
     /// only if it is newer than every value that the run replaced, or if the run is in `stable`: see
     /// [`collect_tombstones`](Doc::collect_tombstones). `stable` can be empty.
     #[doc(alias = "deduplicate")]
-    pub fn repair_repeats(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+    pub fn repair_repeats(&self, stable: &CausalContext, limit: usize) -> Delta<Json> {
         let mut dead = CausalContext::default();
         for (topic, claims) in self.indexed_notes(CLAIM) {
-            if dead.runs() >= most {
+            if dead.runs() >= limit {
                 break;
             }
             let runs = claims.dots().zip(claims.iter()).map(|(dot, claim)| {
                 let others = claims.dots().zip(claims.iter()).filter(|(other, _)| *other != dot);
-                let rival = others.filter(|(_, other)| request_of(other) == request_of(claim)).last();
-                let rival_ms = rival.map(|(_, other)| other.stamp.millis());
-                (request_of(claim), Run { rival_ms, ..self.run_of(topic, dot, stable).unwrap_or_default() })
+                let other_run =
+                    others.filter(|(_, other)| request_identity(other) == request_identity(claim)).last();
+                let other_run_ms = other_run.map(|(_, other)| other.stamp.millis());
+                (
+                    request_identity(claim),
+                    Run { other_run_ms, ..self.run_of(topic, dot, stable).unwrap_or_default() },
+                )
             });
             let runs: Vec<_> = runs.collect();
-            let mut earlier: BTreeMap<_, Vec<Inserted<'_>>> = BTreeMap::new();
+            let mut earlier: BTreeMap<_, Vec<InsertedText<'_>>> = BTreeMap::new();
             for (hash, run) in runs.iter().rev() {
                 let earlier = earlier.entry(hash).or_default();
                 let inserted = self.repair_run(run, earlier, &mut dead);
                 for (path, (_, dots)) in &inserted {
-                    let mut rivals = runs.iter().filter(|(other, _)| other == hash);
-                    if self.has_copied(run, path) && rivals.any(|(_, rival)| !self.has_copied(rival, path)) {
+                    let mut same_request = runs.iter().filter(|(other, _)| other == hash);
+                    if self.has_copied(run, path)
+                        && same_request.any(|(_, rival)| !self.has_copied(rival, path))
+                    {
                         dead.union_with(dots);
                     }
                 }
@@ -420,17 +432,20 @@ impl Doc<Json> {
 
     /// Collects the run that begins at `claim`. Returns `None` if no `RUN` note ends it.
     fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
-        let ends = self.note_place(notes::with_subject(topic, RUN))?;
-        let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
+        let ends = self.note_cell(notes::with_subject(topic, RUN))?;
+        let follows_claim = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
         // One writer can run a request on several copies. Each run then ends before the writer's next claim.
-        let (end, note) =
-            ends.dots().zip(ends.iter()).filter(|(dot, _)| is_own(dot)).min_by_key(|(dot, _)| dot.seq())?;
-        if self.note_place(topic)?.dots().any(|next| is_own(&next) && next.seq() < end.seq()) {
+        let (end, note) = ends
+            .dots()
+            .zip(ends.iter())
+            .filter(|(dot, _)| follows_claim(dot))
+            .min_by_key(|(dot, _)| dot.seq())?;
+        if self.note_cell(topic)?.dots().any(|next| follows_claim(&next) && next.seq() < end.seq()) {
             return None;
         }
         let claim = self.ids().dot(claim);
         let mut dots = CausalContext::default();
-        let (first, doubtful) = match topic {
+        let (first, replaced_up_to) = match topic {
             // Weak timestamps already order the values of creations, so none needs removal.
             CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),
             _ => (claim.seq, (!stable.contains(claim)).then_some(notes::magnitude(note))),
@@ -438,8 +453,8 @@ impl Doc<Json> {
         dots.insert_range(claim.replica, first, end.seq());
         Some(Run {
             entries: self.entries_of(&dots),
-            doubtful,
-            rival_ms: None,
+            replaced_up_to,
+            other_run_ms: None,
             creator: (topic == CREATION).then_some(claim.replica),
         })
     }
@@ -448,10 +463,10 @@ impl Doc<Json> {
     fn repair_run<'a>(
         &self,
         run: &'a Run,
-        earlier: &[Inserted<'a>],
+        earlier: &[InsertedText<'a>],
         dead: &mut CausalContext,
-    ) -> Inserted<'a> {
-        let mut inserted = Inserted::new();
+    ) -> InsertedText<'a> {
+        let mut inserted = InsertedText::new();
         for (dot, entry) in run.entries.entries.iter() {
             let Write { path, content, .. } = Write::new(*dot, entry, false);
             match content {
@@ -484,10 +499,13 @@ impl Doc<Json> {
     /// Returns whether a run has copied a plain string into a text that also has characters of its shared conversion.
     /// Version 0.1.5 does that. Its run is then the duplicate, even if it was the first.
     fn has_copied(&self, run: &Run, path: &[Step<'_>]) -> bool {
-        let Some(register) = self.stored_below(path).map(|node| &node.held().inner) else { return false };
+        let Some(register) = self.stored_descendant(path).map(|node| &node.register().inner) else {
+            return false;
+        };
         let values = || register.dots().map(|dot| self.ids().dot(dot)).zip(register.iter());
-        let is_own = |dot| run.entries.entries.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
-        let Some((_, own)) = values().find(|(dot, value)| value.value.kind() == Kind::Text && is_own(*dot))
+        let is_in_run = |dot| run.entries.entries.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        let Some((_, written)) =
+            values().find(|(dot, value)| value.value.kind() == Kind::Text && is_in_run(*dot))
         else {
             return false;
         };
@@ -495,7 +513,7 @@ impl Doc<Json> {
         // A conversion begins with the kind, and a run with its claim.
         run.creator.is_none()
             && values().any(|(dot, value)| {
-                dot.seq == 1 && value == own && self.has_converted_characters(dot.replica)
+                dot.seq == 1 && value == written && self.has_converted_characters(dot.replica)
             })
     }
 
@@ -509,15 +527,18 @@ impl Doc<Json> {
     /// Returns whether the value with this dot comes from a retry, and hides a different value that its run has not
     /// replaced.
     fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run, is_first: bool) -> bool {
-        let Some(node) = self.stored_below(path) else {
+        let Some(node) = self.stored_descendant(path) else {
             return false;
         };
-        let register = &node.held().inner;
+        let register = &node.register().inner;
         let mut values =
             register.dots().zip(register.iter()).skip_while(|(other, _)| self.ids().dot(*other) != dot);
-        let Some((_, own)) = values.next() else { return false };
-        let is_repeat = !is_first || run.rival_ms.is_some_and(|rival_ms| own.stamp.millis() > rival_ms);
-        is_repeat
-            && values.any(|(_, other)| other.value != own.value && Some(other.stamp.to_bits()) > run.doubtful)
+        let Some((_, written)) = values.next() else { return false };
+        let is_retry =
+            !is_first || run.other_run_ms.is_some_and(|other_ms| written.stamp.millis() > other_ms);
+        is_retry
+            && values.any(|(_, other)| {
+                other.value != written.value && Some(other.stamp.to_bits()) > run.replaced_up_to
+            })
     }
 }

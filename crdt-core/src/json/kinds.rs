@@ -86,11 +86,11 @@ impl Kinds {
     /// path.
     #[must_use]
     pub fn overridden_by(self, other: &Self) -> Self {
-        let raise = self.rules.iter().map(|rule| rule.rank.saturating_add(1)).max().unwrap_or(0);
+        let rank_offset = self.rules.iter().map(|rule| rule.rank.saturating_add(1)).max().unwrap_or(0);
         let raised = other
             .rules
             .iter()
-            .map(|rule| Rule { rank: rule.rank.saturating_add(raise), ..Rule::clone(rule) });
+            .map(|rule| Rule { rank: rule.rank.saturating_add(rank_offset), ..Rule::clone(rule) });
         raised.fold(self, Self::add)
     }
 
@@ -136,7 +136,7 @@ impl Kinds {
         }
         let last = self.depth - 1;
         let applies =
-            |rule: &&Arc<Rule>| Selector::of(&rule.steps[last]).is_some_and(|wanted| matches(&wanted));
+            |rule: &&Arc<Rule>| Selector::parse(&rule.steps[last]).is_some_and(|selector| matches(&selector));
         self.rules.retain(|rule| !rule.steps[last].contains('='));
         self.rules.extend(self.by_field.iter().filter(applies).cloned());
     }
@@ -151,16 +151,16 @@ impl Kinds {
     }
 
     /// Returns the rule for the current node: that with the highest rank, and then with the fewest wildcards.
-    fn here(&self) -> Option<&Rule> {
-        let here = self.rules.iter().filter(|rule| rule.steps.len() == self.depth);
-        let stars = |rule: &Rule| rule.steps.iter().filter(|step| *step == "*").count();
-        here.min_by_key(|rule| (Reverse(rule.rank), stars(rule))).map(|rule| &**rule)
+    fn current_rule(&self) -> Option<&Rule> {
+        let matching = self.rules.iter().filter(|rule| rule.steps.len() == self.depth);
+        let wildcards = |rule: &Rule| rule.steps.iter().filter(|step| *step == "*").count();
+        matching.min_by_key(|rule| (Reverse(rule.rank), wildcards(rule))).map(|rule| &**rule)
     }
 
     /// Returns the declared kind of the current node.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
-        Some(self.here()?.kind)
+        Some(self.current_rule()?.kind)
     }
 
     /// Returns how many of these keys lead to a value that is declared as whole.
@@ -174,8 +174,8 @@ impl Kinds {
     }
 
     /// Returns the field that identifies the items of this list.
-    pub(super) fn id(&self) -> &str {
-        self.here().and_then(|rule| rule.id.as_deref()).unwrap_or("id")
+    pub(super) fn id_field(&self) -> &str {
+        self.current_rule().and_then(|rule| rule.id.as_deref()).unwrap_or("id")
     }
 
     /// Checks that a value fits the kinds. `null` fits all. Rules with `-` are ignored, because a plain list does not
@@ -205,8 +205,8 @@ impl Kinds {
 
 /// Deserializes from an object whose keys are pointers.
 impl<'de> Deserialize<'de> for Kinds {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let Value::Map(rules) = Value::deserialize(from)? else {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Value::Map(rules) = Value::deserialize(deserializer)? else {
             return Err(serde::de::Error::custom(r#"kinds are an object such as {"/note": "text"}"#));
         };
         let mut kinds = Self::default();

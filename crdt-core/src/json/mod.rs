@@ -165,15 +165,19 @@ impl Kind {
 
     /// Returns the visible kind of a node. `first` is the latest value of its register, and `has_content` returns
     /// whether the node stores content of a kind.
-    fn shown(first: Option<&Atom>, hides_fragments: bool, has: &dyn Fn(Self) -> bool) -> Option<Self> {
+    fn visible(
+        first: Option<&Atom>,
+        hides_fragments: bool,
+        has_content: &dyn Fn(Self) -> bool,
+    ) -> Option<Self> {
         match first {
-            Some(atom) if hides_fragments && atom.integer().is_some() && has(Self::Counter) => {
+            Some(atom) if hides_fragments && atom.integer().is_some() && has_content(Self::Counter) => {
                 Some(Self::Counter)
             }
             Some(atom) => Some(atom.kind()),
             // Another replica removed the value while this content was written. Inserted items are whole values.
-            None if hides_fragments => has(Self::List).then_some(Self::List),
-            None => Self::CONTAINERS.into_iter().find(|kind| has(*kind)),
+            None if hides_fragments => has_content(Self::List).then_some(Self::List),
+            None => Self::CONTAINERS.into_iter().find(|kind| has_content(*kind)),
         }
     }
 }
@@ -195,13 +199,15 @@ impl Json {
     /// Returns the kind of the visible value, or `None` if there is no value, as in a new document.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
-        Kind::shown(self.held().inner.first().map(|first| &first.value), self.hides_fragments(), &|kind| {
-            self.has(kind)
-        })
+        Kind::visible(
+            self.register().inner.first().map(|first| &first.value),
+            self.hides_fragments(),
+            &|kind| self.has_content(kind),
+        )
     }
 
     /// Returns whether there is content of this kind, even if another kind is visible.
-    fn has(&self, kind: Kind) -> bool {
+    fn has_content(&self, kind: Kind) -> bool {
         match kind {
             Kind::Map => self.has_fields(),
             Kind::List => self.item_count() > 0,
@@ -214,13 +220,13 @@ impl Json {
     /// Returns the value of a key, if this is a map that has it.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Self> {
-        self.showing(Kind::Map)?.field(key)
+        self.as_kind(Kind::Map)?.field(key)
     }
 
     /// Returns the list item at an index, if this is a list that has it.
     #[must_use]
     pub fn item(&self, index: usize) -> Option<&Self> {
-        self.showing(Kind::List)?.item_at(index)
+        self.as_kind(Kind::List)?.item_at(index)
     }
 
     /// Returns the keys of a map in their order, and nothing for other kinds.
@@ -247,7 +253,7 @@ impl Json {
     }
 
     /// Returns this node if its visible value is of this kind.
-    fn showing(&self, kind: Kind) -> Option<&Self> {
+    fn as_kind(&self, kind: Kind) -> Option<&Self> {
         (self.kind() == Some(kind)).then_some(self)
     }
 
@@ -256,7 +262,7 @@ impl Json {
     pub fn value(&self) -> Value {
         match self.kind() {
             Some(Kind::Value) => {
-                self.held().inner.first().and_then(|shown| shown.value.plain()).unwrap_or_default()
+                self.register().inner.first().and_then(|shown| shown.value.plain()).unwrap_or_default()
             }
             Some(kind) => self.content(kind),
             None => Value::Null,
@@ -268,7 +274,7 @@ impl Json {
         match kind {
             Kind::Value => Value::Null,
             Kind::Map => {
-                Value::Map(sort::map_of(self.fields().map(|(key, json)| (key.into(), json.value()))))
+                Value::Map(sort::collect_map(self.fields().map(|(key, json)| (key.into(), json.value()))))
             }
             Kind::List => {
                 let mut items = Vec::with_capacity(self.item_count());
@@ -294,19 +300,19 @@ impl fmt::Debug for Json {
 
 /// Serializes the visible value, with sorted keys.
 impl Serialize for Json {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.kind() {
             Some(Kind::Map) => {
-                let mut map = to.serialize_map(Some(self.field_count()))?;
+                let mut map = serializer.serialize_map(Some(self.field_count()))?;
                 self.fields().try_for_each(|(key, json)| map.serialize_entry(key, json))?;
                 map.end()
             }
             Some(Kind::List) => {
-                let mut list = to.serialize_seq(Some(self.item_count()))?;
+                let mut list = serializer.serialize_seq(Some(self.item_count()))?;
                 self.items().try_for_each(|(_, json)| list.serialize_element(json))?;
                 list.end()
             }
-            _ => self.value().serialize(to),
+            _ => self.value().serialize(serializer),
         }
     }
 }

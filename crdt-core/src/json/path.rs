@@ -61,7 +61,7 @@ pub(super) struct Selector<'a> {
 }
 
 impl<'a> Selector<'a> {
-    pub(super) fn of(step: &'a str) -> Option<Self> {
+    pub(super) fn parse(step: &'a str) -> Option<Self> {
         let (field, text) = step.split_once('=')?;
         let number = text.parse::<i64>().map(Number::from).or_else(|_| text.parse::<u64>().map(Number::from));
         let integer = number.ok().filter(|number| number.to_string() == text).and_then(Number::as_integer);
@@ -69,7 +69,7 @@ impl<'a> Selector<'a> {
     }
 
     pub(super) fn matches(&self, value: &Value) -> bool {
-        is_written_as(value, self.text)
+        equals_text(value, self.text)
     }
 
     pub(super) fn matches_item(&self, item: &Value) -> bool {
@@ -82,7 +82,7 @@ impl<'a> Selector<'a> {
     }
 
     /// Returns whether a node with this entry in its register can match. It is exact for plain values.
-    pub(super) fn admits(&self, atom: &Atom) -> bool {
+    pub(super) fn may_match(&self, atom: &Atom) -> bool {
         match (atom, atom.integer()) {
             (_, Some(integer)) => self.integer == Some(integer),
             (Atom::String(string), _) => string == self.text,
@@ -93,7 +93,7 @@ impl<'a> Selector<'a> {
 }
 
 /// Returns whether `value` is a string, a number or a boolean whose unquoted text equals `text`.
-pub(super) fn is_written_as(value: &Value, text: &str) -> bool {
+pub(super) fn equals_text(value: &Value, text: &str) -> bool {
     match value {
         Value::String(string) => string == text,
         Value::Number(number) => number.to_string() == text,
@@ -103,10 +103,10 @@ pub(super) fn is_written_as(value: &Value, text: &str) -> bool {
 }
 
 /// Returns the part of a plain value at these steps.
-pub(super) fn inside<'a>(value: &'a Value, steps: &[String]) -> Option<&'a Value> {
+pub(super) fn lookup<'a>(value: &'a Value, steps: &[String]) -> Option<&'a Value> {
     steps.iter().try_fold(value, |value, step| match value {
-        Value::List(items) => match Selector::of(step) {
-            Some(wanted) => items.iter().find(|item| wanted.matches_item(item)),
+        Value::List(items) => match Selector::parse(step) {
+            Some(selector) => items.iter().find(|item| selector.matches_item(item)),
             None => items.get(index(step)?),
         },
         _ => value.get(step),

@@ -43,27 +43,27 @@ impl Taker {
     }
 
     /// Returns an order-independent hash of the member list, or `NO_LIST` if this member is not on it.
-    fn list(&self) -> u32 {
+    fn list_hash(&self) -> u32 {
         let sum = self.members.iter().copied().fold(0, u64::wrapping_add);
         if self.members.contains(&self.name) { sum as u32 | 1 } else { NO_LIST }
     }
 
-    fn topic(&self, delivery: &Delivery<'_>) -> Topic {
-        ShareKey { delivery: delivery.id, member: self.name as u32, list: self.list() }.topic()
+    fn share_topic(&self, delivery: &Delivery<'_>) -> Topic {
+        ShareKey { delivery: delivery.id, member: self.name as u32, list_hash: self.list_hash() }.topic()
     }
 
-    fn is_due(&self, delivery: &Delivery<'_>) -> bool {
-        delivery.node.note_place(self.topic(delivery)).is_none() && delivery.has_shares_left()
+    fn should_take_share(&self, delivery: &Delivery<'_>) -> bool {
+        delivery.node.note_cell(self.share_topic(delivery)).is_none() && delivery.has_shares_left()
     }
 
     /// Returns the lowest bid of a member on the list.
     fn lowest_bid(&self, delivery: &Delivery<'_>) -> Option<BidKey> {
-        delivery.topics(BID).map(BidKey::of).find(|bid| self.members.contains(&bid.member))
+        delivery.topics(BID).map(BidKey::from_topic).find(|bid| self.members.contains(&bid.member))
     }
 
     fn share(&self, delivery: &Delivery<'_>, document: u64) -> u64 {
-        if self.list() == NO_LIST
-            || delivery.shares().any(|(key, units)| units > 0 && key.list != self.list())
+        if self.list_hash() == NO_LIST
+            || delivery.shares().any(|(key, units)| units > 0 && key.list_hash != self.list_hash())
         {
             return 0;
         }
@@ -75,7 +75,7 @@ impl Taker {
             .units
             .saturating_sub(rank as u64)
             .div_ceil(self.members.len() as u64)
-            .min(delivery.rest())
+            .min(delivery.remaining())
     }
 }
 
@@ -92,8 +92,8 @@ struct Delivery<'a> {
     counter: u64,
 }
 
-type Choice<'a> = &'a dyn Fn(&Delivery<'_>) -> bool;
-type Edit<'a> = &'a dyn Fn(&JsonEditor<'_>, &Delivery<'_>);
+type DeliveryFilter<'a> = &'a dyn Fn(&Delivery<'_>) -> bool;
+type DeliveryEdit<'a> = &'a dyn Fn(&JsonEditor<'_>, &Delivery<'_>);
 
 impl Delivery<'_> {
     fn topics(&self, subject: u8) -> impl Iterator<Item = Topic> {
@@ -103,12 +103,12 @@ impl Delivery<'_> {
     /// Returns the key and the units of each share.
     fn shares(&self) -> impl Iterator<Item = (ShareKey, u64)> {
         self.topics(SHARE).flat_map(|topic| {
-            self.node.notes_on(topic).map(move |note| (ShareKey::of(topic), notes::magnitude(note)))
+            self.node.notes_on(topic).map(move |note| (ShareKey::from_topic(topic), notes::magnitude(note)))
         })
     }
 
     /// Returns the units that no member has taken yet.
-    fn rest(&self) -> u64 {
+    fn remaining(&self) -> u64 {
         // A restored backup can add another execution of a delivery that is already closed.
         let runs = self.node.notes_on(self.key.topic(UNITS)).count();
         if runs > self.node.notes_on(self.key.topic(OPEN)).count() {
@@ -118,7 +118,7 @@ impl Delivery<'_> {
     }
 
     fn has_shares_left(&self) -> bool {
-        self.rest() > 0 && self.topics(BID).next().is_none()
+        self.remaining() > 0 && self.topics(BID).next().is_none()
     }
 }
 
@@ -136,8 +136,9 @@ impl Json {
     pub fn awaits_share_of(&self, member: &str) -> bool {
         let name = hash(member) as u32;
         self.has_delivery(&|delivery| {
-            let has_answered = delivery.topics(SHARE).any(|topic| ShareKey::of(topic).member == name);
-            !has_answered && delivery.has_shares_left()
+            let has_responded =
+                delivery.topics(SHARE).any(|topic| ShareKey::from_topic(topic).member == name);
+            !has_responded && delivery.has_shares_left()
         })
     }
 
@@ -145,51 +146,51 @@ impl Json {
     #[doc(hidden)]
     #[must_use]
     pub fn has_share_for(&self, taker: &Taker) -> bool {
-        self.has_delivery(&|delivery| taker.is_due(delivery))
+        self.has_delivery(&|delivery| taker.should_take_share(delivery))
     }
 
     fn deliveries(&self) -> impl Iterator<Item = Delivery<'_>> {
         self.indexed_notes(OPEN).filter_map(|(topic, runs)| {
-            let key = UnitsKey::of(topic);
+            let key = UnitsKey::from_topic(topic);
             let id = notes::hash_of(&[key.step, key.units]);
-            let counter = Units::of(runs.iter().next_back()?).counter;
+            let counter = Units::from_note(runs.iter().next_back()?).counter;
             Some(Delivery { node: self, key, id, counter })
         })
     }
 
-    fn has_delivery(&self, is_chosen: Choice<'_>) -> bool {
+    fn has_delivery(&self, filter: DeliveryFilter<'_>) -> bool {
         let Some(parts) = self.parts() else { return false };
         if !self.has_rights() {
             return false;
         }
         let values = parts.map.get().into_iter().flat_map(|map| map.values());
-        self.deliveries().any(|delivery| is_chosen(&delivery))
+        self.deliveries().any(|delivery| filter(&delivery))
             || values
                 .chain(parts.list.get().into_iter().flatten())
-                .any(|child| child.json.has_delivery(is_chosen))
+                .any(|child| child.json.has_delivery(filter))
     }
 }
 
 impl JsonEditor<'_> {
     /// Edits the deliveries in this subtree that match `filter`, and decrements `budget` for each.
-    fn edit_deliveries(&self, is_chosen: Choice<'_>, edit: Edit<'_>, left: &mut usize) {
+    fn edit_deliveries(&self, filter: DeliveryFilter<'_>, edit: DeliveryEdit<'_>, budget: &mut usize) {
         let Some((base, parts)) = self.base.and_then(|base| Some((base, base.parts()?))) else { return };
-        for delivery in base.deliveries().filter(is_chosen).take(*left) {
+        for delivery in base.deliveries().filter(filter).take(*budget) {
             edit(self, &delivery);
-            *left -= 1;
+            *budget -= 1;
         }
         let fields = parts.map.get().into_iter().flat_map(|map| map.iter());
         // The dots must not depend on the order of a hash map.
         for key in
-            crate::sort::map_of(fields.filter(|(_, child)| child.json.has_delivery(is_chosen))).into_keys()
+            crate::sort::collect_map(fields.filter(|(_, child)| child.json.has_delivery(filter))).into_keys()
         {
-            if *left > 0 {
-                self.key(key).edit_deliveries(is_chosen, edit, left);
+            if *budget > 0 {
+                self.key(key).edit_deliveries(filter, edit, budget);
             }
         }
         for (index, child) in parts.list.get().into_iter().flatten().enumerate() {
-            if *left > 0 && child.json.has_delivery(is_chosen) {
-                self.list.open().entry(index).edit_deliveries(is_chosen, edit, left);
+            if *budget > 0 && child.json.has_delivery(filter) {
+                self.list.open().entry(index).edit_deliveries(filter, edit, budget);
             }
         }
     }
@@ -201,25 +202,30 @@ impl Doc<Json> {
     /// Returns a delta in which a member takes its shares. The taker's list must be the replica hosts of the document
     /// `name`.
     #[doc(hidden)]
-    pub fn take_shares(&self, taker: &Taker, name: &str, most: usize) -> Delta<Json> {
-        self.stage_deliveries(taker, most, &|delivery| taker.is_due(delivery), &|json, delivery| {
-            let units = taker.share(delivery, hash(name));
-            json.write_note(taker.topic(delivery), Stamp::default(), units.into());
-            json.stocks.open().entry(&delivery.counter).draw(taker.id, units);
-        })
+    pub fn take_shares(&self, taker: &Taker, name: &str, limit: usize) -> Delta<Json> {
+        self.stage_deliveries(
+            taker,
+            limit,
+            &|delivery| taker.should_take_share(delivery),
+            &|json, delivery| {
+                let units = taker.share(delivery, hash(name));
+                json.write_note(taker.share_topic(delivery), Stamp::default(), units.into());
+                json.stocks.open().entry(&delivery.counter).draw(taker.id, units);
+            },
+        )
     }
 
     /// Returns a delta that closes deliveries, or bids for their remainder. `stable` must be causally stable among the
     /// members on the taker's list.
     #[doc(hidden)]
-    pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, most: usize) -> Delta<Json> {
+    pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, limit: usize) -> Delta<Json> {
         let is_due = |delivery: &Delivery<'_>| self.is_due_to_close(delivery, taker, stable);
-        self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
-            if delivery.rest() > 0 && taker.lowest_bid(delivery).is_none() {
+        self.stage_deliveries(taker, limit, &is_due, &|json, delivery| {
+            if delivery.remaining() > 0 && taker.lowest_bid(delivery).is_none() {
                 let bid = BidKey { delivery: delivery.id, member: taker.name };
                 return json.write_note(bid.topic(), Stamp::default(), 0);
             }
-            json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
+            json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.remaining());
             let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.key.topic(OPEN)]);
             for topic in topics {
                 json.note(topic).clear();
@@ -230,34 +236,34 @@ impl Doc<Json> {
     /// Returns whether a member must close a delivery now, or bid for its remainder.
     fn is_due_to_close(&self, delivery: &Delivery<'_>, taker: &Taker, stable: &CausalContext) -> bool {
         let is_stable = |topic| {
-            let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
+            let mut dots = delivery.node.note_cell(topic).into_iter().flat_map(|cell| cell.dots());
             dots.all(|dot| stable.contains(self.ids().dot(dot)))
         };
         if !is_stable(delivery.key.topic(OPEN)) {
             return false;
         }
-        if delivery.rest() == 0 {
+        if delivery.remaining() == 0 {
             return true;
         }
         match taker.lowest_bid(delivery) {
             // Before its bid is stable, a member could miss a lower one, and both would take the remainder.
             Some(bid) => bid.member == taker.name && is_stable(bid.topic()),
-            None => taker.list() != NO_LIST,
+            None => taker.list_hash() != NO_LIST,
         }
     }
 
     fn stage_deliveries(
         &self,
         taker: &Taker,
-        mut most: usize,
-        is_chosen: Choice<'_>,
-        edit: Edit<'_>,
+        mut limit: usize,
+        filter: DeliveryFilter<'_>,
+        edit: DeliveryEdit<'_>,
     ) -> Delta<Json> {
         // Write under the bitwise complement of the taker's id. No other replica uses that id, so the taker has all its
         // dots (I7).
         let mut payer = Replica::new(ReplicaId::from_u128(!taker.id.as_u128()));
         let Ok(((), delta)) = self.stage(&mut payer, |json| {
-            json.edit_deliveries(is_chosen, edit, &mut most);
+            json.edit_deliveries(filter, edit, &mut limit);
             Ok::<_, Infallible>(())
         });
         delta

@@ -33,9 +33,9 @@ use crate::dot::ReplicaId;
 use crate::view::{Crdt, KeyedRun, LocalDot, Place};
 
 /// The timestamp of the notes of a pooled delivery. It is constant, because the order of the runs does not matter.
-const POOLED: Stamp = Stamp::from_bits(0);
+const POOLED_STAMP: Stamp = Stamp::from_bits(0);
 /// The id of the request that creates a document. All replicas use it, so equal creations are one delivery.
-const CREATED: u64 = 0;
+const CREATION_REQUEST: u64 = 0;
 /// The error for a number of units that is negative, or exceeds 64 bits.
 const OUT_OF_RANGE: Error = Error::Declared { kind: Kind::Stock };
 
@@ -45,7 +45,7 @@ impl<'a> JsonEditor<'a> {
     pub(super) fn add_to_stock(&self, amount: i64) -> Result<(), Error> {
         let Some(request) = self.pooling_request() else { return self.change_units(amount) };
         // One edit can run several requests, and each has a delivery of its own.
-        let delivery = self.place.pooled.get().filter(|delivery| delivery.request == request);
+        let delivery = self.context.pooled.get().filter(|delivery| delivery.request == request);
         if amount >= 0 {
             return self.deliver_to_pool(request, delivery, amount.unsigned_abs());
         }
@@ -70,7 +70,7 @@ impl<'a> JsonEditor<'a> {
 
         // A request under the rules of version 0.1.2 leaves only a receipt. Its second run counts too, and is a conflict.
         match self.correctable_run().and_then(|_| self.next_step()) {
-            Some(step) => self.note_units(step, counter, amount.into()),
+            Some(step) => self.record_units(step, counter, amount.into()),
             None => self.write_receipt(amount.into()),
         }
         Ok(())
@@ -87,26 +87,26 @@ impl<'a> JsonEditor<'a> {
 
         let held =
             counters.iter().map(|counter| saturate(counter.edit().rights())).fold(0, u64::saturating_add);
-        let lacking = asked.saturating_sub(held);
-        let mut rest = asked;
+        let shortfall = asked.saturating_sub(held);
+        let mut remaining = asked;
         for counter in counters.iter().map(Counter::edit) {
-            let taken = saturate(counter.rights()).min(rest);
+            let taken = saturate(counter.rights()).min(remaining);
             // With a shortfall, this exceeds the rights in each counter. A rejected subtraction writes nothing, and
             // makes the node request rights from its peers. It must do so for each counter, because any one can have
             // the units.
-            _ = counter.sub(taken + lacking);
-            rest -= taken;
+            _ = counter.sub(taken + shortfall);
+            remaining -= taken;
         }
-        if lacking > 0 {
+        if shortfall > 0 {
             return Err(Error::Rights { asked, held });
         }
-        debug_assert!(rest == 0, "a sale with enough rights takes all its units");
+        debug_assert!(remaining == 0, "a sale with enough rights takes all its units");
         Ok(first.id)
     }
 
     /// Records that a step of a request has changed the counter with this id. For a delivery, also puts a hold on the
     /// units.
-    fn note_units(&self, step: u64, counter: u64, amount: i128) {
+    fn record_units(&self, step: u64, counter: u64, amount: i128) {
         if amount == 0 {
             return;
         }
@@ -115,13 +115,13 @@ impl<'a> JsonEditor<'a> {
         let movement = if amount < 0 { Movement::Sale } else { Movement::Delivery };
         // Use the timestamp of the claim, so that all steps have the same first run. Otherwise the sale of one run
         // could count together with the delivery of another one.
-        let note = Units { movement, counter }.stamped(run.stamp);
+        let note = Units { movement, counter }.to_note(run.stamp);
         self.note(key.topic(UNITS)).write(note.clone());
 
         if movement == Movement::Delivery {
             // Without the hold, the writers of two runs could both sell these units.
             self.note(key.topic(HOLD)).write(note);
-            self.stocks.open().entry(&counter).draw_attention();
+            self.stocks.open().entry(&counter).request_escrow_check();
         }
     }
 
@@ -135,7 +135,7 @@ impl<'a> JsonEditor<'a> {
         }
         let counter = self.create_stock(units)?;
         match self.correctable_run() {
-            Some(run) => self.note_units(creating_step(run.name), counter, units),
+            Some(run) => self.record_units(creating_step(run.name), counter, units),
             None => self.write_receipt(units),
         }
         Ok(())
@@ -162,7 +162,7 @@ impl<'a> JsonEditor<'a> {
         }
         // Concurrently created counters stay in the register, because they are part of the value.
         self.value.inner.retain(|written| written.value.kind() == Kind::Stock);
-        match self.base.zip(self.unchecked()) {
+        match self.base.zip(self.unchecked_sum()) {
             None => self.remove_number_notes(),
             // Unchecked sales must keep counting, so resolve their conflict with a note instead of removing them.
             Some((base, sum)) if base.has_accepted(sum) => {}
@@ -173,7 +173,7 @@ impl<'a> JsonEditor<'a> {
 
     /// Removes the counters here, with their notes. No other request uses their ids again.
     pub(super) fn remove_stocks(&self) {
-        self.place.pooled.set(None);
+        self.context.pooled.set(None);
         if self.stocks.is_untouched() {
             return;
         }
@@ -186,7 +186,10 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the value of a bounded counter, including the changes of this edit.
     pub(super) fn units(&self) -> i128 {
-        balance(self.counters().iter().map(|counter| counter.edit().totals()), self.unchecked().unwrap_or(0))
+        balance(
+            self.counters().iter().map(|counter| counter.edit().totals()),
+            self.unchecked_sum().unwrap_or(0),
+        )
     }
 
     /// Returns the counter with this id.
@@ -205,9 +208,9 @@ impl<'a> JsonEditor<'a> {
     }
 
     /// Returns the [unchecked](Json::unchecked_sum) sum from before the edit, unless the edit has removed its counter.
-    fn unchecked(&self) -> Option<i128> {
+    fn unchecked_sum(&self) -> Option<i128> {
         let base = self.base?;
-        if self.has(Kind::Counter) { base.unchecked() } else { None }
+        if self.has_content(Kind::Counter) { base.unchecked_sum() } else { None }
     }
 
     /// Returns the current run of an idempotent request, if it writes the notes from which reads correct the counters.
@@ -251,19 +254,24 @@ impl JsonEditor<'_> {
         if !self.tx.json.is_upgraded.get() {
             return None;
         }
-        let creation = self.tx.json.creation.get().map(|_| CREATED);
+        let creation = self.tx.json.creation.get().map(|_| CREATION_REQUEST);
         creation.or(self.correctable_run().map(|run| run.name))
     }
 
     /// Adds units to the delivery that a request has begun here, or begins one.
-    fn deliver_to_pool(&self, request: u64, begun: Option<PooledDelivery>, units: u64) -> Result<(), Error> {
+    fn deliver_to_pool(
+        &self,
+        request: u64,
+        existing: Option<PooledDelivery>,
+        units: u64,
+    ) -> Result<(), Error> {
         // Each addition consumes a step, even if it joins a delivery, so that later steps have the same ids in each
         // run.
         let step = match self.next_step() {
-            Some(step) if request != CREATED => step,
-            _ => creating_step(CREATED),
+            Some(step) if request != CREATION_REQUEST => step,
+            _ => creating_step(CREATION_REQUEST),
         };
-        let delivery = begun.unwrap_or_else(|| self.begin_delivery(request, step));
+        let delivery = existing.unwrap_or_else(|| self.begin_delivery(request, step));
         let total = delivery.units.checked_add(units).ok_or(OUT_OF_RANGE)?;
         self.resize_delivery(delivery, total);
         Ok(())
@@ -289,18 +297,18 @@ impl JsonEditor<'_> {
 
     /// Sells units in a request that has delivered some. `amount` is negative.
     fn sell_from_delivery(&self, delivery: PooledDelivery, amount: i64) -> Result<(), Error> {
-        let asked = amount.unsigned_abs();
-        if self.units() < asked.into() {
+        let requested = amount.unsigned_abs();
+        if self.units() < requested.into() {
             // The ordinary sale reports that the stock is sold out.
             return self.change_units(amount);
         }
         // Only the excess needs this replica's rights. Sell it first, so that a rejection leaves the delivery
         // unchanged.
-        if asked > delivery.units {
+        if requested > delivery.units {
             self.change_units(amount.saturating_add_unsigned(delivery.units))?;
         }
         // Shrink the delivery. Otherwise the replica hosts would also take shares of the sold units.
-        self.resize_delivery(delivery, delivery.units.saturating_sub(asked));
+        self.resize_delivery(delivery, delivery.units.saturating_sub(requested));
         Ok(())
     }
 
@@ -319,10 +327,10 @@ impl JsonEditor<'_> {
         for subject in [UNITS, OPEN] {
             self.note(old_key.topic(subject)).clear();
             if units > 0 {
-                self.note(new_key.topic(subject)).write(value.stamped(POOLED));
+                self.note(new_key.topic(subject)).write(value.to_note(POOLED_STAMP));
             }
         }
-        self.place.pooled.set(Some(PooledDelivery { units, ..delivery }));
+        self.context.pooled.set(Some(PooledDelivery { units, ..delivery }));
     }
 }
 
@@ -332,10 +340,10 @@ impl Json {
     pub(super) fn units(&self) -> i128 {
         let counters = self.parts().and_then(|parts| parts.stocks.get());
         // Only the counters that the register names count. Others are leftovers of a removed stock.
-        let ids = counter_ids(self.held().inner.iter().map(|written| &written.value));
+        let ids = counter_ids(self.register().inner.iter().map(|written| &written.value));
         let totals =
             ids.iter().filter_map(|id| Some(counters?.get(id)?.corrected_totals(&self.corrections(*id))));
-        balance(totals, self.unchecked().unwrap_or(0))
+        balance(totals, self.unchecked_sum().unwrap_or(0))
     }
 
     /// Returns the void runs and the holds of the counter with this id.
@@ -351,18 +359,18 @@ impl Json {
     /// Adds a correction for each run that has changed this counter, and is not the first run of its step.
     fn add_void_runs(&self, index: &Index, counter: u64, corrections: &mut Vec<Correction>) {
         for (topic, runs) in self.indexed_notes(UNITS) {
-            let units = UnitsKey::of(topic).units;
+            let units = UnitsKey::from_topic(topic).units;
             // The latest note comes first, so the last one is that of the first run.
             for (dot, run) in runs.dots().zip(runs.iter()).take(runs.len() - 1) {
-                let change = Units::of(run);
+                let change = Units::from_note(run);
                 if change.counter != counter {
                     continue;
                 }
                 // The writer of a pooled delivery received no rights from it, so the units are deducted from the pool.
-                let owner = if run.stamp == POOLED { POOL } else { index.writer(dot) };
+                let owner = if run.stamp == POOLED_STAMP { POOL } else { index.writer(dot) };
                 corrections.push(match change.movement {
-                    Movement::Sale => Correction::VoidSale(owner, units),
-                    Movement::Delivery => Correction::VoidDelivery(owner, units),
+                    Movement::Sale => Correction::VoidSubtraction(owner, units),
+                    Movement::Delivery => Correction::VoidAddition(owner, units),
                 });
             }
         }
@@ -371,12 +379,12 @@ impl Json {
     /// Adds a correction for each held delivery into this counter.
     fn add_holds(&self, index: &Index, counter: u64, corrections: &mut Vec<Correction>) {
         for (topic, holds) in self.indexed_notes(HOLD) {
-            let key = UnitsKey::of(topic);
-            let first_run = self.note_place(key.topic(UNITS)).and_then(|runs| runs.dots().last());
+            let key = UnitsKey::from_topic(topic);
+            let first_run = self.note_cell(key.topic(UNITS)).and_then(|runs| runs.dots().last());
             for (dot, hold) in holds.dots().zip(holds.iter()) {
                 // A later run is void already. With its hold, its writer would lose the units twice.
                 let is_void = first_run.is_some_and(|first| first.replica() != dot.replica());
-                if Units::of(hold).counter == counter && !is_void {
+                if Units::from_note(hold).counter == counter && !is_void {
                     corrections.push(Correction::Hold(index.writer(dot), key.units));
                 }
             }
@@ -397,30 +405,30 @@ impl Json {
     /// Returns whether the visible value is a bounded counter with the [mark](Atom::marked_id), which wins against
     /// every concurrent value.
     pub(super) fn is_marked_stock(&self) -> bool {
-        self.held().inner.first().is_some_and(|first| first.value.is_marked_stock())
+        self.register().inner.first().is_some_and(|first| first.value.is_marked_stock())
     }
 
     /// Returns the sum that replicas added to a plain counter here, because they had not seen the marked bounded
     /// counter. No escrow rights limited these changes, so they are *unchecked*. Returns `None` if there is no such
     /// counter.
-    pub(super) fn unchecked(&self) -> Option<i128> {
-        if !self.is_marked_stock() || !self.has(Kind::Counter) {
+    pub(super) fn unchecked_sum(&self) -> Option<i128> {
+        if !self.is_marked_stock() || !self.has_content(Kind::Counter) {
             return None;
         }
         let added = self.parts()?.count.get().map_or(0, PnCounter::value);
         // A `set` of the counter has added its number too, but is neither a sale nor a delivery.
         let starts: i128 = self.notes_on(START).map(notes::number).sum();
 
-        let mut repeated = 0;
+        let mut duplicates = 0;
         for (topic, runs) in self.notes() {
             if notes::subject(*topic) != RECEIPT {
                 continue;
             }
             // A request counts once. If one of its runs has found the stock, it counts there and not here.
-            let counted_here = if self.has_twin(*topic, runs) { 0 } else { 1 };
-            repeated += runs.iter().skip(counted_here).map(notes::number).sum::<i128>();
+            let counted_here = if self.has_counterpart(*topic, runs) { 0 } else { 1 };
+            duplicates += runs.iter().skip(counted_here).map(notes::number).sum::<i128>();
         }
-        Some(added.saturating_sub(starts + repeated))
+        Some(added.saturating_sub(starts + duplicates))
     }
 
     /// Returns whether a `set` has resolved the conflict of this [unchecked](Self::unchecked_sum) sum.
@@ -458,13 +466,13 @@ impl Doc<Json> {
     /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `limit`
     /// dots.
     #[doc(hidden)]
-    pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+    pub fn release_units(&self, stable: &CausalContext, limit: usize) -> Delta<Json> {
         let mut released = Vec::new();
         self.for_each_held_delivery(&mut |holds| {
             let holds: Vec<_> = holds.map(|dot| self.ids().dot(dot)).collect();
             // Release the holds of a delivery together, and only when all members have each of its runs. Otherwise a
             // writer could sell units before it learns that its run is void.
-            if released.len() < most && holds.iter().all(|dot| stable.contains(*dot)) {
+            if released.len() < limit && holds.iter().all(|dot| stable.contains(*dot)) {
                 released.extend(holds);
             }
         });

@@ -9,7 +9,7 @@ use super::{Error, Json, JsonEditor, Kind, Value};
 use crate::tree::Tree;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`. Browser clients cannot distinguish larger integers.
-const MAX_INTEGER: u64 = (1 << 53) - 1;
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 /// The field `id` of a record in a [tree](Json::tree). Integers are lower than strings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,7 +60,7 @@ impl JsonEditor<'_> {
     /// Returns the [tree](Json::tree) of this list, with the changes so far.
     #[must_use]
     pub fn tree(&self) -> Tree<TreeId> {
-        Tree::new(self.iter().filter_map(|item| Some((id_in(&item, "id")?, id_in(&item, "parent")))))
+        Tree::new(self.iter().filter_map(|item| Some((read_id(&item, "id")?, read_id(&item, "parent")))))
     }
 
     /// Moves a node of the [tree](Json::tree) below a parent, or with `None` to the top. No other node changes its parent.
@@ -91,15 +91,15 @@ impl JsonEditor<'_> {
             self.item(position(self, &id)?)?.set_at("/parent", parent.map_or(Value::Null, Value::from))?;
         }
         // Siblings are ordered by list index, so the record must end up between its new neighbours.
-        let least = before.last().map_or(Ok(from), |id| position(self, id))?;
-        let most = after.first().map_or(Ok(usize::MAX), |id| position(self, id))?;
-        if most < from {
-            self.move_item(from, most)?;
+        let min_index = before.last().map_or(Ok(from), |id| position(self, id))?;
+        let max_index = after.first().map_or(Ok(usize::MAX), |id| position(self, id))?;
+        if max_index < from {
+            self.move_item(from, max_index)?;
         }
         // Hidden duplicates with this id move too, because the first record determines the order.
-        let mut to = least;
-        for at in (from..least).rev() {
-            if id_in(&self.item(at)?, "id").as_ref() == Some(&id) {
+        let mut to = min_index;
+        for at in (from..min_index).rev() {
+            if read_id(&self.item(at)?, "id").as_ref() == Some(&id) {
                 self.move_item(at, to)?;
                 to -= 1;
             }
@@ -116,9 +116,10 @@ impl JsonEditor<'_> {
         let id = id.into();
         position(self, &id)?;
         let tree = self.tree();
-        let removed: BTreeSet<_> = tree.walk(Some(&id)).map(|(below, _)| below).chain([&id]).collect();
+        let removed: BTreeSet<_> =
+            tree.walk(Some(&id)).map(|(descendant, _)| descendant).chain([&id]).collect();
         for at in (0..self.size()).rev() {
-            if id_in(&self.item(at)?, "id").is_some_and(|id| removed.contains(&id)) {
+            if read_id(&self.item(at)?, "id").is_some_and(|id| removed.contains(&id)) {
                 self.remove_item(at)?;
             }
         }
@@ -134,7 +135,7 @@ impl TreeId {
             Value::String(id) => Some(Self::String(id.clone())),
             Value::Number(number) => {
                 let id = number.as_f64() as i64;
-                let is_exact = id as f64 == number.as_f64() && id.unsigned_abs() <= MAX_INTEGER;
+                let is_exact = id as f64 == number.as_f64() && id.unsigned_abs() <= MAX_SAFE_INTEGER;
                 is_exact.then_some(Self::Integer(id))
             }
             _ => None,
@@ -181,7 +182,7 @@ impl fmt::Display for TreeError {
 
 impl core::error::Error for TreeError {}
 
-fn id_in(record: &JsonEditor<'_>, field: &str) -> Option<TreeId> {
+fn read_id(record: &JsonEditor<'_>, field: &str) -> Option<TreeId> {
     // A record that is declared as whole has no editors for its fields.
     if record.kind() == Some(Kind::Value) {
         return TreeId::from_value(record.value().get(field)?);
@@ -190,6 +191,6 @@ fn id_in(record: &JsonEditor<'_>, field: &str) -> Option<TreeId> {
 }
 
 fn position(list: &JsonEditor<'_>, id: &TreeId) -> Result<usize, TreeError> {
-    let found = list.iter().position(|item| id_in(&item, "id").as_ref() == Some(id));
+    let found = list.iter().position(|item| read_id(&item, "id").as_ref() == Some(id));
     found.ok_or_else(|| TreeError::Absent(id.clone()))
 }

@@ -8,33 +8,33 @@ use core::fmt::Display;
 
 use super::history::History;
 use super::subject::Subject;
-use super::world::{Check, DeltaOf, DocOf, Watch, World, copy};
+use super::world::{Check, DeltaOf, DocOf, Observer, World, copy};
 use crate::clock::CausalContext;
 use crate::doc::Delta;
 use crate::dot::Dot;
 
 /// The number of states and deltas of a history that are compared with each other.
-const STATES: usize = 5;
+const SAMPLE_SIZE: usize = 5;
 
 /// Fails unless two documents are equal in their dots, visible values, bytes and fingerprints.
-pub(super) fn same<S: Subject>(what: &str, left: &DocOf<S>, right: &DocOf<S>) -> Check {
+pub(super) fn ensure_same<S: Subject>(label: &str, left: &DocOf<S>, right: &DocOf<S>) -> Check {
     let shown_left = S::show(left);
     let shown_right = S::show(right);
     if shown_left != shown_right {
-        return Err(format!("must be equal: {what}; they show {shown_left:?} and {shown_right:?}"));
+        return Err(format!("must be equal: {label}; they show {shown_left:?} and {shown_right:?}"));
     }
     if left != right {
         let left = left.to_delta();
         let right = right.to_delta();
         return Err(format!(
-            "must be equal: {what}; they show the same, but their entries are {left:?} and {right:?}"
+            "must be equal: {label}; they show the same, but their entries are {left:?} and {right:?}"
         ));
     }
     let equal_bytes = left.encode().ok() == right.encode().ok();
     if !equal_bytes || left.fingerprint() != right.fingerprint() || left.live_len() != right.live_len() {
         let part = if equal_bytes { "fingerprints" } else { "bytes" };
         return Err(format!(
-            "must be equal: {what}; the states are equal, but their {part} differ: {:?}",
+            "must be equal: {label}; the states are equal, but their {part} differ: {:?}",
             left.to_delta()
         ));
     }
@@ -42,23 +42,23 @@ pub(super) fn same<S: Subject>(what: &str, left: &DocOf<S>, right: &DocOf<S>) ->
 }
 
 /// Fails unless two deltas are equal, also in their bytes.
-pub(super) fn same_delta<S: Subject>(what: &str, left: &DeltaOf<S>, right: &DeltaOf<S>) -> Check {
+pub(super) fn ensure_same_delta<S: Subject>(label: &str, left: &DeltaOf<S>, right: &DeltaOf<S>) -> Check {
     if left != right || left.encode().ok() != right.encode().ok() {
-        return Err(format!("must be equal: {what}; found {left:?} and {right:?}"));
+        return Err(format!("must be equal: {label}; found {left:?} and {right:?}"));
     }
     Ok(())
 }
 
 /// Fails with `message` unless the condition holds. The message is formatted only on failure.
-pub(super) fn holds(what: impl Display, condition: bool) -> Check {
-    if condition { Ok(()) } else { Err(what.to_string()) }
+pub(super) fn ensure(message: impl Display, condition: bool) -> Check {
+    if condition { Ok(()) } else { Err(message.to_string()) }
 }
 
 /// Collects the states during a history.
-struct States<S: Subject>(Vec<DocOf<S>>);
+struct StateRecorder<S: Subject>(Vec<DocOf<S>>);
 
-impl<S: Subject> Watch<S> for States<S> {
-    fn stepped(&mut self, world: &World<'_, S>, at: usize) -> Check {
+impl<S: Subject> Observer<S> for StateRecorder<S> {
+    fn on_step(&mut self, world: &World<'_, S>, at: usize) -> Check {
         self.0.push(copy(&world.nodes[at].doc));
         Ok(())
     }
@@ -69,21 +69,21 @@ type Sampled<S> = (Vec<DocOf<S>>, Vec<DeltaOf<S>>);
 
 /// Plays the history and returns some of its states and updates.
 fn sample<S: Subject>(world: &mut World<'_, S>, history: &History) -> Result<Sampled<S>, String> {
-    let mut states = States::<S>(Vec::new());
+    let mut states = StateRecorder::<S>(Vec::new());
     world.play(history, &mut states)?;
     states.0.extend(world.nodes.iter().map(|node| copy(&node.doc)));
     let deltas: Vec<_> = world.updates.iter().map(|update| update.delta.clone()).collect();
-    Ok((thin(states.0), thin(deltas)))
+    Ok((downsample(states.0), downsample(deltas)))
 }
 
 /// Returns evenly spread items, including the last one.
-fn thin<T>(items: Vec<T>) -> Vec<T> {
-    let every = items.len().div_ceil(STATES).max(1);
-    let offset = (every - items.len() % every) % every;
+fn downsample<T>(items: Vec<T>) -> Vec<T> {
+    let stride = items.len().div_ceil(SAMPLE_SIZE).max(1);
+    let offset = (stride - items.len() % stride) % stride;
     items
         .into_iter()
         .enumerate()
-        .filter(|(at, _)| (at + 1 + offset).is_multiple_of(every))
+        .filter(|(at, _)| (at + 1 + offset).is_multiple_of(stride))
         .map(|(_, item)| item)
         .collect()
 }
@@ -98,14 +98,14 @@ pub(super) fn commutative<S: Subject>(world: &mut World<'_, S>, history: &Histor
     let (states, deltas) = sample(world, history)?;
     for (at, x) in states.iter().enumerate() {
         for y in &states[at + 1..] {
-            same::<S>("x ⊔ y and y ⊔ x", &world.joined(x, y), &world.joined(y, x))?;
+            ensure_same::<S>("x ⊔ y and y ⊔ x", &world.joined(x, y), &world.joined(y, x))?;
         }
     }
     for (at, one) in deltas.iter().enumerate() {
         for other in &deltas[at + 1..] {
             let group = grouped::<S>(one, other);
-            let turned = grouped::<S>(other, one);
-            same_delta::<S>("two deltas as one, either way", &group, &turned)?;
+            let swapped = grouped::<S>(other, one);
+            ensure_same_delta::<S>("two deltas as one, either way", &group, &swapped)?;
         }
     }
     Ok(())
@@ -118,21 +118,21 @@ pub(super) fn associative<S: Subject>(world: &mut World<'_, S>, history: &Histor
         let z = &states[(first + 2) % states.len()];
         let left = world.joined(&world.joined(x, y), z);
         let right = world.joined(x, &world.joined(y, z));
-        same::<S>("(x ⊔ y) ⊔ z and x ⊔ (y ⊔ z)", &left, &right)?;
+        ensure_same::<S>("(x ⊔ y) ⊔ z and x ⊔ (y ⊔ z)", &left, &right)?;
     }
     for (first, x) in deltas.iter().enumerate() {
         let y = &deltas[(first + 1) % deltas.len()];
         let z = &deltas[(first + 2) % deltas.len()];
         let left = grouped::<S>(&grouped::<S>(x, y), z);
         let right = grouped::<S>(x, &grouped::<S>(y, z));
-        same_delta::<S>("three deltas as one, either way", &left, &right)?;
+        ensure_same_delta::<S>("three deltas as one, either way", &left, &right)?;
         let mut one_by_one = copy(&states[first % states.len()]);
         let mut at_once = copy(&one_by_one);
         for delta in [x, y, z] {
             world.merge(&mut one_by_one, delta.clone());
         }
         world.merge(&mut at_once, left);
-        same::<S>("three deltas one by one and as one", &one_by_one, &at_once)?;
+        ensure_same::<S>("three deltas one by one and as one", &one_by_one, &at_once)?;
     }
     Ok(())
 }
@@ -141,33 +141,35 @@ pub(super) fn idempotent<S: Subject>(world: &mut World<'_, S>, history: &History
     let (states, deltas) = sample(world, history)?;
     for x in &states {
         let mut twice = copy(x);
-        holds("x ⊔ x reports a change", !world.merge_from(&mut twice, x))?;
-        holds("x ⊔ x, as a delta, reports a change", !world.merge(&mut twice, x.to_delta()))?;
-        same::<S>("x ⊔ x and x", &twice, x)?;
+        ensure("x ⊔ x reports a change", !world.merge_from(&mut twice, x))?;
+        ensure("x ⊔ x, as a delta, reports a change", !world.merge(&mut twice, x.to_delta()))?;
+        ensure_same::<S>("x ⊔ x and x", &twice, x)?;
         for delta in &deltas {
             let mut once = copy(x);
             world.merge(&mut once, delta.clone());
             let mut again = copy(&once);
-            holds("a duplicate reports a change", !world.merge(&mut again, delta.clone()))?;
-            same::<S>("a duplicate and a single", &again, &once)?;
+            ensure("a duplicate reports a change", !world.merge(&mut again, delta.clone()))?;
+            ensure_same::<S>("a duplicate and a single", &again, &once)?;
         }
     }
-    deltas.iter().try_for_each(|delta| same_delta::<S>("d ⊔ d and d", &grouped::<S>(delta, delta), delta))
+    deltas
+        .iter()
+        .try_for_each(|delta| ensure_same_delta::<S>("d ⊔ d and d", &grouped::<S>(delta, delta), delta))
 }
 
 pub(super) fn bottom<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
     let (states, deltas) = sample(world, history)?;
     let empty = DocOf::<S>::default();
-    holds("a fresh document has entries or dots", empty.live_len() == 0 && empty.to_delta().is_empty())?;
-    holds("a fresh value is not bottom", crate::view::Crdt::is_bottom(&*empty))?;
+    ensure("a fresh document has entries or dots", empty.live_len() == 0 && empty.to_delta().is_empty())?;
+    ensure("a fresh value is not bottom", crate::view::Crdt::is_bottom(&*empty))?;
     for x in &states {
         let mut joined = copy(x);
         let changed = world.merge_from(&mut joined, &empty) | world.merge(&mut joined, Delta::default());
-        holds("x ⊔ ⊥ reports a change", !changed)?;
-        same::<S>("x ⊔ ⊥ and x", &joined, x)?;
-        same::<S>("⊥ ⊔ x and x", &world.joined(&empty, x), x)?;
+        ensure("x ⊔ ⊥ reports a change", !changed)?;
+        ensure_same::<S>("x ⊔ ⊥ and x", &joined, x)?;
+        ensure_same::<S>("⊥ ⊔ x and x", &world.joined(&empty, x), x)?;
         let is_bottom = crate::view::Crdt::is_bottom(&**x);
-        holds(
+        ensure(
             "`is_bottom` is wrong: it must hold exactly for values without entries",
             is_bottom == (x.live_len() == 0),
         )?;
@@ -175,14 +177,14 @@ pub(super) fn bottom<S: Subject>(world: &mut World<'_, S>, history: &History) ->
     for node in &world.nodes {
         // Use the original, not a copy: removed entries may have left something behind.
         let is_bottom = crate::view::Crdt::is_bottom(&*node.doc);
-        holds(
+        ensure(
             "`is_bottom` is wrong after the removal of all entries",
             is_bottom == (node.doc.live_len() == 0),
         )?;
     }
     for delta in &deltas {
-        same_delta::<S>("d ⊔ ⊥ and d", &grouped::<S>(delta, &Delta::default()), delta)?;
-        same_delta::<S>("⊥ ⊔ d and d", &grouped::<S>(&Delta::default(), delta), delta)?;
+        ensure_same_delta::<S>("d ⊔ ⊥ and d", &grouped::<S>(delta, &Delta::default()), delta)?;
+        ensure_same_delta::<S>("⊥ ⊔ d and d", &grouped::<S>(&Delta::default(), delta), delta)?;
     }
     Ok(())
 }
@@ -193,20 +195,20 @@ pub(super) fn inflationary<S: Subject>(world: &mut World<'_, S>, history: &Histo
         for y in &states {
             let mut joined = copy(x);
             let changed = world.merge_from(&mut joined, y);
-            holds(
+            ensure(
                 "a merge reports a wrong answer to whether it changed the document",
                 changed == (joined != *x),
             )?;
             let mut by_delta = copy(x);
             let changed = world.merge(&mut by_delta, y.to_delta());
-            holds(
+            ensure(
                 "the merge of a delta reports a wrong answer to whether it changed the document",
                 changed == (by_delta != *x),
             )?;
             for part in [x, y] {
-                holds("x ⊔ y lacks dots of x or y", joined.context().is_superset(&part.context()))?;
+                ensure("x ⊔ y lacks dots of x or y", joined.context().is_superset(&part.context()))?;
                 let lost = part.difference(&joined);
-                holds(format_args!("x ⊔ y lacks {lost:?} of its parts"), lost.is_empty())?;
+                ensure(format_args!("x ⊔ y lacks {lost:?} of its parts"), lost.is_empty())?;
             }
         }
     }
@@ -228,7 +230,7 @@ pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &Histor
             live.extend(live_y.difference(&seen_x));
             let expected = (live, seen_x.union(&seen_y).copied().collect());
             let got = dots::<S>(&joined.to_delta());
-            holds(format_args!("x ⊔ y has {got:?}, and should have {expected:?}"), got == expected)?;
+            ensure(format_args!("x ⊔ y has {got:?}, and should have {expected:?}"), got == expected)?;
         }
     }
     Ok(())
@@ -237,28 +239,28 @@ pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &Histor
 /// Returns the live dots and the seen dots, one by one.
 fn dots<S: Subject>(delta: &DeltaOf<S>) -> (BTreeSet<Dot>, BTreeSet<Dot>) {
     let live: BTreeSet<Dot> = delta.entries().iter().map(|(dot, _)| *dot).collect();
-    let seen = live.iter().copied().chain(each(delta.dead())).collect();
+    let seen = live.iter().copied().chain(iter_dots(delta.dead())).collect();
     (live, seen)
 }
 
 /// Returns every dot of a context.
-pub(super) fn each(context: &CausalContext) -> impl Iterator<Item = Dot> + '_ {
+pub(super) fn iter_dots(context: &CausalContext) -> impl Iterator<Item = Dot> + '_ {
     let runs = context.iter().flat_map(|(id, seen)| seen.iter().map(move |run| (id, run)));
     runs.flat_map(|(id, (first, last))| (first..=last).map(move |seq| Dot::new(id, seq)))
 }
 
 /// Checks that no replica forgets a dot or resurrects a removed one. Stores the seen and the dead dots of each replica.
 #[derive(Default)]
-pub(super) struct Dead(Vec<(CausalContext, CausalContext)>);
+pub(super) struct DeadDotCheck(Vec<(CausalContext, CausalContext)>);
 
-impl<S: Subject> Watch<S> for Dead {
-    fn stepped(&mut self, world: &World<'_, S>, at: usize) -> Check {
+impl<S: Subject> Observer<S> for DeadDotCheck {
+    fn on_step(&mut self, world: &World<'_, S>, at: usize) -> Check {
         self.0.resize_with(world.nodes.len(), Default::default);
         let (seen, dead) = &mut self.0[at];
         let state = world.nodes[at].doc.to_delta();
-        holds("a replica forgot a dot", state.context().is_superset(seen))?;
-        let back = state.entries().iter().find(|(dot, _)| dead.contains(*dot));
-        holds(format_args!("{:?} is back", back.map(|(dot, _)| *dot)), back.is_none())?;
+        ensure("a replica forgot a dot", state.context().is_superset(seen))?;
+        let resurrected = state.entries().iter().find(|(dot, _)| dead.contains(*dot));
+        ensure(format_args!("{:?} is back", resurrected.map(|(dot, _)| *dot)), resurrected.is_none())?;
         *seen = state.context();
         *dead = state.dead().clone();
         Ok(())

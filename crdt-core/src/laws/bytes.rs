@@ -4,10 +4,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::algebra::{each, holds, same, same_delta};
-use super::history::{Dice, History};
+use super::algebra::{ensure, ensure_same, ensure_same_delta, iter_dots};
+use super::history::{History, SeededRng};
 use super::subject::Subject;
-use super::world::{Check, DeltaOf, DocOf, Watch, World, copy};
+use super::world::{Check, DeltaOf, DocOf, Observer, World, copy};
 use crate::clock::CausalContext;
 use crate::codec::{EncodeError, Limits, Wire};
 use crate::doc::Delta;
@@ -15,12 +15,12 @@ use crate::dot::Dot;
 use crate::few::Few;
 
 /// Encodes and decodes a delta.
-pub(super) fn through_bytes<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> {
+pub(super) fn encode_decode<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> {
     from_bytes(delta, delta.encode())
 }
 
 /// Encodes and decodes a delta in the compact format, which is smaller for many entries.
-fn through_compact_bytes<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> {
+fn encode_decode_compact<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> {
     from_bytes(delta, delta.encode_compact())
 }
 
@@ -32,27 +32,32 @@ fn from_bytes<T: Wire>(delta: &Delta<T>, bytes: Result<Vec<u8>, EncodeError>) ->
 pub(super) fn round_trip<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
     world.play(history, &mut ())?;
     for update in &world.updates {
-        let back = through_bytes(&update.delta)?;
-        same_delta::<S>("a delta decoded and encoded", &back, &update.delta)?;
+        let decoded = encode_decode(&update.delta)?;
+        ensure_same_delta::<S>("a delta decoded and encoded", &decoded, &update.delta)?;
         let bytes = update.delta.encode().unwrap_or_default();
         let cut =
             (0..bytes.len()).find(|len| DeltaOf::<S>::decode(&bytes[..*len], &Limits::default()).is_ok());
-        holds(format_args!("the first {cut:?} bytes of {:?} decode", update.delta), cut.is_none())?;
+        ensure(format_args!("the first {cut:?} bytes of {:?} decode", update.delta), cut.is_none())?;
     }
     for node in &world.nodes {
         let whole = node.doc.to_delta();
         for bytes in [node.doc.encode(), node.doc.encode_compact()] {
             let bytes = bytes.map_err(|error| format!("{whole:?} has no bytes as a document: {error}"))?;
-            let back = DocOf::<S>::decode(&bytes, &Limits::default());
-            let back = back.map_err(|error| format!("{whole:?} does not decode as a document: {error}"))?;
-            same::<S>("a document encoded and decoded", &back, &node.doc)?;
-            let again = [back.encode(), back.encode_compact()].map(Result::ok);
-            holds("a document decoded has other bytes", again.contains(&Some(bytes.clone())))?;
-            same_delta::<S>("a document encoded, and its delta", &from_bytes(&whole, Ok(bytes))?, &whole)?;
+            let decoded = DocOf::<S>::decode(&bytes, &Limits::default());
+            let decoded =
+                decoded.map_err(|error| format!("{whole:?} does not decode as a document: {error}"))?;
+            ensure_same::<S>("a document encoded and decoded", &decoded, &node.doc)?;
+            let reencoded = [decoded.encode(), decoded.encode_compact()].map(Result::ok);
+            ensure("a document decoded has other bytes", reencoded.contains(&Some(bytes.clone())))?;
+            ensure_same_delta::<S>(
+                "a document encoded, and its delta",
+                &from_bytes(&whole, Ok(bytes))?,
+                &whole,
+            )?;
         }
-        for back in [through_bytes(&whole)?, through_compact_bytes(&whole)?] {
-            same_delta::<S>("a document's delta decoded and encoded", &back, &whole)?;
-            same::<S>("a document encoded and decoded", &back.into(), &node.doc)?;
+        for decoded in [encode_decode(&whole)?, encode_decode_compact(&whole)?] {
+            ensure_same_delta::<S>("a document's delta decoded and encoded", &decoded, &whole)?;
+            ensure_same::<S>("a document encoded and decoded", &decoded.into(), &node.doc)?;
         }
     }
     Ok(())
@@ -61,55 +66,57 @@ pub(super) fn round_trip<S: Subject>(world: &mut World<'_, S>, history: &History
 /// Adds and removes entries in random orders. The value must depend only on the remaining entries.
 pub(super) fn view<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
     world.play(history, &mut ())?;
-    let full = world.full();
+    let full = world.merge_all();
     let entries = world.updates.iter().flat_map(|update| update.delta.entries().iter().cloned());
     let entries: Vec<_> =
         entries.map(|entry| Delta::new(Few::One(Some(entry)), CausalContext::default())).collect();
-    let deaths: Vec<Dot> = each(full.to_delta().dead()).collect();
-    let mut dice = Dice::new(world.setting.seed);
+    let removals: Vec<Dot> = iter_dots(full.to_delta().dead()).collect();
+    let mut rng = SeededRng::new(world.settings.seed);
     for _ in 0..4 {
         let mut entries = entries.clone();
-        let mut deaths = deaths.clone();
-        dice.shuffle(&mut entries);
-        dice.shuffle(&mut deaths);
+        let mut removals = removals.clone();
+        rng.shuffle(&mut entries);
+        rng.shuffle(&mut removals);
         let mut doc = DocOf::<S>::default();
-        while !entries.is_empty() || !deaths.is_empty() {
+        while !entries.is_empty() || !removals.is_empty() {
             // A view never receives an entry that is already dead. Most removals therefore wait until their
             // entry is live.
-            let ripe =
-                deaths.iter().position(|dot| entries.is_empty() || doc.is_live(*dot) || dice.below(30) == 0);
-            let next = match ripe {
-                Some(at) if entries.is_empty() || dice.below(2) == 0 => Some(death(deaths.swap_remove(at))),
+            let ready =
+                removals.iter().position(|dot| entries.is_empty() || doc.is_live(*dot) || rng.below(30) == 0);
+            let next = match ready {
+                Some(at) if entries.is_empty() || rng.below(2) == 0 => {
+                    Some(removal_of(removals.swap_remove(at)))
+                }
                 _ => entries.pop(),
             };
             world.merge(&mut doc, next.unwrap_or_default());
         }
-        same::<S>("entries in a random order, and in theirs", &doc, &full)?;
+        ensure_same::<S>("entries in a random order, and in theirs", &doc, &full)?;
     }
     Ok(())
 }
 
-fn death<T: Wire>(dot: Dot) -> Delta<T> {
+fn removal_of<T: Wire>(dot: Dot) -> Delta<T> {
     Delta::new(Few::default(), [dot].into_iter().collect())
 }
 
 /// Checks that fingerprints, encodings and `==` agree on which states are equal. Stores all three for each state so
 /// far.
-pub(super) struct Prints<S: Subject>(Vec<(u128, Vec<u8>, DocOf<S>)>);
+pub(super) struct FingerprintCheck<S: Subject>(Vec<(u128, Vec<u8>, DocOf<S>)>);
 
-impl<S: Subject> Default for Prints<S> {
+impl<S: Subject> Default for FingerprintCheck<S> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<S: Subject> Watch<S> for Prints<S> {
-    fn stepped(&mut self, world: &World<'_, S>, at: usize) -> Check {
+impl<S: Subject> Observer<S> for FingerprintCheck<S> {
+    fn on_step(&mut self, world: &World<'_, S>, at: usize) -> Check {
         let doc = &world.nodes[at].doc;
-        let print = doc.fingerprint();
+        let fingerprint = doc.fingerprint();
         let bytes = doc.encode().map_err(|error| format!("{error}"))?;
-        for (other_print, other_bytes, other) in &self.0 {
-            let equal = [print == *other_print, bytes == *other_bytes, doc == other];
+        for (other_fingerprint, other_bytes, other) in &self.0 {
+            let equal = [fingerprint == *other_fingerprint, bytes == *other_bytes, doc == other];
             let agree = equal == [true; 3] || equal == [false; 3];
             if !agree {
                 return Err(format!(
@@ -119,7 +126,7 @@ impl<S: Subject> Watch<S> for Prints<S> {
                 ));
             }
         }
-        self.0.push((print, bytes, copy(doc)));
+        self.0.push((fingerprint, bytes, copy(doc)));
         Ok(())
     }
 }

@@ -67,11 +67,11 @@ impl Coverage {
         self.cases.get(&case).copied().unwrap_or(0)
     }
 
-    pub(super) fn reach(&mut self, case: Case) {
-        self.reach_times(case, 1);
+    pub(super) fn record(&mut self, case: Case) {
+        self.record_many(case, 1);
     }
 
-    pub(super) fn reach_times(&mut self, case: Case, times: usize) {
+    pub(super) fn record_many(&mut self, case: Case, times: usize) {
         *self.cases.entry(case).or_default() += times as u64;
     }
 

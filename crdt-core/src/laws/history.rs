@@ -12,27 +12,27 @@ use crate::dot::Dot;
 /// The actions of replicas that write and receive updates.
 #[derive(Clone, Debug)]
 pub(super) struct History {
-    pub(super) setting: Setting,
+    pub(super) settings: Settings,
     pub(super) steps: Vec<Step>,
 }
 
 /// An edit with its type erased. The code that generates, runs and shrinks histories is therefore compiled
 /// once, not for each type.
 #[derive(Clone)]
-pub(super) struct Blind(Rc<dyn Any>);
+pub(super) struct ErasedEdit(Rc<dyn Any>);
 
-impl Blind {
+impl ErasedEdit {
     pub(super) fn new<E: 'static>(edit: E) -> Self {
         Self(Rc::new(edit))
     }
 
     /// Returns the edit, if it has this type. A history has edits of one subject only.
-    pub(super) fn see<E: 'static>(&self) -> Option<&E> {
+    pub(super) fn downcast_ref<E: 'static>(&self) -> Option<&E> {
         self.0.downcast_ref()
     }
 }
 
-impl fmt::Debug for Blind {
+impl fmt::Debug for ErasedEdit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("edit")
     }
@@ -40,7 +40,7 @@ impl fmt::Debug for Blind {
 
 /// The settings of a whole history.
 #[derive(Clone, Debug)]
-pub(super) struct Setting {
+pub(super) struct Settings {
     /// The ids of the replicas, shuffled so that id order is independent of write and delivery order. Replicas with
     /// equal ids are copies that share one writer.
     pub(super) ids: Vec<u8>,
@@ -48,16 +48,16 @@ pub(super) struct Setting {
     pub(super) clocks: Vec<Option<u64>>,
     /// The number of dots that each replica skips at the start. It tests the edge cases at a block boundary and near
     /// the maximum sequence number.
-    pub(super) skip: u64,
+    pub(super) skipped_dots: u64,
     /// Whether updates are delivered in causal order.
     pub(super) causal: bool,
     /// Whether received timestamps advance a writer's clock, as they do in the engine.
-    pub(super) observing: bool,
+    pub(super) observes_stamps: bool,
     /// The seed for random choices of the laws.
     pub(super) seed: u64,
 }
 
-impl Setting {
+impl Settings {
     /// Returns the index of the replica whose writer edits replica `at`: the first one with the same id.
     pub(super) fn writer(&self, at: usize) -> usize {
         self.ids[..at].iter().position(|id| *id == self.ids[at]).unwrap_or(at)
@@ -69,7 +69,7 @@ impl Setting {
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     /// One transaction.
-    Edit { at: usize, edits: Vec<Blind> },
+    Edit { at: usize, edits: Vec<ErasedEdit> },
     /// One replica sends data to another.
     Send { from: usize, hop: usize, route: Route },
 }
@@ -80,7 +80,7 @@ pub(super) enum Route {
     /// An update that the sender has. The receiver may have it already.
     Update { pick: usize },
     /// Several updates as one delta. The bits of `mask` select them.
-    Group { keep: u64 },
+    Group { mask: u64 },
     /// The whole state, by `merge_from`.
     State,
     /// The missing data, by `difference`.
@@ -90,7 +90,7 @@ pub(super) enum Route {
     /// The whole state as bytes.
     Bytes,
     /// A state transfer. The sender applies the `interleaved` transactions between chunks.
-    Walk { chunk: usize, meanwhile: Vec<Vec<Blind>> },
+    Walk { chunk: usize, interleaved: Vec<Vec<ErasedEdit>> },
 }
 
 /// The maximum number of steps. The updates of a history must fit into an [`UpdateSet`](super::world::UpdateSet), and
@@ -99,18 +99,21 @@ pub(super) const MAX_STEPS: usize = 20;
 /// The maximum number of edits in one transaction.
 pub(super) const MAX_EDITS: usize = 3;
 /// The maximum number of transactions during a state transfer.
-const MAX_MEANWHILE: usize = 2;
+const MAX_INTERLEAVED: usize = 2;
 
-pub(super) fn histories(edits: BoxedStrategy<Blind>) -> BoxedStrategy<History> {
+pub(super) fn histories(edits: BoxedStrategy<ErasedEdit>) -> BoxedStrategy<History> {
     // Long histories still shrink well, because a step can be removed without the others.
     let steps = prop::collection::vec(prop::option::weighted(0.8, step(edits)), MAX_STEPS);
     let histories = (settings(), steps);
     histories
-        .prop_map(|(setting, steps)| History { setting, steps: steps.into_iter().flatten().collect() })
+        .prop_map(|(setting, steps)| History {
+            settings: setting,
+            steps: steps.into_iter().flatten().collect(),
+        })
         .boxed()
 }
 
-fn settings() -> impl Strategy<Value = Setting> {
+fn settings() -> impl Strategy<Value = Settings> {
     let ids = (2usize..=4).prop_flat_map(|count| {
         Just(Vec::from([1u8, 2, 3, 4])).prop_shuffle().prop_map(move |ids| ids[..count].to_vec())
     });
@@ -118,45 +121,45 @@ fn settings() -> impl Strategy<Value = Setting> {
     let skip = prop_oneof![3 => Just(0), 2 => 250..256u64, 1 => Just(Dot::MAX_SEQ - 1_000)];
     let rest = (skip, prop::bool::weighted(0.2), any::<bool>(), any::<u64>());
     let settings = (ids, prop::collection::vec(clock, 4), rest);
-    settings.prop_map(|(ids, clocks, (skip, causal, observing, seed))| Setting {
+    settings.prop_map(|(ids, clocks, (skip, causal, observing, seed))| Settings {
         ids,
         clocks,
-        skip,
+        skipped_dots: skip,
         causal,
-        observing,
+        observes_stamps: observing,
         seed,
     })
 }
 
-fn step(edits: BoxedStrategy<Blind>) -> impl Strategy<Value = Step> {
-    let several = prop_oneof![
+fn step(edits: BoxedStrategy<ErasedEdit>) -> impl Strategy<Value = Step> {
+    let transaction = prop_oneof![
         4 => prop::collection::vec(edits.clone(), 1),
         1 => prop::collection::vec(edits.clone(), 2..=MAX_EDITS),
     ];
-    let edit = (0usize..4, several).prop_map(|(at, edits)| Step::Edit { at, edits });
+    let edit = (0usize..4, transaction).prop_map(|(at, edits)| Step::Edit { at, edits });
     let send = (0usize..4, 0usize..3, route(edits));
     let send = send.prop_map(|(from, hop, route)| Step::Send { from, hop, route });
     prop_oneof![1 => edit, 1 => send]
 }
 
-fn route(edits: BoxedStrategy<Blind>) -> impl Strategy<Value = Route> {
-    let meanwhile = prop::collection::vec(prop::collection::vec(edits, 1), 0..=MAX_MEANWHILE);
+fn route(edits: BoxedStrategy<ErasedEdit>) -> impl Strategy<Value = Route> {
+    let interleaved = prop::collection::vec(prop::collection::vec(edits, 1), 0..=MAX_INTERLEAVED);
     prop_oneof![
         12 => (0usize..32).prop_map(|pick| Route::Update { pick }),
-        3 => any::<u64>().prop_map(|keep| Route::Group { keep }),
+        3 => any::<u64>().prop_map(|mask| Route::Group { mask }),
         1 => Just(Route::State),
         1 => Just(Route::Difference),
         1 => Just(Route::Since),
         1 => Just(Route::Bytes),
-        2 => (1usize..3, meanwhile).prop_map(|(chunk, meanwhile)| Route::Walk { chunk, meanwhile }),
+        2 => (1usize..3, interleaved).prop_map(|(chunk, interleaved)| Route::Walk { chunk, interleaved }),
     ]
 }
 
 /// A seeded random number generator, for choices that need not shrink. (Steele, Lea, Flood 2014: `SplitMix`.)
 #[derive(Clone, Debug)]
-pub(super) struct Dice(u64);
+pub(super) struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     pub(super) fn new(seed: u64) -> Self {
         Self(seed)
     }

@@ -167,16 +167,16 @@ impl Law {
             Self::Bottom => algebra::bottom(world, history),
             Self::Inflationary => algebra::inflationary(world, history),
             Self::SetAlgebra => algebra::set_algebra(world, history),
-            Self::DeadStaysDead => world.play(history, &mut algebra::Dead::default()),
-            Self::EditIsItsDelta => world.play(history, &mut transport::Edits(merges)),
+            Self::DeadStaysDead => world.play(history, &mut algebra::DeadDotCheck::default()),
+            Self::EditIsItsDelta => world.play(history, &mut transport::EditCheck(merges)),
             Self::AnyOrder => transport::any_order(world, history),
-            Self::LossIsRepaired => transport::lost(world, history),
+            Self::LossIsRepaired => transport::loss_is_repaired(world, history),
             Self::Difference => transport::difference(world, history),
-            Self::EveryPath => world.play(history, &mut transport::Paths(merges)),
-            Self::Walk => world.play(history, &mut transport::Walks),
+            Self::EveryPath => world.play(history, &mut transport::DeliveryCheck(merges)),
+            Self::Walk => world.play(history, &mut transport::TransferCheck),
             Self::RoundTrip => bytes::round_trip(world, history),
             Self::View => bytes::view(world, history),
-            Self::Fingerprint => world.play(history, &mut bytes::Prints::default()),
+            Self::Fingerprint => world.play(history, &mut bytes::FingerprintCheck::default()),
         }
     }
 }
@@ -300,8 +300,8 @@ impl Default for Histories {
 }
 
 fn check_merges<S: Subject>(law: Law, merges: Merges<S::Crdt>, count: Histories) -> Result<Coverage, Broken> {
-    report::run::<S>(&law.to_string(), count, S::edits(), |history, story, coverage| {
-        let mut world = World::<S>::new(&history.setting, merges, story);
+    report::run::<S>(&law.to_string(), count, S::edits(), |history, trace, coverage| {
+        let mut world = World::<S>::new(&history.settings, merges, trace);
         let check = law.check(&mut world, history, merges);
         coverage.add(&world.coverage);
         check

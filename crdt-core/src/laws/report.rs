@@ -13,7 +13,7 @@ use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunne
 
 use super::Histories;
 use super::coverage::Coverage;
-use super::history::{Blind, History, histories};
+use super::history::{ErasedEdit, History, histories};
 use super::subject::Subject;
 use super::world::Check;
 
@@ -28,11 +28,11 @@ pub struct Broken {
 }
 
 /// The steps of the replicas, one per line.
-pub(super) type Story = RefCell<Vec<String>>;
+pub(super) type Trace = RefCell<Vec<String>>;
 
 impl Broken {
     pub(super) fn new<S: Subject>(law: &str, reason: String) -> Self {
-        let subject = short(type_name::<S>());
+        let subject = short_type_name(type_name::<S>());
         Self { subject, law: law.to_string(), story: Vec::new(), reason }
     }
 
@@ -69,7 +69,7 @@ impl fmt::Debug for Broken {
 impl core::error::Error for Broken {}
 
 /// Returns a type's name without the paths.
-fn short(name: &str) -> String {
+fn short_type_name(name: &str) -> String {
     let mut short = String::new();
     for part in name.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_') {
         if !part.ends_with(':') {
@@ -84,32 +84,32 @@ pub(super) fn run<S: Subject>(
     law: &str,
     count: Histories,
     edits: BoxedStrategy<S::Edit>,
-    check: impl Fn(&History, &Story, &mut Coverage) -> Check,
+    check: impl Fn(&History, &Trace, &mut Coverage) -> Check,
 ) -> Result<Coverage, Broken> {
-    run_blind(law, count, edits.prop_map(Blind::new).boxed(), &check)
+    run_erased(law, count, edits.prop_map(ErasedEdit::new).boxed(), &check)
         .map_err(|(story, reason)| Broken { story, ..Broken::new::<S>(law, reason) })
 }
 
 /// The non-generic part of `run`. An error has the trace and the reason of the failure.
-fn run_blind(
+fn run_erased(
     law: &str,
     count: Histories,
-    edits: BoxedStrategy<Blind>,
-    check: &dyn Fn(&History, &Story, &mut Coverage) -> Check,
+    edits: BoxedStrategy<ErasedEdit>,
+    check: &dyn Fn(&History, &Trace, &mut Coverage) -> Check,
 ) -> Result<Coverage, (Vec<String>, String)> {
-    let story = Story::default();
+    let trace = Trace::default();
     let coverage = RefCell::new(Coverage::default());
     let outcome = TestRunner::new(config(law, count)).run(&histories(edits), |history| {
-        check(&history, &story, &mut coverage.borrow_mut()).map_err(TestCaseError::fail)
+        check(&history, &trace, &mut coverage.borrow_mut()).map_err(TestCaseError::fail)
     });
     match outcome {
         Ok(()) => Ok(coverage.into_inner()),
         Err(TestError::Abort(reason)) => Err((Vec::new(), reason.to_string())),
         Err(TestError::Fail(reason, history)) => {
             // Run the smallest history again for its trace. Shrinking may have tried others after it.
-            let again = catch_unwind(AssertUnwindSafe(|| check(&history, &story, &mut Coverage::default())));
-            let again = again.ok().and_then(Result::err);
-            Err((story.take(), again.unwrap_or_else(|| format!("panic: {reason}"))))
+            let rerun = catch_unwind(AssertUnwindSafe(|| check(&history, &trace, &mut Coverage::default())));
+            let error = rerun.ok().and_then(Result::err);
+            Err((trace.take(), error.unwrap_or_else(|| format!("panic: {reason}"))))
         }
     }
 }
@@ -118,9 +118,9 @@ fn run_blind(
 /// gets different histories.
 fn config(law: &str, count: Histories) -> Config {
     let defaults = Config::default();
-    let from_name = law.bytes().fold(0u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
+    let name_hash = law.bytes().fold(0u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
     let rng_seed = match defaults.rng_seed {
-        RngSeed::Random => RngSeed::Fixed(from_name),
+        RngSeed::Random => RngSeed::Fixed(name_hash),
         chosen @ RngSeed::Fixed(_) => chosen,
     };
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() { defaults.cases } else { count.0 };

@@ -10,9 +10,9 @@ use crate::view::Crdt;
 
 impl<S: Subject> World<'_, S> {
     /// Counts the hard cases of one edit.
-    pub(super) fn survey_edit(&mut self, before: &Doc<S::Crdt>, delta: &Delta<S::Crdt>) {
+    pub(super) fn count_edit_cases(&mut self, before: &Doc<S::Crdt>, delta: &Delta<S::Crdt>) {
         if delta.entries().is_empty() && !delta.is_empty() {
-            self.coverage.reach(Case::RemovalOnly);
+            self.coverage.record(Case::RemovalOnly);
         }
         self.paths.merge(Delta::new(delta.entries.clone(), CausalContext::default()));
         let context = before.context();
@@ -20,50 +20,50 @@ impl<S: Subject> World<'_, S> {
             let path = self.paths.siblings(*dot);
             let mut seen = path.into_iter().filter(|dot| context.contains(*dot)).peekable();
             if seen.peek().is_some() && !seen.any(|dot| before.is_live(dot)) {
-                self.coverage.reach(Case::WrittenAgain);
+                self.coverage.record(Case::WrittenAgain);
             }
         }
     }
 
     /// Counts the hard cases in the current states of the replicas. Only those in `changed` are read again.
-    pub(super) fn survey_states(&mut self, changed: &[usize]) {
+    pub(super) fn count_state_cases(&mut self, changed: &[usize]) {
         for at in changed {
             let node = &mut self.nodes[*at];
-            node.has_gap = has_gap(&node.doc.context(), self.setting.skip + 1);
-            node.siblings = siblings(&node.doc);
+            node.has_gap = has_gap(&node.doc.context(), self.settings.skipped_dots + 1);
+            node.siblings = count_siblings(&node.doc);
         }
         for node in &self.nodes {
-            self.coverage.reach_times(Case::Gap, usize::from(node.has_gap));
-            self.coverage.reach_times(Case::Siblings, node.siblings);
+            self.coverage.record_many(Case::Gap, usize::from(node.has_gap));
+            self.coverage.record_many(Case::Siblings, node.siblings);
         }
     }
 
     /// Counts the hard cases of concurrent updates.
-    pub(super) fn survey_updates(&mut self) {
+    pub(super) fn count_update_cases(&mut self) {
         self.coverage.histories += 1;
         self.coverage.updates += self.updates.len() as u64;
         for (number, one) in self.updates.iter().enumerate() {
             for (earlier, other) in self.updates[..number].iter().enumerate() {
                 // An earlier update that is not a causal dependency is concurrent.
-                if !one.causes.has(earlier) {
-                    let both = !one.delta.dead().intersection(other.delta.dead()).is_empty();
-                    self.coverage.reach_times(Case::ConcurrentRemovals, usize::from(both));
-                    let beside = self.beside(one, other) + self.beside(other, one);
-                    self.coverage.reach_times(Case::WriteBesideRemoval, beside);
-                    self.coverage.reach_times(Case::Tie, self.ties(one, other));
+                if !one.causes.contains(earlier) {
+                    let both_remove = !one.delta.dead().intersection(other.delta.dead()).is_empty();
+                    self.coverage.record_many(Case::ConcurrentRemovals, usize::from(both_remove));
+                    let races = self.write_remove_races(one, other) + self.write_remove_races(other, one);
+                    self.coverage.record_many(Case::WriteBesideRemoval, races);
+                    self.coverage.record_many(Case::Tie, self.count_ties(one, other));
                 }
             }
         }
     }
 
     /// Counts the writes of one update to paths where the other one removes entries.
-    fn beside(&self, one: &Update<S>, other: &Update<S>) -> usize {
+    fn write_remove_races(&self, one: &Update<S>, other: &Update<S>) -> usize {
         let written = one.delta.entries().iter().map(|(dot, _)| self.paths.siblings(*dot));
-        written.filter(|path| path.iter().any(|dot| other.kills(*dot))).count()
+        written.filter(|path| path.iter().any(|dot| other.removes(*dot))).count()
     }
 
     /// Counts the pairs of writes to one path with the same timestamp.
-    fn ties(&self, one: &Update<S>, other: &Update<S>) -> usize {
+    fn count_ties(&self, one: &Update<S>, other: &Update<S>) -> usize {
         let stamped = |update: &Update<S>| {
             let entries = Vec::from(update.delta.entries()).into_iter();
             entries.filter_map(|(dot, entry)| Some((dot, S::Crdt::stamp(&entry)?)))
@@ -75,7 +75,7 @@ impl<S: Subject> World<'_, S> {
 }
 
 impl<S: Subject> Update<S> {
-    pub(super) fn kills(&self, dot: Dot) -> bool {
+    pub(super) fn removes(&self, dot: Dot) -> bool {
         self.delta.dead().contains(dot)
     }
 }
@@ -86,7 +86,7 @@ fn has_gap(context: &CausalContext, first: u64) -> bool {
 }
 
 /// Counts the live dots with a sibling of another replica.
-fn siblings<T: Crdt>(doc: &Doc<T>) -> usize {
+fn count_siblings<T: Crdt>(doc: &Doc<T>) -> usize {
     let state = doc.to_delta();
     let dots = state.entries().iter().map(|(dot, _)| *dot);
     dots.filter(|dot| doc.siblings(*dot).iter().any(|other| other.replica != dot.replica)).count()

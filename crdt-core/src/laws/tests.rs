@@ -14,7 +14,7 @@ use crate::view::Crdt;
 /// Bugs in a merge. Each one occurred in a published library.
 #[derive(Clone, Copy, PartialEq, Debug)]
 #[repr(u8)]
-enum Fault {
+enum Mutation {
     None,
     /// Entries stay although the other side has removed them.
     RemovalIsIgnored,
@@ -30,9 +30,9 @@ enum Fault {
     EarlyRemovalIsForgotten,
 }
 
-use Fault::*;
+use Mutation::*;
 
-const FAULTS: [Fault; 6] = [
+const MUTATIONS: [Mutation; 6] = [
     RemovalIsIgnored,
     OldEntryComesBack,
     GapIsClosed,
@@ -42,37 +42,37 @@ const FAULTS: [Fault; 6] = [
 ];
 
 /// The reference merge on plain maps, with the given mutation.
-fn reference<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> bool {
-    let is = |fault: Fault| fault as u8 == FAULT;
-    let (here, seen_here) = (doc.to_delta(), doc.context());
-    let seen_there = delta.context();
-    if is(DominatingContextSkips) && seen_here.is_superset(&seen_there) {
+fn reference_merge<T: Crdt, const MUTATION: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> bool {
+    let is_active = |mutation: Mutation| mutation as u8 == MUTATION;
+    let (local, local_seen) = (doc.to_delta(), doc.context());
+    let remote_seen = delta.context();
+    if is_active(DominatingContextSkips) && local_seen.is_superset(&remote_seen) {
         return false;
     }
     let saw = |context: &CausalContext, dot: Dot| {
-        let up_to = is(VectorInPlaceOfIntervals) && dot.seq <= context.max(dot.replica);
-        up_to || context.contains(dot)
+        let is_below_max = is_active(VectorInPlaceOfIntervals) && dot.seq <= context.max(dot.replica);
+        is_below_max || context.contains(dot)
     };
-    let left: BTreeMap<Dot, T::Entry> = here.entries().iter().cloned().collect();
+    let left: BTreeMap<Dot, T::Entry> = local.entries().iter().cloned().collect();
     let right: BTreeMap<Dot, T::Entry> = delta.entries().iter().cloned().collect();
     let mut live = BTreeMap::new();
     for (dot, entry) in &left {
-        if right.contains_key(dot) || !saw(&seen_there, *dot) || is(RemovalIsIgnored) {
+        if right.contains_key(dot) || !saw(&remote_seen, *dot) || is_active(RemovalIsIgnored) {
             live.insert(*dot, entry.clone());
         }
     }
     for (dot, entry) in right {
-        if !saw(&seen_here, dot) || is(OldEntryComesBack) {
+        if !saw(&local_seen, dot) || is_active(OldEntryComesBack) {
             live.insert(dot, entry);
         }
     }
-    let mut context = seen_here;
-    context.union_with(&seen_there);
-    if is(EarlyRemovalIsForgotten) {
+    let mut context = local_seen;
+    context.union_with(&remote_seen);
+    if is_active(EarlyRemovalIsForgotten) {
         let early = delta.dead.difference(&doc.context());
         context = context.difference(&early);
     }
-    if is(GapIsClosed) {
+    if is_active(GapIsClosed) {
         let closed = |(id, seen): (ReplicaId, &Intervals)| {
             seen.iter().next().map(|(first, _)| (id, first, seen.max()))
         };
@@ -88,17 +88,17 @@ fn reference<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> boo
     changed
 }
 
-fn reference_from<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, other: &Doc<T>) -> bool {
-    reference::<T, FAULT>(doc, other.to_delta())
+fn reference_merge_from<T: Crdt, const MUTATION: u8>(doc: &mut Doc<T>, other: &Doc<T>) -> bool {
+    reference_merge::<T, MUTATION>(doc, other.to_delta())
 }
 
-fn merges<T: Crdt>(fault: Fault) -> Merges<T> {
+fn merges<T: Crdt>(mutation: Mutation) -> Merges<T> {
     macro_rules! with {
         ($($fault:ident),+) => {
-            match fault {
+            match mutation {
                 $($fault => Merges {
-                    merge: reference::<T, { $fault as u8 }>,
-                    merge_from: reference_from::<T, { $fault as u8 }>,
+                    merge: reference_merge::<T, { $fault as u8 }>,
+                    merge_from: reference_merge_from::<T, { $fault as u8 }>,
                 },)+
             }
         };
@@ -115,18 +115,18 @@ fn merges<T: Crdt>(fault: Fault) -> Merges<T> {
 }
 
 /// Returns the checks that fail, each with the length of its trace.
-fn caught(fault: Fault) -> impl Iterator<Item = (String, usize)> {
+fn failing_checks(mutation: Mutation) -> impl Iterator<Item = (String, usize)> {
     type Set = OrSet<u8>;
     // The laws that catch most mutations come first, because a law that holds runs all its histories.
     let mut laws = Law::ALL;
     laws.sort_by_key(|law| !matches!(law, Law::SetAlgebra | Law::AnyOrder | Law::DeadStaysDead));
     let laws = laws
         .into_iter()
-        .map(move |law| (law.to_string(), check_merges::<Set>(law, merges(fault), Histories::default())));
+        .map(move |law| (law.to_string(), check_merges::<Set>(law, merges(mutation), Histories::default())));
     let values = move || {
         (
             "values are as specified".to_owned(),
-            check_values_of::<Set>(merges(fault), Histories::default()).map(drop),
+            check_values_of::<Set>(merges(mutation), Histories::default()).map(drop),
         )
     };
     let checks = laws.map(|(law, checked)| (law, checked.map(drop))).chain(core::iter::once_with(values));
@@ -135,19 +135,19 @@ fn caught(fault: Fault) -> impl Iterator<Item = (String, usize)> {
 
 #[test]
 fn a_plain_merge_of_sets_of_dots_obeys_every_law() {
-    assert_eq!(caught(None).collect::<Vec<_>>(), []);
+    assert_eq!(failing_checks(None).collect::<Vec<_>>(), []);
 }
 
 /// Two laws must catch each mutation, and one trace must be short. More checks would take too long to shrink.
 #[test]
 fn every_merge_that_is_wrong_on_purpose_is_caught() {
-    for fault in FAULTS {
+    for mutation in MUTATIONS {
         let mut found = Vec::new();
-        let enough = caught(fault).any(|(law, lines)| {
+        let enough = failing_checks(mutation).any(|(law, lines)| {
             found.push((law, lines));
             found.len() >= 2 && found.iter().any(|(_, lines)| *lines <= 8)
         });
-        assert!(enough, "{fault:?} was caught by {found:?} only");
+        assert!(enough, "{mutation:?} was caught by {found:?} only");
     }
 }
 

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 
 use super::coverage::{Case, Coverage};
-use super::history::{Blind, Dice, History, Route, Setting, Step};
-use super::report::Story;
+use super::history::{ErasedEdit, History, Route, SeededRng, Settings, Step};
+use super::report::Trace;
 use super::subject::Subject;
 use crate::clock::{Clock, Hlc};
 use crate::doc::{Delta, Doc, Past, Walk};
@@ -42,18 +42,18 @@ impl<T: Crdt> Copy for Merges<T> {}
 
 /// A bitset of update indices.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) struct Known(u64);
+pub(super) struct UpdateSet(u64);
 
-impl Known {
-    pub(super) fn has(self, update: usize) -> bool {
+impl UpdateSet {
+    pub(super) fn contains(self, update: usize) -> bool {
         self.0 >> update & 1 == 1
     }
 
-    fn add(&mut self, update: usize) {
+    fn insert(&mut self, update: usize) {
         self.0 |= 1 << update;
     }
 
-    fn without(self, other: Self) -> Self {
+    fn difference(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
@@ -63,7 +63,7 @@ impl Known {
 
     /// Returns the updates in ascending order, which is also a causal order.
     pub(super) fn iter(self) -> impl Iterator<Item = usize> {
-        (0..64).filter(move |update| self.has(*update))
+        (0..64).filter(move |update| self.contains(*update))
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Node<T: Crdt> {
     pub(super) name: char,
     pub(super) doc: Doc<T>,
     /// The updates that this replica has applied.
-    pub(super) known: Known,
+    pub(super) known: UpdateSet,
     /// Whether the causal context had a gap when coverage was last counted.
     pub(super) has_gap: bool,
     /// The number of live dots that had a sibling from another replica at that time.
@@ -81,45 +81,45 @@ pub(super) struct Node<T: Crdt> {
 
 /// One transaction and its delta.
 pub(super) struct Update<S: Subject> {
-    pub(super) by: usize,
+    pub(super) writer: usize,
     pub(super) edits: Vec<S::Edit>,
     pub(super) delta: DeltaOf<S>,
     /// The causal dependencies: the updates that the writer had seen.
-    pub(super) causes: Known,
+    pub(super) causes: UpdateSet,
 }
 
 /// Receives the events of a history, so that a law can check them.
-pub(super) trait Watch<S: Subject> {
+pub(super) trait Observer<S: Subject> {
     /// Called after an edit, with the state before it, its update, and the state after it.
-    fn edited(&mut self, _: &DocOf<S>, _: &Update<S>, _: &DocOf<S>) -> Check {
+    fn on_edit(&mut self, _: &DocOf<S>, _: &Update<S>, _: &DocOf<S>) -> Check {
         Ok(())
     }
 
     /// Called after a replica has merged one more chunk of a state transfer.
-    fn walked(&mut self, _: &Prefix<'_, S>) -> Check {
+    fn on_chunk(&mut self, _: &TransferState<'_, S>) -> Check {
         Ok(())
     }
 
     /// Called after a change at a replica, when no state transfer is in progress.
-    fn stepped(&mut self, _: &World<'_, S>, _at: usize) -> Check {
+    fn on_step(&mut self, _: &World<'_, S>, _at: usize) -> Check {
         Ok(())
     }
 }
 
-impl<S: Subject> Watch<S> for () {}
+impl<S: Subject> Observer<S> for () {}
 
 /// The receiver's states during a state transfer.
-pub(super) struct Prefix<'a, S: Subject> {
+pub(super) struct TransferState<'a, S: Subject> {
     pub(super) before: &'a DocOf<S>,
     /// The receiver's state before the transfer, merged with the donor's state at its start.
-    pub(super) whole: &'a DocOf<S>,
-    pub(super) now: &'a DocOf<S>,
+    pub(super) expected: &'a DocOf<S>,
+    pub(super) current: &'a DocOf<S>,
     pub(super) complete: bool,
 }
 
 /// The replicas and updates of one history.
 pub(super) struct World<'a, S: Subject> {
-    pub(super) setting: Setting,
+    pub(super) settings: Settings,
     pub(super) nodes: Vec<Node<S::Crdt>>,
     writers: Vec<Replica>,
     pub(super) updates: Vec<Update<S>>,
@@ -127,12 +127,12 @@ pub(super) struct World<'a, S: Subject> {
     merges: Merges<S::Crdt>,
     /// Every entry ever made, without removals. It is used to find dots with the same path.
     pub(super) paths: DocOf<S>,
-    story: &'a Story,
+    trace: &'a Trace,
 }
 
-struct Fixed(u64);
+struct FixedClock(u64);
 
-impl Clock for Fixed {
+impl Clock for FixedClock {
     fn now_millis(&mut self) -> u64 {
         self.0
     }
@@ -144,64 +144,65 @@ pub(super) fn copy<T: Crdt>(doc: &Doc<T>) -> Doc<T> {
 }
 
 impl<'a, S: Subject> World<'a, S> {
-    pub(super) fn new(setting: &Setting, merges: Merges<S::Crdt>, story: &'a Story) -> Self {
+    pub(super) fn new(settings: &Settings, merges: Merges<S::Crdt>, trace: &'a Trace) -> Self {
         let mut nodes = Vec::new();
         let mut writers = Vec::new();
-        for (at, id) in (0u8..).zip(&setting.ids) {
+        for (at, id) in (0u8..).zip(&settings.ids) {
             let id = ReplicaId::from_u128(u128::from(*id));
-            let clock = setting.clocks[usize::from(at)];
-            let mut replica = clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, Fixed(ms)));
-            replica.advance(setting.skip + 1, Hlc::default());
+            let clock = settings.clocks[usize::from(at)];
+            let mut replica =
+                clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, FixedClock(ms)));
+            replica.advance(settings.skipped_dots + 1, Hlc::default());
             let name = char::from(b'a' + at);
             let doc = Doc::default();
-            nodes.push(Node { name, doc, known: Known::default(), has_gap: false, siblings: 0 });
+            nodes.push(Node { name, doc, known: UpdateSet::default(), has_gap: false, siblings: 0 });
             writers.push(replica);
         }
         let names = nodes
             .iter()
             .zip(&writers)
             .map(|(node, writer)| format!("{} writes as {:?}", node.name, writer.id()));
-        story.replace(names.collect());
+        trace.replace(names.collect());
         Self {
-            setting: setting.clone(),
+            settings: settings.clone(),
             nodes,
             writers,
             updates: Vec::new(),
             coverage: Coverage::default(),
             merges,
             paths: Doc::default(),
-            story,
+            trace,
         }
     }
 
-    pub(super) fn play(&mut self, history: &History, watch: &mut dyn Watch<S>) -> Check {
+    pub(super) fn play(&mut self, history: &History, observer: &mut dyn Observer<S>) -> Check {
         let count = self.nodes.len();
         for step in &history.steps {
             match step {
                 Step::Edit { at, edits } => {
-                    self.edit(at % count, edits, None, watch)?;
-                    watch.stepped(self, at % count)?;
-                    self.survey_states(&[at % count]);
+                    self.edit(at % count, edits, None, observer)?;
+                    observer.on_step(self, at % count)?;
+                    self.count_state_cases(&[at % count]);
                 }
                 Step::Send { from, hop, route } => {
                     let from = from % count;
                     // The offset is in `1..count`, so a replica never sends to itself.
                     let to = (from + 1 + hop % (count - 1)) % count;
-                    self.send(from, to, route, watch)?;
-                    watch.stepped(self, to)?;
+                    self.send(from, to, route, observer)?;
+                    observer.on_step(self, to)?;
                     // A donor can write during a state transfer.
                     let changed = if matches!(route, Route::Walk { .. }) { &[from, to][..] } else { &[to] };
-                    self.survey_states(changed);
+                    self.count_state_cases(changed);
                 }
             }
         }
-        self.survey_updates();
+        self.count_update_cases();
         Ok(())
     }
 
     /// Appends a line to the trace.
-    pub(super) fn tell(&self, line: String) {
-        self.story.borrow_mut().push(line);
+    pub(super) fn log(&self, line: String) {
+        self.trace.borrow_mut().push(line);
     }
 
     /// Merges a delta into a document with the merge under test.
@@ -221,7 +222,7 @@ impl<'a, S: Subject> World<'a, S> {
     }
 
     /// Merges all updates, in the order in which they were made.
-    pub(super) fn full(&self) -> DocOf<S> {
+    pub(super) fn merge_all(&self) -> DocOf<S> {
         let mut full = Doc::default();
         for update in &self.updates {
             self.merge(&mut full, update.delta.clone());
@@ -232,35 +233,35 @@ impl<'a, S: Subject> World<'a, S> {
     fn edit(
         &mut self,
         at: usize,
-        edits: &[Blind],
-        walk: Option<&mut Walk<S::Crdt>>,
-        watch: &mut dyn Watch<S>,
+        edits: &[ErasedEdit],
+        transfer: Option<&mut Walk<S::Crdt>>,
+        observer: &mut dyn Observer<S>,
     ) -> Check {
         let number = self.updates.len();
-        let edits: Vec<S::Edit> = edits.iter().filter_map(Blind::see).cloned().collect();
+        let edits: Vec<S::Edit> = edits.iter().filter_map(ErasedEdit::downcast_ref).cloned().collect();
         let list: Vec<_> = edits.iter().map(|edit| format!("{edit:?}")).collect();
-        self.tell(format!("{}: {} (update {number})", self.nodes[at].name, list.join(", ")));
+        self.log(format!("{}: {} (update {number})", self.nodes[at].name, list.join(", ")));
 
         let node = &mut self.nodes[at];
         let before = copy(&node.doc);
-        let Ok(((), delta)) = node.doc.stage(&mut self.writers[self.setting.writer(at)], |editor| {
+        let Ok(((), delta)) = node.doc.stage(&mut self.writers[self.settings.writer(at)], |editor| {
             for edit in &edits {
                 S::apply(&editor, edit);
             }
             Ok::<(), Infallible>(())
         });
-        if let Some(walk) = walk {
-            walk.before_merge(&node.doc, &delta).map_err(|error| format!("{error}"))?;
+        if let Some(transfer) = transfer {
+            transfer.before_merge(&node.doc, &delta).map_err(|error| format!("{error}"))?;
         }
         (self.merges.merge)(&mut node.doc, delta.clone());
         let causes = node.known;
-        node.known.add(number);
-        self.survey_edit(&before, &delta);
-        self.updates.push(Update { by: self.setting.writer(at), edits, delta, causes });
-        watch.edited(&before, &self.updates[number], &self.nodes[at].doc)
+        node.known.insert(number);
+        self.count_edit_cases(&before, &delta);
+        self.updates.push(Update { writer: self.settings.writer(at), edits, delta, causes });
+        observer.on_edit(&before, &self.updates[number], &self.nodes[at].doc)
     }
 
-    fn send(&mut self, from: usize, to: usize, route: &Route, watch: &mut dyn Watch<S>) -> Check {
+    fn send(&mut self, from: usize, to: usize, route: &Route, observer: &mut dyn Observer<S>) -> Check {
         let arrow = format!("{} <- {}", self.nodes[to].name, self.nodes[from].name);
         let known = self.nodes[from].known;
         match route {
@@ -270,10 +271,12 @@ impl<'a, S: Subject> World<'a, S> {
                     self.send_update(&arrow, to, all[pick % all.len()]);
                 }
             }
-            Route::Group { keep } => self.send_group(&arrow, to, known, *keep),
-            Route::Walk { chunk, meanwhile } => return self.walk(from, to, *chunk, meanwhile, watch),
+            Route::Group { mask: keep } => self.send_group(&arrow, to, known, *keep),
+            Route::Walk { chunk, interleaved: meanwhile } => {
+                return self.transfer_state(from, to, *chunk, meanwhile, observer);
+            }
             Route::State => {
-                self.tell(format!("{arrow}: the whole state"));
+                self.log(format!("{arrow}: the whole state"));
                 let doc = copy(&self.nodes[from].doc);
                 self.observe(to, &doc.to_delta());
                 (self.merges.merge_from)(&mut self.nodes[to].doc, &doc);
@@ -281,8 +284,8 @@ impl<'a, S: Subject> World<'a, S> {
             }
             Route::Difference | Route::Since | Route::Bytes => {
                 let delta = self.missing(from, to, route)?;
-                self.tell(format!("{arrow}: what is missing"));
-                self.arrive(to, delta, known);
+                self.log(format!("{arrow}: what is missing"));
+                self.receive(to, delta, known);
             }
         }
         Ok(())
@@ -296,13 +299,13 @@ impl<'a, S: Subject> World<'a, S> {
         Ok(match route {
             Route::Difference => from.difference(to),
             Route::Since => from.delta_since(&to.digest()),
-            _ => super::bytes::through_bytes(&from.to_delta())?,
+            _ => super::bytes::encode_decode(&from.to_delta())?,
         })
     }
 
     fn send_update(&mut self, arrow: &str, to: usize, update: usize) {
-        if self.setting.causal {
-            let missing = self.updates[update].causes.without(self.nodes[to].known);
+        if self.settings.causal {
+            let missing = self.updates[update].causes.difference(self.nodes[to].known);
             for cause in missing.iter() {
                 self.deliver(arrow, to, cause);
             }
@@ -315,38 +318,38 @@ impl<'a, S: Subject> World<'a, S> {
         let delta = delta.clone();
         let causes = *causes;
         let known = self.nodes[to].known;
-        let again = if known.has(update) { ", again" } else { "" };
-        self.tell(format!("{arrow}: update {update}{again}"));
-        if known.has(update) {
-            self.coverage.reach(Case::Duplicated);
-        } else if !causes.without(known).is_empty() {
-            self.coverage.reach(Case::Reordered);
+        let again = if known.contains(update) { ", again" } else { "" };
+        self.log(format!("{arrow}: update {update}{again}"));
+        if known.contains(update) {
+            self.coverage.record(Case::Duplicated);
+        } else if !causes.difference(known).is_empty() {
+            self.coverage.record(Case::Reordered);
         }
-        let mut one = Known::default();
-        one.add(update);
-        self.arrive(to, delta, one);
+        let mut one = UpdateSet::default();
+        one.insert(update);
+        self.receive(to, delta, one);
     }
 
-    fn send_group(&mut self, arrow: &str, to: usize, known: Known, keep: u64) {
-        let news = known.without(self.nodes[to].known);
-        let chosen = if self.setting.causal { news } else { Known(news.0 & keep) };
+    fn send_group(&mut self, arrow: &str, to: usize, known: UpdateSet, mask: u64) {
+        let missing = known.difference(self.nodes[to].known);
+        let chosen = if self.settings.causal { missing } else { UpdateSet(missing.0 & mask) };
         let mut members: Vec<_> = chosen.iter().collect();
         if members.is_empty() {
             return;
         }
         if members.len() > 1 {
-            self.coverage.reach(Case::Grouped);
+            self.coverage.record(Case::Grouped);
         }
-        self.tell(format!("{arrow}: updates {members:?} as one"));
-        Dice::new(keep).shuffle(&mut members);
+        self.log(format!("{arrow}: updates {members:?} as one"));
+        SeededRng::new(mask).shuffle(&mut members);
         let mut group = Delta::default();
         for member in &members {
             group.merge(self.updates[*member].delta.clone());
         }
-        self.arrive(to, group, chosen);
+        self.receive(to, group, chosen);
     }
 
-    fn arrive(&mut self, to: usize, delta: DeltaOf<S>, updates: Known) {
+    fn receive(&mut self, to: usize, delta: DeltaOf<S>, updates: UpdateSet) {
         self.observe(to, &delta);
         let node = &mut self.nodes[to];
         (self.merges.merge)(&mut node.doc, delta);
@@ -354,61 +357,67 @@ impl<'a, S: Subject> World<'a, S> {
     }
 
     fn observe(&mut self, to: usize, delta: &DeltaOf<S>) {
-        if self.setting.observing {
+        if self.settings.observes_stamps {
             for stamp in delta.stamps() {
-                self.writers[self.setting.writer(to)].observe(stamp);
+                self.writers[self.settings.writer(to)].observe(stamp);
             }
         }
     }
 
-    fn walk(
+    fn transfer_state(
         &mut self,
         from: usize,
         to: usize,
-        chunk: usize,
-        meanwhile: &[Vec<Blind>],
-        watch: &mut dyn Watch<S>,
+        chunk_len: usize,
+        interleaved: &[Vec<ErasedEdit>],
+        observer: &mut dyn Observer<S>,
     ) -> Check {
         let donor = self.nodes[from].name;
         let receiver = self.nodes[to].name;
-        self.tell(format!("{receiver} <- {donor}: a walk begins"));
-        self.coverage.reach(Case::Walk);
+        self.log(format!("{receiver} <- {donor}: a walk begins"));
+        self.coverage.record(Case::Walk);
         let before = copy(&self.nodes[to].doc);
         let start = copy(&self.nodes[from].doc);
         let known = self.nodes[from].known;
-        let whole = self.joined(&before, &start);
-        let mut walk = self.nodes[from].doc.walk(&before.context(), usize::MAX);
-        let mut todo: BTreeSet<Dot> = start.to_delta().entries().iter().map(|(dot, _)| *dot).collect();
-        let past = Past::new(before.context().intersection(&start.context()), self.setting.seed);
-        let mut questions = walk.compare(self.setting.seed, 2);
-        let mut meanwhile = meanwhile.iter();
+        let expected = self.joined(&before, &start);
+        let mut transfer = self.nodes[from].doc.walk(&before.context(), usize::MAX);
+        let mut unsent: BTreeSet<Dot> = start.to_delta().entries().iter().map(|(dot, _)| *dot).collect();
+        let past = Past::new(before.context().intersection(&start.context()), self.settings.seed);
+        let mut requests = transfer.compare(self.settings.seed, 2);
+        let mut interleaved = interleaved.iter();
         loop {
-            if !questions.is_empty() {
-                self.coverage.reach(Case::Compared);
-                questions = walk.narrow(&past.answer(&self.nodes[to].doc, &questions, 2, 8), 2, 8);
+            if !requests.is_empty() {
+                self.coverage.record(Case::Compared);
+                requests = transfer.narrow(&past.answer(&self.nodes[to].doc, &requests, 2, 8), 2, 8);
             }
-            if let Some(edits) = meanwhile.next() {
-                self.edit(from, edits, Some(&mut walk), watch)?;
-                let died = self.updates.last().is_some_and(|last| todo.iter().any(|dot| last.kills(*dot)));
-                self.coverage.reach_times(Case::DeathInWalk, usize::from(died));
+            if let Some(edits) = interleaved.next() {
+                self.edit(from, edits, Some(&mut transfer), observer)?;
+                let lost_unsent =
+                    self.updates.last().is_some_and(|last| unsent.iter().any(|dot| last.removes(*dot)));
+                self.coverage.record_many(Case::DeathInWalk, usize::from(lost_unsent));
             }
-            let part = walk.next_chunk(&self.nodes[from].doc, chunk, usize::MAX, |_| 0);
+            let part = transfer.next_chunk(&self.nodes[from].doc, chunk_len, usize::MAX, |_| 0);
             let Some(part) = part else {
-                if walk.is_comparing() {
+                if transfer.is_comparing() {
                     continue;
                 }
                 break;
             };
-            self.tell(format!("{receiver} <- {donor}: {part:?} of the walk"));
+            self.log(format!("{receiver} <- {donor}: {part:?} of the walk"));
             for (dot, _) in part.entries().iter() {
-                todo.remove(dot);
+                unsent.remove(dot);
             }
-            self.arrive(to, part, Known::default());
-            let now = &self.nodes[to].doc;
-            watch.walked(&Prefix { before: &before, whole: &whole, now, complete: false })?;
+            self.receive(to, part, UpdateSet::default());
+            let current = &self.nodes[to].doc;
+            observer.on_chunk(&TransferState {
+                before: &before,
+                expected: &expected,
+                current,
+                complete: false,
+            })?;
         }
         self.nodes[to].known.0 |= known.0;
-        let now = &self.nodes[to].doc;
-        watch.walked(&Prefix { before: &before, whole: &whole, now, complete: true })
+        let current = &self.nodes[to].doc;
+        observer.on_chunk(&TransferState { before: &before, expected: &expected, current, complete: true })
     }
 }

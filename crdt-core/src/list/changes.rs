@@ -42,22 +42,27 @@ impl<V> List<V> {
     pub fn changes_since(&self, before: &Self) -> Vec<ListChange> {
         let old: Vec<Dot> = before.ids().collect();
         let new: Vec<Dot> = self.ids().collect();
-        let first = old.iter().zip(&new).take_while(|(one, two)| one == two).count();
-        let old = &old[first..];
-        let new = &new[first..];
-        let last = old.iter().rev().zip(new.iter().rev()).take_while(|(one, two)| one == two).count();
-        let old = &old[..old.len() - last];
-        let new = &new[..new.len() - last];
+        let prefix_len = old.iter().zip(&new).take_while(|(one, two)| one == two).count();
+        let old = &old[prefix_len..];
+        let new = &new[prefix_len..];
+        let suffix_len = old.iter().rev().zip(new.iter().rev()).take_while(|(one, two)| one == two).count();
+        let old = &old[..old.len() - suffix_len];
+        let new = &new[..new.len() - suffix_len];
 
         let mut changes = Vec::new();
         let mut from = 0;
         let mut at = 0;
-        for (was, is) in staying(old, new).into_iter().chain([(old.len(), new.len())]) {
-            if was > from || is > at {
-                changes.push(ListChange { at: first + at, removed: was - from, inserted: is - at });
+        for (old_index, new_index) in common_subsequence(old, new).into_iter().chain([(old.len(), new.len())])
+        {
+            if old_index > from || new_index > at {
+                changes.push(ListChange {
+                    at: prefix_len + at,
+                    removed: old_index - from,
+                    inserted: new_index - at,
+                });
             }
-            from = was + 1;
-            at = is + 1;
+            from = old_index + 1;
+            at = new_index + 1;
         }
         changes
     }
@@ -65,9 +70,12 @@ impl<V> List<V> {
 
 /// Returns the old and new indices of the longest common subsequence. Ids are unique, so it is the longest increasing
 /// subsequence of the old indices.
-fn staying(old: &[Dot], new: &[Dot]) -> Vec<(usize, usize)> {
-    let places: BTreeMap<Dot, usize> = old.iter().enumerate().map(|(at, id)| (*id, at)).collect();
-    let common: Vec<(usize, usize)> =
-        new.iter().enumerate().filter_map(|(is, id)| Some((*places.get(id)?, is))).collect();
+fn common_subsequence(old: &[Dot], new: &[Dot]) -> Vec<(usize, usize)> {
+    let old_indices: BTreeMap<Dot, usize> = old.iter().enumerate().map(|(at, id)| (*id, at)).collect();
+    let common: Vec<(usize, usize)> = new
+        .iter()
+        .enumerate()
+        .filter_map(|(new_index, id)| Some((*old_indices.get(id)?, new_index)))
+        .collect();
     sort::longest_ascending(&common)
 }

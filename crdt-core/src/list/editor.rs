@@ -11,25 +11,25 @@ use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::push_from_one;
-use crate::sequence::{Draft, EMPTY, Element, Part, Restored, Sequence, Spot};
+use crate::sequence::{Draft, EMPTY, Element, LocalPosition, Part, Restored, Sequence};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
 
 /// The first this many new positions of an edit are found by a linear scan, so that a small edit needs no map.
-const SCANNED: usize = 8;
+const LINEAR_SCAN_LIMIT: usize = 8;
 
 /// The changes of a [`List`] in the current edit.
 pub struct ListScratch<V: Crdt> {
-    places: RefCell<Places>,
+    pending: RefCell<PendingOrder>,
     /// The changes inside the items, by their ids.
     values: Frozen<Dot, V::Scratch>,
 }
 
 /// The insertions, moves and removals of the current edit.
 #[derive(Default)]
-struct Places {
+struct PendingOrder {
     draft: Draft,
     /// The new positions, in the order of their creation.
-    new: Vec<New>,
+    new: Vec<NewPosition>,
     /// The index in `new` of each item's latest position, unless that is below [`LINEAR_SCAN_LIMIT`].
     last: BTreeMap<Dot, usize>,
     /// The timestamp of all named items that the edit adds. They share it, so that one of two equal concurrent edits
@@ -37,31 +37,31 @@ struct Places {
     #[cfg(feature = "derive")]
     stamp: Option<Stamp>,
     /// The replica that makes the edit.
-    me: Option<ReplicaId>,
+    writer: Option<ReplicaId>,
 }
 
 /// An insertion or a move of the current edit.
-struct New {
+struct NewPosition {
     item: Dot,
     /// The timestamp of a move, or `None` for an insertion.
     stamp: Option<Stamp>,
-    is_gone: bool,
+    is_cancelled: bool,
     /// Whether the item has been neither moved nor removed since.
     is_last: bool,
 }
 
 impl<V: Crdt> Default for ListScratch<V> {
     fn default() -> Self {
-        Self { places: RefCell::default(), values: Frozen::default() }
+        Self { pending: RefCell::default(), values: Frozen::default() }
     }
 }
 
 impl<V: Crdt> ListScratch<V> {
     pub(super) fn drain(&mut self, in_runs: bool, mut out: impl FnMut(u64, ListEntry<V::Entry>)) {
-        let Places { draft, new, me, .. } = self.places.get_mut();
-        let reference = |item: Dot| me.map_or(ItemRef::in_full(item), |me| ItemRef::new(item, me));
+        let PendingOrder { draft, new, writer: me, .. } = self.pending.get_mut();
+        let reference = |item: Dot| me.map_or(ItemRef::absolute(item), |me| ItemRef::new(item, me));
         draft.drain_all(|seq, path, is_back, number| {
-            let New { item, stamp, is_gone: false, .. } = new[number] else { return };
+            let NewPosition { item, stamp, is_cancelled: false, .. } = new[number] else { return };
             let to = Position { path, is_back };
             out(
                 seq,
@@ -109,11 +109,11 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// If the index exceeds the length.
     #[track_caller]
     pub fn insert(&self, at: usize) -> V::Editor<'a> {
-        self.check(at, 1);
-        let item = self.with(|places| {
-            let (seq, _) = places.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
+        self.check_index(at, 1);
+        let item = self.with_pending(|pending| {
+            let (seq, _) = pending.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
             let item = Dot::new(self.tx.replica(), seq);
-            places.add(item, None);
+            pending.add(item, None);
             item
         });
         self.item(item)
@@ -122,11 +122,11 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Adds a [named](Dot::name) item that is not in the list. The caller must write content into it.
     #[cfg(feature = "derive")]
     pub(crate) fn insert_named(&self, at: usize, item: Dot) -> V::Editor<'a> {
-        self.with(|places| {
-            let stamp = *places.stamp.get_or_insert_with(|| self.tx.stamp(None));
-            self.supersede_moves(places, item);
-            places.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
-            places.add(item, Some(stamp));
+        self.with_pending(|pending| {
+            let stamp = *pending.stamp.get_or_insert_with(|| self.tx.stamp(None));
+            self.supersede_moves(pending, item);
+            pending.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
+            pending.add(item, Some(stamp));
         });
         self.item(item)
     }
@@ -156,8 +156,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     #[must_use]
     #[track_caller]
     pub fn entry(&self, at: usize) -> V::Editor<'a> {
-        self.check(at, 0);
-        self.item(self.with(|places| self.item_at(places, at)))
+        self.check_index(at, 0);
+        self.item(self.with_pending(|pending| self.item_at(pending, at)))
     }
 
     /// Returns the editor of the item at this index, if the index is below the length.
@@ -193,15 +193,15 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     #[track_caller]
     #[doc(alias("sort", "sort_by", "sort_by_key", "swap", "reverse"))]
     pub fn move_to(&self, from: usize, to: usize) {
-        self.check(to, 0);
-        self.check(from, 0);
-        self.with(|places| {
-            let item = self.item_at(places, from);
+        self.check_index(to, 0);
+        self.check_index(from, 0);
+        self.with_pending(|pending| {
+            let item = self.item_at(pending, from);
             if from == to {
                 return;
             }
-            places.draft.remove(self.sequence(), from, from + 1, |_, _| ());
-            self.place(places, item, |draft| draft.insert(self.sequence(), self.tx, (to, 1), &[]));
+            pending.draft.remove(self.sequence(), from, from + 1, |_, _| ());
+            self.write_move(pending, item, |draft| draft.insert(self.sequence(), self.tx, (to, 1), &[]));
         });
     }
 
@@ -216,8 +216,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     where
         V: Reset,
     {
-        self.check(at, 0);
-        let item = self.withdraw(at);
+        self.check_index(at, 0);
+        let item = self.remove_position(at);
         let value = self.item(item);
         if !V::reads_empty(&value) || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
             V::reset(&value);
@@ -230,85 +230,94 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     }
 
     /// Removes the position entries of the item at an index, but keeps its content. Returns its id.
-    pub(super) fn withdraw(&self, at: usize) -> Dot {
-        let item = self.with(|places| {
-            let item = self.item_at(places, at);
-            places.draft.remove(self.sequence(), at, at + 1, |_, _| ());
-            self.supersede_moves(places, item);
+    pub(super) fn remove_position(&self, at: usize) -> Dot {
+        let item = self.with_pending(|pending| {
+            let item = self.item_at(pending, at);
+            pending.draft.remove(self.sequence(), at, at + 1, |_, _| ());
+            self.supersede_moves(pending, item);
             // If this edit inserted the item, cancel that insertion. Its dot is the item's id.
             if item.replica == self.tx.replica()
-                && let Some(number) = places.draft.number(item.seq)
+                && let Some(number) = pending.draft.number(item.seq)
             {
-                places.new[number].is_gone = true;
+                pending.new[number].is_cancelled = true;
                 self.tx.supersede(LocalDot::new(self.tx.me(), item.seq));
             }
             item
         });
-        if let Some((_, Item { inserted: Some(spot), .. })) = self.stored(item) {
-            self.tx.supersede(self.sequence().dot(*spot));
+        if let Some((_, Item { inserted: Some(pos), .. })) = self.stored(item) {
+            self.tx.supersede(self.sequence().dot(*pos));
         }
         item
     }
 
     /// Temporarily takes an item out of the order. The caller must then call [`reattach`](Self::reattach).
-    pub(super) fn lift(&self, item: Dot) {
+    pub(super) fn detach(&self, item: Dot) {
         if let Some(at) = self.index_of(item) {
-            self.with(|places| places.draft.remove(self.sequence(), at, at + 1, |_, _| ()));
+            self.with_pending(|pending| pending.draft.remove(self.sequence(), at, at + 1, |_, _| ()));
         }
     }
 
     /// Moves a [detached](Self::detach) item to its former position `target`. Returns the dot of the move.
-    pub(super) fn put_down(&self, item: Dot, (place, old): (Spot, &[Spot])) -> Dot {
+    pub(super) fn reattach(&self, item: Dot, (target, old): (LocalPosition, &[LocalPosition])) -> Dot {
         let base = self.sequence();
         let tx = self.tx;
-        let seq = self.with(|places| {
-            self.place(places, item, |draft| draft.insert_again(base, tx, (place, old), false))
+        let seq = self.with_pending(|pending| {
+            self.write_move(pending, item, |draft| draft.reinsert(base, tx, (target, old), false))
         });
         Dot::new(self.tx.replica(), seq)
     }
 
     /// Inserts a new item at the former position `target`. Returns its id.
-    pub(super) fn insert_at(&self, (place, old): (Spot, &[Spot])) -> Dot {
-        self.with(|places| {
-            let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old), true);
+    pub(super) fn insert_at(&self, (target, old): (LocalPosition, &[LocalPosition])) -> Dot {
+        self.with_pending(|pending| {
+            let (seq, _) = pending.draft.reinsert(self.sequence(), self.tx, (target, old), true);
             let item = Dot::new(self.tx.replica(), seq);
-            places.add(item, None);
+            pending.add(item, None);
             item
         })
     }
 
     /// Finds the positions of elements that may have been removed. Returns them merged with `others`, sorted.
-    pub(super) fn locate(&self, elements: impl Iterator<Item = Element>, mut others: Vec<Spot>) -> Vec<Spot> {
-        self.with(|places| {
-            others.extend(places.draft.locate(self.sequence(), elements));
-            places.draft.sort(self.sequence(), &mut others);
+    pub(super) fn locate(
+        &self,
+        elements: impl Iterator<Item = Element>,
+        mut others: Vec<LocalPosition>,
+    ) -> Vec<LocalPosition> {
+        self.with_pending(|pending| {
+            others.extend(pending.draft.locate(self.sequence(), elements));
+            pending.draft.sort(self.sequence(), &mut others);
             others
         })
     }
 
     /// Returns, for each removed insertion, whether another undo has restored its item. Ignores the items that satisfy
     /// `is_known`.
-    pub(super) fn are_back(&self, removed: &[Spot], is_known: &dyn Fn(Dot) -> bool) -> Vec<bool> {
+    pub(super) fn already_restored(
+        &self,
+        removed: &[LocalPosition],
+        is_known: &dyn Fn(Dot) -> bool,
+    ) -> Vec<bool> {
         let items = self.base.into_iter().flat_map(|base| base.items.all.heads());
-        let news = items.filter(|(_, id, _)| !is_known(**id));
-        let present: Vec<Spot> = news.filter_map(|(_, _, item)| item.inserted).collect();
-        self.with(|places| {
-            let nodes = places.draft.nodes(self.sequence());
+        let unseen = items.filter(|(_, id, _)| !is_known(**id));
+        let present: Vec<LocalPosition> = unseen.filter_map(|(_, _, item)| item.inserted).collect();
+        self.with_pending(|pending| {
+            let nodes = pending.draft.nodes(self.sequence());
             let restored = Restored::new(nodes, &present, removed);
-            removed.iter().map(|spot| restored.contains(nodes, *spot)).collect()
+            removed.iter().map(|pos| restored.contains(nodes, *pos)).collect()
         })
     }
 
     /// Returns the insertion positions of the items that have since moved, and of those that this edit has inserted.
-    pub(super) fn insertions(&self) -> Vec<Spot> {
+    pub(super) fn insertions(&self) -> Vec<LocalPosition> {
         let items = self.base.into_iter().flat_map(|base| base.items.all.heads());
-        let moved = items.filter(|(_, _, item)| item.inserted != item.shown);
-        let mut spots: Vec<Spot> = moved.filter_map(|(_, _, item)| item.inserted).collect();
-        self.with(|places| {
-            let new = places.new.iter().enumerate().filter(|(_, new)| new.stamp.is_none() && !new.is_gone);
-            spots.extend(new.map(|(number, _)| places.draft.spot(number)));
+        let moved = items.filter(|(_, _, item)| item.inserted != item.visible_at);
+        let mut positions: Vec<LocalPosition> = moved.filter_map(|(_, _, item)| item.inserted).collect();
+        self.with_pending(|pending| {
+            let new =
+                pending.new.iter().enumerate().filter(|(_, new)| new.stamp.is_none() && !new.is_cancelled);
+            positions.extend(new.map(|(number, _)| pending.draft.position(number)));
         });
-        spots
+        positions
     }
 
     /// Removes the items for which `keep` returns false. `keep` gets the editor of each item.
@@ -371,7 +380,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         for (item, _) in self.base.into_iter().flat_map(List::leftovers) {
             if self.index_of(item).is_none() {
                 V::reset(&self.item(item));
-                self.with(|places| self.supersede_moves(places, item));
+                self.with_pending(|pending| self.supersede_moves(pending, item));
             }
         }
     }
@@ -379,8 +388,12 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Returns the number of items.
     #[must_use]
     pub fn len(&self) -> usize {
-        let is_untouched = self.scratch.places.borrow().draft.is_untouched(self.sequence(), self.tx);
-        if is_untouched { self.sequence().order.len() } else { self.with(|places| places.draft.len()) }
+        let is_untouched = self.scratch.pending.borrow().draft.is_untouched(self.sequence(), self.tx);
+        if is_untouched {
+            self.sequence().order.len()
+        } else {
+            self.with_pending(|pending| pending.draft.len())
+        }
     }
 
     /// Returns whether the list is empty.
@@ -395,19 +408,19 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         if at >= self.len() {
             return None;
         }
-        Some(self.with(|places| self.item_at(places, at)))
+        Some(self.with_pending(|pending| self.item_at(pending, at)))
     }
 
     /// Returns the index of the item with this id, if it is in the list.
     #[must_use]
     pub fn index_of(&self, item: Dot) -> Option<usize> {
-        self.with(|places| {
-            let spot = match places.last_of(item) {
-                Some(number) => places.draft.spot(number),
-                None => self.stored(item)?.1.shown?,
+        self.with_pending(|pending| {
+            let pos = match pending.last_of(item) {
+                Some(number) => pending.draft.position(number),
+                None => self.stored(item)?.1.visible_at?,
             };
-            let (index, is_there) = places.draft.find_spot(self.sequence(), spot);
-            is_there.then_some(index)
+            let (index, exists) = pending.draft.search(self.sequence(), pos);
+            exists.then_some(index)
         })
     }
 
@@ -416,21 +429,21 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     #[cfg(feature = "derive")]
     pub(crate) fn position(
         &self,
-        may_be: &dyn Fn(&V) -> bool,
-        is_it: &dyn Fn(usize) -> bool,
+        prefilter: &dyn Fn(&V) -> bool,
+        matches: &dyn Fn(usize) -> bool,
     ) -> Option<usize> {
         let is_open = |id: Dot| self.scratch.values.get(&id).is_some();
         let len = self.len();
         if let Some(base) =
-            self.base.filter(|base| base.len() == len && self.scratch.places.borrow().new.is_empty())
+            self.base.filter(|base| base.len() == len && self.scratch.pending.borrow().new.is_empty())
         {
             return base
                 .pairs()
                 .enumerate()
-                .position(|(at, (id, value))| (may_be(value) || is_open(id)) && is_it(at));
+                .position(|(at, (id, value))| (prefilter(value) || is_open(id)) && matches(at));
         }
-        let is_candidate = |id| is_open(id) || self.stored(id).is_none_or(|(_, item)| may_be(&item.value));
-        (0..len).find(|at| self.id(*at).is_some_and(is_candidate) && is_it(*at))
+        let is_candidate = |id| is_open(id) || self.stored(id).is_none_or(|(_, item)| prefilter(&item.value));
+        (0..len).find(|at| self.id(*at).is_some_and(is_candidate) && matches(*at))
     }
 
     /// Returns the stored value of an item, unless the edit has opened it.
@@ -446,7 +459,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
 
     /// Returns the editor of an item's content.
     pub(super) fn item(&self, item: Dot) -> V::Editor<'a> {
-        self.scratch.places.borrow_mut().me = Some(self.tx.replica());
+        self.scratch.pending.borrow_mut().writer = Some(self.tx.replica());
         let value = self.stored(item).map(|(_, item)| &item.value);
         V::edit(value, self.scratch.values.get_or_default(&item), self.tx)
     }
@@ -461,30 +474,35 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     }
 
     /// Moves a detached item to the position that `insert` creates. Returns the sequence number of the move.
-    fn place(&self, places: &mut Places, item: Dot, insert: impl FnOnce(&mut Draft) -> (u64, bool)) -> u64 {
+    fn write_move(
+        &self,
+        pending: &mut PendingOrder,
+        item: Dot,
+        insert: impl FnOnce(&mut Draft) -> (u64, bool),
+    ) -> u64 {
         // The new timestamp must exceed those of all known moves, so that this move wins.
         let stored = self.stored(item).and_then(|(_, item)| item.moves.keys().next_back());
-        let here = places.last_of(item).and_then(|number| places.new[number].stamp);
-        let stamp = self.tx.stamp(stored.map(|(stamp, _)| *stamp).max(here));
-        self.supersede_moves(places, item);
-        let (seq, _) = insert(&mut places.draft);
-        places.add(item, Some(stamp));
+        let pending_stamp = pending.last_of(item).and_then(|number| pending.new[number].stamp);
+        let stamp = self.tx.stamp(stored.map(|(stamp, _)| *stamp).max(pending_stamp));
+        self.supersede_moves(pending, item);
+        let (seq, _) = insert(&mut pending.draft);
+        pending.add(item, Some(stamp));
         seq
     }
 
     /// Removes the observed moves of an item. Its insertion stays, because that entry keeps the item in the list.
-    fn supersede_moves(&self, places: &mut Places, item: Dot) {
+    fn supersede_moves(&self, pending: &mut PendingOrder, item: Dot) {
         if let Some((_, item)) = self.stored(item) {
-            for spot in item.moves.values() {
-                self.tx.supersede(self.sequence().dot(*spot));
+            for pos in item.moves.values() {
+                self.tx.supersede(self.sequence().dot(*pos));
             }
         }
-        let Some(number) = places.last_of(item) else { return };
-        places.last.remove(&item);
-        places.new[number].is_last = false;
-        if places.new[number].stamp.is_some() {
-            places.new[number].is_gone = true;
-            let seq = places.draft.spot(number).key.unsigned_abs();
+        let Some(number) = pending.last_of(item) else { return };
+        pending.last.remove(&item);
+        pending.new[number].is_last = false;
+        if pending.new[number].stamp.is_some() {
+            pending.new[number].is_cancelled = true;
+            let seq = pending.draft.position(number).key.unsigned_abs();
             self.tx.supersede(LocalDot::new(self.tx.me(), seq));
         }
     }
@@ -492,52 +510,52 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Panics unless an index is below the length plus `extra`. Call it outside closures, because `track_caller` does
     /// not pass through them.
     #[track_caller]
-    fn check(&self, at: usize, extra: usize) {
+    fn check_index(&self, at: usize, extra: usize) {
         let len = self.len();
         assert!(at < len + extra, "index {at} is out of range for a list of {len} items");
     }
 
-    fn item_at(&self, places: &Places, at: usize) -> Dot {
-        match (places.draft.parts(at, at + 1).next(), self.base) {
-            (Some(Part::New { number, .. }), _) => places.new[number].item,
+    fn item_at(&self, pending: &PendingOrder, at: usize) -> Dot {
+        match (pending.draft.parts(at, at + 1).next(), self.base) {
+            (Some(Part::New { number, .. }), _) => pending.new[number].item,
             (Some(Part::Base { from, .. }), Some(base)) => base.id(from).expect("the document has this item"),
             _ => unreachable!("an index below the length has an item"),
         }
     }
 
     /// Opens the draft if necessary, and calls `change` with the pending order.
-    fn with<R>(&self, change: impl FnOnce(&mut Places) -> R) -> R {
-        let mut places = self.scratch.places.borrow_mut();
-        if !places.draft.is_open() {
-            places.me = Some(self.tx.replica());
-            places.draft.open(self.sequence(), self.tx, |spot| {
-                self.base.is_some_and(|base| self.sees(base.items.slot_at(spot)))
+    fn with_pending<R>(&self, change: impl FnOnce(&mut PendingOrder) -> R) -> R {
+        let mut pending = self.scratch.pending.borrow_mut();
+        if !pending.draft.is_open() {
+            pending.writer = Some(self.tx.replica());
+            pending.draft.open(self.sequence(), self.tx, |pos| {
+                self.base.is_some_and(|base| self.is_observed(base.items.slot_at(pos)))
             });
         }
-        change(&mut places)
+        change(&mut pending)
     }
 
     /// Returns whether an item is visible to the edit: the edit has observed its insertion or, if it has none, some of
     /// its content.
-    fn sees(&self, slot: u32) -> bool {
+    fn is_observed(&self, slot: u32) -> bool {
         let Some(base) = self.base else { return false };
         if self.tx.sees_all() {
             return true;
         }
         let item = base.items.all.get(slot).1;
         match item.inserted {
-            Some(spot) => !self.tx.is_superseded(self.sequence().dot(spot)),
+            Some(pos) => !self.tx.is_superseded(self.sequence().dot(pos)),
             None => !V::reads_empty(&V::edit(Some(&item.value), &V::Scratch::default(), self.tx)),
         }
     }
 }
 
-impl Places {
+impl PendingOrder {
     fn add(&mut self, item: Dot, stamp: Option<Stamp>) {
-        if self.new.len() >= SCANNED {
+        if self.new.len() >= LINEAR_SCAN_LIMIT {
             self.last.insert(item, self.new.len());
         }
-        push_from_one(&mut self.new, New { item, stamp, is_gone: false, is_last: true });
+        push_from_one(&mut self.new, NewPosition { item, stamp, is_cancelled: false, is_last: true });
     }
 
     /// Returns the index in `new` of an item's latest position.
@@ -545,7 +563,7 @@ impl Places {
         if let Some(number) = self.last.get(&item) {
             return Some(*number);
         }
-        self.new.iter().take(SCANNED).rposition(|new| new.is_last && new.item == item)
+        self.new.iter().take(LINEAR_SCAN_LIMIT).rposition(|new| new.is_last && new.item == item)
     }
 }
 

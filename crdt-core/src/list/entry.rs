@@ -13,16 +13,9 @@ pub(super) enum Kind<E> {
     /// Inserts an item, whose id is the dot of this entry. A move overrides the position.
     Insertion(Position),
     /// An item was moved here.
-    Move {
-        item: ItemRef,
-        stamp: Stamp,
-        to: Position,
-    },
+    Move { item: ItemRef, stamp: Stamp, to: Position },
     /// An entry of the item's own CRDT.
-    Content {
-        item: ItemRef,
-        entry: E,
-    },
+    Content { item: ItemRef, entry: E },
 }
 
 /// The position of an insertion or a move. Its key comes from the dot of the entry.
@@ -46,11 +39,11 @@ impl ItemRef {
     }
 
     /// Creates a reference that always includes the replica, for entries that only serve as a path and have no dot.
-    pub(super) fn in_full(item: Dot) -> Self {
+    pub(super) fn absolute(item: Dot) -> Self {
         Self { replica: Some(item.replica), seq: item.seq }
     }
 
-    pub(super) fn of(self, writer: ReplicaId) -> Dot {
+    pub(super) fn resolve(self, writer: ReplicaId) -> Dot {
         Dot::new(self.replica.unwrap_or(writer), self.seq)
     }
 }
@@ -59,7 +52,7 @@ impl<E> ListEntry<E> {
     /// Creates a part of the content of an item that another replica has inserted.
     #[cfg(all(feature = "codec", feature = "derive"))]
     pub(crate) fn in_item(item: Dot, entry: E) -> Self {
-        Self(Kind::Content { item: ItemRef::in_full(item), entry })
+        Self(Kind::Content { item: ItemRef::absolute(item), entry })
     }
 
     /// Returns the id of the item that the entry is about, given the entry's dot.
@@ -67,7 +60,7 @@ impl<E> ListEntry<E> {
     pub fn item(&self, dot: Dot) -> Dot {
         match &self.0 {
             Kind::Insertion(_) => dot,
-            Kind::Move { item, .. } | Kind::Content { item, .. } => item.of(dot.replica),
+            Kind::Move { item, .. } | Kind::Content { item, .. } => item.resolve(dot.replica),
         }
     }
 

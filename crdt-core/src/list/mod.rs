@@ -24,7 +24,7 @@ pub use entry::{ListEntry, ListSlot};
 
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
-use crate::sequence::{Spot, Writer, key_of};
+use crate::sequence::{LocalPosition, Writer, key_of};
 use crate::view::{
     At, Change, Characters, Container, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights,
     Standing, Tx, Vetting, has_gained_rights,
@@ -161,8 +161,8 @@ impl<V: fmt::Debug> fmt::Debug for List<V> {
 
 /// Serializes as a sequence of the items.
 impl<V: serde::Serialize> serde::Serialize for List<V> {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(self.iter())
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
     }
 }
 
@@ -191,13 +191,13 @@ impl<V: Crdt> List<V> {
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
         let slots: Vec<u32> = self.items.all.heads().map(|(slot, ..)| slot).collect();
         for slot in slots {
-            self.change(slot, at, change);
-            self.items.settle(slot);
+            self.change_item(slot, at, change);
+            self.items.refresh(slot);
         }
     }
 
     /// Calls `change` with the value in `slot` and its context, and updates the count of items with escrow rights.
-    fn change<R>(&mut self, slot: u32, at: &At<'_>, change: impl FnOnce(&mut V, &mut At<'_>) -> R) -> R {
+    fn change_item<R>(&mut self, slot: u32, at: &At<'_>, change: impl FnOnce(&mut V, &mut At<'_>) -> R) -> R {
         let Items { all, unknown, with_rights, .. } = &mut self.items;
         let value = &mut all.payload_mut(slot).value;
         let had_rights = has_gained_rights(value);
@@ -206,32 +206,32 @@ impl<V: Crdt> List<V> {
         result
     }
 
-    fn look<'a>(&'a self, at: Look<'a>, slot: u32) -> Look<'a> {
+    fn item_context<'a>(&'a self, at: Look<'a>, slot: u32) -> Look<'a> {
         Look { unknown: &self.items.unknown, holder: slot, ..at }
     }
 
     /// Interns the position of an insertion or a move. Returns it with its packed branch, as in `Part::Position`. The
     /// entry keeps a reference to the branch, whether or not the item is visible there.
-    fn put(&mut self, at: &At<'_>, dot: LocalDot, place: &Position) -> (Spot, u32) {
-        let writer = Writer { place: dot.replica(), id: at.ids().id(dot.replica()) };
-        let branch = self.items.sequence.follow(&place.path, writer);
-        let spot = Spot { branch, key: key_of(dot, place.is_back) };
-        (spot, branch << 1 | u32::from(place.is_back))
+    fn intern_position(&mut self, at: &At<'_>, dot: LocalDot, position: &Position) -> (LocalPosition, u32) {
+        let writer = Writer { index: dot.replica(), id: at.ids().id(dot.replica()) };
+        let branch = self.items.sequence.intern_path(&position.path, writer);
+        let pos = LocalPosition { branch, key: key_of(dot, position.is_back) };
+        (pos, branch << 1 | u32::from(position.is_back))
     }
 
-    fn place(&self, branch: u32) -> Position {
+    fn unpack_position(&self, branch: u32) -> Position {
         Position { path: self.items.sequence.nodes().path(branch >> 1), is_back: branch & 1 == 1 }
     }
 
     /// Returns the dots of an item's concurrent moves. The last one wins.
     fn moves(&self, slot: u32) -> impl DoubleEndedIterator<Item = LocalDot> + '_ {
-        self.items.all.get(slot).1.moves.values().map(|spot| self.items.sequence.dot(*spot))
+        self.items.all.get(slot).1.moves.values().map(|pos| self.items.sequence.dot(*pos))
     }
 
     /// Returns whether the entry of this dot, on this branch, is a move.
     fn is_move(&self, dot: LocalDot, branch: u32) -> bool {
-        let spot = Spot { branch: branch >> 1, key: key_of(dot, branch & 1 == 1) };
-        self.items.moves.contains_key(&self.items.sequence.global_dot(spot))
+        let pos = LocalPosition { branch: branch >> 1, key: key_of(dot, branch & 1 == 1) };
+        self.items.moves.contains_key(&self.items.sequence.global_dot(pos))
     }
 }
 
@@ -248,45 +248,45 @@ impl<V: Crdt> Crdt for List<V> {
     const HAS_RUNS: bool = V::HAS_RUNS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ListEntry(entry): Self::Entry) -> Self::Slot {
-        let own = at.ids().dot(dot);
+        let global_dot = at.ids().dot(dot);
         let (item, part) = match entry {
-            Kind::Insertion(place) => {
-                let (spot, branch) = self.put(at, dot, &place);
-                let item = self.items.all.head_or_default(own);
-                self.items.all.payload_mut(item).inserted = Some(spot);
+            Kind::Insertion(position) => {
+                let (pos, branch) = self.intern_position(at, dot, &position);
+                let item = self.items.all.head_or_default(global_dot);
+                self.items.all.payload_mut(item).inserted = Some(pos);
                 (item, Part::Position(branch))
             }
             Kind::Move { item, stamp, to } => {
-                let (spot, branch) = self.put(at, dot, &to);
-                let item = self.items.all.head_or_default(item.of(own.replica));
-                self.items.all.payload_mut(item).moves.insert((stamp, own), spot);
-                self.items.moves.insert(own, (item, stamp));
+                let (pos, branch) = self.intern_position(at, dot, &to);
+                let item = self.items.all.head_or_default(item.resolve(global_dot.replica));
+                self.items.all.payload_mut(item).moves.insert((stamp, global_dot), pos);
+                self.items.moves.insert(global_dot, (item, stamp));
                 (item, Part::Position(branch))
             }
             Kind::Content { item, entry } => {
-                let item = self.items.all.head_or_default(item.of(own.replica));
-                (item, Part::Content(self.change(item, at, |value, at| value.take_in(at, dot, entry))))
+                let item = self.items.all.head_or_default(item.resolve(global_dot.replica));
+                (item, Part::Content(self.change_item(item, at, |value, at| value.take_in(at, dot, entry))))
             }
         };
-        self.items.settle(item);
+        self.items.refresh(item);
         ListSlot { item, part }
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, ListSlot { item, part }: Self::Slot) {
         match part {
             Part::Position(branch) => {
-                let own = at.ids().dot(dot);
-                let places = self.items.all.payload_mut(item);
-                match self.items.moves.remove(&own) {
-                    Some((_, stamp)) => places.moves.remove((stamp, own)),
-                    None => places.inserted = None,
+                let global_dot = at.ids().dot(dot);
+                let stored = self.items.all.payload_mut(item);
+                match self.items.moves.remove(&global_dot) {
+                    Some((_, stamp)) => stored.moves.remove((stamp, global_dot)),
+                    None => stored.inserted = None,
                 }
-                self.items.settle(item);
+                self.items.refresh(item);
                 self.items.sequence.branches.release(branch >> 1);
             }
             Part::Content(slot) => {
-                self.change(item, at, |value, at| value.take_out(at, dot, slot));
-                self.items.settle(item);
+                self.change_item(item, at, |value, at| value.take_out(at, dot, slot));
+                self.items.refresh(item);
             }
         }
     }
@@ -297,16 +297,16 @@ impl<V: Crdt> Crdt for List<V> {
         dot: LocalDot,
         ListSlot { item: slot, part }: Self::Slot,
     ) -> Self::Entry {
-        let own = at.ids().dot(dot);
+        let global_dot = at.ids().dot(dot);
         let (item, Item { value, .. }) = self.items.all.get(slot);
-        let item = ItemRef::new(*item, own.replica);
+        let item = ItemRef::new(*item, global_dot.replica);
         ListEntry(match part {
             Part::Content(inner) => {
-                Kind::Content { item, entry: value.entry_at(self.look(at, slot), dot, inner) }
+                Kind::Content { item, entry: value.entry_at(self.item_context(at, slot), dot, inner) }
             }
-            Part::Position(branch) => match self.items.moves.get(&own) {
-                Some((_, stamp)) => Kind::Move { item, stamp: *stamp, to: self.place(branch) },
-                None => Kind::Insertion(self.place(branch)),
+            Part::Position(branch) => match self.items.moves.get(&global_dot) {
+                Some((_, stamp)) => Kind::Move { item, stamp: *stamp, to: self.unpack_position(branch) },
+                None => Kind::Insertion(self.unpack_position(branch)),
             },
         })
     }
@@ -335,31 +335,36 @@ impl<V: Crdt> Crdt for List<V> {
         let item = run.peek().expect("a run has an entry").item(at.ids().dot(first));
         let item = self.items.all.head_or_default(item);
         let entries = &mut run.filter_map(ListEntry::content);
-        let slot = self.change(item, at, |value, at| value.take_in_run(at, first, entries));
-        self.items.settle(item);
+        let slot = self.change_item(item, at, |value, at| value.take_in_run(at, first, entries));
+        self.items.refresh(item);
         ListSlot { item, part: Part::Content(slot) }
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: Self::Slot) {
         let Part::Content(inner) = slot.part else { return self.take_out(at, first, slot) };
-        self.change(slot.item, at, |value, at| value.take_out_run(at, first, count, inner));
-        self.items.settle(slot.item);
+        self.change_item(slot.item, at, |value, at| value.take_out_run(at, first, count, inner));
+        self.items.refresh(slot.item);
     }
 
     fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: Self::Slot) -> Option<Self::Entry> {
         let Part::Content(inner) = slot.part else { return None };
         let (item, Item { value, .. }) = self.items.all.get(slot.item);
-        let entry = value.run_entry(self.look(at, slot.item), first, count, inner)?;
+        let entry = value.run_entry(self.item_context(at, slot.item), first, count, inner)?;
         Some(ListEntry(Kind::Content { item: ItemRef::new(*item, at.ids().id(first.replica())), entry }))
     }
 
     fn positioned(ListEntry(entry): &Self::Entry) -> Option<Positioned<'_>> {
-        let (place, shows) = match entry {
-            Kind::Insertion(place) => (place, true),
+        let (position, shows) = match entry {
+            Kind::Insertion(position) => (position, true),
             Kind::Move { to, .. } => (to, false),
             Kind::Content { entry, .. } => return V::positioned(entry),
         };
-        Some(Positioned { characters: None, shows, depth: place.path.depth(), is_copy: place.path.is_copy() })
+        Some(Positioned {
+            characters: None,
+            shows,
+            depth: position.path.depth(),
+            is_copy: position.path.is_copy(),
+        })
     }
 
     fn characters_mut(ListEntry(entry): &mut Self::Entry) -> Option<&mut Characters> {
@@ -424,7 +429,7 @@ impl<V: Crdt> Crdt for List<V> {
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         for (slot, _, item) in self.items.all.heads() {
             item.value.tombstones(each);
-            if item.shown.is_none() && !item.moves.is_empty() {
+            if item.visible_at.is_none() && !item.moves.is_empty() {
                 each(&self.moves(slot).collect::<Vec<_>>());
             }
         }
@@ -439,7 +444,7 @@ impl<V: Crdt> Crdt for List<V> {
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-        editor.take_back(change);
+        editor.undo(change);
     }
 
     fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
@@ -454,29 +459,32 @@ impl<V: Crdt> Crdt for List<V> {
         }
     }
 
-    fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
+    fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, vetting: Vetting<'_>) -> Result<(), Flaw> {
         let items = view.map(|list| &list.items);
         let item = entry.item(dot);
         match &entry.0 {
             Kind::Insertion(place) | Kind::Move { to: place, .. } => {
-                of.depth(place.path.depth(), items.map_or(0, |items| items.sequence.branches.deepest()))?;
+                vetting.check_depth(
+                    place.path.depth(),
+                    items.map_or(0, |items| items.sequence.branches.deepest()),
+                )?;
             }
             Kind::Content { entry, .. } => {
                 V::vet(
                     items.and_then(|items| Some(&items.all.find(&item)?.1.value)),
                     entry,
                     dot,
-                    of.nested(),
+                    vetting.nested(),
                 )?;
             }
         }
         // A name is not the dot of any replica. All writers share it, like the key of a map.
-        if item.is_name() { Ok(()) } else { of.names(item) }
+        if item.is_name() { Ok(()) } else { vetting.names(item) }
     }
 
     fn rename_items(ListEntry(entry): &mut Self::Entry, dot: Dot, names: &Renames) {
         let (Kind::Content { item, .. } | Kind::Move { item, .. }) = entry else { return };
-        *item = ItemRef::new(names.of(item.of(dot.replica)), dot.replica);
+        *item = ItemRef::new(names.of(item.resolve(dot.replica)), dot.replica);
         if let Kind::Content { entry, .. } = entry {
             V::rename_items(entry, dot, names);
         }
@@ -484,7 +492,7 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn rights(editor: &Self::Editor<'_>, ListEntry(at): &Self::Entry, with: &mut dyn FnMut(&dyn Rights)) {
         if let Kind::Content { item, entry } = at {
-            V::rights(&editor.item(item.of(editor.replica())), entry, with);
+            V::rights(&editor.item(item.resolve(editor.replica())), entry, with);
         }
     }
 
@@ -495,15 +503,15 @@ impl<V: Crdt> Crdt for List<V> {
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(Self::Entry)) {
         self.items.all.heads().for_each(|(_, id, item)| {
             item.value.rights_of(holder, &mut |entry| {
-                each(ListEntry(Kind::Content { item: ItemRef::in_full(*id), entry }));
+                each(ListEntry(Kind::Content { item: ItemRef::absolute(*id), entry }));
             });
         });
     }
 
     fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
         scratch.each_value(|id, scratch| {
-            V::rights_drawn(scratch, &mut |entry, lacking| {
-                each(ListEntry(Kind::Content { item: ItemRef::in_full(*id), entry }), lacking);
+            V::rights_drawn(scratch, &mut |entry, shortfall| {
+                each(ListEntry(Kind::Content { item: ItemRef::absolute(*id), entry }), shortfall);
             });
         });
     }

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 
 use crate::clock::Stamp;
 use crate::dot::Dot;
-use crate::sequence::Spot;
+use crate::sequence::LocalPosition;
 
 /// The last-writer-wins order of moves: by timestamp, then by dot.
 type Rank = (Stamp, Dot);
@@ -16,21 +16,21 @@ pub(super) struct Moves(Option<Box<Sorted>>);
 
 #[derive(Clone)]
 enum Sorted {
-    One(Rank, Spot),
-    Many(BTreeMap<Rank, Spot>),
+    One(Rank, LocalPosition),
+    Many(BTreeMap<Rank, LocalPosition>),
 }
 
 impl Moves {
-    pub(super) fn insert(&mut self, rank: Rank, spot: Spot) {
+    pub(super) fn insert(&mut self, rank: Rank, pos: LocalPosition) {
         match self.0.as_deref_mut() {
-            None => self.0 = Some(Box::new(Sorted::One(rank, spot))),
-            Some(Sorted::Many(all)) => _ = all.insert(rank, spot),
+            None => self.0 = Some(Box::new(Sorted::One(rank, pos))),
+            Some(Sorted::Many(all)) => _ = all.insert(rank, pos),
             Some(sorted) => {
                 let mut all = BTreeMap::new();
-                if let Sorted::One(rank, spot) = *sorted {
-                    all.insert(rank, spot);
+                if let Sorted::One(rank, pos) = *sorted {
+                    all.insert(rank, pos);
                 }
-                all.insert(rank, spot);
+                all.insert(rank, pos);
                 *sorted = Sorted::Many(all);
             }
         }
@@ -41,15 +41,15 @@ impl Moves {
         let Some(Sorted::Many(all)) = self.0.as_deref_mut() else { return self.0 = None };
         all.remove(&rank);
         if all.len() == 1 {
-            self.0 = all.pop_first().map(|(rank, spot)| Box::new(Sorted::One(rank, spot)));
+            self.0 = all.pop_first().map(|(rank, pos)| Box::new(Sorted::One(rank, pos)));
         }
     }
 
     /// Iterates over the moves by ascending rank. The last one wins.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Rank, &Spot)> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Rank, &LocalPosition)> {
         let (one, many) = match self.0.as_deref() {
             None => (None, None),
-            Some(Sorted::One(rank, spot)) => (Some((rank, spot)), None),
+            Some(Sorted::One(rank, pos)) => (Some((rank, pos)), None),
             Some(Sorted::Many(all)) => (None, Some(all)),
         };
         one.into_iter().chain(many.into_iter().flatten())
@@ -59,8 +59,8 @@ impl Moves {
         self.iter().map(|(rank, _)| rank)
     }
 
-    pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &Spot> {
-        self.iter().map(|(_, spot)| spot)
+    pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &LocalPosition> {
+        self.iter().map(|(_, pos)| pos)
     }
 
     pub(super) fn len(&self) -> usize {

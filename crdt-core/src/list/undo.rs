@@ -12,27 +12,27 @@ use super::entry::Kind;
 use super::items::{Item, Items};
 use super::{List, ListEditor, ListEntry};
 use crate::dot::Dot;
-use crate::sequence::{Element, Spot};
+use crate::sequence::{Element, LocalPosition};
 use crate::sort;
 use crate::view::{Change, Crdt, Presence, Standing};
 
 /// The effect of a change on one item, in the order of [`Change::views`]: index 0 has the added entries, and index 1
 /// the removed ones.
-type Part<'a, V> = [Option<&'a Item<V>>; 4];
+type ItemChange<'a, V> = [Option<&'a Item<V>>; 4];
 
 /// A planned move of an item back to a former position.
-struct Return {
+struct MoveBack {
     item: Dot,
-    place: Spot,
+    target: LocalPosition,
     /// The dots of the superseded moves that this one replaces.
     moves: Vec<Dot>,
     /// Whether the target is at the end of the list, where items without a position are.
     is_at_end: bool,
 }
 
-impl Return {
-    fn to(item: Dot, place: Spot) -> Self {
-        Self { item, place, moves: Vec::new(), is_at_end: false }
+impl MoveBack {
+    fn to(item: Dot, target: LocalPosition) -> Self {
+        Self { item, target, moves: Vec::new(), is_at_end: false }
     }
 }
 
@@ -40,11 +40,11 @@ impl<V: Crdt> ListEditor<'_, V> {
     /// Undoes insertions, removals and moves of items, and changes of their content.
     ///
     /// An item stays if other users have written to it. A move is not undone if other users have moved the item since.
-    pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
-        let mut lost = Vec::new();
-        let mut returns = Vec::new();
-        for (item, part) in self.open_parts(change) {
-            let content = change.of(part.map(value)).as_item_container();
+    pub(super) fn undo(&self, change: &Change<'_, List<V>>) {
+        let mut to_reinsert = Vec::new();
+        let mut moves_back = Vec::new();
+        for (item, part) in self.items_to_undo(change) {
+            let content = change.with_views(part.map(value)).as_item_container();
             let was_removed = removed_insertion(part).is_some();
             if let Some(at) = self.index_of(item) {
                 let is_restored = self.is_restored(item);
@@ -52,9 +52,9 @@ impl<V: Crdt> ListEditor<'_, V> {
                 V::take_back(&self.item(item), &content.as_item(is_created, is_restored));
                 let is_placed_by_change = is_created || (has_moves(part[0]) && self.has_only_moves(item));
                 if is_placed_by_change && V::reads_empty(&self.item(item)) {
-                    self.withdraw(at);
+                    self.remove_position(at);
                 } else if !is_created {
-                    returns.extend(self.return_of(item, part, change));
+                    moves_back.extend(self.plan_move_back(item, part, change));
                 }
             } else if was_removed
                 && self
@@ -65,27 +65,27 @@ impl<V: Crdt> ListEditor<'_, V> {
                     V::take_back(&self.item(item), &content);
                 }
                 if V::KEEPS_CONTENT && !V::reads_empty(&self.item(item)) {
-                    returns.extend(self.way_back(item, part, change));
+                    moves_back.extend(self.to_last_position(item, part, change));
                 } else {
-                    lost.push((item, part));
+                    to_reinsert.push((item, part));
                 }
-            } else if was_removed || change.has_emptied() || is_withdrawn(part) {
+            } else if was_removed || change.has_emptied() || is_position_removed(part) {
                 // The item has no insertion. Its content makes it visible again, under the same id.
                 V::take_back(&self.item(item), &content);
                 if part[1].is_some() && !V::reads_empty(&self.item(item)) {
-                    returns.extend(self.way_back(item, part, change));
+                    moves_back.extend(self.to_last_position(item, part, change));
                 }
             } else {
                 // The item stays removed, so only undo the additions.
                 V::take_back(&self.item(item), &content.without_removed());
             }
         }
-        if !lost.is_empty() {
-            let old = self.old_places(change, &[]);
-            returns.extend(lost.into_iter().filter_map(|lost| self.insert_again(lost, change, &old)));
+        if !to_reinsert.is_empty() {
+            let old = self.restorable_positions(change, &[]);
+            moves_back.extend(to_reinsert.into_iter().filter_map(|lost| self.reinsert(lost, change, &old)));
         }
-        if !returns.is_empty() {
-            self.move_back(returns, change);
+        if !moves_back.is_empty() {
+            self.move_back(moves_back, change);
         }
     }
 
@@ -95,30 +95,36 @@ impl<V: Crdt> ListEditor<'_, V> {
     }
 
     /// Returns the changes per item, except for removed items that another undo has restored under a new id.
-    fn open_parts<'a>(&self, change: &Change<'a, List<V>>) -> impl Iterator<Item = (Dot, Part<'a, V>)> {
-        let parts = parts(change);
-        let places: Vec<Spot> = parts
+    fn items_to_undo<'a>(
+        &self,
+        change: &Change<'a, List<V>>,
+    ) -> impl Iterator<Item = (Dot, ItemChange<'a, V>)> {
+        let parts = changes_by_item(change);
+        let positions: Vec<LocalPosition> = parts
             .values()
-            .filter_map(|part| Some(self.place_of(removed_insertion(*part)?, &change.removed()?.items)))
+            .filter_map(|part| Some(self.translate(removed_insertion(*part)?, &change.removed()?.items)))
             .collect();
-        let are_back =
-            if places.is_empty() { Vec::new() } else { self.are_back(&places, &|id| change.knows(id)) };
-        let mut are_back = are_back.into_iter();
+        let restored = if positions.is_empty() {
+            Vec::new()
+        } else {
+            self.already_restored(&positions, &|id| change.knows(id))
+        };
+        let mut restored = restored.into_iter();
         parts
             .into_iter()
-            .filter(move |(_, part)| removed_insertion(*part).is_none() || are_back.next() == Some(false))
+            .filter(move |(_, part)| removed_insertion(*part).is_none() || restored.next() == Some(false))
     }
 
-    fn move_back(&self, returns: Vec<Return>, change: &Change<'_, List<V>>) {
-        let old = self.old_places(change, &returns);
-        for back in &returns {
-            self.lift(back.item);
+    fn move_back(&self, moves_back: Vec<MoveBack>, change: &Change<'_, List<V>>) {
+        let old = self.restorable_positions(change, &moves_back);
+        for back in &moves_back {
+            self.detach(back.item);
         }
-        for Return { item, place, moves, .. } in returns {
-            let new = self.put_down(item, (place, &old));
+        for MoveBack { item, target, moves, .. } in moves_back {
+            let new = self.reattach(item, (target, &old));
             let removed = change.removed().and_then(|list| list.items.all.find(&item));
             for old in moves {
-                change.renew_dot(old, new);
+                change.remap_dot(old, new);
                 if V::KEEPS_CONTENT && removed.is_some_and(|(_, removed)| removed.inserted.is_some()) {
                     change.pass_insertion(old, item);
                 }
@@ -127,99 +133,118 @@ impl<V: Crdt> ListEditor<'_, V> {
     }
 
     /// Returns all positions to which this undo and later ones can restore items, sorted.
-    fn old_places(&self, change: &Change<'_, List<V>>, returns: &[Return]) -> Vec<Spot> {
-        let lists = [change.removed(), change.waiting()].into_iter().flatten();
+    fn restorable_positions(
+        &self,
+        change: &Change<'_, List<V>>,
+        moves_back: &[MoveBack],
+    ) -> Vec<LocalPosition> {
+        let lists = [change.removed(), change.restorable()].into_iter().flatten();
         let removed = lists.flat_map(|list| {
             let items = list.items.all.heads().map(|(_, _, item)| item);
-            let spots = items.flat_map(|item| item.inserted.iter().chain(item.moves.values()));
-            spots.map(|spot| Element::new(list.items.sequence.nodes(), *spot))
+            let positions = items.flat_map(|item| item.inserted.iter().chain(item.moves.values()));
+            positions.map(|pos| Element::new(list.items.sequence.nodes(), *pos))
         });
         let mut others = self.insertions();
         // The next key can be the position of another item at the end.
-        let at_end = returns.iter().filter(|back| back.is_at_end);
-        others.extend(at_end.map(|back| Spot { key: back.place.key + 1, ..back.place }));
+        let at_end = moves_back.iter().filter(|back| back.is_at_end);
+        others.extend(at_end.map(|back| LocalPosition { key: back.target.key + 1, ..back.target }));
         self.locate(removed, others)
     }
 
     /// Reinserts a removed item at its original position, with a new id. If it had been moved, returns the move to
     /// repeat.
-    fn insert_again(
+    fn reinsert(
         &self,
-        (old, part): (Dot, Part<'_, V>),
+        (old, part): (Dot, ItemChange<'_, V>),
         change: &Change<'_, List<V>>,
-        places: &[Spot],
-    ) -> Option<Return> {
-        let place = self.place_of(part[1]?.inserted?, &change.removed()?.items);
-        let item = self.insert_at((place, places));
-        change.renew_dot(old, item);
+        positions: &[LocalPosition],
+    ) -> Option<MoveBack> {
+        let target = self.translate(part[1]?.inserted?, &change.removed()?.items);
+        let item = self.insert_at((target, positions));
+        change.remap_dot(old, item);
         change.rename_item(old, item);
-        V::take_back(&self.item(item), &change.of(part.map(value)));
-        self.moved(item, part, change)
+        V::take_back(&self.item(item), &change.with_views(part.map(value)));
+        self.to_superseded_move(item, part, change)
     }
 
     /// Plans the move of a visible item to its former position, if the change moved or removed it and no replica has
     /// moved it since.
-    fn return_of(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
+    fn plan_move_back(
+        &self,
+        item: Dot,
+        part: ItemChange<'_, V>,
+        change: &Change<'_, List<V>>,
+    ) -> Option<MoveBack> {
         let (_, stored) = self.stored(item)?;
-        let own = || part[0].into_iter().flat_map(|added| added.moves.keys());
+        let added_moves = || part[0].into_iter().flat_map(|added| added.moves.keys());
         if removed_insertion(part).is_some() && !self.is_restored(item) {
             // Another replica has kept the item.
-            return self.way_back(item, part, change);
+            return self.to_last_position(item, part, change);
         }
         let Some(last) = stored.moves.keys().next_back() else {
-            let is_kept = own().next().is_none() && stored.inserted.is_none();
-            return if is_kept { self.moved(item, part, change) } else { None };
+            let is_kept = added_moves().next().is_none() && stored.inserted.is_none();
+            return if is_kept { self.to_superseded_move(item, part, change) } else { None };
         };
-        if !own().any(|(_, dot)| *dot == last.1) {
+        if !added_moves().any(|(_, dot)| *dot == last.1) {
             return None;
         }
         // Without an insertion, use the concurrent move of the undo that restored the item.
         let first = stored.inserted.or(stored.moves.values().nth_back(1).copied());
-        if let Some(back) = self.way_back(item, part, change) {
+        if let Some(back) = self.to_last_position(item, part, change) {
             return Some(back);
         }
-        Some(first.map_or_else(|| self.to_end(item), |place| Return::to(item, place)))
+        Some(first.map_or_else(|| self.to_end(item), |target| MoveBack::to(item, target)))
     }
 
     /// Plans the move of a removed item to its last position. Returns `None` if the item still has that position.
-    fn way_back(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
-        if let Some(moved) = self.moved(item, part, change) {
+    fn to_last_position(
+        &self,
+        item: Dot,
+        part: ItemChange<'_, V>,
+        change: &Change<'_, List<V>>,
+    ) -> Option<MoveBack> {
+        if let Some(moved) = self.to_superseded_move(item, part, change) {
             return Some(moved);
         }
-        if let Some(place) = part[1]?.inserted {
-            return Some(Return::to(item, self.place_of(place, &change.removed()?.items)));
+        if let Some(inserted) = part[1]?.inserted {
+            return Some(MoveBack::to(item, self.translate(inserted, &change.removed()?.items)));
         }
         let stored = self.stored(item);
-        let has_place =
+        let has_position =
             stored.is_some_and(|(_, stored)| stored.inserted.is_some() || !stored.moves.is_empty());
-        if has_place { None } else { Some(self.to_end(item)) }
+        if has_position { None } else { Some(self.to_end(item)) }
     }
 
-    fn to_end(&self, item: Dot) -> Return {
-        let place = self.locate([Element::at_end(item)].into_iter(), Vec::new())[0];
-        Return { is_at_end: true, ..Return::to(item, place) }
+    fn to_end(&self, item: Dot) -> MoveBack {
+        let target = self.locate([Element::at_end(item)].into_iter(), Vec::new())[0];
+        MoveBack { is_at_end: true, ..MoveBack::to(item, target) }
     }
 
     /// Plans the move of an item to the target of the last move that the change superseded.
-    fn moved(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
+    fn to_superseded_move(
+        &self,
+        item: Dot,
+        part: ItemChange<'_, V>,
+        change: &Change<'_, List<V>>,
+    ) -> Option<MoveBack> {
         let moves = &part[1]?.moves;
-        let place = self.place_of(*moves.values().next_back()?, &change.removed()?.items);
-        Some(Return { moves: moves.keys().map(|(_, dot)| *dot).collect(), ..Return::to(item, place) })
+        let target = self.translate(*moves.values().next_back()?, &change.removed()?.items);
+        Some(MoveBack { moves: moves.keys().map(|(_, dot)| *dot).collect(), ..MoveBack::to(item, target) })
     }
 
     /// Translates a position of another list into the branch numbers of this one.
-    fn place_of(&self, spot: Spot, items: &Items<V>) -> Spot {
-        self.locate([Element::new(items.sequence.nodes(), spot)].into_iter(), Vec::new())[0]
+    fn translate(&self, pos: LocalPosition, items: &Items<V>) -> LocalPosition {
+        self.locate([Element::new(items.sequence.nodes(), pos)].into_iter(), Vec::new())[0]
     }
 }
 
 /// Implements `Crdt::standing`. An item counts as the container of its entries.
 pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Entry>, dot: Dot) -> Standing {
     let item = list.and_then(|list| list.items.all.find(&entry.item(dot))).map(|(_, item)| item);
-    let presence = match item.filter(|item| item.shown.is_some()) {
+    let presence = match item.filter(|item| item.visible_at.is_some()) {
         None => Presence::Absent,
-        Some(item) if item.is_at_end => Presence::Loose,
-        Some(_) => Presence::Firm,
+        Some(item) if item.is_at_end => Presence::Revived,
+        Some(_) => Presence::Present,
     };
     let inner = match &entry.0 {
         Kind::Insertion(_) => Standing::default(),
@@ -230,22 +255,23 @@ pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Ent
 }
 
 /// Returns whether the change brought an item into the list: by an insertion, or by a move and content.
-fn is_created<V>(needs_move: bool, part: Part<'_, V>, change: &Change<'_, List<V>>) -> bool {
+fn is_created<V>(needs_move: bool, part: ItemChange<'_, V>, change: &Change<'_, List<V>>) -> bool {
     let Some((added, list)) = part[0].zip(change.added()) else { return false };
-    let had_no_place = needs_move && part[1].is_none_or(|old| old.moves.is_empty() && old.inserted.is_none());
+    let had_no_position =
+        needs_move && part[1].is_none_or(|old| old.moves.is_empty() && old.inserted.is_none());
     added.inserted.is_some()
-        || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot), had_no_place))
+        || added.moves.values().any(|pos| change.is_first(list.items.sequence.dot(*pos), had_no_position))
 }
 
 /// Returns whether the change removed an item that has no insertion, such as a [named](Dot::is_name) one, by removing
 /// its move. This needs no [observed](crate::UndoStep::observe) step.
-fn is_withdrawn<V>([added, removed, ..]: Part<'_, V>) -> bool {
+fn is_position_removed<V>([added, removed, ..]: ItemChange<'_, V>) -> bool {
     has_moves(removed) && !has_moves(added)
 }
 
 /// Returns the insertion that the change removed. If the change also added a move, the insertion was only [passed
 /// on](Change::pass_insertion).
-fn removed_insertion<V>([added, removed, ..]: Part<'_, V>) -> Option<Spot> {
+fn removed_insertion<V>([added, removed, ..]: ItemChange<'_, V>) -> Option<LocalPosition> {
     if has_moves(added) { None } else { removed?.inserted }
 }
 
@@ -258,9 +284,9 @@ fn value<V>(item: Option<&Item<V>>) -> Option<&V> {
 }
 
 /// Splits a change by item id.
-fn parts<'a, V: Crdt>(change: &Change<'a, List<V>>) -> BTreeMap<Dot, Part<'a, V>> {
+fn changes_by_item<'a, V: Crdt>(change: &Change<'a, List<V>>) -> BTreeMap<Dot, ItemChange<'a, V>> {
     let lists = [change.added(), change.removed()].into_iter().flatten();
     let ids = lists.flat_map(|list| list.items.all.heads()).map(|(_, id, _)| *id);
     let part = |id: Dot| change.views().map(|list| Some(list?.items.all.find(&id)?.1));
-    sort::map_of(ids.map(|id| (id, part(id))))
+    sort::collect_map(ids.map(|id| (id, part(id))))
 }

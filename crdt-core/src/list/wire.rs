@@ -13,8 +13,8 @@ use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Position};
 use crate::clock::Stamp;
 use crate::codec::{
-    CONTENT, DecodeError, EncodeError, Group, INSERTION, Leaf, Limits, MOVE, OTHER, Reader, Route, Shape,
-    Trace, Tree, Wire, Writer, decode_path, encode_item, encode_path,
+    CONTENT, DecodeError, EncodeError, Group, INSERTION, Leaf, Limits, MOVE, OTHER_REPLICA, Reader, Route,
+    Shape, Trace, Tree, Wire, Writer, decode_path, encode_item, encode_path,
 };
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{At, LocalDot};
@@ -29,9 +29,9 @@ impl<V: Wire> Wire for List<V> {
 
     fn encode_entry(ListEntry(entry): &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
         match entry {
-            Kind::Insertion(place) => {
+            Kind::Insertion(position) => {
                 out.number(INSERTION);
-                encode_path(&place.path, place.is_back, out);
+                encode_path(&position.path, position.is_back, out);
             }
             Kind::Move { item, stamp, to } => {
                 encode_item(MOVE, item.replica, item.seq, out);
@@ -47,25 +47,25 @@ impl<V: Wire> Wire for List<V> {
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError> {
-        Ok(ListEntry(match decode_head(input)? {
-            Head::Insertion => Kind::Insertion(decode_place(input)?),
-            Head::Move(item) => {
+        Ok(ListEntry(match decode_header(input)? {
+            Header::Insertion => Kind::Insertion(decode_position(input)?),
+            Header::Move(item) => {
                 let stamp = Stamp::from_bits(u64::from_be_bytes(input.array()?));
-                Kind::Move { item, stamp, to: decode_place(input)? }
+                Kind::Move { item, stamp, to: decode_position(input)? }
             }
-            Head::Content(item) => Kind::Content { item, entry: V::decode_entry(input)? },
+            Header::Content(item) => Kind::Content { item, entry: V::decode_entry(input)? },
         }))
     }
 
     fn encode_part(ListEntry(entry): &Self::Entry, to: &mut Tree) -> Result<(), EncodeError> {
         let writer = to.writer();
         match entry {
-            Kind::Insertion(place) => to.place((&place.path, place.is_back), None),
-            Kind::Move { item, stamp, to: place } => {
-                to.place((&place.path, place.is_back), Some((item.of(writer), *stamp)))
+            Kind::Insertion(position) => to.position((&position.path, position.is_back), None),
+            Kind::Move { item, stamp, to: position } => {
+                to.position((&position.path, position.is_back), Some((item.resolve(writer), *stamp)))
             }
             Kind::Content { item, entry } => {
-                to.item(item.of(writer));
+                to.item(item.resolve(writer));
                 V::encode_part(entry, to)?;
             }
         }
@@ -89,17 +89,18 @@ impl<V: Wire> Wire for List<V> {
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
-        match decode_head(input)? {
-            Head::Insertion => decode_place(input).map(drop),
-            Head::Move(_) => {
+        match decode_header(input)? {
+            Header::Insertion => decode_position(input).map(drop),
+            Header::Move(_) => {
                 trace.stamp(input)?;
-                decode_place(input).map(drop)
+                decode_position(input).map(drop)
             }
-            Head::Content(item) => {
+            Header::Content(item) => {
                 // Trace the id as a string, because it is a path segment like the key of a map.
                 let mut step = Writer::default();
-                let id =
-                    item.replica.map_or_else(|| format!("{}", item.seq), |id| format!("{:?}", item.of(id)));
+                let id = item
+                    .replica
+                    .map_or_else(|| format!("{}", item.seq), |id| format!("{:?}", item.resolve(id)));
                 step.value(&id).map_err(|_| DecodeError::Truncated)?;
                 trace.key(&mut Reader::new(&step.into_bytes(), &Limits::TRUSTED))?;
                 V::trace(input, trace)
@@ -107,14 +108,14 @@ impl<V: Wire> Wire for List<V> {
         }
     }
 
-    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
-        let Ok(Head::Content(item)) = decode_head(entry) else { return at.mark(dot, is_in) };
-        let slot = self.items.all.head_or_default(item.of(at.ids().id(dot.replica())));
-        at.is_tracked = self.change(slot, at, |value, at| {
-            value.mark(at, dot, entry, is_in);
+    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_present: bool) {
+        let Ok(Header::Content(item)) = decode_header(entry) else { return at.mark(dot, is_present) };
+        let slot = self.items.all.head_or_default(item.resolve(at.ids().id(dot.replica())));
+        at.is_tracked = self.change_item(slot, at, |value, at| {
+            value.mark(at, dot, entry, is_present);
             at.is_tracked
         });
-        self.items.settle(slot);
+        self.items.refresh(slot);
     }
 
     fn group(ListSlot { item, part }: Self::Slot) -> Option<Group> {
@@ -126,31 +127,31 @@ impl<V: Wire> Wire for List<V> {
 }
 
 /// The header of an entry, which precedes its position or content.
-enum Head {
+enum Header {
     Insertion,
     Move(ItemRef),
     Content(ItemRef),
 }
 
-fn decode_head(input: &mut Reader<'_>) -> Result<Head, DecodeError> {
+fn decode_header(input: &mut Reader<'_>) -> Result<Header, DecodeError> {
     let [kind] = input.array()?;
     if kind == INSERTION {
-        return Ok(Head::Insertion);
+        return Ok(Header::Insertion);
     }
-    let replica = if kind > OTHER { Some(ReplicaId::from_bytes(input.array()?)) } else { None };
+    let replica = if kind > OTHER_REPLICA { Some(ReplicaId::from_bytes(input.array()?)) } else { None };
     let seq = input.number()?;
     if seq == 0 || seq > Dot::MAX_SEQ {
         return Err(DecodeError::Malformed { rule: "an item has the id of a dot" });
     }
     let item = ItemRef { replica, seq };
-    match if kind > OTHER { kind - OTHER } else { kind } {
-        MOVE => Ok(Head::Move(item)),
-        CONTENT => Ok(Head::Content(item)),
+    match if kind > OTHER_REPLICA { kind - OTHER_REPLICA } else { kind } {
+        MOVE => Ok(Header::Move(item)),
+        CONTENT => Ok(Header::Content(item)),
         _ => Err(DecodeError::Malformed { rule: "an entry of a list is an insertion, a move or content" }),
     }
 }
 
-fn decode_place(input: &mut Reader<'_>) -> Result<Position, DecodeError> {
+fn decode_position(input: &mut Reader<'_>) -> Result<Position, DecodeError> {
     let (path, is_back) = decode_path(input)?;
     Ok(Position { path, is_back })
 }

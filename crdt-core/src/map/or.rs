@@ -14,7 +14,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 use crate::view::{
     At, Change, Characters, Container, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence,
-    Renames, Reset, Rights, Standing, Tx, Unknown, Vetting, has_gained_rights,
+    Renames, Reset, Rights, Standing, Tx, UnknownFields, Vetting, has_gained_rights,
 };
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
@@ -50,7 +50,7 @@ use crate::view::{
 pub struct OrMap<K, V> {
     values: Keyed<K, V>,
     /// Entries of unknown fields, by the slot of their key.
-    unknown: Unknown,
+    unknown: UnknownFields,
     /// The number of keys whose value does not read empty.
     len: u32,
     /// The number of values that have [gained](Crdt::GAINS_RIGHTS) escrow rights.
@@ -59,7 +59,7 @@ pub struct OrMap<K, V> {
 
 impl<K, V> Default for OrMap<K, V> {
     fn default() -> Self {
-        Self { values: Keyed::default(), unknown: Unknown::default(), len: 0, with_rights: 0 }
+        Self { values: Keyed::default(), unknown: UnknownFields::default(), len: 0, with_rights: 0 }
     }
 }
 
@@ -80,7 +80,7 @@ impl<K, V> OrMap<K, V> {
 impl<K, V: Crdt> OrMap<K, V> {
     /// Returns the keys and their values, in an order that depends on the history of this replica.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> + '_ {
-        let present = self.values.heads().filter(|(slot, ..)| self.shows(*slot));
+        let present = self.values.heads().filter(|(slot, ..)| self.is_slot_visible(*slot));
         present.map(|(_, key, value)| (key, value))
     }
 
@@ -97,7 +97,10 @@ impl<K, V: Crdt> OrMap<K, V> {
     /// Returns the keys and the content of the [leftovers](Crdt::is_leftover): hidden edits of values that another
     /// replica removed concurrently. The order depends on the history of this replica.
     pub fn leftovers(&self) -> impl Iterator<Item = (&K, &V)> + '_ {
-        let hidden = self.values.heads().filter(|(slot, _, value)| value.is_leftover() && !self.shows(*slot));
+        let hidden = self
+            .values
+            .heads()
+            .filter(|(slot, _, value)| value.is_leftover() && !self.is_slot_visible(*slot));
         hidden.map(|(_, key, value)| (key, value))
     }
 
@@ -123,8 +126,8 @@ impl<K, V: Crdt> OrMap<K, V> {
     }
 
     /// Returns whether the key in `slot` is in the map.
-    fn shows(&self, slot: u32) -> bool {
-        shows(self.values.get(slot).1, &self.unknown, slot)
+    fn is_slot_visible(&self, slot: u32) -> bool {
+        is_visible(self.values.get(slot).1, &self.unknown, slot)
     }
 
     /// Changes the value in `slot` and updates the number of keys.
@@ -137,30 +140,30 @@ impl<K, V: Crdt> OrMap<K, V> {
     ) -> R {
         let Self { values, unknown, len, with_rights } = self;
         let value = values.payload_mut(slot);
-        let showed = shows(value, unknown, slot);
+        let was_visible = is_visible(value, unknown, slot);
         let had_rights = has_gained_rights(value);
         let result = change(value, &mut At { unknown: &mut *unknown, holder: slot, ..*at });
-        *len = *len + u32::from(shows(value, unknown, slot)) - u32::from(showed);
+        *len = *len + u32::from(is_visible(value, unknown, slot)) - u32::from(was_visible);
         *with_rights = *with_rights + u32::from(has_gained_rights(value)) - u32::from(had_rights);
         result
     }
 }
 
 /// Returns whether a key with this value is in a map. `unknown` contains the map's entries of unknown fields.
-fn shows<V: Crdt>(value: &V, unknown: &Unknown, slot: u32) -> bool {
-    !value.is_empty() || unknown.shows(slot, V::HAS_REQUIRED, None)
+fn is_visible<V: Crdt>(value: &V, unknown: &UnknownFields, slot: u32) -> bool {
+    !value.is_empty() || unknown.makes_visible(slot, V::HAS_REQUIRED, None)
 }
 
 impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
     /// Returns the slot of a key. If the key is new, it gets an empty value.
-    pub(crate) fn slot(&mut self, key: K) -> u32 {
+    pub(crate) fn slot_or_insert(&mut self, key: K) -> u32 {
         self.values.head_or_default(key)
     }
 
     /// Inserts a new key with a complete value, which must have no escrow rights. Returns the key's slot.
     #[cfg(feature = "derive")]
-    pub(crate) fn adopt(&mut self, key: K, value: V) -> u32 {
-        let slot = self.slot(key);
+    pub(crate) fn insert_value(&mut self, key: K, value: V) -> u32 {
+        let slot = self.slot_or_insert(key);
         self.len += u32::from(!value.is_empty());
         *self.values.payload_mut(slot) = value;
         slot
@@ -174,27 +177,27 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
 
     /// Adds or removes the dot of an entry whose key is unreadable.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_in: bool) {
-        self.values.mark(dot, is_in);
+    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_live: bool) {
+        self.values.mark(dot, is_live);
     }
 
     /// Changes the value of a key, which may be new. `change` also gets the slot of the key.
     #[cfg(feature = "codec")]
-    pub(crate) fn change_under<R>(
+    pub(crate) fn change_key<R>(
         &mut self,
         key: K,
         at: &At<'_>,
         change: impl FnOnce(u32, &mut V, &mut At<'_>) -> R,
     ) -> R {
-        let slot = self.slot(key);
+        let slot = self.slot_or_insert(key);
         let result = self.change(slot, at, |value, at| change(slot, value, at));
-        self.drop_bottom(slot);
+        self.drop_if_bottom(slot);
         result
     }
 
     /// Drops the key in `slot` if it has no entries.
-    fn drop_bottom(&mut self, slot: u32) {
-        if self.values.get(slot).1.is_bottom() && !self.unknown.holds(slot) {
+    fn drop_if_bottom(&mut self, slot: u32) {
+        if self.values.get(slot).1.is_bottom() && !self.unknown.has_entries(slot) {
             self.values.take_single(slot);
         }
     }
@@ -206,7 +209,7 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         K: Borrow<Q>,
     {
         let (slot, value) = self.values.find(key)?;
-        shows(value, &self.unknown, slot).then_some(value)
+        is_visible(value, &self.unknown, slot).then_some(value)
     }
 
     /// Returns the value of a key, even if it is a leftover.
@@ -258,7 +261,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     const HAS_RUNS: bool = V::HAS_RUNS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, (key, entry): Self::Entry) -> Self::Slot {
-        let slot = self.slot(key);
+        let slot = self.slot_or_insert(key);
         (slot, self.change(slot, at, |value, at| value.take_in(at, dot, entry)))
     }
 
@@ -273,23 +276,23 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         dot: LocalDot,
         other: &Self,
         look: Look<'_>,
-        (there, (slot, inner)): (LocalDot, Self::Slot),
+        (source_dot, (slot, inner)): (LocalDot, Self::Slot),
     ) -> Self::Slot {
-        let (key, from, look) = other.value(look, slot);
+        let (key, source, look) = other.value(look, slot);
         let slot = self.values.head_or_default_copy(key);
         let inner_slot =
-            self.change(slot, at, |value, at| value.take_in_from(at, dot, from, look, (there, inner)));
+            self.change(slot, at, |value, at| value.take_in_from(at, dot, source, look, (source_dot, inner)));
         (slot, inner_slot)
     }
 
     fn look_ahead(&self, other: &Self, (slot, inner): Self::Slot) -> u32 {
-        let (key, from) = other.values.get(slot);
-        self.values.find(key).map_or(0, |(slot, value)| slot ^ value.look_ahead(from, inner))
+        let (key, source) = other.values.get(slot);
+        self.values.find(key).map_or(0, |(slot, value)| slot ^ value.look_ahead(source, inner))
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, (slot, inner): Self::Slot) {
         self.change(slot, at, |value, at| value.take_out(at, dot, inner));
-        self.drop_bottom(slot);
+        self.drop_if_bottom(slot);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, (slot, inner): Self::Slot) -> Self::Entry {
@@ -320,7 +323,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, (slot, inner): Self::Slot) {
         self.change(slot, at, |value, at| value.take_out_run(at, first, count, inner));
-        self.drop_bottom(slot);
+        self.drop_if_bottom(slot);
     }
 
     fn run_at(
@@ -423,9 +426,9 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
 
     fn standing(view: Option<&Self>, (key, entry): &Self::Entry, dot: Dot) -> Standing {
         let stored = view.and_then(|map| map.values.find(key));
-        let shows = view.zip(stored).is_some_and(|(map, (slot, _))| map.shows(slot));
+        let visible = view.zip(stored).is_some_and(|(map, (slot, _))| map.is_slot_visible(slot));
         let inner = V::standing(stored.map(|(_, value)| value), entry, dot);
-        inner.inside(if shows { Presence::Firm } else { Presence::Absent })
+        inner.inside(if visible { Presence::Present } else { Presence::Absent })
     }
 
     fn containers(&self, (key, entry): &Self::Entry, dot: Dot, each: &mut dyn FnMut(Container)) {
@@ -435,8 +438,13 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         }
     }
 
-    fn vet(view: Option<&Self>, (key, entry): &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        V::vet(view.and_then(|map| Some(map.values.find(key)?.1)), entry, dot, of.nested())
+    fn vet(
+        view: Option<&Self>,
+        (key, entry): &Self::Entry,
+        dot: Dot,
+        vetting: Vetting<'_>,
+    ) -> Result<(), Flaw> {
+        V::vet(view.and_then(|map| Some(map.values.find(key)?.1)), entry, dot, vetting.nested())
     }
 
     fn rename_items((_, entry): &mut Self::Entry, dot: Dot, names: &Renames) {
@@ -459,7 +467,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
 
     fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
         scratch.for_each(|key, scratch| {
-            V::rights_drawn(scratch, &mut |at, lacking| each((key.clone(), at), lacking));
+            V::rights_drawn(scratch, &mut |at, shortfall| each((key.clone(), at), shortfall));
         });
     }
 }

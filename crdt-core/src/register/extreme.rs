@@ -91,7 +91,7 @@ macro_rules! extreme {
             const HAS_GROW_ONLY: bool = true;
 
             fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-                editor.inner.inner.take_back_growth(&change.part(|of| Some(&of.inner.inner)));
+                editor.inner.inner.undo_grow_only(&change.part(|of| Some(&of.inner.inner)));
             }
         });
 

@@ -79,12 +79,12 @@ impl<V> Order<Stamped<V>> for Latest {
 pub(crate) fn outranks(
     ids: &Ids,
     (stamp, dot): (Stamp, LocalDot),
-    (rival_stamp, rival_dot): (Stamp, LocalDot),
+    (other_stamp, other_dot): (Stamp, LocalDot),
 ) -> bool {
-    if stamp != rival_stamp {
-        return stamp > rival_stamp;
+    if stamp != other_stamp {
+        return stamp > other_stamp;
     }
     // A `LocalDot` names its replica by a position in this document's table of ids, and other documents have
     // other positions. Only the whole dots compare the same everywhere.
-    ids.dot(dot) > ids.dot(rival_dot)
+    ids.dot(dot) > ids.dot(other_dot)
 }

@@ -6,9 +6,9 @@
 use alloc::collections::BTreeMap;
 
 /// The maximum number of tracked open runs. An evicted run is never continued, so the next increment adds one entry.
-const MOST_OPEN: usize = 1 << 20;
+const MAX_OPEN_RUNS: usize = 1 << 20;
 /// The maximum number of tracked ended runs. An evicted run can leave the tombstone of its removal behind.
-const MOST_ENDED: usize = 1 << 12;
+const MAX_ENDED_RUNS: usize = 1 << 12;
 
 /// The number of increments in each run, by the sequence number of its first dot.
 #[derive(Default)]
@@ -29,10 +29,10 @@ pub(crate) enum RunEvent {
 impl RunLengths {
     pub(crate) fn record(&mut self, run: u64, event: RunEvent) {
         match event {
-            RunEvent::Grew(length) => insert(&mut self.open, run, length, MOST_OPEN),
+            RunEvent::Grew(length) => insert_bounded(&mut self.open, run, length, MAX_OPEN_RUNS),
             RunEvent::Ended => {
                 if let Some(length) = self.open.remove(&run) {
-                    insert(&mut self.ended, run, length, MOST_ENDED);
+                    insert_bounded(&mut self.ended, run, length, MAX_ENDED_RUNS);
                 }
             }
         }
@@ -44,15 +44,15 @@ impl RunLengths {
     }
 
     /// Returns whether `count` is known to be the run's full length, so that no copy has more increments.
-    pub(crate) fn is_whole(&self, run: u64, count: u64) -> bool {
+    pub(crate) fn is_complete(&self, run: u64, count: u64) -> bool {
         self.open.get(&run).or_else(|| self.ended.get(&run)).is_some_and(|length| *length <= count)
     }
 }
 
 /// Inserts a length, and evicts the oldest run if the map exceeds `capacity`.
-fn insert(lengths: &mut BTreeMap<u64, u64>, run: u64, length: u64, most: usize) {
+fn insert_bounded(lengths: &mut BTreeMap<u64, u64>, run: u64, length: u64, capacity: usize) {
     lengths.insert(run, length);
-    if lengths.len() > most {
+    if lengths.len() > capacity {
         lengths.pop_first();
     }
 }
@@ -64,12 +64,12 @@ mod tests {
     #[test]
     fn the_oldest_run_is_forgotten_and_never_continued() {
         let mut lengths = RunLengths::default();
-        for run in 0..=MOST_ENDED as u64 {
+        for run in 0..=MAX_ENDED_RUNS as u64 {
             lengths.record(run, RunEvent::Grew(1));
             lengths.record(run, RunEvent::Ended);
         }
-        assert_eq!((lengths.open.len(), lengths.ended.len()), (0, MOST_ENDED));
-        assert!(!lengths.is_whole(0, 1) && lengths.is_whole(1, 1));
+        assert_eq!((lengths.open.len(), lengths.ended.len()), (0, MAX_ENDED_RUNS));
+        assert!(!lengths.is_complete(0, 1) && lengths.is_complete(1, 1));
         assert!(!lengths.may_continue(0, 1) && !lengths.may_continue(1, 1));
     }
 }

@@ -19,8 +19,8 @@
 //! From the depth `DEEP` on, a writer prefers an ancestor or a sibling to a further level. Inside a word, that limit
 //! is higher, because the shorter path could let concurrent text into the word.
 
-use super::branches::{DEEP, END, Link, Nodes, ROOT, START, Spot};
-use super::order::Around;
+use super::branches::{DEEP, END, Link, LocalPosition, Nodes, ROOT, START};
+use super::order::Neighbours;
 
 /// `at_border` creates siblings only at depths that are multiples of this.
 const BORDER_PERIOD: u32 = 32;
@@ -29,7 +29,7 @@ const BORDER_RANK_GAP: i32 = 1 << 30;
 
 /// A new element, or several with consecutive sequence numbers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct New {
+pub(crate) struct NewElements {
     /// The [tag](super::path::tag_of) of its writer.
     pub(crate) owner: u32,
     /// The sequence number of the first dot. It is larger than all earlier ones of the writer.
@@ -59,7 +59,7 @@ struct Rules {
     owner: u32,
     is_fresh: bool,
     /// For each side, the depth from which the writer avoids adding a level.
-    deep: [u32; 2],
+    depth_limit: [u32; 2],
 }
 
 impl Nodes<'_> {
@@ -69,40 +69,40 @@ impl Nodes<'_> {
     /// corrected word comes before text that another replica adds after the old word.
     pub(crate) fn between(
         &self,
-        around: Around,
-        removed: impl FnOnce() -> Option<Spot>,
-        new: New,
+        around: Neighbours,
+        removed: impl FnOnce() -> Option<LocalPosition>,
+        new: NewElements,
         insertion: Insertion<'_>,
     ) -> Target {
         let first = new.seq;
         let last = new.seq + new.len - 1;
-        let Around { left, right } = around;
+        let Neighbours { left, right } = around;
         let is_fresh = matches!(insertion, Insertion::Fresh(_));
-        let mut rules = Rules { owner: new.owner, is_fresh, deep: [DEEP; 2] };
-        let is_deep = |spot: Option<Spot>| spot.is_some_and(|spot| self.depth(spot.branch) >= DEEP);
+        let mut rules = Rules { owner: new.owner, is_fresh, depth_limit: [DEEP; 2] };
+        let is_deep = |spot: Option<LocalPosition>| spot.is_some_and(|pos| self.depth(pos.branch) >= DEEP);
         if let Insertion::Fresh(in_word) = insertion
             && (is_deep(left) || is_deep(right))
         {
             let in_word = in_word();
             if in_word != [false; 2] {
                 // A branch nearer to the root would let concurrent text into the word.
-                let common = left.zip(right).map_or(ROOT, |(left, right)| self.common(left, right));
-                rules.deep =
+                let common = left.zip(right).map_or(ROOT, |(left, right)| self.common_ancestor(left, right));
+                rules.depth_limit =
                     in_word.map(|in_word| if in_word { self.depth(common) + 2 * DEEP } else { DEEP });
             } else if let Some(link) = left.zip(right).and_then(|sides| self.at_border(sides, new.owner)) {
                 return Target { link, key: first };
             }
         }
         // 1. Continue a branch of this writer. Forward typing then adds no level, and stays contiguous.
-        if let Some(link) =
-            left.and_then(|left| self.own_branch(left, around, (first, last), rules, rules.deep[0]))
+        if let Some(link) = left
+            .and_then(|left| self.reusable_branch(left, around, (first, last), rules, rules.depth_limit[0]))
         {
             return Target { link, key: first };
         }
         // 2. Continue one backwards. Negated sequence numbers descend, so repeated prepending adds no level either.
-        let deep = if is_fresh { rules.deep[1] } else { u32::MAX };
+        let depth_limit = if is_fresh { rules.depth_limit[1] } else { u32::MAX };
         if let Some(link) =
-            right.and_then(|right| self.own_branch(right, around, (-last, -first), rules, deep))
+            right.and_then(|right| self.reusable_branch(right, around, (-last, -first), rules, depth_limit))
         {
             return Target { link, key: -last };
         }
@@ -112,21 +112,23 @@ impl Nodes<'_> {
 
     /// Returns a branch of the writer on which these keys sort between the neighbours. It tries the branch of `from`.
     /// If that is deep, it prefers the ancestor that is nearest to the root.
-    fn own_branch(
+    fn reusable_branch(
         &self,
-        from: Spot,
-        around: Around,
+        from: LocalPosition,
+        around: Neighbours,
         (low, high): (i64, i64),
         rules: Rules,
-        deep: u32,
+        depth_limit: u32,
     ) -> Option<Link> {
-        let is_after =
-            |branch| around.left.is_none_or(|left| self.compare(left, Spot { branch, key: low }).is_lt());
-        let is_before =
-            |branch| around.right.is_none_or(|right| self.compare(Spot { branch, key: high }, right).is_lt());
+        let is_after = |branch| {
+            around.left.is_none_or(|left| self.compare(left, LocalPosition { branch, key: low }).is_lt())
+        };
+        let is_before = |branch| {
+            around.right.is_none_or(|right| self.compare(LocalPosition { branch, key: high }, right).is_lt())
+        };
         let mut branch = self.main(from.branch);
         let mut found = None;
-        while branch != ROOT && (found.is_none() || self.depth(branch) >= deep) {
+        while branch != ROOT && (found.is_none() || self.depth(branch) >= depth_limit) {
             // The keys move away from `from` with each level, so the other neighbour ends the search.
             let is_within_reach = if low > 0 { is_before(branch) } else { is_after(branch) };
             if !is_within_reach {
@@ -136,7 +138,7 @@ impl Nodes<'_> {
             if link.owner == rules.owner && (if low > 0 { is_after(branch) } else { is_before(branch) }) {
                 found = Some(link);
             }
-            if self.depth(branch) < deep {
+            if self.depth(branch) < depth_limit {
                 break;
             }
             branch = link.parent;
@@ -147,11 +149,13 @@ impl Nodes<'_> {
     /// Returns a sibling branch at a *border*: a gap into which the left and the right side grow alternately, as when
     /// a program always inserts in the middle. Each insertion there would otherwise add a level. Two siblings with
     /// distant ranks leave room for many more between them.
-    fn at_border(&self, (left, right): (Spot, Spot), owner: u32) -> Option<Link> {
+    fn at_border(&self, (left, right): (LocalPosition, LocalPosition), owner: u32) -> Option<Link> {
         let left = self.on_main(left);
         let right = self.on_main(right);
-        let common = self.common(left, right);
-        if let Some((a, b)) = self.step(left.branch, common).zip(self.step(right.branch, common)) {
+        let common = self.common_ancestor(left, right);
+        if let Some((a, b)) =
+            self.child_toward(left.branch, common).zip(self.child_toward(right.branch, common))
+        {
             let is_period = self.depth(a).is_multiple_of(BORDER_PERIOD);
             let a = self.link(a);
             let b = self.link(b);
@@ -166,92 +170,103 @@ impl Nodes<'_> {
             }
         }
         // No such pair exists yet. Try to start one with a distant sibling of either neighbour.
-        [(left, BORDER_RANK_GAP), (right, -BORDER_RANK_GAP - 1)].into_iter().find_map(|(seed, room)| {
-            let old = self.link(seed.branch);
-            let may_begin = self.depth(seed.branch).is_multiple_of(BORDER_PERIOD)
-                && old.rank.unsigned_abs() < BORDER_RANK_GAP as u32 / 2;
-            if !may_begin {
-                return None;
-            }
-            let link = Link { rank: old.rank + room, owner, ..old };
-            (self.sorts_after(link, left) && self.sorts_before(link, right)).then_some(link)
-        })
+        [(left, BORDER_RANK_GAP), (right, -BORDER_RANK_GAP - 1)].into_iter().find_map(
+            |(seed, rank_offset)| {
+                let old = self.link(seed.branch);
+                let may_begin = self.depth(seed.branch).is_multiple_of(BORDER_PERIOD)
+                    && old.rank.unsigned_abs() < BORDER_RANK_GAP as u32 / 2;
+                if !may_begin {
+                    return None;
+                }
+                let link = Link { rank: old.rank + rank_offset, owner, ..old };
+                (self.sorts_after(link, left) && self.sorts_before(link, right)).then_some(link)
+            },
+        )
     }
 
     /// Returns the attachment point of a new branch between two positions. `None` is an end of the sequence.
-    fn new_link(&self, left: Option<Spot>, right: Option<Spot>, rules: Rules) -> Link {
-        let Rules { owner, is_fresh, deep } = rules;
-        let on = |parent, after, rank| Link { parent, after, rank, owner };
+    fn new_link(&self, left: Option<LocalPosition>, right: Option<LocalPosition>, rules: Rules) -> Link {
+        let Rules { owner, is_fresh, depth_limit } = rules;
+        let attach = |parent, after, rank| Link { parent, after, rank, owner };
         // A writer that saw more of a branch gets a rank nearer to it. A restarted writer has a new replica id and needs
         // a new branch, and this rank keeps the rest of its word next to the beginning.
         let limit = i64::from(BORDER_RANK_GAP / 4);
-        let rank_near = |spot: Spot| if is_fresh { (-spot.key).clamp(-limit, limit) as i32 } else { 0 };
-        let left = left.map_or(Spot { branch: ROOT, key: 0 }, |left| self.on_main(left));
-        let at_end = on(left.branch, END, rank_near(left));
+        let rank_near =
+            |pos: LocalPosition| if is_fresh { (-pos.key).clamp(-limit, limit) as i32 } else { 0 };
+        let left = left.map_or(LocalPosition { branch: ROOT, key: 0 }, |left| self.on_main(left));
+        let at_end = attach(left.branch, END, rank_near(left));
         let Some(right) = right.map(|right| self.on_main(right)) else {
-            return if left.branch == ROOT { on(ROOT, 0, 0) } else { self.flattened(at_end, None, deep[0]) };
+            return if left.branch == ROOT {
+                attach(ROOT, 0, 0)
+            } else {
+                self.flattened(at_end, None, depth_limit[0])
+            };
         };
         if right.branch == left.branch {
             // Stay with the neighbour that this writer added last.
             let is_newer =
                 is_fresh && self.link(left.branch).owner == owner && right.key.abs() > left.key.abs();
-            return on(left.branch, if is_newer { right.key - 1 } else { left.key }, 0);
+            return attach(left.branch, if is_newer { right.key - 1 } else { left.key }, 0);
         }
         // If `right` is outside the subtree of the left branch, the end of that subtree is between the neighbours.
         // Otherwise the new branch must precede `child`, which leads to `right`, or be inside it.
-        let Some(down) = self.step(right.branch, left.branch).map(|step| self.link(step)) else {
-            return self.flattened(at_end, Some(right), deep[0]);
+        let Some(child) = self.child_toward(right.branch, left.branch).map(|step| self.link(step)) else {
+            return self.flattened(at_end, Some(right), depth_limit[0]);
         };
-        if is_fresh && left.branch != ROOT && down.after == END && at_end.rank < down.rank {
+        if is_fresh && left.branch != ROOT && child.after == END && at_end.rank < child.rank {
             at_end
-        } else if self.depth(right.branch) >= deep[1] && down.rank > i32::MIN {
-            Link { rank: down.rank - 1, owner, ..down }
+        } else if self.depth(right.branch) >= depth_limit[1] && child.rank > i32::MIN {
+            Link { rank: child.rank - 1, owner, ..child }
         } else {
-            on(right.branch, START, rank_near(right))
+            attach(right.branch, START, rank_near(right))
         }
     }
 
     /// Replaces a branch at the end of a deep parent by a sibling of an ancestor, if that is before `right` too.
-    fn flattened(&self, at_end: Link, right: Option<Spot>, deep: u32) -> Link {
-        if self.depth(at_end.parent) < deep {
+    fn flattened(&self, at_end: Link, right: Option<LocalPosition>, depth_limit: u32) -> Link {
+        if self.depth(at_end.parent) < depth_limit {
             return at_end;
         }
-        let common = right.map_or(ROOT, |right| self.common(Spot { branch: at_end.parent, key: 0 }, right));
-        let Some(old) = self.step(at_end.parent, common).map(|step| self.link(step)) else { return at_end };
-        let beside = old.rank.checked_add(1).map(|rank| Link { rank, owner: at_end.owner, ..old });
-        beside.filter(|beside| right.is_none_or(|right| self.sorts_before(*beside, right))).unwrap_or(at_end)
+        let common = right.map_or(ROOT, |right| {
+            self.common_ancestor(LocalPosition { branch: at_end.parent, key: 0 }, right)
+        });
+        let Some(old) = self.child_toward(at_end.parent, common).map(|step| self.link(step)) else {
+            return at_end;
+        };
+        let sibling = old.rank.checked_add(1).map(|rank| Link { rank, owner: at_end.owner, ..old });
+        sibling.filter(|beside| right.is_none_or(|right| self.sorts_before(*beside, right))).unwrap_or(at_end)
     }
 
     /// Returns whether a new branch comes after a left neighbour. One of the two neighbours is under its parent.
-    fn sorts_after(&self, link: Link, left: Spot) -> bool {
-        match self.step(left.branch, link.parent) {
+    fn sorts_after(&self, link: Link, left: LocalPosition) -> bool {
+        match self.child_toward(left.branch, link.parent) {
             Some(step) => Self::compare_links(self.link(step), link).is_lt(),
             None => left.branch != link.parent || left.key <= link.after,
         }
     }
 
     /// Returns whether a new branch comes before a right neighbour. One of the two neighbours is under its parent.
-    fn sorts_before(&self, link: Link, right: Spot) -> bool {
-        match self.step(right.branch, link.parent) {
+    fn sorts_before(&self, link: Link, right: LocalPosition) -> bool {
+        match self.child_toward(right.branch, link.parent) {
             Some(step) => Self::compare_links(link, self.link(step)).is_lt(),
             None => right.branch != link.parent || link.after < right.key,
         }
     }
 
     /// Returns the deepest branch on the paths to both positions.
-    fn common(&self, one: Spot, two: Spot) -> u32 {
+    fn common_ancestor(&self, one: LocalPosition, two: LocalPosition) -> u32 {
         let a = self.main(one.branch);
         let b = self.main(two.branch);
-        if a == b || self.step(b, a).is_some() {
+        if a == b || self.child_toward(b, a).is_some() {
             a
-        } else if self.step(a, b).is_some() {
+        } else if self.child_toward(a, b).is_some() {
             b
         } else {
             self.link(self.fork(a, b).0).parent
         }
     }
 
-    fn on_main(&self, spot: Spot) -> Spot {
-        Spot { branch: self.main(spot.branch), ..spot }
+    fn on_main(&self, pos: LocalPosition) -> LocalPosition {
+        LocalPosition { branch: self.main(pos.branch), ..pos }
     }
 }

@@ -13,15 +13,15 @@
 
 use alloc::vec::Vec;
 
-use super::branches::{Link, Nodes, Piece, ROOT, Spot};
+use super::branches::{Link, LocalPosition, Nodes, Piece, ROOT};
 use super::{Path, Sequence};
 use crate::clock::Intervals;
 use crate::dot::Dot;
 
 /// The rank of the first step. It is the lowest rank, so a copy sorts directly after the old piece (I41).
-pub(super) const MARK: i32 = i32::MIN;
+pub(super) const COPY_RANK: i32 = i32::MIN;
 /// From this depth on, a piece is restored without the two steps, so that paths stay short. Its anchors do not follow.
-pub(super) const DEEPEST: u32 = 64;
+pub(super) const MAX_COPY_DEPTH: u32 = 64;
 /// An anchor looks for a copy among this many pieces after it, because concurrent insertions can lie between.
 const MAX_SCANNED_PIECES: usize = 32;
 
@@ -35,19 +35,19 @@ impl Restored {
     /// Finds the copies at the `present` positions. A copy counts in full, even if a part was removed again.
     ///
     /// A copy on the path to a `removed` position is older than the removal, and does not count.
-    pub(crate) fn new(nodes: Nodes<'_>, present: &[Spot], removed: &[Spot]) -> Self {
-        let mut done = Intervals::default();
-        for spot in removed {
-            let mut branch = nodes.main(spot.branch);
-            while branch != ROOT && done.insert(branch.into()) {
+    pub(crate) fn new(nodes: Nodes<'_>, present: &[LocalPosition], removed: &[LocalPosition]) -> Self {
+        let mut visited = Intervals::default();
+        for pos in removed {
+            let mut branch = nodes.main(pos.branch);
+            while branch != ROOT && visited.insert(branch.into()) {
                 branch = nodes.link(branch).parent;
             }
         }
         let mut origins = Vec::new();
-        for spot in present {
-            let branch = nodes.main(spot.branch);
+        for pos in present {
+            let branch = nodes.main(pos.branch);
             let Link { after, rank, .. } = nodes.link(branch);
-            if nodes.original(*spot).is_none() || !done.insert(branch.into()) {
+            if nodes.original(*pos).is_none() || !visited.insert(branch.into()) {
                 continue;
             }
             let mut rest = Piece { branch, key: after - i64::from(rank - 1), len: rank.unsigned_abs() };
@@ -56,7 +56,7 @@ impl Restored {
                 let (first, last) = origin.seqs();
                 origins.resize(origins.len().max(origin.branch as usize + 1), Intervals::default());
                 origins[origin.branch as usize].insert_range(first, last);
-                rest = rest.from(origin.len);
+                rest = rest.skip(origin.len);
             }
         }
         Self { origins }
@@ -66,7 +66,7 @@ impl Restored {
         self.origins.is_empty()
     }
 
-    pub(crate) fn contains(&self, nodes: Nodes<'_>, Spot { branch, key }: Spot) -> bool {
+    pub(crate) fn contains(&self, nodes: Nodes<'_>, LocalPosition { branch, key }: LocalPosition) -> bool {
         let origin = nodes.origin(Piece { branch: nodes.main(branch), key, len: 1 });
         self.origins.get(origin.branch as usize).is_some_and(|seqs| seqs.contains(origin.key.unsigned_abs()))
     }
@@ -76,8 +76,8 @@ impl Path {
     /// Returns whether the path ends with the two steps of a copy.
     #[inline]
     pub(crate) fn is_copy(&self) -> bool {
-        let mark = self.last_segment().iter().nth_back(1).or_else(|| self.before()?.last_segment().last());
-        mark.is_some_and(|mark| mark.rank == MARK)
+        let mark = self.last_segment().iter().nth_back(1).or_else(|| self.prefix()?.last_segment().last());
+        mark.is_some_and(|mark| mark.rank == COPY_RANK)
     }
 }
 
@@ -86,31 +86,31 @@ impl Nodes<'_> {
     pub(super) fn copy_steps(&self, branch: u32) -> Option<(Link, Link)> {
         let copy = self.link(branch);
         let mark = self.link(copy.parent);
-        (mark.rank == MARK && mark.parent != ROOT && copy.rank > 0).then_some((mark, copy))
+        (mark.rank == COPY_RANK && mark.parent != ROOT && copy.rank > 0).then_some((mark, copy))
     }
 
     /// Returns whether all elements of a branch that does not exist yet come before a position.
-    pub(super) fn is_link_before(&self, link: Link, spot: Spot) -> bool {
-        let branch = self.main(spot.branch);
-        match self.step(branch, link.parent) {
+    pub(super) fn is_link_before(&self, link: Link, pos: LocalPosition) -> bool {
+        let branch = self.main(pos.branch);
+        match self.child_toward(branch, link.parent) {
             Some(step) => Self::compare_links(link, self.link(step)).is_lt(),
-            None if branch == link.parent => link.after < spot.key,
-            None => self.compare(Spot { branch: link.parent, key: link.after }, spot).is_lt(),
+            None if branch == link.parent => link.after < pos.key,
+            None => self.compare(LocalPosition { branch: link.parent, key: link.after }, pos).is_lt(),
         }
     }
 
     /// Returns the position of which this one is a copy.
-    fn original(&self, spot: Spot) -> Option<Spot> {
-        let (mark, copy) = self.copy_steps(spot.branch)?;
-        Some(Spot { branch: mark.parent, key: shift(spot.key, copy.after, mark.after, copy.rank)? })
+    fn original(&self, pos: LocalPosition) -> Option<LocalPosition> {
+        let (mark, copy) = self.copy_steps(pos.branch)?;
+        Some(LocalPosition { branch: mark.parent, key: shift(pos.key, copy.after, mark.after, copy.rank)? })
     }
 
     /// Maps a piece to its original positions, before all undos. The result covers only the prefix whose elements share
     /// one history.
     fn origin(&self, mut piece: Piece) -> Piece {
         // A path from a peer can name any key.
-        let is_valid = |spot: &Spot| spot.key.unsigned_abs() <= Dot::MAX_SEQ;
-        while let Some(Spot { branch, key }) = self.original(piece.at(0)).filter(is_valid) {
+        let is_valid = |pos: &LocalPosition| pos.key.unsigned_abs() <= Dot::MAX_SEQ;
+        while let Some(LocalPosition { branch, key }) = self.original(piece.at(0)).filter(is_valid) {
             let copied = (self.link(piece.branch).after - piece.key + 1) as u32;
             piece = Piece { branch, key, len: piece.len.min(copied) };
         }
@@ -118,11 +118,11 @@ impl Nodes<'_> {
     }
 
     /// Returns the copy of a position, if one is on the path to this branch.
-    fn copy_toward(&self, spot: Spot, toward: u32) -> Option<Spot> {
+    fn copy_toward(&self, pos: LocalPosition, toward: u32) -> Option<LocalPosition> {
         let toward = self.main(toward);
-        let branch = self.step(toward, self.step(toward, self.main(spot.branch))?)?;
+        let branch = self.child_toward(toward, self.child_toward(toward, self.main(pos.branch))?)?;
         let (mark, copy) = self.copy_steps(branch)?;
-        Some(Spot { branch, key: shift(spot.key, mark.after, copy.after, copy.rank)? })
+        Some(LocalPosition { branch, key: shift(pos.key, mark.after, copy.after, copy.rank)? })
     }
 }
 
@@ -135,23 +135,23 @@ fn shift(key: i64, from: i64, to: i64, len: i32) -> Option<i64> {
 
 impl Sequence {
     /// Returns the latest copy of a removed element. Returns the position itself if the element is live or has no copy.
-    pub(super) fn follow_copies(&self, nodes: Nodes<'_>, mut spot: Spot) -> Spot {
+    pub(super) fn follow_copies(&self, nodes: Nodes<'_>, mut pos: LocalPosition) -> LocalPosition {
         loop {
-            let gap = self.order.find(nodes, spot);
-            if self.order.around(gap).right == Some(spot) {
-                return spot;
+            let gap = self.order.find(nodes, pos);
+            if self.order.neighbours(gap).right == Some(pos) {
+                return pos;
             }
             // If a whole copy is removed and restored, the result is its sibling: another copy of the same original.
-            let sources = [Some(spot), nodes.original(spot)];
+            let sources = [Some(pos), nodes.original(pos)];
             let copy = self.order.pieces_from(gap).take(MAX_SCANNED_PIECES).find_map(|piece| {
                 let mut copies =
                     sources.iter().filter_map(|source| nodes.copy_toward((*source)?, piece.branch));
                 // Accept only later positions. Otherwise the loop could revisit a copy and never end.
-                copies.find(|copy| nodes.compare(spot, *copy).is_lt())
+                copies.find(|copy| nodes.compare(pos, *copy).is_lt())
             });
             match copy {
-                Some(copy) => spot = copy,
-                None => return spot,
+                Some(copy) => pos = copy,
+                None => return pos,
             }
         }
     }

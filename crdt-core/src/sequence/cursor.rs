@@ -3,7 +3,7 @@
 //! Each change of the order must update or clear the cursor. With a stale `index` or `limit`, the next insertion
 //! could land on the wrong side of another element.
 
-use super::branches::{Nodes, Piece, Spot};
+use super::branches::{LocalPosition, Nodes, Piece};
 use super::order::Order;
 use super::path::Path;
 use super::{Sequence, Writer};
@@ -15,7 +15,7 @@ pub(super) struct Cursor {
     /// The number of elements before the gap.
     index: usize,
     /// The element before the gap.
-    left: Spot,
+    left: LocalPosition,
     /// The largest key on the branch of `left` that is before the next element.
     limit: i64,
 }
@@ -25,34 +25,39 @@ impl Cursor {
     pub(super) fn new(order: &Order, nodes: Nodes<'_>) -> Option<Self> {
         let left = order.last_left()?;
         let gap = order.last_gap();
-        let limit = limit(nodes, left.branch, order.around(gap).right);
+        let limit = max_key_before(nodes, left.branch, order.neighbours(gap).right);
         Some(Self { index: order.index_of(gap), left, limit })
     }
 
     /// Returns the cursor after new elements. `right` is the next element.
-    pub(super) fn behind(new: Piece, index: usize, right: Option<Spot>, nodes: Nodes<'_>) -> Self {
-        Self { index, left: new.at(new.len - 1), limit: limit(nodes, new.branch, right) }
+    pub(super) fn after(new: Piece, index: usize, right: Option<LocalPosition>, nodes: Nodes<'_>) -> Self {
+        Self { index, left: new.at(new.len - 1), limit: max_key_before(nodes, new.branch, right) }
     }
 
     /// Returns whether new elements with these keys, on the branch of `left`, belong at the cursor.
-    fn takes(&self, first: i64, last: i64) -> bool {
+    fn accepts(&self, first: i64, last: i64) -> bool {
         first > self.left.key && last <= self.limit
     }
 
     /// Returns the branch of `left`, if an insertion of these keys at `index` can extend it.
-    pub(super) fn goes_on(&self, index: usize, nodes: Nodes<'_>, (first, last): (i64, i64)) -> Option<u32> {
+    pub(super) fn extendable_branch(
+        &self,
+        index: usize,
+        nodes: Nodes<'_>,
+        (first, last): (i64, i64),
+    ) -> Option<u32> {
         let branch = self.left.branch;
-        (self.index == index && self.takes(first, last) && nodes.is_plain(branch)).then_some(branch)
+        (self.index == index && self.accepts(first, last) && nodes.is_extendable(branch)).then_some(branch)
     }
 
     /// Returns the element before an index, if the cursor is there.
-    pub(super) fn before(&self, index: usize) -> Option<Spot> {
+    pub(super) fn before(&self, index: usize) -> Option<LocalPosition> {
         (self.index == index).then_some(self.left)
     }
 
     /// Inserts new elements, and moves the cursor after them. Returns `false` if they belong elsewhere.
     pub(super) fn insert(&mut self, order: &mut Order, new: Piece, text: &[u8]) -> bool {
-        if new.branch != self.left.branch || !self.takes(new.key, new.end() - 1) {
+        if new.branch != self.left.branch || !self.accepts(new.key, new.end() - 1) {
             return false;
         }
         let Some(gap) = order.gap_after(self.left) else { return false };
@@ -75,24 +80,29 @@ impl Cursor {
 }
 
 /// Returns the largest key on a branch that sorts before `right`. The branch must have an element before `right`.
-fn limit(nodes: Nodes<'_>, branch: u32, right: Option<Spot>) -> i64 {
+fn max_key_before(nodes: Nodes<'_>, branch: u32, right: Option<LocalPosition>) -> i64 {
     let Some(right) = right else { return i64::MAX };
     let branch = nodes.main(branch);
     let other = nodes.main(right.branch);
     if branch == other {
         return right.key - 1;
     }
-    nodes.step(other, branch).map_or(i64::MAX, |step| nodes.link(step).after)
+    nodes.child_toward(other, branch).map_or(i64::MAX, |step| nodes.link(step).after)
 }
 
 impl Sequence {
     /// Returns the branch on which a writer continues at an index, if the last change was there. `keys` are the
     /// first and the last one of the new elements.
-    pub(super) fn goes_on(&self, index: usize, writer: ReplicaId, keys: (i64, i64)) -> Option<(u32, Path)> {
+    pub(super) fn extendable_branch(
+        &self,
+        index: usize,
+        writer: ReplicaId,
+        keys: (i64, i64),
+    ) -> Option<(u32, Path)> {
         let (cursor, path) = self.cursor.as_ref()?;
-        let branch = cursor.goes_on(index, self.nodes(), keys)?;
-        let is_own = self.nodes().get(branch).writer.is_some_and(|owner| owner.id == writer);
-        if !is_own {
+        let branch = cursor.extendable_branch(index, self.nodes(), keys)?;
+        let is_same_writer = self.nodes().get(branch).writer.is_some_and(|owner| owner.id == writer);
+        if !is_same_writer {
             return None;
         }
         let path = path.clone().unwrap_or_else(|| self.nodes().path(branch));
@@ -100,7 +110,7 @@ impl Sequence {
     }
 
     /// Returns the element before an index, if the last change was there.
-    pub(super) fn before(&self, index: usize) -> Option<Spot> {
+    pub(super) fn before(&self, index: usize) -> Option<LocalPosition> {
         self.cursor.as_ref().and_then(|(cursor, _)| cursor.before(index))
     }
 
@@ -112,9 +122,9 @@ impl Sequence {
         piece: impl FnOnce(u32) -> Piece,
         text: &[u8],
     ) -> Option<u32> {
-        let (cursor, known) = self.cursor.as_mut()?;
+        let (cursor, cached_path) = self.cursor.as_mut()?;
         let branch = cursor.left.branch;
-        if self.branches.nodes().get(branch).writer != Some(writer) || known.as_ref() != Some(path) {
+        if self.branches.nodes().get(branch).writer != Some(writer) || cached_path.as_ref() != Some(path) {
             return None;
         }
         let new = piece(branch);
@@ -122,19 +132,21 @@ impl Sequence {
         if !cursor.insert(&mut self.order, new, text) {
             return None;
         }
-        self.branches.hold_for(branch, new.len);
+        self.branches.retain_many(branch, new.len);
         // Only the first key after a removal can pass its hint.
-        if self.removed.last().is_some_and(|last| last.branch == branch && last.key > left.key) {
-            self.forget_removed(Some(left), new.at(0));
+        if self.removal_hints.last().is_some_and(|last| last.branch == branch && last.key > left.key) {
+            self.drop_passed_hints(Some(left), new.at(0));
         }
         Some(branch)
     }
 
     /// Removes the element at `pos` if it is directly before the cursor. Returns `false` otherwise.
-    pub(super) fn remove_at_cursor(&mut self, spot: Spot) -> bool {
-        let cursor = self.cursor.as_mut().filter(|(cursor, _)| cursor.left == spot);
-        let Some(stays) = cursor.and_then(|(cursor, _)| cursor.remove(&mut self.order)) else { return false };
-        if !stays {
+    pub(super) fn remove_at_cursor(&mut self, pos: LocalPosition) -> bool {
+        let cursor = self.cursor.as_mut().filter(|(cursor, _)| cursor.left == pos);
+        let Some(is_valid) = cursor.and_then(|(cursor, _)| cursor.remove(&mut self.order)) else {
+            return false;
+        };
+        if !is_valid {
             self.move_cursor(None);
         }
         true

@@ -48,15 +48,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use branches::Side;
-pub(crate) use branches::{Branches, END, Nodes, Piece, Spot, Writer};
+pub(crate) use branches::{Branches, END, LocalPosition, Nodes, Piece, Writer};
 #[cfg(feature = "codec")]
 pub(crate) use branches::{Link, ROOT, START};
 pub(crate) use copies::Restored;
 use cursor::Cursor;
 pub(crate) use draft::{Draft, Part};
-use order::Around;
 #[cfg(feature = "codec")]
 pub(crate) use order::Builder;
+use order::Neighbours;
 pub(crate) use order::Order;
 #[cfg(feature = "codec")]
 pub(crate) use path::SEGMENT;
@@ -67,10 +67,10 @@ pub(crate) use path::{OWN, Path, Step};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::view::LocalDot;
-use crate::view::runs::bytes_of;
+use crate::view::runs::byte_offset;
 
 /// The number of removals that are kept as hints.
-const REMOVED: usize = 4;
+const MAX_REMOVAL_HINTS: usize = 4;
 
 /// The elements of a text or a list in their order.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ pub(crate) struct Sequence {
     pub(crate) order: Order,
     /// The first position of each recent removal. These are local hints for insertions into the same gaps, and not part
     /// of the replicated state. See [`Nodes::between`].
-    removed: Vec<Spot>,
+    removal_hints: Vec<LocalPosition>,
     /// The location of the last change, if it is known, and the path of the element before it.
     cursor: Option<(Cursor, Option<Path>)>,
 }
@@ -89,12 +89,12 @@ pub(crate) static EMPTY: Sequence = Sequence::EMPTY;
 
 impl Sequence {
     pub(crate) const EMPTY: Self =
-        Self { branches: Branches::EMPTY, order: Order::EMPTY, removed: Vec::new(), cursor: None };
+        Self { branches: Branches::EMPTY, order: Order::EMPTY, removal_hints: Vec::new(), cursor: None };
 
     /// Creates a sequence of these elements. The reference counts in `branches` must already include them.
     #[cfg(feature = "codec")]
     pub(crate) fn new(branches: Branches, order: Order) -> Self {
-        Self { branches, order, removed: Vec::new(), cursor: None }
+        Self { branches, order, removal_hints: Vec::new(), cursor: None }
     }
 
     pub(crate) fn nodes(&self) -> Nodes<'_> {
@@ -102,50 +102,50 @@ impl Sequence {
     }
 
     /// Returns the branch at the end of a path for elements of this writer. The caller releases it.
-    pub(crate) fn follow(&mut self, path: &Path, writer: Writer) -> u32 {
-        self.branches.follow(path, writer, self.order.last_branch())
+    pub(crate) fn intern_path(&mut self, path: &Path, writer: Writer) -> u32 {
+        self.branches.intern_path(path, writer, self.order.last_branch())
     }
 
     /// Inserts an element at the end. The position depends only on its dot, so it is the same on every
     /// replica.
-    pub(crate) fn insert_at_end(&mut self, dot: Dot) -> Spot {
+    pub(crate) fn insert_at_end(&mut self, dot: Dot) -> LocalPosition {
         let Element { path, replica, key } = Element::at_end(dot);
-        let branch = self.follow(&path, Writer::elsewhere(replica));
-        let spot = Spot { branch, key };
-        self.insert(spot, &[]);
+        let branch = self.intern_path(&path, Writer::unindexed(replica));
+        let pos = LocalPosition { branch, key };
+        self.insert(pos, &[]);
         self.branches.release(branch);
-        spot
+        pos
     }
 
     /// Inserts an element at its position, with its character if it has one. The element holds a reference to its
     /// branch.
-    pub(crate) fn insert(&mut self, spot: Spot, text: &[u8]) {
+    pub(crate) fn insert(&mut self, pos: LocalPosition, text: &[u8]) {
         self.cursor = None;
-        let gap = self.order.find(self.branches.nodes(), spot);
-        let left = self.order.around(gap).left;
-        self.order.insert(gap, Piece { key: spot.key, branch: spot.branch, len: 1 }, text);
-        self.branches.hold(spot.branch);
-        self.forget_removed(left, spot);
+        let gap = self.order.find(self.branches.nodes(), pos);
+        let left = self.order.neighbours(gap).left;
+        self.order.insert(gap, Piece { key: pos.key, branch: pos.branch, len: 1 }, text);
+        self.branches.retain(pos.branch);
+        self.drop_passed_hints(left, pos);
     }
 
     /// Inserts characters at their positions, and returns their branch. They have one path and consecutive dots from
     /// `first` on. `index_hint` is an index at which they probably belong.
-    pub(crate) fn write(
+    pub(crate) fn insert_text(
         &mut self,
         writer: Writer,
-        (path, is_back, near): (&Path, bool, usize),
+        (path, is_back, index_hint): (&Path, bool, usize),
         first: LocalDot,
         text: &str,
     ) -> u32 {
         let len = if text.len() == 1 { 1 } else { text.chars().count() as u32 };
-        let piece = |branch| Piece::of_dots(branch, is_back, first, len);
-        if len <= order::AT_ONCE
+        let piece = |branch| Piece::from_dots(branch, is_back, first, len);
+        if len <= order::MAX_INSERT
             && let Some(branch) = self.insert_at_cursor((path, writer), piece, text.as_bytes())
         {
             return branch;
         }
-        let branch = self.follow(path, writer);
-        self.order.look_at(near);
+        let branch = self.intern_path(path, writer);
+        self.order.seek(index_hint);
         self.insert_run(piece(branch), text);
         self.branches.release(branch);
         self.move_cursor(Some(path));
@@ -155,33 +155,35 @@ impl Sequence {
     /// Inserts a run of characters at their positions. Other elements may already be between them.
     fn insert_run(&mut self, mut piece: Piece, mut text: &str) {
         self.cursor = None;
-        self.branches.hold_for(piece.branch, piece.len);
+        self.branches.retain_many(piece.branch, piece.len);
         while piece.len > 0 {
             let nodes = self.branches.nodes();
             let gap = self.order.find(nodes, piece.at(0));
-            let Around { left, right } = self.order.around(gap);
+            let Neighbours { left, right } = self.order.neighbours(gap);
             // Entries arrive in any order, so an element that was inserted into this run can be here already. The
             // run is split there, or the index would no longer be sorted.
-            let room = match right.map(|right| nodes.side(right, &piece)) {
-                Some(Side::Inside(room)) => room.max(1),
+            let max_len = match right.map(|right| nodes.side(right, &piece)) {
+                Some(Side::Inside(offset)) => offset.max(1),
                 _ => piece.len,
             };
-            let is_ascii = text.as_bytes().get(..4 * order::AT_ONCE as usize).is_some_and(<[u8]>::is_ascii);
-            let len = room.min(piece.len).min(if is_ascii { 4 * order::AT_ONCE } else { order::AT_ONCE });
-            let (part, rest) = text.split_at(bytes_of(text, len.into()));
+            let is_ascii =
+                text.as_bytes().get(..4 * order::MAX_INSERT as usize).is_some_and(<[u8]>::is_ascii);
+            let len =
+                max_len.min(piece.len).min(if is_ascii { 4 * order::MAX_INSERT } else { order::MAX_INSERT });
+            let (part, rest) = text.split_at(byte_offset(text, len.into()));
             self.order.insert(gap, Piece { len, ..piece }, part.as_bytes());
-            self.forget_removed(left, piece.at(0));
-            piece = piece.from(len);
+            self.drop_passed_hints(left, piece.at(0));
+            piece = piece.skip(len);
             text = rest;
         }
     }
 
     /// Removes an element.
-    pub(crate) fn remove(&mut self, spot: Spot) {
-        if self.remove_at_cursor(spot) {
-            return self.remember(spot);
+    pub(crate) fn remove(&mut self, pos: LocalPosition) {
+        if self.remove_at_cursor(pos) {
+            return self.add_removal_hint(pos);
         }
-        self.remove_run(Piece { key: spot.key, branch: spot.branch, len: 1 });
+        self.remove_run(Piece { key: pos.key, branch: pos.branch, len: 1 });
         self.move_cursor(None);
     }
 
@@ -193,11 +195,11 @@ impl Sequence {
             let gap = self.order.find(self.branches.nodes(), rest.at(0));
             let removed = self.order.remove(gap, rest.len);
             debug_assert_eq!(removed.at(0), rest.at(0), "a live element is found at its position");
-            rest = rest.from(removed.len);
+            rest = rest.skip(removed.len);
         }
         // The last reference passes to the hint. Otherwise the hint could name a freed and reused branch.
         self.branches.release_all_but_one(piece.branch, piece.len);
-        self.remember(piece.at(0));
+        self.add_removal_hint(piece.at(0));
     }
 
     /// Appends the characters of elements, in the order of their keys.
@@ -207,58 +209,60 @@ impl Sequence {
             let here = self.order.pieces_from(gap).next().expect("a live element is found at its position");
             let len = here.len.min(piece.len);
             self.order.read(gap, len as usize, text);
-            piece = piece.from(len);
+            piece = piece.skip(len);
         }
     }
 
     /// Keeps a removed position as a hint. Neighbours that are removed one after the other become one hint. The hint
     /// takes over the element's reference to the branch.
-    fn remember(&mut self, spot: Spot) {
-        if let Some(last) = self.removed.last_mut() {
+    fn add_removal_hint(&mut self, pos: LocalPosition) {
+        if let Some(last) = self.removal_hints.last_mut() {
             let nodes = self.branches.nodes();
-            let is_next = last.branch == spot.branch && last.key.abs_diff(spot.key) == 1;
+            let is_next = last.branch == pos.branch && last.key.abs_diff(pos.key) == 1;
             if is_next || is_in_last_gap(&self.order, nodes, *last) {
-                let is_first = nodes.compare(spot, *last).is_lt();
-                let other = if is_first { core::mem::replace(last, spot) } else { spot };
+                let is_first = nodes.compare(pos, *last).is_lt();
+                let other = if is_first { core::mem::replace(last, pos) } else { pos };
                 return self.branches.release(other.branch);
             }
         }
-        if self.removed.len() == REMOVED {
-            let oldest = self.removed.remove(0);
+        if self.removal_hints.len() == MAX_REMOVAL_HINTS {
+            let oldest = self.removal_hints.remove(0);
             self.branches.release(oldest.branch);
         }
-        self.removed.push(spot);
+        self.removal_hints.push(pos);
     }
 
     /// Drops the hints between a new element and its left neighbour, because typing has continued past them.
-    fn forget_removed(&mut self, left: Option<Spot>, new: Spot) {
-        for at in (0..self.removed.len()).rev() {
+    fn drop_passed_hints(&mut self, left: Option<LocalPosition>, new: LocalPosition) {
+        for at in (0..self.removal_hints.len()).rev() {
             let nodes = self.branches.nodes();
-            let hint = self.removed[at];
+            let hint = self.removal_hints[at];
             if nodes.compare(hint, new).is_lt() && left.is_none_or(|left| nodes.compare(left, hint).is_lt()) {
-                self.branches.release(self.removed.remove(at).branch);
+                self.branches.release(self.removal_hints.remove(at).branch);
             }
         }
     }
 
     /// Returns the dot of the element at a position, with the replica's index in the id table.
-    pub(crate) fn dot(&self, spot: Spot) -> LocalDot {
-        dot_at(self.nodes(), spot)
+    pub(crate) fn dot(&self, pos: LocalPosition) -> LocalDot {
+        dot_at(self.nodes(), pos)
     }
 
     /// Returns the dot of the element at a position, with the replica id.
-    pub(crate) fn global_dot(&self, spot: Spot) -> Dot {
-        let writer = self.nodes().get(spot.branch).writer.expect("the branch of an element has a writer");
-        Dot::new(writer.id, spot.key.unsigned_abs())
+    pub(crate) fn global_dot(&self, pos: LocalPosition) -> Dot {
+        let writer = self.nodes().get(pos.branch).writer.expect("the branch of an element has a writer");
+        Dot::new(writer.id, pos.key.unsigned_abs())
     }
 
     /// Returns the number of elements before a position.
-    pub(crate) fn index_of(&self, spot: Spot) -> usize {
-        self.order.index_of(self.order.find(self.nodes(), spot))
+    pub(crate) fn index_of(&self, pos: LocalPosition) -> usize {
+        self.order.index_of(self.order.find(self.nodes(), pos))
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.branches.heap_bytes() + self.order.heap_bytes() + self.removed.capacity() * size_of::<Spot>()
+        self.branches.heap_bytes()
+            + self.order.heap_bytes()
+            + self.removal_hints.capacity() * size_of::<LocalPosition>()
     }
 }
 
@@ -272,9 +276,9 @@ pub(crate) struct Element {
 }
 
 impl Element {
-    pub(crate) fn new(nodes: Nodes<'_>, spot: Spot) -> Self {
-        let writer = nodes.get(spot.branch).writer.expect("the branch of an element has a writer");
-        Self { path: nodes.path(spot.branch), replica: writer.id, key: spot.key }
+    pub(crate) fn new(nodes: Nodes<'_>, pos: LocalPosition) -> Self {
+        let writer = nodes.get(pos.branch).writer.expect("the branch of an element has a writer");
+        Self { path: nodes.path(pos.branch), replica: writer.id, key: pos.key }
     }
 
     /// Returns the element that [`Sequence::insert_at_end`] makes for a dot.
@@ -284,9 +288,9 @@ impl Element {
     }
 
     /// Returns the position of the element. Adds branches that `base` lacks to `new`.
-    fn locate(&self, new: &mut Branches, base: &Branches) -> Spot {
-        let branch = new.reach(base, &self.path, Writer::elsewhere(self.replica));
-        Spot { branch, key: self.key }
+    fn locate(&self, new: &mut Branches, base: &Branches) -> LocalPosition {
+        let branch = new.intern_overlay_path(base, &self.path, Writer::unindexed(self.replica));
+        LocalPosition { branch, key: self.key }
     }
 }
 
@@ -294,30 +298,30 @@ impl Sequence {
     /// Returns the number of elements before this one, and whether this one still exists.
     #[cfg(feature = "derive")]
     pub(crate) fn find(&self, element: &Element) -> (usize, bool) {
-        let mut new = Branches::on(&self.branches);
-        let spot = element.locate(&mut new, &self.branches);
-        self.find_spot(new.nodes_on(&self.branches), spot)
+        let mut new = Branches::overlay(&self.branches);
+        let pos = element.locate(&mut new, &self.branches);
+        self.search(new.nodes_on(&self.branches), pos)
     }
 
     /// Returns the number of elements before this one, and whether it exists. If an undo has restored the element,
     /// the result is that of its [copy](copies).
     pub(crate) fn find_anchor(&self, element: &Element) -> (usize, bool) {
-        let mut new = Branches::on(&self.branches);
-        let spot = element.locate(&mut new, &self.branches);
+        let mut new = Branches::overlay(&self.branches);
+        let pos = element.locate(&mut new, &self.branches);
         let nodes = new.nodes_on(&self.branches);
-        self.find_spot(nodes, self.follow_copies(nodes, spot))
+        self.search(nodes, self.follow_copies(nodes, pos))
     }
 
-    fn find_spot(&self, nodes: Nodes<'_>, spot: Spot) -> (usize, bool) {
-        let gap = self.order.find(nodes, spot);
-        (self.order.index_of(gap), self.order.around(gap).right == Some(spot))
+    fn search(&self, nodes: Nodes<'_>, pos: LocalPosition) -> (usize, bool) {
+        let gap = self.order.find(nodes, pos);
+        (self.order.index_of(gap), self.order.neighbours(gap).right == Some(pos))
     }
 }
 
 /// Returns the dot of an existing element at a position.
-fn dot_at(nodes: Nodes<'_>, spot: Spot) -> LocalDot {
-    let writer = nodes.get(spot.branch).writer.expect("the branch of an element has a writer");
-    LocalDot::new(writer.place, spot.key.unsigned_abs())
+fn dot_at(nodes: Nodes<'_>, pos: LocalPosition) -> LocalDot {
+    let writer = nodes.get(pos.branch).writer.expect("the branch of an element has a writer");
+    LocalDot::new(writer.index, pos.key.unsigned_abs())
 }
 
 /// Returns the key of an element with this dot. `is_back` is true if the branch grows backwards.
@@ -328,8 +332,8 @@ pub(crate) fn key_of(dot: LocalDot, is_back: bool) -> i64 {
 }
 
 /// Returns whether a position lies between the two elements around the last gap of `order`.
-fn is_in_last_gap(order: &Order, nodes: Nodes<'_>, spot: Spot) -> bool {
-    let Around { left, right } = order.around(order.last_gap());
-    left.is_none_or(|left| nodes.compare(left, spot).is_lt())
-        && right.is_none_or(|right| nodes.compare(spot, right).is_lt())
+fn is_in_last_gap(order: &Order, nodes: Nodes<'_>, pos: LocalPosition) -> bool {
+    let Neighbours { left, right } = order.neighbours(order.last_gap());
+    left.is_none_or(|left| nodes.compare(left, pos).is_lt())
+        && right.is_none_or(|right| nodes.compare(pos, right).is_lt())
 }

@@ -21,7 +21,7 @@ pub(crate) struct Path(Arc<Segment>);
 
 struct Segment {
     /// The full segments before this one.
-    before: Option<Path>,
+    prefix: Option<Path>,
     /// The total number of steps, including the prefix.
     depth: usize,
     /// From one step to [`SEGMENT`].
@@ -48,13 +48,13 @@ pub(crate) struct Step {
 
 impl Path {
     /// Appends up to [`SEGMENT`] steps, at least one, to full segments.
-    pub(crate) fn new(before: Option<Self>, steps: Few<Step>) -> Self {
-        let depth = before.as_ref().map_or(0, Self::depth) + steps.len();
-        Self(Arc::new(Segment { before, depth, steps }))
+    pub(crate) fn new(prefix: Option<Self>, steps: Few<Step>) -> Self {
+        let depth = prefix.as_ref().map_or(0, Self::depth) + steps.len();
+        Self(Arc::new(Segment { prefix, depth, steps }))
     }
 
     /// Returns the path of these steps, or `None` if there are none.
-    pub(crate) fn of(steps: &[Step]) -> Option<Self> {
+    pub(crate) fn from_steps(steps: &[Step]) -> Option<Self> {
         steps.chunks(SEGMENT).fold(None, |before, steps| Some(Self::new(before, Few::from_slice(steps))))
     }
 
@@ -64,20 +64,21 @@ impl Path {
 
     /// Returns the steps from the root on. All branches of the entry's writer have the owner [`OWN`].
     pub(crate) fn steps(&self) -> impl Iterator<Item = Step> + '_ {
-        let own = self.own();
-        let before: Vec<&Self> = successors(self.before(), |path| path.before()).collect();
-        let steps = before.into_iter().rev().chain([self]).flat_map(Self::last_segment);
-        steps.map(move |step| Step { owner: if step.owner == own { OWN } else { step.owner }, ..*step })
+        let writer_tag = self.writer_tag();
+        let prefix: Vec<&Self> = successors(self.prefix(), |path| path.prefix()).collect();
+        let steps = prefix.into_iter().rev().chain([self]).flat_map(Self::last_segment);
+        steps
+            .map(move |step| Step { owner: if step.owner == writer_tag { OWN } else { step.owner }, ..*step })
     }
 
     /// Returns the owner value that denotes the entry's writer: its tag, or [`OWN`]. Only paths with tags mean the same
     /// for all writers.
-    pub(super) fn own(&self) -> u32 {
+    pub(super) fn writer_tag(&self) -> u32 {
         self.0.steps.last().map_or(OWN, |step| step.owner)
     }
 
-    pub(super) fn before(&self) -> Option<&Self> {
-        self.0.before.as_ref()
+    pub(super) fn prefix(&self) -> Option<&Self> {
+        self.0.prefix.as_ref()
     }
 
     pub(super) fn last_segment(&self) -> &[Step] {
@@ -119,8 +120,8 @@ impl fmt::Debug for Path {
 /// Drops the chain iteratively, because recursion over a long chain would overflow the stack.
 impl Drop for Segment {
     fn drop(&mut self) {
-        while let Some(mut last) = self.before.take().and_then(|path| Arc::into_inner(path.0)) {
-            self.before = last.before.take();
+        while let Some(mut last) = self.prefix.take().and_then(|path| Arc::into_inner(path.0)) {
+            self.prefix = last.prefix.take();
         }
     }
 }

@@ -119,9 +119,9 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
         K: Borrow<Q>,
         Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
     {
-        let was_in = self.contains(element);
+        let was_present = self.contains(element);
         self.inner.entry(element).disable();
-        was_in
+        was_present
     }
 
     /// Returns whether the element is in the set, including the changes of this update.

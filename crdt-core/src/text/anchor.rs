@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Text, check};
+use super::{Text, check_index};
 use crate::dot::{Dot, ReplicaId};
-use crate::sequence::{Element, Nodes, Path, Spot, Step};
+use crate::sequence::{Element, LocalPosition, Nodes, Path, Step};
 
 /// The neighbouring character that an [`Anchor`] is attached to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -54,8 +54,8 @@ impl Side {
 }
 
 impl Anchor {
-    pub(super) fn new(nodes: Nodes<'_>, spot: Option<Spot>, side: Side) -> Self {
-        Self { element: spot.map(|spot| Element::new(nodes, spot)), side }
+    pub(super) fn new(nodes: Nodes<'_>, pos: Option<LocalPosition>, side: Side) -> Self {
+        Self { element: pos.map(|spot| Element::new(nodes, spot)), side }
     }
 
     /// Returns the anchor's index in a text of this length. `find` returns the number of characters before an element,
@@ -66,8 +66,8 @@ impl Anchor {
             (None, Side::After) => 0,
             (Some(element), Side::Before) => find(element).0,
             (Some(element), Side::After) => {
-                let (before, is_there) = find(element);
-                before + usize::from(is_there)
+                let (before, exists) = find(element);
+                before + usize::from(exists)
             }
         }
     }
@@ -83,10 +83,10 @@ impl Text {
     #[must_use]
     #[track_caller]
     pub fn anchor(&self, at: usize, side: Side) -> Anchor {
-        check(at, self.len());
+        check_index(at, self.len());
         let sequence = self.sequence();
-        let spot = side.index(at, self.len()).map(|index| sequence.order.at(index));
-        Anchor::new(sequence.nodes(), spot, side)
+        let pos = side.index(at, self.len()).map(|index| sequence.order.at(index));
+        Anchor::new(sequence.nodes(), pos, side)
     }
 
     /// Returns the current index of an anchor.
@@ -97,25 +97,25 @@ impl Text {
 }
 
 /// The serialized anchor: the side, then the replica, key and path of the element.
-type Plain = (Side, Option<(ReplicaId, i64, Vec<(i64, i32, u32)>)>);
+type AnchorRepr = (Side, Option<(ReplicaId, i64, Vec<(i64, i32, u32)>)>);
 
 impl Serialize for Anchor {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let step = |step: Step| (step.after, step.rank, step.owner);
         let element = self.element.as_ref();
         let element = element.map(|at| (at.replica, at.key, at.path.steps().map(step).collect()));
-        let plain: Plain = (self.side, element);
-        plain.serialize(to)
+        let repr: AnchorRepr = (self.side, element);
+        repr.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Anchor {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (side, element) = Plain::deserialize(from)?;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (side, element) = AnchorRepr::deserialize(deserializer)?;
         let element = element.map(|(replica, key, steps)| {
             let steps: Vec<_> =
                 steps.into_iter().map(|(after, rank, owner)| Step { after, rank, owner }).collect();
-            match Path::of(&steps) {
+            match Path::from_steps(&steps) {
                 Some(path) if (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs()) => {
                     Ok(Element { path, replica, key })
                 }

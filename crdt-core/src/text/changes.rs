@@ -63,13 +63,13 @@ impl Text {
     pub fn changes_since(&self, before: &Self) -> Vec<TextChange> {
         let mut old = runs(before.sequence());
         let mut new = runs(self.sequence());
-        let mut at = cut_common(&mut old, &mut new, false);
+        let mut at = trim_common(&mut old, &mut new, false);
         // The index in the older state.
-        let mut was = at;
-        cut_common(&mut old, &mut new, true);
+        let mut old_index = at;
+        trim_common(&mut old, &mut new, true);
 
-        let there = dots(&old);
-        let here = dots(&new);
+        let old_dots = dots(&old);
+        let new_dots = dots(&new);
         let mut changes: Vec<TextChange> = Vec::new();
         let is_kept =
             |run: &Run, other: &CausalContext| other.contains(Dot::new(run.writer, run.key.unsigned_abs()));
@@ -77,28 +77,29 @@ impl Text {
         let mut old = singles(&old).peekable();
         loop {
             let mut removed = 0;
-            while old.next_if(|run| !is_kept(run, &here)).is_some() {
+            while old.next_if(|run| !is_kept(run, &new_dots)).is_some() {
                 removed += 1;
             }
             let start = at;
-            while new.next_if(|run| !is_kept(run, &there)).is_some() {
+            while new.next_if(|run| !is_kept(run, &old_dots)).is_some() {
                 at += 1;
             }
             if removed > 0 || at > start {
                 let mut inserted = String::new();
                 append(self.sequence(), start, at, &mut inserted);
                 let at_utf16 = self.char_to_utf16(start);
-                let removed_utf16 = before.char_to_utf16(was + removed) - before.char_to_utf16(was);
+                let removed_utf16 =
+                    before.char_to_utf16(old_index + removed) - before.char_to_utf16(old_index);
                 changes.push(TextChange { at: start, removed, inserted, at_utf16, removed_utf16 });
             }
-            was += removed;
+            old_index += removed;
             // Characters in both states have the same order in both.
             if old.next().is_none() {
                 return changes;
             }
             new.next();
             at += 1;
-            was += 1;
+            old_index += 1;
         }
     }
 }
@@ -121,7 +122,7 @@ fn runs(sequence: &Sequence) -> Vec<Run> {
 }
 
 /// Removes the common runs at the start or at the end. Returns the number of characters removed at the start.
-fn cut_common(old: &mut Vec<Run>, new: &mut Vec<Run>, from_end: bool) -> usize {
+fn trim_common(old: &mut Vec<Run>, new: &mut Vec<Run>, from_end: bool) -> usize {
     let pairs = old.iter().zip(new.iter());
     let same = if from_end {
         old.iter().rev().zip(new.iter().rev()).take_while(|(one, two)| one == two).count()

@@ -6,7 +6,7 @@ use core::cell::RefCell;
 use core::fmt;
 use core::ops::RangeBounds;
 
-use super::{Anchor, Near, Side, TextEntry, append, bounds, check};
+use super::{Anchor, IndexHint, Side, TextEntry, append, bounds, check_index};
 use crate::few::Few;
 use crate::sequence::{Draft, Part, Sequence};
 use crate::view::{Characters, Tx};
@@ -37,7 +37,7 @@ impl Changes {
         let old = self.characters.len();
         self.characters.reserve(text.len());
         if text.len() > 4 {
-            self.characters.many().extend(text.chars());
+            self.characters.vec_mut().extend(text.chars());
         } else {
             self.characters.extend(text.chars());
         }
@@ -54,7 +54,7 @@ impl TextScratch {
     /// Calls `out` with the new entries: one for each run of characters, or else one for each character.
     pub(super) fn drain(&mut self, in_runs: bool, mut out: impl FnMut(u64, TextEntry)) {
         let Changes { draft, characters, .. } = self.changes.get_mut();
-        let near = draft.only_place().map_or(Near::UNKNOWN, Near::new);
+        let index_hint = draft.splice_index().map_or(IndexHint::UNKNOWN, IndexHint::new);
         draft.drain(|seq, path, is_back, numbers| {
             let characters = match &characters[numbers] {
                 [one] => Characters::one(*one),
@@ -67,14 +67,14 @@ impl TextScratch {
                                 path: path.clone(),
                                 characters: Characters::one(*one),
                                 is_back,
-                                near,
+                                index_hint,
                             },
                         );
                     }
                     return;
                 }
             };
-            out(seq, TextEntry { path, characters, is_back, near });
+            out(seq, TextEntry { path, characters, is_back, index_hint });
         });
     }
 }
@@ -106,13 +106,13 @@ impl<'a> TextEditor<'a> {
     #[track_caller]
     #[doc(alias("insert_str"))]
     pub fn insert(&self, at: usize, text: &str) {
-        check(at, self.len());
-        self.insert_in(at, text);
+        check_index(at, self.len());
+        self.insert_in_bounds(at, text);
     }
 
-    fn insert_in(&self, at: usize, text: &str) {
+    fn insert_in_bounds(&self, at: usize, text: &str) {
         if !text.is_empty() {
-            self.change(at, at, |changes| {
+            self.edit_range(at, at, |changes| {
                 _ = changes.add(text, |draft, characters, from| {
                     draft.insert(self.base, self.tx, (at, characters.len() - from), characters)
                 });
@@ -142,12 +142,12 @@ impl<'a> TextEditor<'a> {
     #[track_caller]
     #[doc(alias("pop", "drain", "truncate", "delete"))]
     pub fn remove(&self, range: impl RangeBounds<usize>) {
-        self.remove_in(bounds(range, self.len()));
+        self.remove_in_bounds(bounds(range, self.len()));
     }
 
-    fn remove_in(&self, (from, to): (usize, usize)) {
+    fn remove_in_bounds(&self, (from, to): (usize, usize)) {
         if from < to {
-            self.change(from, to, |changes| {
+            self.edit_range(from, to, |changes| {
                 changes.draft.remove(self.base, from, to, |first, last| self.tx.supersede_run(first, last));
             });
         }
@@ -161,15 +161,15 @@ impl<'a> TextEditor<'a> {
     #[doc(alias("splice", "replace_range"))]
     pub fn replace(&self, range: impl RangeBounds<usize>, text: &str) {
         let (from, to) = bounds(range, self.len());
-        self.remove_in((from, to));
-        self.insert_in(from, text);
+        self.remove_in_bounds((from, to));
+        self.insert_in_bounds(from, text);
     }
 
     /// Returns the number of characters.
     #[must_use]
     pub fn len(&self) -> usize {
         let known = self.scratch.changes.borrow().draft.known_len(self.base, self.tx);
-        known.unwrap_or_else(|| self.with(|changes| changes.draft.len()))
+        known.unwrap_or_else(|| self.with_changes(|changes| changes.draft.len()))
     }
 
     /// Returns whether the text is empty.
@@ -187,7 +187,7 @@ impl<'a> TextEditor<'a> {
     pub fn slice(&self, range: impl RangeBounds<usize>) -> String {
         let (from, to) = bounds(range, self.len());
         let mut text = String::new();
-        self.with(|Changes { draft, characters, .. }| {
+        self.with_changes(|Changes { draft, characters, .. }| {
             for part in draft.parts(from, to) {
                 match part {
                     Part::Base { from, to } => append(self.base, from, to, &mut text),
@@ -216,7 +216,7 @@ impl<'a> TextEditor<'a> {
     #[track_caller]
     pub fn chars_at(&self, at: usize) -> impl Iterator<Item = char> + '_ {
         const STEP: usize = 256;
-        check(at, self.len());
+        check_index(at, self.len());
         let parts = (at..).step_by(STEP).map_while(move |from| {
             let len = self.len();
             if from >= len {
@@ -242,11 +242,11 @@ impl<'a> TextEditor<'a> {
     #[must_use]
     #[track_caller]
     pub fn char_to_utf16(&self, at: usize) -> usize {
-        check(at, self.len());
+        check_index(at, self.len());
         if !self.has_wide() {
             return at;
         }
-        self.with(|changes| {
+        self.with_changes(|changes| {
             let parts = changes.draft.parts(0, at);
             let wide: usize = parts.map(|part| self.wide_in(&changes.characters, part, part.len())).sum();
             at + wide
@@ -262,25 +262,25 @@ impl<'a> TextEditor<'a> {
         if !self.has_wide() {
             return (units <= self.len()).then_some(units);
         }
-        self.with(|Changes { draft, characters, .. }| {
+        self.with_changes(|Changes { draft, characters, .. }| {
             let mut index = 0;
-            let mut left = units;
+            let mut remaining = units;
             for part in draft.parts(0, draft.len()) {
                 let size = |len| len + self.wide_in(characters, part, len);
                 // Find the largest number of characters of this part that fit into the remaining units.
-                let mut least = 0;
-                let mut most = part.len();
-                while least < most {
-                    let middle = most - (most - least) / 2;
-                    if size(middle) <= left { least = middle } else { most = middle - 1 }
+                let mut low = 0;
+                let mut high = part.len();
+                while low < high {
+                    let middle = high - (high - low) / 2;
+                    if size(middle) <= remaining { low = middle } else { high = middle - 1 }
                 }
-                index += least;
-                left -= size(least);
-                if least < part.len() {
+                index += low;
+                remaining -= size(low);
+                if low < part.len() {
                     break;
                 }
             }
-            (left == 0).then_some(index)
+            (remaining == 0).then_some(index)
         })
     }
 
@@ -309,39 +309,39 @@ impl<'a> TextEditor<'a> {
     #[track_caller]
     pub fn anchor(&self, at: usize, side: Side) -> Anchor {
         let len = self.len();
-        check(at, len);
-        self.with(|Changes { draft, .. }| {
-            let spot = side.index(at, len).map(|index| draft.at(self.base, index));
-            Anchor::new(draft.nodes(self.base), spot, side)
+        check_index(at, len);
+        self.with_changes(|Changes { draft, .. }| {
+            let pos = side.index(at, len).map(|index| draft.at(self.base, index));
+            Anchor::new(draft.nodes(self.base), pos, side)
         })
     }
 
     /// Returns the index of an anchor, with the changes so far.
     #[must_use]
     pub fn index_of(&self, anchor: &Anchor) -> usize {
-        self.with(|Changes { draft, .. }| {
+        self.with_changes(|Changes { draft, .. }| {
             anchor.resolve(draft.len(), |element| draft.find_anchor(self.base, element))
         })
     }
 
     /// Opens the draft if necessary, and calls `read` with the pending changes.
-    pub(super) fn with<R>(&self, read: impl FnOnce(&mut Changes) -> R) -> R {
+    pub(super) fn with_changes<R>(&self, read: impl FnOnce(&mut Changes) -> R) -> R {
         let mut changes = self.scratch.changes.borrow_mut();
         self.open(&mut changes);
         read(&mut changes)
     }
 
     /// Calls `change` to edit this range of characters. The draft is opened only if a single splice is not enough.
-    fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Changes)) {
+    fn edit_range(&self, from: usize, to: usize, change: impl FnOnce(&mut Changes)) {
         let mut changes = self.scratch.changes.borrow_mut();
-        if !changes.draft.takes(self.base, self.tx, from, to) {
+        if !changes.draft.can_splice(self.base, self.tx, from, to) {
             self.open(&mut changes);
         }
         change(&mut changes);
     }
 
     fn open(&self, changes: &mut Changes) {
-        changes.draft.open(self.base, self.tx, |spot| !self.tx.is_superseded(self.base.dot(spot)));
+        changes.draft.open(self.base, self.tx, |pos| !self.tx.is_superseded(self.base.dot(pos)));
     }
 }
 

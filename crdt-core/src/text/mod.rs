@@ -87,7 +87,7 @@ impl Text {
     #[cfg(feature = "derive")]
     pub(crate) fn range_of(&self, dot: crate::dot::Dot, entry: &TextEntry) -> core::ops::Range<usize> {
         let piece =
-            Piece::of_dots(0, entry.is_back, LocalDot::new(0, dot.seq), entry.characters.len() as u32);
+            Piece::from_dots(0, entry.is_back, LocalDot::new(0, dot.seq), entry.characters.len() as u32);
         let find = |key| {
             self.sequence().find(&crate::sequence::Element {
                 path: entry.path.clone(),
@@ -95,8 +95,8 @@ impl Text {
                 key,
             })
         };
-        let (before_last, is_there) = find(piece.end() - 1);
-        find(piece.key).0..before_last + usize::from(is_there)
+        let (before_last, exists) = find(piece.end() - 1);
+        find(piece.key).0..before_last + usize::from(exists)
     }
 
     /// Returns the number of characters.
@@ -138,7 +138,7 @@ impl Text {
     /// If the index exceeds the length.
     #[track_caller]
     pub fn chars_at(&self, at: usize) -> impl Iterator<Item = char> + '_ {
-        check(at, self.len());
+        check_index(at, self.len());
         self.sequence().order.text_from(at).flat_map(str::chars)
     }
 
@@ -155,7 +155,7 @@ impl Text {
     #[must_use]
     #[track_caller]
     pub fn char_to_utf16(&self, at: usize) -> usize {
-        check(at, self.len());
+        check_index(at, self.len());
         self.sequence().order.utf16_before(at)
     }
 
@@ -195,12 +195,12 @@ fn bounds(range: impl RangeBounds<usize>, len: usize) -> (usize, usize) {
         Bound::Unbounded => len,
     };
     assert!(from <= to, "range starts at {from} but ends at {to}");
-    check(to, len);
+    check_index(to, len);
     (from, to)
 }
 
 #[track_caller]
-fn check(at: usize, len: usize) {
+fn check_index(at: usize, len: usize) {
     assert!(at <= len, "index {at} is out of range for a text of {len} characters");
 }
 
@@ -245,8 +245,8 @@ impl PartialEq<String> for Text {
 
 /// Serializes as a string.
 impl serde::Serialize for Text {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 
@@ -259,14 +259,14 @@ pub struct TextEntry {
     /// Whether the branch grows backwards, so that the key is the negated sequence number of the dot.
     is_back: bool,
     /// The index at which the writer inserted the character, if it is known here. It saves a search, and is not sent.
-    near: Near,
+    index_hint: IndexHint,
 }
 
 /// An index of up to 24 bits. Larger indices are [`IndexHint::UNKNOWN`].
 #[derive(Clone, Copy)]
-struct Near([u8; 3]);
+struct IndexHint([u8; 3]);
 
-impl Near {
+impl IndexHint {
     const UNKNOWN: Self = Self([u8::MAX; 3]);
 
     fn new(index: usize) -> Self {
@@ -327,13 +327,13 @@ impl TextSlot {
     /// Returns the piece of `count` consecutive dots, starting at `first`.
     fn piece(self, first: LocalDot, count: u64) -> Piece {
         // The cast is lossless, because a text has fewer than 2^32 characters.
-        Piece::of_dots(self.branch >> 1, self.is_back(), first, count as u32)
+        Piece::from_dots(self.branch >> 1, self.is_back(), first, count as u32)
     }
 }
 
 impl Text {
     /// Inserts characters with consecutive dots. `text` has them in that order.
-    fn put(&mut self, at: &At<'_>, first: LocalDot, entry: &TextEntry, text: &str) -> TextSlot {
+    fn insert_run(&mut self, at: &At<'_>, first: LocalDot, entry: &TextEntry, text: &str) -> TextSlot {
         let reversed: String;
         let text = if entry.is_back && text.len() > 1 {
             reversed = text.chars().rev().collect();
@@ -342,13 +342,13 @@ impl Text {
             text
         };
         let sequence = self.sequence.get_or_insert_with(|| Box::new(Sequence::EMPTY));
-        let writer = Writer { place: first.replica(), id: at.ids().id(first.replica()) };
-        let place = (&entry.path, entry.is_back, entry.near.index());
-        TextSlot::new(sequence.write(writer, place, first, text), entry.is_back)
+        let writer = Writer { index: first.replica(), id: at.ids().id(first.replica()) };
+        let position = (&entry.path, entry.is_back, entry.index_hint.index());
+        TextSlot::new(sequence.insert_text(writer, position, first, text), entry.is_back)
     }
 
     /// Returns the entry of `count` characters with consecutive dots.
-    fn copy(&self, first: LocalDot, count: u64, slot: TextSlot) -> TextEntry {
+    fn read_entry(&self, first: LocalDot, count: u64, slot: TextSlot) -> TextEntry {
         let path = self.sequence().nodes().path(slot.branch >> 1);
         let is_back = slot.is_back();
         let mut text = String::with_capacity(count as usize);
@@ -356,7 +356,7 @@ impl Text {
         if is_back {
             text = text.chars().rev().collect();
         }
-        TextEntry { path, characters: Characters::new(text, count), is_back, near: Near::UNKNOWN }
+        TextEntry { path, characters: Characters::new(text, count), is_back, index_hint: IndexHint::UNKNOWN }
     }
 }
 
@@ -374,7 +374,7 @@ impl Crdt for Text {
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &TextEntry) -> TextSlot {
-        self.put(at, dot, entry, entry.characters.as_str(&mut [0; 4]))
+        self.insert_run(at, dot, entry, entry.characters.as_str(&mut [0; 4]))
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, dot: LocalDot, slot: TextSlot) {
@@ -384,7 +384,7 @@ impl Crdt for Text {
     }
 
     fn entry_at(&self, _at: Look<'_>, dot: LocalDot, slot: TextSlot) -> TextEntry {
-        self.copy(dot, 1, slot)
+        self.read_entry(dot, 1, slot)
     }
 
     fn is_same_slot(one: TextSlot, other: TextSlot) -> bool {
@@ -406,7 +406,7 @@ impl Crdt for Text {
         let mut run = run.peekable();
         let entry = *run.peek().expect("a run has an entry");
         let text: String = run.map(TextEntry::character).collect();
-        self.put(at, first, entry, &text)
+        self.insert_run(at, first, entry, &text)
     }
 
     fn take_out_run(&mut self, _at: &mut At<'_>, first: LocalDot, count: u64, slot: TextSlot) {
@@ -423,14 +423,14 @@ impl Crdt for Text {
         slot: TextSlot,
         each: &mut dyn FnMut(TextEntry),
     ) {
-        let run = self.copy(first, count, slot);
+        let run = self.read_entry(first, count, slot);
         for character in run.characters.as_str(&mut [0; 4]).chars() {
             each(TextEntry { path: run.path.clone(), characters: Characters::one(character), ..run });
         }
     }
 
     fn run_entry(&self, _at: Look<'_>, first: LocalDot, count: u64, slot: TextSlot) -> Option<TextEntry> {
-        Some(self.copy(first, count, slot))
+        Some(self.read_entry(first, count, slot))
     }
 
     #[inline]
@@ -484,11 +484,16 @@ impl Crdt for Text {
     }
 
     fn take_back(editor: &TextEditor<'_>, change: &Change<'_, Self>) {
-        editor.take_back(change);
+        editor.undo(change);
     }
 
-    fn vet(view: Option<&Self>, entry: &TextEntry, _: crate::dot::Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        of.depth(entry.path.depth(), view.map_or(0, |text| text.sequence().branches.deepest()))
+    fn vet(
+        view: Option<&Self>,
+        entry: &TextEntry,
+        _: crate::dot::Dot,
+        vetting: Vetting<'_>,
+    ) -> Result<(), Flaw> {
+        vetting.check_depth(entry.path.depth(), view.map_or(0, |text| text.sequence().branches.deepest()))
     }
 }
 

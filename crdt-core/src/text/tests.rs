@@ -11,9 +11,9 @@ use crate::replica::Replica;
 use crate::sequence::tag_of;
 
 /// A seeded linear congruential generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 33) % end as u64) as usize
@@ -22,20 +22,20 @@ impl Dice {
 
 /// A position in the reference model: the attachment key, rank and tag of each branch, then the element's key and
 /// replica.
-type Plain = (Vec<(i64, i32, u32)>, i64, ReplicaId);
+type ModelPosition = (Vec<(i64, i32, u32)>, i64, ReplicaId);
 
-fn plain(dot: Dot, entry: &TextEntry) -> Plain {
-    let own = tag_of(dot.replica);
+fn model_position(dot: Dot, entry: &TextEntry) -> ModelPosition {
+    let tag = tag_of(dot.replica);
     let steps = entry
         .path
         .steps()
-        .map(|step| (step.after, step.rank, if step.owner == 0 { own } else { step.owner }));
+        .map(|step| (step.after, step.rank, if step.owner == 0 { tag } else { step.owner }));
     let key = i64::try_from(dot.seq).unwrap();
     (steps.collect(), if entry.is_back { -key } else { key }, dot.replica)
 }
 
 /// The specified order of positions, without an index, jump pointers or caches.
-fn compare((one, key, id): &Plain, (two, other_key, other_id): &Plain) -> Ordering {
+fn compare((one, key, id): &ModelPosition, (two, other_key, other_id): &ModelPosition) -> Ordering {
     let same = one.iter().zip(two).take_while(|(one, two)| one == two).count();
     match (one.get(same), two.get(same)) {
         (Some(one), Some(two)) => one.cmp(two),
@@ -59,22 +59,22 @@ fn compare((one, key, id): &Plain, (two, other_key, other_id): &Plain) -> Orderi
 
 fn expected(entries: &BTreeMap<Dot, TextEntry>) -> String {
     let mut all: Vec<_> =
-        entries.iter().map(|(dot, entry)| (plain(*dot, entry), entry.character())).collect();
+        entries.iter().map(|(dot, entry)| (model_position(*dot, entry), entry.character())).collect();
     all.sort_by(|(one, _), (two, _)| compare(one, two));
     all.into_iter().map(|(_, character)| character).collect()
 }
 
 /// Makes one to four random edits, and checks each against a plain vector of characters.
-fn edit(dice: &mut Dice, doc: &mut Doc<Text>, me: &mut Replica, is_exact: bool) -> Delta<Text> {
+fn random_edit(rng: &mut Rng, doc: &mut Doc<Text>, me: &mut Replica, is_exact: bool) -> Delta<Text> {
     let mut model: Vec<char> = doc.to_string().chars().collect();
     let delta = doc.update(me, |text| {
-        for _ in 0..=dice.below(4) {
+        for _ in 0..=rng.below(4) {
             let len = model.len();
             assert_eq!(text.len(), len);
-            let at = if dice.below(3) == 0 { len } else { dice.below(len + 1) };
-            let to = len.min(at + dice.below(4));
-            let new: String = "añ😀bcdef".chars().skip(dice.below(4)).take(dice.below(4)).collect();
-            match dice.below(4) {
+            let at = if rng.below(3) == 0 { len } else { rng.below(len + 1) };
+            let to = len.min(at + rng.below(4));
+            let new: String = "añ😀bcdef".chars().skip(rng.below(4)).take(rng.below(4)).collect();
+            match rng.below(4) {
                 0 => {
                     text.remove(at..to);
                     model.drain(at..to);
@@ -108,22 +108,22 @@ fn edit(dice: &mut Dice, doc: &mut Doc<Text>, me: &mut Replica, is_exact: bool) 
     delta
 }
 
-fn play(seed: u64, ids: &[ReplicaId], steps: usize, is_exact: bool) {
-    let mut dice = Dice(seed);
+fn run_history(seed: u64, ids: &[ReplicaId], steps: usize, is_exact: bool) {
+    let mut rng = Rng(seed);
     let mut replicas: Vec<_> = ids.iter().map(|id| Replica::new(*id)).collect();
     let mut docs = vec![Doc::<Text>::default(); ids.len()];
     let mut sent: Vec<Delta<Text>> = Vec::new();
     let mut entries: BTreeMap<Dot, TextEntry> = BTreeMap::new();
     for _ in 0..steps {
-        let at = dice.below(ids.len());
-        match dice.below(4) {
+        let at = rng.below(ids.len());
+        match rng.below(4) {
             0 => {
                 // Deliver deltas late, repeatedly, merged with others and in any order.
-                for _ in 0..dice.below(6) {
-                    let Some(some) = sent.get(dice.below(sent.len().max(1))) else { break };
-                    let mut delta = some.clone();
-                    if dice.below(2) == 0 {
-                        delta.merge(sent[dice.below(sent.len())].clone());
+                for _ in 0..rng.below(6) {
+                    let Some(picked) = sent.get(rng.below(sent.len().max(1))) else { break };
+                    let mut delta = picked.clone();
+                    if rng.below(2) == 0 {
+                        delta.merge(sent[rng.below(sent.len())].clone());
                     }
                     let before = Text::clone(&docs[at]);
                     docs[at].merge(delta);
@@ -131,11 +131,11 @@ fn play(seed: u64, ids: &[ReplicaId], steps: usize, is_exact: bool) {
                 }
             }
             1 => {
-                let other = docs[dice.below(ids.len())].clone();
+                let other = docs[rng.below(ids.len())].clone();
                 docs[at].merge_from(&other);
             }
             _ => {
-                let delta = edit(&mut dice, &mut docs[at], &mut replicas[at], is_exact);
+                let delta = random_edit(&mut rng, &mut docs[at], &mut replicas[at], is_exact);
                 entries.extend(delta.entries().iter().cloned());
                 sent.push(delta);
             }
@@ -172,7 +172,7 @@ fn random_histories_give_the_text_in_the_order_of_its_positions() {
     for seed in 0..150 {
         let ids: Vec<_> =
             (0..2 + seed % 3).map(|id| ReplicaId::from_u128(u128::from(id * 7919 % 5 + 1))).collect();
-        play(seed, &ids, 30 + seed as usize % 60, true);
+        run_history(seed, &ids, 30 + seed as usize % 60, true);
     }
 }
 
@@ -187,7 +187,7 @@ fn replicas_with_one_tag_share_branches_and_still_agree() {
     for seed in 0..150 {
         let ids = [pair[0], ReplicaId::from_u128(9), pair[1]];
         // There is no position between two elements with equal keys on one branch, so new text comes after both.
-        play(seed, &ids, 40, false);
+        run_history(seed, &ids, 40, false);
     }
 }
 
@@ -215,12 +215,12 @@ fn a_writer_goes_on_where_a_loaded_document_has_only_text_of_others() {
 
 #[test]
 fn a_long_text_is_one_tree_however_it_was_made() {
-    let (mut dice, mut me) = (Dice(5), Replica::new(ReplicaId::from_u128(3)));
+    let (mut rng, mut me) = (Rng(5), Replica::new(ReplicaId::from_u128(3)));
     let (mut doc, mut other) = (Doc::<Text>::default(), Doc::<Text>::default());
     let mut model: Vec<char> = Vec::new();
     for round in 0..4_000 {
         let delta = doc.update(&mut me, |text| {
-            let (at, to) = (dice.below(model.len() + 1), dice.below(model.len() + 1));
+            let (at, to) = (rng.below(model.len() + 1), rng.below(model.len() + 1));
             if at < to && to - at < 9 * (round / 1_500) {
                 text.remove(at..to);
                 model.drain(at..to);

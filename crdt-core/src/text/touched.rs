@@ -11,7 +11,7 @@ use crate::view::LocalDot;
 
 /// A range of added characters in the current text, and the numbers of characters and UTF-16 units that were removed
 /// there.
-struct Part {
+struct Splice {
     added: Range<usize>,
     removed: usize,
     removed_utf16: usize,
@@ -20,13 +20,13 @@ struct Part {
 impl Text {
     /// Returns the changes that led to this text. An entry's flag is `true` if it was added, and `false` if it was
     /// removed.
-    pub(crate) fn changes_by(&self, entries: &[(Dot, TextEntry, bool)]) -> Vec<TextChange> {
+    pub(crate) fn changes_from_entries(&self, entries: &[(Dot, TextEntry, bool)]) -> Vec<TextChange> {
         let mut parts = Vec::new();
         for (dot, entry, is_added) in entries {
-            self.divide(*dot, entry, *is_added, &mut parts);
+            self.split_run(*dot, entry, *is_added, &mut parts);
         }
         sort::by_key(&mut parts, |part| part.added.start);
-        let mut joined: Vec<Part> = Vec::new();
+        let mut joined: Vec<Splice> = Vec::new();
         for part in parts {
             match joined.last_mut().filter(|last| part.added.start <= last.added.end) {
                 Some(last) => {
@@ -40,7 +40,7 @@ impl Text {
         joined.into_iter().map(|part| self.change_of(part)).collect()
     }
 
-    fn change_of(&self, Part { added, removed, removed_utf16 }: Part) -> TextChange {
+    fn change_of(&self, Splice { added, removed, removed_utf16 }: Splice) -> TextChange {
         TextChange {
             at: added.start,
             at_utf16: self.char_to_utf16(added.start),
@@ -51,9 +51,9 @@ impl Text {
     }
 
     /// Appends the splices of one entry. Its run is bisected wherever other characters lie inside it.
-    fn divide(&self, dot: Dot, entry: &TextEntry, is_added: bool, parts: &mut Vec<Part>) {
+    fn split_run(&self, dot: Dot, entry: &TextEntry, is_added: bool, parts: &mut Vec<Splice>) {
         let len = entry.characters.len() as usize;
-        let first = Piece::of_dots(0, entry.is_back, LocalDot::new(0, dot.seq), len as u32).key;
+        let first = Piece::from_dots(0, entry.is_back, LocalDot::new(0, dot.seq), len as u32).key;
         let index = |at: usize| {
             let element = Element { path: entry.path.clone(), replica: dot.replica, key: first + at as i64 };
             self.sequence().find(&element).0
@@ -67,16 +67,16 @@ impl Text {
             sort::ascending(&mut wide);
         }
         let wide_before = |end: usize| wide.partition_point(|at| *at < end);
-        let mut open = Vec::from([(0, len)]);
-        while let Some((from, to)) = open.pop() {
+        let mut stack = Vec::from([(0, len)]);
+        while let Some((from, to)) = stack.pop() {
             let start = index(from);
             let count = to - from;
             let (added, removed) = if is_added { (count, 0) } else { (0, count) };
             if count > 1 && index(to - 1) != start + added.saturating_sub(1) {
-                open.extend([(from, from + count / 2), (from + count / 2, to)]);
+                stack.extend([(from, from + count / 2), (from + count / 2, to)]);
             } else {
                 let removed_utf16 = removed + wide_before(to) - wide_before(from);
-                parts.push(Part { added: start..start + added, removed, removed_utf16 });
+                parts.push(Splice { added: start..start + added, removed, removed_utf16 });
             }
         }
     }

@@ -3,26 +3,26 @@
 use super::{Text, TextEditor};
 use crate::dot::Dot;
 use crate::sequence::{EMPTY, Restored};
-use crate::view::{Change, Renewal};
+use crate::view::{Change, DotMapping};
 
 impl TextEditor<'_> {
     /// If other users have written into the text, removes the characters of `added` whose indices satisfy `is_typed`,
     /// and returns `true`. Otherwise it changes nothing.
     #[cfg(feature = "derive")]
-    pub(crate) fn take_back_only(&self, added: &Text, is_typed: impl Fn(usize) -> bool) -> bool {
-        let ranges = |sequence| self.with(|changes| changes.draft.ranges_of(self.base, sequence));
+    pub(crate) fn undo_typed(&self, added: &Text, is_typed: impl Fn(usize) -> bool) -> bool {
+        let ranges = |sequence| self.with_changes(|changes| changes.draft.ranges_of(self.base, sequence));
         if ranges(added.sequence()).iter().map(ExactSizeIterator::len).sum::<usize>() == self.len() {
             return false;
         }
-        let mut later = added.sequence().clone();
-        let spots =
+        let mut typed = added.sequence().clone();
+        let positions =
             added.sequence().order.pieces().flat_map(|piece| (0..piece.len).map(move |at| piece.at(at)));
-        for (at, spot) in spots.enumerate() {
+        for (at, pos) in positions.enumerate() {
             if !is_typed(at) {
-                later.remove(spot);
+                typed.remove(pos);
             }
         }
-        for range in ranges(&later).into_iter().rev() {
+        for range in ranges(&typed).into_iter().rev() {
             self.remove(range);
         }
         true
@@ -30,16 +30,18 @@ impl TextEditor<'_> {
 
     /// Returns the characters that other undos have restored since a change.
     pub(crate) fn restored<T>(&self, removed: &Text, change: &Change<'_, T>) -> Restored {
-        self.with(|changes| changes.draft.restored(self.base, removed.sequence(), &|dot| change.knows(dot)))
+        self.with_changes(|changes| {
+            changes.draft.restored(self.base, removed.sequence(), &|dot| change.knows(dot))
+        })
     }
 
     /// Removes the characters that the change inserted, and reinserts the removed ones at their old positions.
-    pub(super) fn take_back(&self, change: &Change<'_, Text>) {
+    pub(super) fn undo(&self, change: &Change<'_, Text>) {
         if let Some(added) = change.added().filter(|added| !added.is_empty()) {
             if change.keeps(added.sequence().global_dot(added.sequence().order.at(0))) {
                 return;
             }
-            let ranges = self.with(|changes| changes.draft.ranges_of(self.base, added.sequence()));
+            let ranges = self.with_changes(|changes| changes.draft.ranges_of(self.base, added.sequence()));
             // Remove from the back, so that the remaining indices stay valid.
             for range in ranges.into_iter().rev() {
                 self.remove(range);
@@ -47,18 +49,20 @@ impl TextEditor<'_> {
         }
         let Some(removed) = change.removed().filter(|removed| !removed.is_empty()) else { return };
         let old = removed.sequence();
-        let waiting = change.waiting().map_or(&EMPTY, Text::sequence);
+        let waiting = change.restorable().map_or(&EMPTY, Text::sequence);
         let restored = self.restored(removed, change);
-        for stretch in self.with(|changes| changes.draft.stretches(self.base, old, waiting, &restored)) {
-            let (first, is_back) = self.with(|changes| {
-                let text = removed.slice(stretch.range.clone());
-                changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &stretch))
+        for span in
+            self.with_changes(|changes| changes.draft.removed_spans(self.base, old, waiting, &restored))
+        {
+            let (first, is_back) = self.with_changes(|changes| {
+                let text = removed.slice(span.range.clone());
+                changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &span))
             });
             let mut done = 0;
-            for piece in old.order.pieces_in(stretch.range.start, stretch.range.end) {
+            for piece in old.order.pieces_in(span.range.start, span.range.end) {
                 let len = u64::from(piece.len);
-                let offset = if is_back { stretch.range.len() as u64 - done - len } else { done };
-                change.renew_run(Renewal {
+                let offset = if is_back { span.range.len() as u64 - done - len } else { done };
+                change.remap_run(DotMapping {
                     old: Dot::new(old.global_dot(piece.at(0)).replica, piece.seqs().0),
                     new: Dot::new(self.tx.replica(), first + offset),
                     len,

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use super::{Near, Text, TextEntry, TextSlot};
+use super::{IndexHint, Text, TextEntry, TextSlot};
 use crate::codec::{
     DecodeError, EncodeError, Leaf, NewText, Reader, Route, Shape, Texts, Tree, Wire, Writer, decode_path,
     encode_path,
@@ -24,7 +24,12 @@ impl Wire for Text {
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<TextEntry, DecodeError> {
         let (path, is_back) = decode_path(input)?;
-        Ok(TextEntry { path, characters: Characters::one(decode_char(input)?), is_back, near: Near::UNKNOWN })
+        Ok(TextEntry {
+            path,
+            characters: Characters::one(decode_char(input)?),
+            is_back,
+            index_hint: IndexHint::UNKNOWN,
+        })
     }
 
     fn encode_part(entry: &TextEntry, to: &mut Tree) -> Result<(), EncodeError> {
@@ -40,7 +45,7 @@ impl Wire for Text {
             path: path.clone(),
             characters: characters.clone(),
             is_back: *is_back,
-            near: Near::UNKNOWN,
+            index_hint: IndexHint::UNKNOWN,
         })
     }
 

@@ -14,10 +14,10 @@ use crate::clock::{CausalContext, Clock};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
-use crate::view::{Crdt, Lineage, Renames, Renewed};
+use crate::view::{Crdt, Lineage, Renames, UndoOutcome};
 
 /// The number of steps that a log keeps by default.
-const STEPS: usize = 100;
+const DEFAULT_MAX_STEPS: usize = 100;
 
 /// The undo and redo history of one user.
 ///
@@ -78,13 +78,13 @@ const STEPS: usize = 100;
 #[doc(alias("history", "UndoManager", "revert", "redo"))]
 pub struct UndoLog<T: Crdt> {
     /// The steps that can be undone.
-    pub(crate) past: Stack<T>,
+    pub(crate) undo_stack: Stack<T>,
     /// The steps that can be redone. Each is the change that an undo made.
-    pub(crate) future: Stack<T>,
+    pub(crate) redo_stack: Stack<T>,
     pub(crate) lineage: Lineage,
-    pub(crate) steps: usize,
+    pub(crate) max_steps: usize,
     /// Whether the next change belongs to the last step.
-    joins: bool,
+    join_next: bool,
     restored: CausalContext,
 }
 
@@ -99,11 +99,11 @@ impl<T: Crdt> UndoLog<T> {
     #[must_use]
     pub fn with_steps(steps: usize) -> Self {
         Self {
-            past: Stack::new(VecDeque::new()),
-            future: Stack::new(VecDeque::new()),
+            undo_stack: Stack::new(VecDeque::new()),
+            redo_stack: Stack::new(VecDeque::new()),
             lineage: Lineage::default(),
-            steps,
-            joins: false,
+            max_steps: steps,
+            join_next: false,
             restored: CausalContext::default(),
         }
     }
@@ -140,26 +140,26 @@ impl<T: Crdt> UndoLog<T> {
     ///
     /// Steps with nothing left to revert are skipped. Returns `None` if no step remains.
     pub fn undo(&mut self, doc: &mut Doc<T>, me: &mut Replica) -> Option<Delta<T>> {
-        self.write_to(doc, me, true)
+        self.revert_in_doc(doc, me, true)
     }
 
     /// Reapplies the last undone change. Recording a new change clears the redo stack.
     pub fn redo(&mut self, doc: &mut Doc<T>, me: &mut Replica) -> Option<Delta<T>> {
-        self.write_to(doc, me, false)
+        self.revert_in_doc(doc, me, false)
     }
 
     /// Groups the next change with the last step, so that one undo reverts both.
     ///
     /// For example, call this before a keystroke that follows shortly after another.
     pub fn join(&mut self) {
-        self.joins = self.future.steps.is_empty();
+        self.join_next = self.redo_stack.steps.is_empty();
     }
 
     /// Merges the last two steps, for changes that turn out to belong together. Does nothing with fewer than two steps.
     pub fn join_last(&mut self) {
-        if let Some(last) = self.past.steps.pop_back() {
-            self.past.drop_index();
-            self.past.join(last);
+        if let Some(last) = self.undo_stack.steps.pop_back() {
+            self.undo_stack.drop_index();
+            self.undo_stack.join(last);
         }
     }
 
@@ -167,14 +167,14 @@ impl<T: Crdt> UndoLog<T> {
     /// `old` then reverts the new entries.
     #[doc(hidden)]
     pub fn substitute(&mut self, old: Dot, new: &Delta<T>) {
-        for step in &mut self.past.steps {
+        for step in &mut self.undo_stack.steps {
             step.substitute(old, new);
         }
     }
 
     /// Forgets all steps.
     pub fn clear(&mut self) {
-        *self = Self::with_steps(self.steps);
+        *self = Self::with_steps(self.max_steps);
     }
 
     /// Returns whether the log has a step to undo.
@@ -182,13 +182,13 @@ impl<T: Crdt> UndoLog<T> {
     /// The step may have nothing left to revert. [`would_undo`](UndoLog::would_undo) checks that against the document.
     #[must_use]
     pub fn can_undo(&self) -> bool {
-        !self.past.steps.is_empty()
+        !self.undo_stack.steps.is_empty()
     }
 
     /// Returns whether the log has a step to redo. [`would_redo`](UndoLog::would_redo) checks the document too.
     #[must_use]
     pub fn can_redo(&self) -> bool {
-        !self.future.steps.is_empty()
+        !self.redo_stack.steps.is_empty()
     }
 
     /// Returns whether [`undo`](UndoLog::undo) by this replica would return an update, for example to enable a button.
@@ -196,13 +196,13 @@ impl<T: Crdt> UndoLog<T> {
     /// It takes about as long as the undo.
     #[must_use]
     pub fn would_undo(&self, doc: &Doc<T>, me: ReplicaId) -> bool {
-        self.would_write(&self.past, doc, me)
+        self.would_write(&self.undo_stack, doc, me)
     }
 
     /// Returns whether [`redo`](UndoLog::redo) by this replica would return an update.
     #[must_use]
     pub fn would_redo(&self, doc: &Doc<T>, me: ReplicaId) -> bool {
-        self.would_write(&self.future, doc, me)
+        self.would_write(&self.redo_stack, doc, me)
     }
 
     /// Returns whether this build can revert the last step completely. Check this before an [`undo`](UndoLog::undo) to
@@ -213,7 +213,7 @@ impl<T: Crdt> UndoLog<T> {
     /// log keeps all entries, so the newer build can load it and revert the whole step.
     #[must_use]
     pub fn undoes_all(&self) -> bool {
-        self.past.steps.back().is_none_or(UndoStep::is_readable)
+        self.undo_stack.steps.back().is_none_or(UndoStep::is_readable)
     }
 
     /// Returns the original dots of the entries that the last undo or redo may have restored.
@@ -226,7 +226,7 @@ impl<T: Crdt> UndoLog<T> {
     /// Prevents all steps from restoring these entries.
     #[cfg(feature = "codec")]
     pub(crate) fn forget_removed(&mut self, dots: &CausalContext) {
-        for stack in [&mut self.past, &mut self.future] {
+        for stack in [&mut self.undo_stack, &mut self.redo_stack] {
             if stack.steps.iter_mut().fold(false, |is_changed, step| step.forget_removed(dots) | is_changed) {
                 stack.drop_index();
             }
@@ -235,23 +235,23 @@ impl<T: Crdt> UndoLog<T> {
 
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {
         // This is a dry run. The deltas are dropped, so their dots and positions do not matter.
-        let mut me = Replica::with_clock(me, Stopped);
-        let waiting = Doc::default();
+        let mut me = Replica::with_clock(me, ZeroClock);
+        let restorable = Doc::default();
         stack.steps.iter().rev().any(|step| {
-            let views = step.views(Some(doc), &self.lineage);
-            !views.take_back(&waiting, |edit| stage(doc, &mut me, edit)).0.is_empty()
+            let views = step.prepare(Some(doc), &self.lineage);
+            !views.revert(&restorable, |edit| stage(doc, &mut me, edit)).0.is_empty()
         })
     }
 
-    fn write_to(&mut self, doc: &mut Doc<T>, me: &mut Replica, is_undo: bool) -> Option<Delta<T>> {
-        let mut sent = Delta::default();
-        let Ok(_) = self.turn(is_undo, doc, Some(|doc| doc), |doc, edit| {
+    fn revert_in_doc(&mut self, doc: &mut Doc<T>, me: &mut Replica, is_undo: bool) -> Option<Delta<T>> {
+        let mut update = Delta::default();
+        let Ok(_) = self.revert_next(is_undo, doc, Some(|doc| doc), |doc, edit| {
             let delta = stage(doc, me, edit);
             let step = commit(doc, &delta);
-            sent.merge(delta);
+            update.merge(delta);
             Ok::<_, Infallible>(step)
         });
-        (!sent.is_empty()).then_some(sent)
+        (!update.is_empty()).then_some(update)
     }
 }
 
@@ -259,19 +259,19 @@ impl<T: Crdt> UndoLog<T> {
 impl<T: Crdt> UndoLog<T> {
     /// Records a change as a step, and clears the redo stack. An empty step is ignored.
     pub fn record(&mut self, step: UndoStep<T>) {
-        let joins = mem::take(&mut self.joins);
+        let join_next = mem::take(&mut self.join_next);
         if step.is_empty() {
             return;
         }
-        self.future = Stack::new(VecDeque::new());
-        self.note_writer(&step);
-        if joins {
-            self.past.join(step);
+        self.redo_stack = Stack::new(VecDeque::new());
+        self.record_writer(&step);
+        if join_next {
+            self.undo_stack.join(step);
         } else {
-            self.past.steps.push_back(step);
+            self.undo_stack.steps.push_back(step);
         }
-        if self.past.steps.len() > self.steps {
-            self.past.shorten();
+        if self.undo_stack.steps.len() > self.max_steps {
+            self.undo_stack.drop_oldest();
         }
     }
 
@@ -287,7 +287,7 @@ impl<T: Crdt> UndoLog<T> {
         doc: fn(&W) -> &Doc<T>,
         write: impl FnMut(&mut W, &dyn Fn(T::Editor<'_>)) -> Result<UndoStep<T>, E>,
     ) -> Result<bool, E> {
-        self.turn(true, engine, Some(doc), write)
+        self.revert_next(true, engine, Some(doc), write)
     }
 
     /// Reapplies the last undone change. The arguments are those of [`undo_in`](UndoLog::undo_in).
@@ -300,7 +300,7 @@ impl<T: Crdt> UndoLog<T> {
         doc: fn(&W) -> &Doc<T>,
         write: impl FnMut(&mut W, &dyn Fn(T::Editor<'_>)) -> Result<UndoStep<T>, E>,
     ) -> Result<bool, E> {
-        self.turn(false, engine, Some(doc), write)
+        self.revert_next(false, engine, Some(doc), write)
     }
 
     /// Works like [`undo_in`](UndoLog::undo_in), but without the document, and so cannot detect which keys and items
@@ -312,7 +312,7 @@ impl<T: Crdt> UndoLog<T> {
         &mut self,
         mut write: impl FnMut(&dyn Fn(T::Editor<'_>)) -> Result<UndoStep<T>, E>,
     ) -> Result<bool, E> {
-        self.turn(true, &mut (), None, |(), edit| write(edit))
+        self.revert_next(true, &mut (), None, |(), edit| write(edit))
     }
 
     /// Reapplies the last undone change. The argument is that of [`undo_by`](UndoLog::undo_by).
@@ -323,52 +323,56 @@ impl<T: Crdt> UndoLog<T> {
         &mut self,
         mut write: impl FnMut(&dyn Fn(T::Editor<'_>)) -> Result<UndoStep<T>, E>,
     ) -> Result<bool, E> {
-        self.turn(false, &mut (), None, |(), edit| write(edit))
+        self.revert_next(false, &mut (), None, |(), edit| write(edit))
     }
 
     /// Pops steps from the undo or redo stack until reverting one has an effect, and pushes the inverse step onto the
     /// opposite stack. Returns whether any step had an effect.
-    fn turn<W, E>(
+    fn revert_next<W, E>(
         &mut self,
         is_undo: bool,
         engine: &mut W,
         doc: Option<fn(&W) -> &Doc<T>>,
         mut write: impl FnMut(&mut W, &dyn Fn(T::Editor<'_>)) -> Result<UndoStep<T>, E>,
     ) -> Result<bool, E> {
-        let from = if is_undo { &mut self.past } else { &mut self.future };
-        while let Some((step, waiting)) = from.next() {
-            let views = step.views(doc.map(|doc| doc(engine)), &self.lineage);
-            let (made, renewed) = views.take_back(waiting, |edit| write(engine, edit));
+        let stack = if is_undo { &mut self.undo_stack } else { &mut self.redo_stack };
+        while let Some((step, restorable)) = stack.prepare_next() {
+            let views = step.prepare(doc.map(|doc| doc(engine)), &self.lineage);
+            let (result, renewed) = views.revert(restorable, |edit| write(engine, edit));
             // On failure the step stays, but `prepare_next` has already removed its entries from the index.
-            let mut made = made.inspect_err(|_| from.drop_index())?;
-            self.restored = from.pop(&renewed.insertions);
-            if !made.is_empty() {
-                made.spare(&renewed.spared, is_undo);
-                self.note_writer(&made);
-                self.lineage.disown(&renewed.shared);
-                self.rename(renewed, &made.added);
-                (if is_undo { &mut self.future } else { &mut self.past }).steps.push_back(made);
+            let mut inverse = result.inspect_err(|_| stack.drop_index())?;
+            self.restored = stack.pop(&renewed.insertions);
+            if !inverse.is_empty() {
+                inverse.record_preserved(&renewed.preserved, is_undo);
+                self.record_writer(&inverse);
+                self.lineage.exclude_shared(&renewed.shared);
+                self.apply_renames(renewed, &inverse.added);
+                (if is_undo { &mut self.redo_stack } else { &mut self.undo_stack }).steps.push_back(inverse);
                 return Ok(true);
             }
-            self.lineage.disown(&renewed.shared);
+            self.lineage.exclude_shared(&renewed.shared);
         }
         Ok(false)
     }
 
-    fn note_writer(&mut self, step: &UndoStep<T>) {
+    fn record_writer(&mut self, step: &UndoStep<T>) {
         self.lineage.writers.extend(step.added.first_dots().next().map(|dot| dot.replica));
-        self.lineage.recorded.union_with(&step.minted);
+        self.lineage.recorded.union_with(&step.new_dots);
     }
 
     /// Updates all steps to the new dots and item ids under which an undo restored entries. `written` has the undo's
     /// entries.
-    fn rename(&mut self, Renewed { mut entries, items, runs, .. }: Renewed, made: &Delta<T>) {
+    fn apply_renames(
+        &mut self,
+        UndoOutcome { mut entries, items, runs, .. }: UndoOutcome,
+        written: &Delta<T>,
+    ) {
         self.lineage.runs.extend(&runs);
         let mut ids = Renames::default();
         ids.extend(&items);
-        let live = made.live();
+        let live = written.live();
         entries.retain(|run| live.contains(run.new));
-        for stack in [&mut self.past, &mut self.future] {
+        for stack in [&mut self.undo_stack, &mut self.redo_stack] {
             if !items.is_empty() {
                 for step in &mut stack.steps {
                     step.rename(&ids);
@@ -377,7 +381,7 @@ impl<T: Crdt> UndoLog<T> {
             }
             if !entries.is_empty() {
                 for step in &mut stack.steps {
-                    step.renew(&entries, made);
+                    step.remap_restored(&entries, written);
                 }
             }
         }
@@ -386,22 +390,22 @@ impl<T: Crdt> UndoLog<T> {
 
 impl<T: Crdt> Default for UndoLog<T> {
     fn default() -> Self {
-        Self::with_steps(STEPS)
+        Self::with_steps(DEFAULT_MAX_STEPS)
     }
 }
 
 impl<T: Crdt> fmt::Debug for UndoLog<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let past = self.past.steps.len();
-        let future = self.future.steps.len();
+        let past = self.undo_stack.steps.len();
+        let future = self.redo_stack.steps.len();
         f.debug_struct("UndoLog").field("past", &past).field("future", &future).finish_non_exhaustive()
     }
 }
 
 /// The clock for dry runs, whose timestamps are discarded.
-struct Stopped;
+struct ZeroClock;
 
-impl Clock for Stopped {
+impl Clock for ZeroClock {
     fn now_millis(&mut self) -> u64 {
         0
     }

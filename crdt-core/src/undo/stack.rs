@@ -14,13 +14,13 @@ pub(crate) struct Stack<T: Crdt> {
     pub(crate) steps: VecDeque<UndoStep<T>>,
     /// An index of the entries that the first `indexed` steps removed. Their positions constrain where an undo inserts
     /// (I41). The index is cached, so that each undo after a large removal need not rebuild it.
-    waiting: Doc<T>,
+    restorable: Doc<T>,
     indexed: usize,
 }
 
 impl<T: Crdt> Stack<T> {
     pub(crate) fn new(steps: VecDeque<UndoStep<T>>) -> Self {
-        Self { steps, waiting: Doc::default(), indexed: 0 }
+        Self { steps, restorable: Doc::default(), indexed: 0 }
     }
 
     /// Merges a change into the last step, or pushes it if the stack is empty.
@@ -31,9 +31,9 @@ impl<T: Crdt> Stack<T> {
     }
 
     /// Drops the oldest step.
-    pub(super) fn shorten(&mut self) {
+    pub(super) fn drop_oldest(&mut self) {
         if let Some(first) = self.steps.pop_front() {
-            self.waiting.merge(Delta::new(Vec::new(), first.removed.live()));
+            self.restorable.merge(Delta::new(Vec::new(), first.removed.live()));
             self.indexed = self.indexed.saturating_sub(1);
         }
     }
@@ -42,17 +42,17 @@ impl<T: Crdt> Stack<T> {
     ///
     /// The caller must then pop this step or call [`drop_index`](Self::drop_index), because the step's removed entries
     /// are now dead in the index and cannot be added again.
-    pub(super) fn next(&mut self) -> Option<(&UndoStep<T>, &Doc<T>)> {
+    pub(super) fn prepare_next(&mut self) -> Option<(&UndoStep<T>, &Doc<T>)> {
         let last = self.steps.back()?;
-        let others = self.steps.len() - 1;
-        for step in self.steps.range(self.indexed.min(others)..others) {
+        let earlier_len = self.steps.len() - 1;
+        for step in self.steps.range(self.indexed.min(earlier_len)..earlier_len) {
             for entry in step.removed.entries.iter().cloned() {
-                self.waiting.join_owned(entry);
+                self.restorable.join_owned(entry);
             }
         }
-        self.indexed = others;
-        self.waiting.merge(Delta::new(Vec::new(), last.removed.live()));
-        Some((last, &self.waiting))
+        self.indexed = earlier_len;
+        self.restorable.merge(Delta::new(Vec::new(), last.removed.live()));
+        Some((last, &self.restorable))
     }
 
     /// Pops the last step, and returns the dots that it removed. `insertions` pairs the dot of a list move with the dot
@@ -70,7 +70,7 @@ impl<T: Crdt> Stack<T> {
 
     /// Drops the index of removed entries. The next undo rebuilds it.
     pub(super) fn drop_index(&mut self) {
-        self.waiting = Doc::default();
+        self.restorable = Doc::default();
         self.indexed = 0;
     }
 }

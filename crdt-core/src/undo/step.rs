@@ -10,7 +10,9 @@ use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
 use crate::sort;
-use crate::view::{Change, Container, Crdt, Lineage, Names, Renames, Renewal, Renewed, Standing, runs};
+use crate::view::{
+    Change, Container, Crdt, DotMapping, Lineage, Renames, Standing, UndoContext, UndoOutcome, runs,
+};
 
 /// One step of an [`UndoLog`](super::UndoLog): the entries that a change added, and those that it removed.
 pub struct UndoStep<T: Crdt> {
@@ -21,7 +23,7 @@ pub struct UndoStep<T: Crdt> {
     /// Other writers' entries that an undo preserved at the paths that it changed. If the change
     /// [revealed](Standing::reveals) content or removed a restored copy of an element, this is the whole causal context
     /// before the change.
-    pub(crate) spared: CausalContext,
+    pub(crate) preserved: CausalContext,
     /// The removed entries, grouped by which of their containers were visible immediately after the change.
     pub(crate) standings: Vec<(Standing, CausalContext)>,
     /// The added entries that created a key or an item, grouped by how many of their containers were already visible.
@@ -29,11 +31,11 @@ pub struct UndoStep<T: Crdt> {
     pub(crate) creators: Vec<(u8, CausalContext)>,
     /// For such types, all dots that the change allocated, including those that it superseded itself. The log reads
     /// them once.
-    pub(crate) minted: CausalContext,
+    pub(crate) new_dots: CausalContext,
 }
 
 /// A step whose entries are loaded into typed views, ready to be reverted.
-pub(super) struct Views<'a, T: Crdt> {
+pub(super) struct PreparedStep<'a, T: Crdt> {
     step: &'a UndoStep<T>,
     lineage: &'a Lineage,
     added: Doc<T>,
@@ -53,11 +55,12 @@ impl<T: Crdt> UndoStep<T> {
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
         let removed = before.entries_of(change.dead()).entries.into_vec();
-        let removed = before.delta_of(removed, before.unread_among(change.dead()), CausalContext::default());
+        let removed =
+            before.delta_of(removed, before.unreadable_among(change.dead()), CausalContext::default());
         // A list item that only its content keeps visible disappears with that content. Until `observe` runs, assume
         // that the change removed all of it.
-        let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
-        let cut = Standing { is_cut: true, ..Standing::default() };
+        let content_only = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
+        let emptied = Standing { is_cut: true, ..Standing::default() };
         let mut firsts = CausalContext::default();
         let mut reveals = false;
         let mut creators = Vec::new();
@@ -65,22 +68,26 @@ impl<T: Crdt> UndoStep<T> {
             let standing = T::standing(Some(before), &entry.1, entry.0);
             reveals |= standing.reveals;
             if T::HAS_GROW_ONLY && standing.is_cut {
-                let dots = dots_with(&mut creators, standing.shown);
+                let dots = group_mut(&mut creators, standing.shown);
                 dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
             if standing.is_first {
                 firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
         }
-        let removes_copy = has_copy(&removed);
+        let removes_copy = has_restored_copy(&removed);
         Self {
             added: Delta::new(change.entries.to_vec(), CausalContext::default()),
             removed,
             firsts,
-            spared: if reveals || removes_copy { before.context() } else { CausalContext::default() },
-            standings: if loose.is_empty() { Vec::new() } else { vec![(cut, loose)] },
+            preserved: if reveals || removes_copy { before.context() } else { CausalContext::default() },
+            standings: if content_only.is_empty() { Vec::new() } else { vec![(emptied, content_only)] },
             creators,
-            minted: if T::HAS_GROW_ONLY { minted(before, change) } else { CausalContext::default() },
+            new_dots: if T::HAS_GROW_ONLY {
+                allocated_dots(before, change)
+            } else {
+                CausalContext::default()
+            },
         }
     }
 
@@ -92,7 +99,7 @@ impl<T: Crdt> UndoStep<T> {
         for entry in self.removed.entries.iter() {
             let standing = T::standing(Some(after), &entry.1, entry.0).containers();
             if standing != Standing::default() {
-                let dots = dots_with(&mut self.standings, standing);
+                let dots = group_mut(&mut self.standings, standing);
                 dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
         }
@@ -108,13 +115,13 @@ impl<T: Crdt> UndoStep<T> {
     ///
     /// A redo may hide the values that its undo revealed. An undo must not hide those that a redo revealed, because
     /// they may have arrived after the user's change.
-    pub(super) fn spare(&mut self, others: &CausalContext, is_undo: bool) {
+    pub(super) fn record_preserved(&mut self, others: &CausalContext, is_undo: bool) {
         if is_undo {
-            self.spared.union_with(others);
-        } else if has_copy(&self.removed) {
-            self.spared = self.spared.difference(others);
+            self.preserved.union_with(others);
+        } else if has_restored_copy(&self.removed) {
+            self.preserved = self.preserved.difference(others);
         } else {
-            self.spared = CausalContext::default();
+            self.preserved = CausalContext::default();
         }
     }
 
@@ -124,53 +131,54 @@ impl<T: Crdt> UndoStep<T> {
         if T::HAS_GROW_ONLY {
             self.join_creators(&later);
         }
-        let least = later.least_standing();
+        let least = later.min_standing();
         // Typing a character removes nothing, so skip the pass over the earlier entries.
         if !later.removed.is_empty() {
-            let mine = self.added.live();
-            let gone = later.removed.live();
-            self.added = without(mem::take(&mut self.added), &gone);
-            self.removed.merge(without(later.removed, &mine));
+            let added_dots = self.added.live();
+            let removed_dots = later.removed.live();
+            self.added = without(mem::take(&mut self.added), &removed_dots);
+            self.removed.merge(without(later.removed, &added_dots));
         }
         self.added.merge(later.added);
         self.firsts.union_with(&later.firsts);
-        if self.spared.is_empty() {
-            self.spared = later.spared;
+        if self.preserved.is_empty() {
+            self.preserved = later.preserved;
         }
         // The later change may have removed the containers of earlier entries.
-        let own = mem::take(&mut self.standings).into_iter();
-        let own = own.map(|(standing, dots)| (least.map_or(standing, |least| standing.least(least)), dots));
-        for (standing, dots) in own.chain(later.standings) {
-            dots_with(&mut self.standings, standing).union_with(&dots);
+        let earlier = mem::take(&mut self.standings).into_iter();
+        let earlier =
+            earlier.map(|(standing, dots)| (least.map_or(standing, |least| standing.intersect(least)), dots));
+        for (standing, dots) in earlier.chain(later.standings) {
+            group_mut(&mut self.standings, standing).union_with(&dots);
         }
     }
 
     /// Merges the `creators` of a later change. If that change removes a creator, the other entries in the same
     /// container become creators.
     fn join_creators(&mut self, later: &Self) {
-        let gone = later.removed.live();
-        if self.creators.iter().any(|(_, dots)| !common(dots, &gone).is_empty()) {
+        let removed_dots = later.removed.live();
+        if self.creators.iter().any(|(_, dots)| !intersection(dots, &removed_dots).is_empty()) {
             let entries = || self.added.entries.iter().chain(later.added.entries.iter());
-            let both = view_of::<T>(entries().cloned().collect());
-            let created = self.created(&both);
+            let combined = view_of::<T>(entries().cloned().collect());
+            let created = self.created_containers(&combined);
             for entry in entries() {
-                if let Some(shown) = containers::<T>(&both, entry).position(|it| created.contains(&it)) {
-                    let dots = dots_with(&mut self.creators, shown as u8);
+                if let Some(depth) = containers::<T>(&combined, entry).position(|it| created.contains(&it)) {
+                    let dots = group_mut(&mut self.creators, depth as u8);
                     dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
                 }
             }
         }
-        for (shown, dots) in &later.creators {
-            dots_with(&mut self.creators, *shown).union_with(dots);
+        for (depth, dots) in &later.creators {
+            group_mut(&mut self.creators, *depth).union_with(dots);
         }
     }
 
     /// Returns the keys and items that the change created, in a view with its added entries.
-    fn created(&self, view: &T) -> BTreeSet<Container> {
+    fn created_containers(&self, view: &T) -> BTreeSet<Container> {
         let mut created = BTreeSet::new();
-        for (shown, dots) in &self.creators {
+        for (depth, dots) in &self.creators {
             for entry in self.added.entries.iter().filter(|(dot, _)| dots.contains(*dot)) {
-                created.extend(containers(view, entry).skip(usize::from(*shown)));
+                created.extend(containers(view, entry).skip(usize::from(*depth)));
             }
         }
         created
@@ -178,23 +186,23 @@ impl<T: Crdt> UndoStep<T> {
 
     /// Returns the minimum standing of the removed entries. An entry without a recorded standing has no visible
     /// containers.
-    fn least_standing(&self) -> Option<Standing> {
-        let others =
+    fn min_standing(&self) -> Option<Standing> {
+        let unrecorded =
             self.standings.iter().fold(self.removed.live(), |others, (_, dots)| others.difference(dots));
-        let none = if others.is_empty() { None } else { Some(Standing::default()) };
-        self.standings.iter().map(|(standing, _)| *standing).chain(none).reduce(Standing::least)
+        let fallback = if unrecorded.is_empty() { None } else { Some(Standing::default()) };
+        self.standings.iter().map(|(standing, _)| *standing).chain(fallback).reduce(Standing::intersect)
     }
 
     /// Adjusts `later.firsts` to the entries that are first in their container when both changes count as one.
     fn correct_firsts(&self, later: &mut Self) {
-        let replaced = common(&later.removed.live(), &self.firsts);
+        let replaced = intersection(&later.removed.live(), &self.firsts);
         if !replaced.is_empty() {
             // An entry that replaces a first one takes its role.
-            let both = view_of::<T>(
+            let combined = view_of::<T>(
                 later.added.entries.iter().chain(later.removed.entries.iter()).cloned().collect(),
             );
             for (dot, _) in later.added.entries.iter() {
-                if both.siblings(*dot).iter().any(|sibling| replaced.contains(*sibling)) {
+                if combined.siblings(*dot).iter().any(|sibling| replaced.contains(*sibling)) {
                     later.firsts.insert(*dot);
                 }
             }
@@ -202,7 +210,7 @@ impl<T: Crdt> UndoStep<T> {
         if !later.firsts.is_empty() && !self.removed.is_empty() {
             // A container that this change emptied had content before.
             let before = view_of::<T>(self.removed.entries.to_vec());
-            later.firsts = common(&later.firsts, &firsts(&later.added, Some(&before)));
+            later.firsts = intersection(&later.firsts, &first_entry_dots(&later.added, Some(&before)));
         }
     }
 
@@ -217,15 +225,15 @@ impl<T: Crdt> UndoStep<T> {
 
     /// Replaces entries that an undo has restored under new dots. `written` has the undo's entries, and `renewals` maps
     /// old dots to new ones.
-    pub(super) fn renew(&mut self, renewals: &[Renewal], made: &Delta<T>) {
-        let (old, new) = renewed(&self.added.live(), renewals);
+    pub(super) fn remap_restored(&mut self, renewals: &[DotMapping], written: &Delta<T>) {
+        let (old, new) = remap_dots(&self.added.live(), renewals);
         if !old.is_empty() {
             self.added = without(mem::take(&mut self.added), &old);
-            self.added.merge(without(made.clone(), &made.live().difference(&new)));
+            self.added.merge(without(written.clone(), &written.live().difference(&new)));
         }
         let creators = self.creators.iter_mut().map(|(_, dots)| dots);
-        for dots in creators.chain([&mut self.firsts, &mut self.spared]).filter(|dots| !dots.is_empty()) {
-            let (old, new) = renewed(dots, renewals);
+        for dots in creators.chain([&mut self.firsts, &mut self.preserved]).filter(|dots| !dots.is_empty()) {
+            let (old, new) = remap_dots(dots, renewals);
             *dots = dots.difference(&old);
             dots.union_with(&new);
         }
@@ -234,12 +242,12 @@ impl<T: Crdt> UndoStep<T> {
     /// Replaces an added entry by a container with its content.
     pub(super) fn substitute(&mut self, old: Dot, new: &Delta<T>) {
         if self.added.entries.iter().any(|(dot, _)| *dot == old) {
-            let mut gone = CausalContext::default();
-            gone.insert(old);
-            self.added = without(mem::take(&mut self.added), &gone);
+            let mut replaced = CausalContext::default();
+            replaced.insert(old);
+            self.added = without(mem::take(&mut self.added), &replaced);
             self.added.merge(new.clone());
             let before = view_of::<T>(self.removed.entries.to_vec());
-            self.firsts.union_with(&firsts(new, Some(&before)));
+            self.firsts.union_with(&first_entry_dots(new, Some(&before)));
         }
     }
 
@@ -283,12 +291,14 @@ impl<T: Crdt> UndoStep<T> {
     /// Returns whether a removed entry must not be restored, because an enclosing container was removed after the
     /// change.
     fn is_withheld(&self, doc: Option<&Doc<T>>, (dot, entry): &(Dot, T::Entry)) -> bool {
-        let then = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
-        doc.zip(then).is_some_and(|(doc, (then, _))| T::standing(Some(doc), entry, *dot).is_below(*then))
+        let recorded = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
+        doc.zip(recorded).is_some_and(|(doc, (recorded, _))| {
+            T::standing(Some(doc), entry, *dot).lost_container_since(*recorded)
+        })
     }
 
     /// Loads the step's entries into views. Without `doc`, all removed entries count as restorable.
-    pub(super) fn views<'a>(&'a self, doc: Option<&Doc<T>>, lineage: &'a Lineage) -> Views<'a, T> {
+    pub(super) fn prepare<'a>(&'a self, doc: Option<&Doc<T>>, lineage: &'a Lineage) -> PreparedStep<'a, T> {
         let (withheld, removed) =
             self.removed.entries.iter().cloned().partition(|entry| self.is_withheld(doc, entry));
         let added = view_of::<T>(self.added.entries.to_vec());
@@ -298,13 +308,13 @@ impl<T: Crdt> UndoStep<T> {
                 tombstones.insert(added.ids().dot(*dot));
             }
         });
-        Views {
+        PreparedStep {
             step: self,
             lineage,
             added,
             removed: view_of(removed),
             withheld: view_of(withheld),
-            openers: firsts(&self.added, None),
+            openers: first_entry_dots(&self.added, None),
             tombstones,
         }
     }
@@ -316,10 +326,10 @@ impl<T: Crdt> Clone for UndoStep<T> {
             added: self.added.clone(),
             removed: self.removed.clone(),
             firsts: self.firsts.clone(),
-            spared: self.spared.clone(),
+            preserved: self.preserved.clone(),
             standings: self.standings.clone(),
             creators: self.creators.clone(),
-            minted: self.minted.clone(),
+            new_dots: self.new_dots.clone(),
         }
     }
 }
@@ -331,35 +341,39 @@ impl<T: Crdt> fmt::Debug for UndoStep<T> {
     }
 }
 
-impl<T: Crdt> Views<'_, T> {
+impl<T: Crdt> PreparedStep<'_, T> {
     /// Reverts the step with an edit that `write` performs. Returns the result of `write`, and the new dots of the
     /// restored entries.
-    pub(super) fn take_back<R>(
+    pub(super) fn revert<R>(
         &self,
-        waiting: &Doc<T>,
+        restorable: &Doc<T>,
         write: impl FnOnce(&dyn Fn(T::Editor<'_>)) -> R,
-    ) -> (R, Renewed) {
-        let names = Names {
+    ) -> (R, UndoOutcome) {
+        let names = UndoContext {
             added: self.added.ids(),
             removed: self.removed.ids(),
             lineage: self.lineage,
             added_dots: &self.step.added.live(),
             firsts: &self.step.firsts,
-            spared: &self.step.spared,
+            preserved: &self.step.preserved,
             openers: &self.openers,
             tombstones: &self.tombstones,
             has_emptied: self.step.standings.iter().any(|(standing, _)| standing.is_cut),
-            created: if T::HAS_GROW_ONLY { self.step.created(&self.added) } else { BTreeSet::new() },
-            renewed: RefCell::default(),
+            created: if T::HAS_GROW_ONLY {
+                self.step.created_containers(&self.added)
+            } else {
+                BTreeSet::new()
+            },
+            outcome: RefCell::default(),
         };
-        let change = Change::<T>::new([&self.added, &self.removed, waiting, &self.withheld], &names);
+        let change = Change::<T>::new([&self.added, &self.removed, restorable, &self.withheld], &names);
         let result = write(&|editor| T::take_back(&editor, &change));
-        (result, names.renewed.into_inner())
+        (result, names.outcome.into_inner())
     }
 }
 
 /// Returns the dots that the writer allocated for a change.
-fn minted<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
+fn allocated_dots<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
     let mut unseen = CausalContext::default();
     if let Some(dot) = change.first_dots().next() {
         unseen.insert_range(dot.replica, dot.seq.min(before.last_seen(dot.replica) + 1), Dot::MAX_SEQ);
@@ -369,25 +383,25 @@ fn minted<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
 
 /// Returns whether any removed element is a copy that an undo restored. Concurrent undos create two copies. If a change
 /// removes one, the other must not be mistaken for its restoration.
-fn has_copy<T: Crdt>(removed: &Delta<T>) -> bool {
+fn has_restored_copy<T: Crdt>(removed: &Delta<T>) -> bool {
     removed.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|at| at.is_copy))
 }
 
 /// Returns the dots of the entries whose standing in `view` satisfies `predicate`.
-fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, is_such: fn(Standing) -> bool) -> CausalContext {
+fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, predicate: fn(Standing) -> bool) -> CausalContext {
     let mut dots = CausalContext::default();
-    for entry in delta.entries.iter().filter(|(dot, entry)| is_such(T::standing(view, entry, *dot))) {
+    for entry in delta.entries.iter().filter(|(dot, entry)| predicate(T::standing(view, entry, *dot))) {
         dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
     }
     dots
 }
 
 /// Returns the dots of the entries that would be the first of their container in `view`.
-fn firsts<T: Crdt>(delta: &Delta<T>, view: Option<&T>) -> CausalContext {
+fn first_entry_dots<T: Crdt>(delta: &Delta<T>, view: Option<&T>) -> CausalContext {
     dots_where(delta, view, |standing| standing.is_first)
 }
 
-fn common(one: &CausalContext, other: &CausalContext) -> CausalContext {
+fn intersection(one: &CausalContext, other: &CausalContext) -> CausalContext {
     one.difference(&one.difference(other))
 }
 
@@ -398,7 +412,7 @@ fn containers<T: Crdt>(view: &T, (dot, entry): &(Dot, T::Entry)) -> impl Iterato
 }
 
 /// Returns the dots of the group `key`, and creates the group if it is missing.
-fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut CausalContext {
+fn group_mut<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut CausalContext {
     let at = groups.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
         groups.push((key, CausalContext::default()));
         groups.len() - 1
@@ -407,7 +421,7 @@ fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut
 }
 
 /// Returns the subset of `dots` that `renewals` replaces, and the replacement dots.
-fn renewed(dots: &CausalContext, renewals: &[Renewal]) -> (CausalContext, CausalContext) {
+fn remap_dots(dots: &CausalContext, renewals: &[DotMapping]) -> (CausalContext, CausalContext) {
     let mut old = CausalContext::default();
     let mut new = CausalContext::default();
     for run in renewals {
@@ -440,10 +454,10 @@ fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
 fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
     let [unread, originals] = [delta.unread(), delta.originals()]
         .map(|kept| kept.iter().filter(|(dot, _)| !dots.contains(*dot)).cloned().collect());
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     for entry in delta.entries {
         let seqs = dots.get(entry.0.replica);
-        runs::cut_out::<T>(entry, seqs, &mut |part| left.push(part));
+        runs::split_excluding::<T>(entry, seqs, &mut |part| remaining.push(part));
     }
-    Delta::new(left, CausalContext::default()).with_kept([unread, originals])
+    Delta::new(remaining, CausalContext::default()).with_kept([unread, originals])
 }

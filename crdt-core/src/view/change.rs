@@ -18,7 +18,7 @@ pub struct Change<'a, T> {
     added: Option<&'a T>,
     removed: Option<&'a T>,
     /// The entries that subsequent undos will restore.
-    waiting: Option<&'a T>,
+    restorable: Option<&'a T>,
     /// The removed entries that must not be restored, because another writer has removed their container.
     withheld: Option<&'a T>,
     /// Whether the entries that created a struct must stay, because others have written to the struct.
@@ -31,11 +31,11 @@ pub struct Change<'a, T> {
     is_created: bool,
     /// Whether the value is in a list item that can become empty, and so [needs its insertion](Crdt::KEEPS_CONTENT).
     needs_insertion: bool,
-    names: &'a Names<'a>,
+    context: &'a UndoContext<'a>,
 }
 
 /// The state that all parts of a change share while it is reverted.
-pub(crate) struct Names<'a> {
+pub(crate) struct UndoContext<'a> {
     /// The replica ids in the view of the added entries.
     pub(crate) added: &'a Ids,
     /// The replica ids in the view of the removed entries.
@@ -50,13 +50,13 @@ pub(crate) struct Names<'a> {
     /// The added entries that are tombstones.
     pub(crate) tombstones: &'a CausalContext,
     /// Other writers' entries that were already siblings of the changed ones.
-    pub(crate) spared: &'a CausalContext,
+    pub(crate) preserved: &'a CausalContext,
     /// Whether the change itself made a key or an item disappear.
     pub(crate) has_emptied: bool,
     /// The keys and items that the change created or restored, in the view of the added entries.
     pub(crate) created: BTreeSet<Container>,
     /// The output of the undo, filled in while the editors run.
-    pub(crate) renewed: RefCell<Renewed>,
+    pub(crate) outcome: RefCell<UndoOutcome>,
 }
 
 /// The state that all steps of an undo log share.
@@ -73,7 +73,7 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     /// Removes dots that also represent other users' content from `recorded`, so that undos preserve them.
-    pub(crate) fn disown(&mut self, shared: &CausalContext) {
+    pub(crate) fn exclude_shared(&mut self, shared: &CausalContext) {
         if !shared.is_empty() {
             self.recorded = self.recorded.difference(shared);
         }
@@ -96,7 +96,7 @@ impl Renames {
     /// Adds `(old, new)` pairs, and updates existing mappings so that each lookup takes one step.
     pub(crate) fn extend(&mut self, pairs: &[(Dot, Dot)]) {
         if !pairs.is_empty() {
-            let mut new = sort::map_of(pairs.iter().copied());
+            let mut new = sort::collect_map(pairs.iter().copied());
             for name in self.names.values_mut() {
                 if let Some(renamed) = new.get(name) {
                     *name = *renamed;
@@ -109,9 +109,9 @@ impl Renames {
 
 /// The effects of an undo that other steps must account for, mainly the new dots of restored entries.
 #[derive(Debug, Default)]
-pub(crate) struct Renewed {
+pub(crate) struct UndoOutcome {
     /// The old and new dots of restored entries.
-    pub(crate) entries: Vec<Renewal>,
+    pub(crate) entries: Vec<DotMapping>,
     /// The old and new ids of restored list items.
     pub(crate) items: Vec<(Dot, Dot)>,
     /// The old dots of moves, each paired with its item's insertion, which was not restored.
@@ -119,30 +119,30 @@ pub(crate) struct Renewed {
     /// The old and new ids of restored counter runs.
     pub(crate) runs: Vec<(Dot, Dot)>,
     /// Other writers' entries that the undo preserved at the paths that it changed.
-    pub(crate) spared: CausalContext,
+    pub(crate) preserved: CausalContext,
     /// The grow-only entries that also represent other users' content.
     pub(crate) shared: CausalContext,
 }
 
 /// Which of the removed entries at one path an undo may restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Room {
+pub(crate) enum Restore {
     /// All of them, because no other writer has interfered.
-    Free,
+    All,
     /// Only those newer than the other entries. Others wrote concurrently with the change, and may have replaced the
     /// old entries too.
-    Shared,
+    IfNewer,
     /// None, because others have written or removed since.
-    Taken,
+    Nothing,
 }
 
-impl Room {
+impl Restore {
     /// Returns whether an entry with this timestamp is restored. `latest` is the largest timestamp of the other
     /// entries.
     ///
     /// A writer with a smaller timestamp has not seen the entry, and so has not replaced it.
     pub(crate) fn admits(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
-        self == Self::Free || (self == Self::Shared && stamp > latest)
+        self == Self::All || (self == Self::IfNewer && stamp > latest)
     }
 
     /// Returns whether the entry's timestamp must be incremented, so that it wins a tie with a concurrent value.
@@ -150,13 +150,13 @@ impl Room {
     /// Writers without a clock often have equal timestamps. With a clock, an equal timestamp indicates a copy from
     /// another user's undo.
     pub(crate) fn is_tie(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
-        self == Self::Shared && stamp == latest && stamp.is_some_and(|stamp| stamp.millis() == 0)
+        self == Self::IfNewer && stamp == latest && stamp.is_some_and(|stamp| stamp.millis() == 0)
     }
 }
 
 /// Maps a range of consecutive old dots to the new dots of the restored entries.
 #[derive(Debug)]
-pub(crate) struct Renewal {
+pub(crate) struct DotMapping {
     /// The lowest old dot.
     pub(crate) old: Dot,
     /// The lowest new dot.
@@ -173,25 +173,25 @@ impl<T> fmt::Debug for Change<'_, T> {
 }
 
 impl<'a, T> Change<'a, T> {
-    pub(crate) fn new(views: [&'a T; 4], names: &'a Names<'a>) -> Self {
-        let [added, removed, waiting, withheld] = views.map(Some);
+    pub(crate) fn new(views: [&'a T; 4], context: &'a UndoContext<'a>) -> Self {
+        let [added, removed, restorable, withheld] = views.map(Some);
         Self {
             added,
             removed,
-            waiting,
+            restorable,
             withheld,
             keeps_firsts: false,
             is_new_item: false,
             is_restored_item: false,
             is_created: false,
             needs_insertion: false,
-            names,
+            context,
         }
     }
 
     /// Returns the change of a part of the value, such as a field or the value of a key.
     pub fn part<V>(&self, part: impl Fn(&'a T) -> Option<&'a V>) -> Change<'a, V> {
-        self.of(self.views().map(|of| of.and_then(&part)))
+        self.with_views(self.views().map(|of| of.and_then(&part)))
     }
 
     /// Returns the change for the required fields of a struct. `keeps` is whether its other fields still have content.
@@ -203,7 +203,7 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns whether an added entry must stay.
     pub(crate) fn keeps(&self, dot: Dot) -> bool {
-        self.keeps_firsts && self.names.firsts.contains(dot)
+        self.keeps_firsts && self.context.firsts.contains(dot)
     }
 
     /// Returns whether the change does not concern the value.
@@ -218,7 +218,7 @@ impl<'a, T> Change<'a, T> {
         T: Crdt,
     {
         let is_created = T::HAS_GROW_ONLY
-            && self.added.is_some_and(|added| self.names.created.contains(&Container::of(added)));
+            && self.added.is_some_and(|added| self.context.created.contains(&Container::of(added)));
         Self { is_created, ..*self }
     }
 
@@ -237,23 +237,23 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns whether the undo removes the user's grow-only content, because the change created its key or item. That
     /// includes the content of later steps, whose undos left it in place.
-    pub(crate) fn drops_growth(&self) -> bool {
+    pub(crate) fn drops_grow_only(&self) -> bool {
         self.is_created && !self.keeps_firsts
     }
 
     /// Returns whether all dots from `first` to the sequence number `last` hold only this user's recorded content.
     pub(crate) fn has_recorded(&self, first: Dot, last: u64) -> bool {
-        self.names.lineage.recorded.get(first.replica).is_some_and(|seqs| seqs.covers(first.seq, last))
+        self.context.lineage.recorded.get(first.replica).is_some_and(|seqs| seqs.covers(first.seq, last))
     }
 
     /// Records that a grow-only entry also represents other users' content. Undos of earlier steps then preserve it.
-    pub(crate) fn share(&self, dot: Dot) {
-        self.names.renewed.borrow_mut().shared.insert(dot);
+    pub(crate) fn mark_shared(&self, dot: Dot) {
+        self.context.outcome.borrow_mut().shared.insert(dot);
     }
 
     /// Returns whether a removed grow-only entry included other users' content.
     pub(crate) fn was_shared(&self, removed: LocalDot) -> bool {
-        !self.names.lineage.recorded.contains(self.names.removed.dot(removed))
+        !self.context.lineage.recorded.contains(self.context.removed.dot(removed))
     }
 
     /// Reverts the change of a grow-only type that wraps `T`. `current` has its dots in the document.
@@ -261,30 +261,33 @@ impl<'a, T> Change<'a, T> {
     /// The added entries stay, unless they are removed [with their key or item](Self::drops_grow_only). Such types skip
     /// a write that would change nothing, such as inserting an existing element. Removing the entry would also revert a
     /// peer's skipped write.
-    pub(crate) fn take_back_growth(
+    pub(crate) fn undo_grow_only(
         &self,
         editor: &T::Editor<'_>,
         tx: &Tx<'_>,
-        there: impl Iterator<Item = LocalDot>,
+        current: impl Iterator<Item = LocalDot>,
     ) where
         T: Crdt,
     {
-        let is_own = |dot: Dot| self.names.lineage.recorded.contains(dot);
-        if self.drops_growth() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
-            for local in there {
+        let is_recorded = |dot: Dot| self.context.lineage.recorded.contains(dot);
+        if self.drops_grow_only() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
+            for local in current {
                 let dot = tx.ids().dot(local);
                 // If an undo has replaced this user's value with another user's, the redo replaces that value again.
-                let goes =
-                    if is_own(dot) { self.drops_growth() } else { self.names.added_dots.contains(dot) };
-                if goes {
+                let should_remove = if is_recorded(dot) {
+                    self.drops_grow_only()
+                } else {
+                    self.context.added_dots.contains(dot)
+                };
+                if should_remove {
                     tx.supersede(local);
                 }
             }
         }
-        let earlier = self.names.renewed.borrow().entries.len();
+        let old_len = self.context.outcome.borrow().entries.len();
         T::take_back(editor, &Self { added: None, ..*self });
-        let Renewed { entries, shared, .. } = &mut *self.names.renewed.borrow_mut();
-        for entry in entries[earlier..].iter().filter(|entry| !is_own(entry.old)) {
+        let UndoOutcome { entries, shared, .. } = &mut *self.context.outcome.borrow_mut();
+        for entry in entries[old_len..].iter().filter(|entry| !is_recorded(entry.old)) {
             shared.insert(entry.new);
         }
     }
@@ -295,18 +298,21 @@ impl<'a, T> Change<'a, T> {
     }
 
     /// Returns the change of a nested value that consists of these [views](Self::views).
-    pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
+    pub(crate) fn with_views<V>(
+        &self,
+        [added, removed, restorable, withheld]: [Option<&'a V>; 4],
+    ) -> Change<'a, V> {
         Change {
             added,
             removed,
-            waiting,
+            restorable,
             withheld,
             keeps_firsts: self.keeps_firsts,
             is_new_item: false,
             is_restored_item: false,
             is_created: self.is_created,
             needs_insertion: self.needs_insertion,
-            names: self.names,
+            context: self.context,
         }
     }
 
@@ -328,7 +334,7 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns the added, removed, restorable and withheld entries.
     pub(crate) fn views(&self) -> [Option<&'a T>; 4] {
-        [self.added, self.removed, self.waiting, self.withheld]
+        [self.added, self.removed, self.restorable, self.withheld]
     }
 
     pub(crate) fn added(&self) -> Option<&'a T> {
@@ -340,8 +346,8 @@ impl<'a, T> Change<'a, T> {
     }
 
     /// Returns the entries that subsequent undos will restore.
-    pub(crate) fn waiting(&self) -> Option<&'a T> {
-        self.waiting
+    pub(crate) fn restorable(&self) -> Option<&'a T> {
+        self.restorable
     }
 
     /// Returns the removed entries that must not be restored.
@@ -351,38 +357,38 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns the dot of an added entry, with its full replica id.
     pub(crate) fn added_dot(&self, dot: LocalDot) -> Dot {
-        self.names.added.dot(dot)
+        self.context.added.dot(dot)
     }
 
     /// Returns whether an added entry created a counter, a list item or a JSON container. Returns `fallback` if the
     /// step has no such information.
-    pub(crate) fn is_first(&self, dot: LocalDot, guess: bool) -> bool {
+    pub(crate) fn is_first(&self, dot: LocalDot, fallback: bool) -> bool {
         let dot = self.added_dot(dot);
-        if self.names.openers.contains(dot) { self.names.firsts.contains(dot) } else { guess }
+        if self.context.openers.contains(dot) { self.context.firsts.contains(dot) } else { fallback }
     }
 
     /// Returns whether the change itself made a key or an item disappear. The entries of keys and items that others
     /// removed are then withheld.
     pub(crate) fn has_emptied(&self) -> bool {
-        self.names.has_emptied
+        self.context.has_emptied
     }
 
     /// Returns the added dots, plus the pre-existing dots that the step has recorded.
     #[cfg(feature = "derive")]
     pub(crate) fn known(&self) -> CausalContext {
-        let mut known = self.names.added_dots.clone();
-        known.union_with(self.names.spared);
+        let mut known = self.context.added_dots.clone();
+        known.union_with(self.context.preserved);
         known
     }
 
     /// Returns whether the change added a dot, or its step has recorded that the dot was there before.
     pub(crate) fn knows(&self, dot: Dot) -> bool {
-        self.names.added_dots.contains(dot) || self.names.spared.contains(dot)
+        self.context.added_dots.contains(dot) || self.context.preserved.contains(dot)
     }
 
     /// Returns whether the user of the log has written under this id.
     pub(crate) fn is_writer(&self, replica: ReplicaId) -> bool {
-        self.names.lineage.writers.contains(&replica)
+        self.context.lineage.writers.contains(&replica)
     }
 
     /// Supersedes the entries that the change added at one path. Returns which of the removed entries may be restored.
@@ -392,70 +398,70 @@ impl<'a, T> Change<'a, T> {
         &self,
         tx: &Tx<'_>,
         added: impl Iterator<Item = LocalDot>,
-        there: impl Iterator<Item = LocalDot>,
-    ) -> Room {
+        current: impl Iterator<Item = LocalDot>,
+    ) -> Restore {
         let added: Vec<Dot> = added.map(|dot| self.added_dot(dot)).collect();
         if added.iter().any(|dot| self.keeps(*dot)) {
-            return Room::Taken;
+            return Restore::Nothing;
         }
-        let mut is_ours = false;
+        let mut removed_any = false;
         let mut others = Vec::new();
-        for dot in there.filter(|dot| !tx.is_superseded(*dot)) {
+        for dot in current.filter(|dot| !tx.is_superseded(*dot)) {
             if added.contains(&tx.ids().dot(dot)) {
                 tx.supersede(dot);
-                is_ours = true;
+                removed_any = true;
             } else {
                 others.push(tx.ids().dot(dot));
             }
         }
-        let is_free = others.iter().all(|dot| self.names.spared.contains(*dot));
+        let is_uncontested = others.iter().all(|dot| self.context.preserved.contains(*dot));
         // A tombstone can disappear through garbage collection, without any other write: see `Doc::collect_tombstones`.
-        let left_nothing = added.iter().all(|dot| self.names.tombstones.contains(*dot));
-        let room = match (is_ours, is_free) {
-            (true, false) => Room::Shared,
-            (_, true) if is_ours || left_nothing => Room::Free,
-            _ => return Room::Taken,
+        let only_tombstones = added.iter().all(|dot| self.context.tombstones.contains(*dot));
+        let restore = match (removed_any, is_uncontested) {
+            (true, false) => Restore::IfNewer,
+            (_, true) if removed_any || only_tombstones => Restore::All,
+            _ => return Restore::Nothing,
         };
         for dot in others {
-            self.names.renewed.borrow_mut().spared.insert(dot);
+            self.context.outcome.borrow_mut().preserved.insert(dot);
         }
-        room
+        restore
     }
 
     /// Records that a removed entry was restored under the writer's sequence number `new`.
-    pub(crate) fn renew(&self, tx: &Tx<'_>, old: LocalDot, new: u64) {
-        self.renew_dot(self.names.removed.dot(old), Dot::new(tx.replica(), new));
+    pub(crate) fn remap(&self, tx: &Tx<'_>, old: LocalDot, new: u64) {
+        self.remap_dot(self.context.removed.dot(old), Dot::new(tx.replica(), new));
     }
 
     /// Records that the entry `old` was restored as `new`.
-    pub(crate) fn renew_dot(&self, old: Dot, new: Dot) {
-        self.renew_run(Renewal { old, new, len: 1, is_reversed: false });
+    pub(crate) fn remap_dot(&self, old: Dot, new: Dot) {
+        self.remap_run(DotMapping { old, new, len: 1, is_reversed: false });
     }
 
     /// Records that a run of characters was restored under new dots.
-    pub(crate) fn renew_run(&self, run: Renewal) {
-        self.names.renewed.borrow_mut().entries.push(run);
+    pub(crate) fn remap_run(&self, run: DotMapping) {
+        self.context.outcome.borrow_mut().entries.push(run);
     }
 
     /// Records that an item of a list has a new id.
     pub(crate) fn rename_item(&self, old: Dot, new: Dot) {
-        self.names.renewed.borrow_mut().items.push((old, new));
+        self.context.outcome.borrow_mut().items.push((old, new));
     }
 
     /// Hands an item's removed insertion over to the step of a move. Undoing the first move needs the insertion's
     /// position.
     pub(crate) fn pass_insertion(&self, moved: Dot, item: Dot) {
-        self.names.renewed.borrow_mut().insertions.push((moved, item));
+        self.context.outcome.borrow_mut().insertions.push((moved, item));
     }
 
     /// Records that a counter run has a new id.
     pub(crate) fn rename_run(&self, old: Dot, new: Dot) {
-        self.names.renewed.borrow_mut().runs.push((old, new));
+        self.context.outcome.borrow_mut().runs.push((old, new));
     }
 
     /// Returns the current id of a counter run.
-    pub(crate) fn name(&self, old: Dot) -> Dot {
-        self.names.lineage.runs.of(old)
+    pub(crate) fn current_run_id(&self, old: Dot) -> Dot {
+        self.context.lineage.runs.of(old)
     }
 }
 
@@ -463,7 +469,8 @@ impl<'a, K: Hash + Eq, P> Change<'a, Keyed<K, P>> {
     /// Returns the keys that the change concerns, each once.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &'a K> + use<'a, K, P> {
         let added = self.added;
-        let keys = |of: Option<&'a Keyed<K, P>>| of.into_iter().flat_map(Keyed::heads).map(|(_, key, _)| key);
+        let keys =
+            |view: Option<&'a Keyed<K, P>>| view.into_iter().flat_map(Keyed::heads).map(|(_, key, _)| key);
         let is_new = move |key: &&K| added.is_none_or(|added| added.head(*key).is_none());
         keys(added).chain(keys(self.removed).filter(is_new))
     }
@@ -478,12 +485,13 @@ impl<'a, K: Hash + Eq, P> Change<'a, Keyed<K, P>> {
         &self,
         tx: &Tx<'_>,
         key: &K,
-        there: Option<&Keyed<K, P>>,
+        current: Option<&Keyed<K, P>>,
         dot: impl Fn(&P) -> LocalDot,
-    ) -> Room {
+    ) -> Restore {
         let added =
             self.added.into_iter().flat_map(|added| added.chain_of(key)).map(|(_, payload)| dot(payload));
-        let there = there.into_iter().flat_map(|there| there.chain_of(key)).map(|(_, payload)| dot(payload));
-        self.clear(tx, added, there)
+        let current =
+            current.into_iter().flat_map(|there| there.chain_of(key)).map(|(_, payload)| dot(payload));
+        self.clear(tx, added, current)
     }
 }

@@ -13,7 +13,7 @@ use foldhash::fast::RandomState;
 use crate::sort;
 
 /// Up to this many keys, `drain` does not restore the insertion order.
-const FEW: usize = 32;
+const MAX_UNORDERED_DRAIN: usize = 32;
 
 /// An insert-only map. It inserts through a shared reference, and its references stay valid.
 ///
@@ -38,7 +38,7 @@ struct Node<K, V> {
     value: V,
     /// The insertion index. Iteration sorts by it, because a node's position depends on a random hash and edits must be
     /// deterministic.
-    number: usize,
+    index: usize,
     children: [OnceCell<Box<Self>>; 4],
 }
 
@@ -79,8 +79,8 @@ impl<K: Hash + Eq, V: Default> Frozen<K, V> {
         let others = self.others.get_or_init(Box::default);
         let node = others.cell(key).get_or_init(|| {
             let key = key.to_owned();
-            let number = others.len.replace(others.len.get() + 1);
-            Box::new(Node::new(key, number))
+            let index = others.len.replace(others.len.get() + 1);
+            Box::new(Node::new(key, index))
         });
         &node.value
     }
@@ -106,23 +106,23 @@ impl<K: Hash + Eq, V> Trie<K, V> {
 
 impl<K, V> Trie<K, V> {
     fn drain(self, each: &mut dyn FnMut(K, &mut V)) {
-        let mut open: Vec<_> = self.root.into_inner().into_iter().collect();
+        let mut stack: Vec<_> = self.root.into_inner().into_iter().collect();
         // Freeing many nodes in insertion order releases large contiguous blocks, which the delta can reuse.
         let mut ordered = Vec::new();
-        ordered.resize_with(if self.len.get() > FEW { self.len.get() } else { 0 }, || None);
-        let mut end = |node: Box<Node<K, V>>| {
+        ordered.resize_with(if self.len.get() > MAX_UNORDERED_DRAIN { self.len.get() } else { 0 }, || None);
+        let mut consume = |node: Box<Node<K, V>>| {
             let Node { key, mut value, .. } = *node;
             each(key, &mut value);
         };
-        while let Some(mut node) = open.pop() {
-            open.extend(node.children.iter_mut().filter_map(OnceCell::take));
-            match ordered.get_mut(node.number) {
-                Some(place) => *place = Some(node),
-                None => end(node),
+        while let Some(mut node) = stack.pop() {
+            stack.extend(node.children.iter_mut().filter_map(OnceCell::take));
+            match ordered.get_mut(node.index) {
+                Some(slot) => *slot = Some(node),
+                None => consume(node),
             }
         }
         for node in ordered.into_iter().flatten() {
-            end(node);
+            consume(node);
         }
     }
 }
@@ -134,8 +134,8 @@ impl<K, V> Default for Trie<K, V> {
 }
 
 impl<K, V: Default> Node<K, V> {
-    fn new(key: K, number: usize) -> Self {
-        Self { key, value: V::default(), number, children: [const { OnceCell::new() }; 4] }
+    fn new(key: K, index: usize) -> Self {
+        Self { key, value: V::default(), index, children: [const { OnceCell::new() }; 4] }
     }
 }
 
@@ -147,11 +147,17 @@ impl<K, V> Frozen<K, V> {
 
     /// Returns whether any key satisfies `predicate`. Visits the keys in no particular order, and stops at the first
     /// match.
-    pub(crate) fn any(&self, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
-        fn below<K, V>(cell: &OnceCell<Box<Node<K, V>>>, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
-            cell.get().is_some_and(|node| is_it(&node.key) || node.children.iter().any(|it| below(it, is_it)))
+    pub(crate) fn any(&self, predicate: &mut dyn FnMut(&K) -> bool) -> bool {
+        fn any_in_subtree<K, V>(
+            cell: &OnceCell<Box<Node<K, V>>>,
+            predicate: &mut dyn FnMut(&K) -> bool,
+        ) -> bool {
+            cell.get().is_some_and(|node| {
+                predicate(&node.key) || node.children.iter().any(|it| any_in_subtree(it, predicate))
+            })
         }
-        self.key.get().is_some_and(&mut *is_it) || self.others.get().is_some_and(|it| below(&it.root, is_it))
+        self.key.get().is_some_and(&mut *predicate)
+            || self.others.get().is_some_and(|it| any_in_subtree(&it.root, predicate))
     }
 
     /// Calls `each` for every key and value, in the order of insertion.
@@ -160,12 +166,12 @@ impl<K, V> Frozen<K, V> {
             each(key, &self.value);
         }
         let mut nodes: Vec<_> = self.others.get().and_then(|others| others.root.get()).into_iter().collect();
-        let mut open = 0;
-        while let Some(node) = nodes.get(open) {
+        let mut visited = 0;
+        while let Some(node) = nodes.get(visited) {
             nodes.extend(node.children.iter().filter_map(OnceCell::get));
-            open += 1;
+            visited += 1;
         }
-        sort::by_key(&mut nodes, |node| node.number);
+        sort::by_key(&mut nodes, |node| node.index);
         for node in nodes {
             each(&node.key, &node.value);
         }

@@ -71,46 +71,46 @@ impl Ids {
     }
 
     /// Returns the local number for the next new id.
-    pub(crate) fn next(&self) -> u32 {
+    pub(crate) fn next_position(&self) -> u32 {
         u32::try_from(self.list.len()).expect("four billion ids do not fit into memory")
     }
 
     /// Returns the local number of `id`, if it is in the table.
     #[inline]
-    pub(crate) fn place(&self, id: ReplicaId) -> Option<u32> {
+    pub(crate) fn position(&self, id: ReplicaId) -> Option<u32> {
         match self.list.as_slice() {
             // Most documents have few ids. Then a comparison is cheaper than a hash.
             [only] => (*only == id).then_some(0),
-            _ => self.places.find(self.hasher.hash_one(id), |place| self.id(*place) == id).copied(),
+            _ => self.places.find(self.hasher.hash_one(id), |position| self.id(*position) == id).copied(),
         }
     }
 
     /// Returns the local number of `id`. Adds the id if necessary.
     #[inline]
     pub(crate) fn intern(&mut self, id: ReplicaId) -> u32 {
-        self.place(id).unwrap_or_else(|| self.add(id))
+        self.position(id).unwrap_or_else(|| self.add(id))
     }
 
     /// Reserves memory for this many new ids.
     #[cfg(feature = "codec")]
     pub(crate) fn reserve(&mut self, ids: usize) {
         self.list.reserve_exact(ids);
-        self.places.reserve(ids, |place| self.hasher.hash_one(self.list[*place as usize]));
+        self.places.reserve(ids, |position| self.hasher.hash_one(self.list[*position as usize]));
     }
 
     #[cold]
     fn add(&mut self, id: ReplicaId) -> u32 {
-        let place = self.next();
+        let position = self.next_position();
         push_tight(&mut self.list, id);
-        let hash = |place: &u32| self.hasher.hash_one(self.list[*place as usize]);
-        self.places.insert_unique(hash(&place), place, hash);
-        place
+        let hash = |position: &u32| self.hasher.hash_one(self.list[*position as usize]);
+        self.places.insert_unique(hash(&position), position, hash);
+        position
     }
 
     /// Returns all local numbers in the order of their ids.
     pub(crate) fn sorted(&self) -> Vec<u32> {
-        let mut places: Vec<u32> = (0u32..).take(self.list.len()).collect();
-        sort::by_key(&mut places, |&place| self.id(place));
-        places
+        let mut positions: Vec<u32> = (0u32..).take(self.list.len()).collect();
+        sort::by_key(&mut positions, |&position| self.id(position));
+        positions
     }
 }

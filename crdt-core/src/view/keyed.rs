@@ -10,7 +10,7 @@ use core::iter::successors;
 use super::Markers;
 use super::overflow_trees::OverflowTrees;
 use super::pages::NONE;
-use super::slab::{FEW, Slab};
+use super::slab::{MAX_SMALL_SLOTS, Slab};
 use super::table::{Table, Vacancy};
 use crate::few::MANY;
 
@@ -48,17 +48,17 @@ impl<K, P> Cell<K, P> {
 }
 
 /// The result of a lookup before an insertion.
-enum Found<'a, K, P> {
+enum Lookup<'a, K, P> {
     /// The key is present. Contains its first slot.
-    Head(u32),
+    Occupied(u32),
     /// The key is missing. Contains its position in the table, if there is one.
-    Lacking(&'a mut Slab<Cell<K, P>>, Option<Vacancy<'a>>),
+    Vacant(&'a mut Slab<Cell<K, P>>, Option<Vacancy<'a>>),
 }
 
 /// Inserts the cell of a missing key.
 #[inline]
-fn put_into<T>(slab: &mut Slab<T>, vacancy: Option<Vacancy<'_>>, make: impl FnOnce() -> T) -> u32 {
-    let slot = slab.put_with(make);
+fn insert_vacant<T>(slab: &mut Slab<T>, vacancy: Option<Vacancy<'_>>, make: impl FnOnce() -> T) -> u32 {
+    let slot = slab.insert_with(make);
     if let Some(vacancy) = vacancy {
         vacancy.insert(slot);
     }
@@ -66,8 +66,8 @@ fn put_into<T>(slab: &mut Slab<T>, vacancy: Option<Vacancy<'_>>, make: impl FnOn
 }
 
 #[inline(never)]
-fn put_default<K, P: Default>(slab: &mut Slab<Cell<K, P>>, vacancy: Option<Vacancy<'_>>, key: K) -> u32 {
-    put_into(slab, vacancy, || Cell::single(key, P::default()))
+fn insert_default<K, P: Default>(slab: &mut Slab<Cell<K, P>>, vacancy: Option<Vacancy<'_>>, key: K) -> u32 {
+    insert_vacant(slab, vacancy, || Cell::single(key, P::default()))
 }
 
 impl<K, P> Default for Keyed<K, P> {
@@ -202,11 +202,11 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         let mut payload = None;
         let slot = table.find(table.hash(key), |slot| {
             let cell = self.slab.get(slot);
-            let is_it = cell.key.borrow() == key;
-            if is_it {
+            let is_match = cell.key.borrow() == key;
+            if is_match {
                 payload = Some(&cell.payload);
             }
-            is_it
+            is_match
         })?;
         Some((slot, payload?))
     }
@@ -239,9 +239,11 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     /// Works like `add`, but `before` receives both the new payload and an existing one.
     #[inline]
     pub(super) fn add_by(&mut self, key: K, payload: P, before: impl Fn(&P, &P) -> bool) -> u32 {
-        let head = match self.look_for(&key) {
-            Found::Lacking(slab, vacancy) => return put_into(slab, vacancy, || Cell::single(key, payload)),
-            Found::Head(head) => head,
+        let head = match self.lookup(&key) {
+            Lookup::Vacant(slab, vacancy) => {
+                return insert_vacant(slab, vacancy, || Cell::single(key, payload));
+            }
+            Lookup::Occupied(head) => head,
         };
         let cell = Cell::single(key, payload);
         if before(&cell.payload, &self.slab.get(head).payload) {
@@ -254,9 +256,9 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     /// Adds a payload under `key`, at an unspecified position in its chain. This avoids searching the chain.
     #[inline]
     pub fn add_anywhere(&mut self, key: K, payload: P) -> u32 {
-        match self.look_for(&key) {
-            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key, payload)),
-            Found::Head(head) => self.put_behind(head, Cell::single(key, payload)),
+        match self.lookup(&key) {
+            Lookup::Vacant(slab, vacancy) => insert_vacant(slab, vacancy, || Cell::single(key, payload)),
+            Lookup::Occupied(head) => self.insert_after(head, Cell::single(key, payload)),
         }
     }
 
@@ -266,18 +268,20 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     where
         K: Clone,
     {
-        match self.look_for(key) {
-            Found::Lacking(slab, vacancy) => put_into(slab, vacancy, || Cell::single(key.clone(), payload)),
-            Found::Head(head) => self.put_behind(head, Cell::single(key.clone(), payload)),
+        match self.lookup(key) {
+            Lookup::Vacant(slab, vacancy) => {
+                insert_vacant(slab, vacancy, || Cell::single(key.clone(), payload))
+            }
+            Lookup::Occupied(head) => self.insert_after(head, Cell::single(key.clone(), payload)),
         }
     }
 
     /// Adds the first payload of a key, without a lookup. The key must be absent.
     #[inline]
     pub fn add_lacking(&mut self, key: K, payload: P) -> u32 {
-        self.make_room();
+        self.reserve_one();
         let hash = self.table.as_ref().map(|table| table.hash(&key));
-        let slot = self.slab.put_with(|| Cell::single(key, payload));
+        let slot = self.slab.insert_with(|| Cell::single(key, payload));
         if let Some((table, hash)) = self.table.as_mut().zip(hash) {
             table.insert(hash, slot);
         }
@@ -290,9 +294,9 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     where
         P: Default,
     {
-        match self.look_for(&key) {
-            Found::Lacking(slab, vacancy) => put_default(slab, vacancy, key),
-            Found::Head(head) => head,
+        match self.lookup(&key) {
+            Lookup::Vacant(slab, vacancy) => insert_default(slab, vacancy, key),
+            Lookup::Occupied(head) => head,
         }
     }
 
@@ -303,47 +307,47 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         K: Clone,
         P: Default,
     {
-        match self.look_for(key) {
-            Found::Lacking(slab, vacancy) => put_default(slab, vacancy, key.clone()),
-            Found::Head(head) => head,
+        match self.lookup(key) {
+            Lookup::Vacant(slab, vacancy) => insert_default(slab, vacancy, key.clone()),
+            Lookup::Occupied(head) => head,
         }
     }
 
     /// Adds or removes the dot of an unreadable entry. It does not count as a key.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark(&mut self, dot: super::LocalDot, is_in: bool) {
+    pub(crate) fn mark(&mut self, dot: super::LocalDot, is_present: bool) {
         if self.table.is_none() {
             self.build_table();
         }
         let markers = &mut self.table.as_mut().expect("the table is built").markers;
-        if !markers.get_or_insert_default().mark(dot, is_in) {
+        if !markers.get_or_insert_default().mark(dot, is_present) {
             *markers = None;
         }
     }
 
     /// Looks up a key before an insertion. One probe finds the key or its free position.
     #[inline]
-    fn look_for(&mut self, key: &K) -> Found<'_, K, P> {
-        self.make_room();
+    fn lookup(&mut self, key: &K) -> Lookup<'_, K, P> {
+        self.reserve_one();
         let Self { slab, table } = self;
         let Some(table) = table else {
             let head = slab.position(|cell| cell.link & FOLLOWER == 0 && cell.key == *key);
-            return head.map_or(Found::Lacking(slab, None), Found::Head);
+            return head.map_or(Lookup::Vacant(slab, None), Lookup::Occupied);
         };
         match table.find_or_vacancy(table.hash(key), |slot| slab.get(slot).key == *key) {
-            Ok(head) => Found::Head(head),
-            Err(vacancy) => Found::Lacking(slab, Some(vacancy)),
+            Ok(head) => Lookup::Occupied(head),
+            Err(vacancy) => Lookup::Vacant(slab, Some(vacancy)),
         }
     }
 
     /// Reserves table capacity for one more key, unless the map is still small enough to need no table.
     #[inline]
-    fn make_room(&mut self) {
-        let is_short = match &self.table {
-            Some(table) => table.is_short(self.slab.next_end()),
+    fn reserve_one(&mut self) {
+        let must_grow = match &self.table {
+            Some(table) => table.must_grow(self.slab.slot_bound()),
             None => self.slab.is_full(),
         };
-        if is_short {
+        if must_grow {
             self.build_table();
         }
     }
@@ -351,31 +355,31 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     /// Adds a payload that is not the first of its key.
     fn add_follower(&mut self, head: u32, cell: Cell<K, P>, before: impl Fn(&P, &P) -> bool) -> u32 {
         let is_before = |old: &Cell<K, P>| before(&cell.payload, &old.payload);
-        let near = self.near(head, |next| next == NONE || is_before(self.slab.get(next)));
-        let last = near.unwrap_or_else(|| {
-            let (trees, slab) = self.trees(head);
+        let found = self.scan_chain(head, |next| next == NONE || is_before(self.slab.get(next)));
+        let last = found.unwrap_or_else(|| {
+            let (trees, slab) = self.ensure_tree(head);
             trees.last_before(head, |slot| !is_before(slab.get(slot)))
         });
-        self.put_behind(last, cell)
+        self.insert_after(last, cell)
     }
 
     /// Adds a payload directly after the one in slot `after`, which has the same key.
-    fn put_behind(&mut self, after: u32, mut cell: Cell<K, P>) -> u32 {
+    fn insert_after(&mut self, after: u32, mut cell: Cell<K, P>) -> u32 {
         let link = self.slab.get(after).link;
         cell.link = link | FOLLOWER;
-        let slot = self.slab.put(cell);
+        let slot = self.slab.insert(cell);
         self.slab.get_mut(after).link = slot | (link & FOLLOWER);
-        self.change_trees(after, |trees| trees.add_behind(after, slot, link & !FOLLOWER));
+        self.update_tree(after, |trees| trees.insert_between(after, slot, link & !FOLLOWER));
         slot
     }
 
     /// Adds a payload before the first of its key.
     fn push_front(&mut self, head: u32, mut cell: Cell<K, P>) -> u32 {
         cell.link = head;
-        let slot = self.slab.put(cell);
+        let slot = self.slab.insert(cell);
         self.repoint(head, slot);
         self.slab.get_mut(head).link |= FOLLOWER;
-        self.change_trees(head, |trees| trees.add_before(head, slot));
+        self.update_tree(head, |trees| trees.push_front(head, slot));
         slot
     }
 
@@ -393,7 +397,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         } else {
             self.repoint(slot, next);
             self.slab.get_mut(next).link &= !FOLLOWER;
-            self.change_trees(slot, |trees| trees.remove(slot));
+            self.update_tree(slot, |trees| trees.remove(slot));
         }
         self.free(slot)
     }
@@ -407,7 +411,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         if self.is_empty() && self.markers().is_none() {
             self.table = None;
         } else if let Some(table) = &self.table
-            && table.capacity() > 2 * FEW.max(cells * 4 / 3)
+            && table.capacity() > 2 * MAX_SMALL_SLOTS.max(cells * 4 / 3)
         {
             self.build_table();
         }
@@ -423,32 +427,32 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     /// Removes a cell from its chain. The cell must not be the head.
     fn unlink(&mut self, slot: u32, next: u32) {
         let head = self.head(&self.slab.get(slot).key).expect("a follower has a head");
-        let near = self.near(head, |next| next == slot);
-        let before = near.or_else(|| self.trees(head).0.previous(slot));
+        let found = self.scan_chain(head, |next| next == slot);
+        let before = found.or_else(|| self.ensure_tree(head).0.previous(slot));
         let before = before.expect("a follower is in the chain of its head");
         let before = self.slab.get_mut(before);
         before.link = next | (before.link & FOLLOWER);
-        self.change_trees(slot, |trees| trees.remove(slot));
+        self.update_tree(slot, |trees| trees.remove(slot));
     }
 
     /// Scans a short chain for the first slot whose successor satisfies `is_next`. Returns `None` if the chain is long,
     /// and the caller should use its tree instead.
-    fn near(&self, head: u32, is_next: impl Fn(u32) -> bool) -> Option<u32> {
+    fn scan_chain(&self, head: u32, is_next: impl Fn(u32) -> bool) -> Option<u32> {
         let trees = self.table.as_ref().and_then(|table| table.trees.as_ref());
-        if trees.is_some_and(|trees| trees.holds(head)) {
+        if trees.is_some_and(|trees| trees.contains(head)) {
             return None;
         }
-        let mut near = self.chain(head).take(MANY).map(|(slot, _)| slot);
-        near.find(|&slot| is_next(self.next(slot)))
+        let mut slots = self.chain(head).take(MANY).map(|(slot, _)| slot);
+        slots.find(|&slot| is_next(self.next(slot)))
     }
 
     /// Returns the trees and the payloads. Creates the tree of this chain if necessary.
     #[cold]
-    fn trees(&mut self, head: u32) -> (&OverflowTrees, &Slab<Cell<K, P>>) {
+    fn ensure_tree(&mut self, head: u32) -> (&OverflowTrees, &Slab<Cell<K, P>>) {
         let Self { slab, table } = self;
         let table = table.as_mut().expect("a key with many payloads has a table");
         let trees = table.trees.get_or_insert_default();
-        if !trees.holds(head) {
+        if !trees.contains(head) {
             trees.add_chain(successors(Some(head), |&slot| {
                 let next = slab.get(slot).link & !FOLLOWER;
                 (next != NONE).then_some(next)
@@ -458,10 +462,10 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     }
 
     /// Applies a change to the tree of the chain of `slot`, if there is one.
-    fn change_trees(&mut self, slot: u32, change: impl FnOnce(&mut OverflowTrees)) {
+    fn update_tree(&mut self, slot: u32, change: impl FnOnce(&mut OverflowTrees)) {
         if let Some(table) = &mut self.table
             && let Some(trees) = &mut table.trees
-            && trees.holds(slot)
+            && trees.contains(slot)
         {
             change(trees);
             if trees.is_empty() {
@@ -475,12 +479,12 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     /// Keys are read in slot order, which is their order in memory. An ordinary rehash would read them in hash order,
     /// with a cache miss for every key.
     fn build_table(&mut self) {
-        let mut table = Table::new(self.table.as_deref(), self.len(), self.slab.next_end());
+        let mut table = Table::new(self.table.as_deref(), self.len(), self.slab.slot_bound());
         // A `for` loop would check the page again for every cell.
         self.heads().for_each(|(slot, key, _)| table.insert(table.hash(key), slot));
-        if let Some(before) = self.table.take() {
-            table.trees = before.trees;
-            table.markers = before.markers;
+        if let Some(old) = self.table.take() {
+            table.trees = old.trees;
+            table.markers = old.markers;
         }
         self.table = Some(Box::new(table));
     }

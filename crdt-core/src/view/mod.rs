@@ -46,12 +46,12 @@ mod unknown;
 mod vet;
 
 pub use change::{Change, Renames};
-pub(crate) use change::{Lineage, Names, Renewal, Renewed, Room};
+pub(crate) use change::{DotMapping, Lineage, Restore, UndoContext, UndoOutcome};
 #[doc(hidden)]
 pub use container::Container;
 pub use frozen::Frozen;
 pub use ids::{Ids, LocalDot};
-pub(crate) use kept::{Kept, Markers};
+pub(crate) use kept::{Markers, RawEntry};
 pub use keyed::Keyed;
 pub use place::{Order, Place, PlaceEditor, PlaceScratch};
 pub use rights::Rights;
@@ -65,7 +65,7 @@ pub use tx::Tx;
 pub(crate) use tx::TxStart;
 #[cfg(feature = "codec")]
 pub(crate) use unknown::LEDGER_TAG;
-pub(crate) use unknown::Unknown;
+pub(crate) use unknown::UnknownFields;
 pub use unknown::{At, Look, Opaque};
 pub use vet::{Flaw, Vetting};
 

@@ -9,8 +9,8 @@ use hashbrown::HashMap;
 use super::pages::NONE;
 
 /// Indices into `Node::children`. The left subtree has the earlier slots of the chain.
-const BEFORE: usize = 0;
-const BEHIND: usize = 1;
+const LEFT: usize = 0;
+const RIGHT: usize = 1;
 
 /// The slots of each long chain as a search tree. Finding a position, or the slot before another one, takes
 /// logarithmic time.
@@ -37,7 +37,7 @@ impl OverflowTrees {
     }
 
     /// Returns whether the chain of a slot has a tree.
-    pub(super) fn holds(&self, slot: u32) -> bool {
+    pub(super) fn contains(&self, slot: u32) -> bool {
         self.nodes.contains_key(&slot)
     }
 
@@ -48,22 +48,22 @@ impl OverflowTrees {
 
     /// Returns the slot before this one, unless this one is the first of its chain.
     pub(super) fn previous(&self, slot: u32) -> Option<u32> {
-        let Some(below) = self.child(slot, BEFORE) else {
-            let mut path = self.path(slot);
-            return path.find_map(|at| self.parent(at).filter(|&parent| self.side(parent, at) == BEHIND));
+        let Some(left) = self.child(slot, LEFT) else {
+            let mut path = self.path_to_root(slot);
+            return path.find_map(|at| self.parent(at).filter(|&parent| self.side(parent, at) == RIGHT));
         };
-        successors(Some(below), |&at| self.child(at, BEHIND)).last()
+        successors(Some(left), |&at| self.child(at, RIGHT)).last()
     }
 
     /// Returns the last slot of a chain for which `is_before` holds. It must hold for the first slot. If it
     /// fails for a slot, it must fail for all later ones.
     pub(super) fn last_before(&self, first: u32, is_before: impl Fn(u32) -> bool) -> u32 {
         let mut last = first;
-        let mut next = self.path(first).last();
+        let mut next = self.path_to_root(first).last();
         while let Some(at) = next {
             let is_before = is_before(at);
             last = if is_before { at } else { last };
-            next = self.child(at, if is_before { BEHIND } else { BEFORE });
+            next = self.child(at, if is_before { RIGHT } else { LEFT });
         }
         last
     }
@@ -71,23 +71,23 @@ impl OverflowTrees {
     /// Adds a chain, given in its order.
     pub(super) fn add_chain(&mut self, chain: impl Iterator<Item = u32>) {
         chain.fold(NONE, |last, slot| {
-            self.hang(last, BEHIND, slot);
+            self.insert_leaf(last, RIGHT, slot);
             slot
         });
     }
 
     /// Adds a slot before the first of its chain.
-    pub(super) fn add_before(&mut self, first: u32, slot: u32) {
-        self.hang(first, BEFORE, slot);
+    pub(super) fn push_front(&mut self, first: u32, slot: u32) {
+        self.insert_leaf(first, LEFT, slot);
     }
 
     /// Adds a slot between two neighbours of a chain.
-    pub(super) fn add_behind(&mut self, before: u32, slot: u32, next: u32) {
+    pub(super) fn insert_between(&mut self, before: u32, slot: u32, next: u32) {
         // Of two adjacent slots, one is a descendant of the other. The descendant has no child on the side that faces
         // its neighbour.
-        match self.child(before, BEHIND) {
-            None => self.hang(before, BEHIND, slot),
-            Some(_) => self.hang(next, BEFORE, slot),
+        match self.child(before, RIGHT) {
+            None => self.insert_leaf(before, RIGHT, slot),
+            Some(_) => self.insert_leaf(next, LEFT, slot),
         }
     }
 
@@ -95,11 +95,11 @@ impl OverflowTrees {
     pub(super) fn remove(&mut self, slot: u32) {
         // Rotate the slot down until it is a leaf.
         while let Some(child) = self.higher_child(slot) {
-            self.lift(child);
+            self.rotate_up(child);
         }
         if let Some(parent) = self.parent(slot) {
             self.replace_child(parent, slot, NONE);
-            if self.is_alone(parent) {
+            if self.is_singleton(parent) {
                 self.nodes.remove(&parent);
             }
         }
@@ -110,29 +110,29 @@ impl OverflowTrees {
     }
 
     /// Inserts a slot as a leaf or a new root, then rotates it up to restore the heap order of priorities.
-    fn hang(&mut self, parent: u32, side: usize, slot: u32) {
+    fn insert_leaf(&mut self, parent: u32, side: usize, slot: u32) {
         self.nodes.insert(slot, Node { parent: NONE, children: [NONE; 2] });
         if parent != NONE {
             self.set_child(parent, side, slot);
         }
-        let rank = self.rank(slot);
+        let priority = self.priority(slot);
         while let Some(parent) = self.parent(slot)
-            && self.rank(parent) < rank
+            && self.priority(parent) < priority
         {
-            self.lift(slot);
+            self.rotate_up(slot);
         }
     }
 
     /// Rotates a child above its parent. The order of the slots does not change.
-    fn lift(&mut self, child: u32) {
+    fn rotate_up(&mut self, child: u32) {
         let Node { parent, children } = *self.node(child);
         let side = self.side(parent, child);
-        let above = self.node(parent).parent;
+        let grandparent = self.node(parent).parent;
         self.set_child(parent, side, children[1 - side]);
         self.set_child(child, 1 - side, parent);
-        self.node_mut(child).parent = above;
-        if above != NONE {
-            self.replace_child(above, parent, child);
+        self.node_mut(child).parent = grandparent;
+        if grandparent != NONE {
+            self.replace_child(grandparent, parent, child);
         }
     }
 
@@ -148,7 +148,7 @@ impl OverflowTrees {
     }
 
     /// Iterates from a slot to the root of its tree.
-    fn path(&self, slot: u32) -> impl Iterator<Item = u32> + '_ {
+    fn path_to_root(&self, slot: u32) -> impl Iterator<Item = u32> + '_ {
         successors(Some(slot), |&at| self.parent(at))
     }
 
@@ -162,22 +162,22 @@ impl OverflowTrees {
 
     /// Returns the side on which the parent has this child.
     fn side(&self, parent: u32, child: u32) -> usize {
-        if self.node(parent).children[BEHIND] == child { BEHIND } else { BEFORE }
+        if self.node(parent).children[RIGHT] == child { RIGHT } else { LEFT }
     }
 
     /// Returns the child with the higher priority.
     fn higher_child(&self, slot: u32) -> Option<u32> {
         let children = self.node(slot).children.into_iter().filter(|&child| child != NONE);
-        children.max_by_key(|&child| self.rank(child))
+        children.max_by_key(|&child| self.priority(child))
     }
 
-    fn is_alone(&self, slot: u32) -> bool {
+    fn is_singleton(&self, slot: u32) -> bool {
         let Node { parent, children } = *self.node(slot);
         parent == NONE && children == [NONE; 2]
     }
 
     /// Returns the treap priority of a slot. Hashes twice, because single hashes of consecutive numbers are correlated.
-    fn rank(&self, slot: u32) -> u64 {
+    fn priority(&self, slot: u32) -> u64 {
         let hasher = self.nodes.hasher();
         hasher.hash_one(hasher.hash_one(slot))
     }
@@ -193,6 +193,6 @@ impl OverflowTrees {
     /// Returns the distance from a slot to the root of its tree.
     #[cfg(test)]
     pub(super) fn depth(&self, slot: u32) -> usize {
-        self.path(slot).count() - 1
+        self.path_to_root(slot).count() - 1
     }
 }

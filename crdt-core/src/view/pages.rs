@@ -16,7 +16,7 @@ pub(super) const PAGE: u32 = 256;
 
 /// A dense page is compacted only with at least this many free cells. Otherwise it could alternate between growing and
 /// compacting.
-const KEPT: u16 = 32;
+const COMPACTION_SLACK: u16 = 32;
 
 /// The content of a slot.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ impl<T> Cell<T> {
     }
 
     /// Returns the value of a full slot.
-    pub(super) fn full(&self) -> &T {
+    pub(super) fn value(&self) -> &T {
         match self {
             Self::Full(value) => value,
             Self::Free { .. } => unreachable!("a slot is used only while it is full"),
@@ -42,7 +42,7 @@ impl<T> Cell<T> {
     }
 
     /// Returns a mutable reference to the value of a full slot.
-    pub(super) fn full_mut(&mut self) -> &mut T {
+    pub(super) fn value_mut(&mut self) -> &mut T {
         match self {
             Self::Full(value) => value,
             Self::Free { .. } => unreachable!("a slot is used only while it is full"),
@@ -50,16 +50,16 @@ impl<T> Cell<T> {
     }
 
     /// Fills this cell, which must be the head of the free list, and unlinks it.
-    pub(super) fn fill(&mut self, value: T, chain: &mut u32) {
+    pub(super) fn fill(&mut self, value: T, free_head: &mut u32) {
         // A free cell owns nothing, so `ManuallyDrop` avoids generating drop code for `T`.
         if let Self::Free { next } = *ManuallyDrop::new(mem::replace(self, Self::Full(value))) {
-            *chain = next;
+            *free_head = next;
         }
     }
 
     /// Takes the value of a full cell, and pushes the cell onto the free list.
-    pub(super) fn empty(&mut self, slot: u32, chain: &mut u32) -> T {
-        match mem::replace(self, Self::Free { next: mem::replace(chain, slot) }) {
+    pub(super) fn take(&mut self, slot: u32, free_head: &mut u32) -> T {
+        match mem::replace(self, Self::Free { next: mem::replace(free_head, slot) }) {
             Self::Full(value) => value,
             Self::Free { .. } => unreachable!("a slot is emptied once"),
         }
@@ -80,7 +80,7 @@ impl<T> Cell<T> {
 pub(super) struct Pages<T> {
     pages: Vec<Page<T>>,
     /// The pages with free slots. Each occurs once. The last one is filled first.
-    roomy: Vec<u32>,
+    non_full: Vec<u32>,
 }
 
 #[derive(Clone)]
@@ -97,7 +97,7 @@ struct Page<T> {
 
 impl<T> Default for Pages<T> {
     fn default() -> Self {
-        Self { pages: Vec::new(), roomy: Vec::new() }
+        Self { pages: Vec::new(), non_full: Vec::new() }
     }
 }
 
@@ -105,14 +105,14 @@ impl<T> Pages<T> {
     /// Returns the value in `slot`, which is full.
     pub(super) fn get(&self, slot: u32) -> &T {
         let page = &self.pages[(slot / PAGE) as usize];
-        page.cells[page.place(slot % PAGE)].full()
+        page.cells[page.cell_index(slot % PAGE)].value()
     }
 
     /// Returns a mutable reference to the value in `slot`, which must be full.
     pub(super) fn get_mut(&mut self, slot: u32) -> &mut T {
         let page = &mut self.pages[(slot / PAGE) as usize];
-        let place = page.place(slot % PAGE);
-        page.cells[place].full_mut()
+        let index = page.cell_index(slot % PAGE);
+        page.cells[index].value_mut()
     }
 
     /// Iterates over the full slots in order.
@@ -127,7 +127,7 @@ impl<T> Pages<T> {
     }
 
     /// Returns an exclusive upper bound on all slots, including the next one to be allocated.
-    pub(super) fn next_end(&self) -> u32 {
+    pub(super) fn slot_bound(&self) -> u32 {
         (self.pages.len() as u32 + 1) * PAGE
     }
 
@@ -136,12 +136,12 @@ impl<T> Pages<T> {
     /// # Panics
     /// If two billion slots are full. No memory holds that many.
     #[inline(always)]
-    pub(super) fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
-        let number = self.roomy.last().copied().unwrap_or_else(|| self.add_page());
+    pub(super) fn insert_with(&mut self, make: impl FnOnce() -> T) -> u32 {
+        let number = self.non_full.last().copied().unwrap_or_else(|| self.add_page());
         let page = &mut self.pages[number as usize];
-        let slot = page.put_with(make);
+        let slot = page.insert_with(make);
         if page.is_full() {
-            self.roomy.pop();
+            self.non_full.pop();
         }
         number * PAGE + slot
     }
@@ -150,14 +150,14 @@ impl<T> Pages<T> {
     pub(super) fn take(&mut self, slot: u32) -> T {
         let page = &mut self.pages[(slot / PAGE) as usize];
         if page.is_full() {
-            self.roomy.push(slot / PAGE);
+            self.non_full.push(slot / PAGE);
         }
         page.take(slot % PAGE)
     }
 
     /// Returns the heap size in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        let list = self.pages.capacity() * size_of::<Page<T>>() + self.roomy.capacity() * size_of::<u32>();
+        let list = self.pages.capacity() * size_of::<Page<T>>() + self.non_full.capacity() * size_of::<u32>();
         let pages = self.pages.iter().map(|page| {
             let present = page.present.as_ref().map_or(0, |_| size_of::<Bits>());
             page.cells.capacity() * size_of::<Cell<T>>() + present
@@ -166,7 +166,7 @@ impl<T> Pages<T> {
     }
 
     #[cfg(test)]
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         self.pages.iter().map(|page| page.cells.capacity()).sum()
     }
 
@@ -174,7 +174,7 @@ impl<T> Pages<T> {
         let number = u32::try_from(self.pages.len()).ok().filter(|&number| number < NONE / PAGE - 1);
         let number = number.expect("two billion values do not fit into memory");
         self.pages.push(Page { cells: Vec::new(), present: None, free: NONE, holes: 0 });
-        self.roomy.push(number);
+        self.non_full.push(number);
         number
     }
 }
@@ -194,7 +194,7 @@ impl<T> Page<T> {
     }
 
     /// Returns the index of the cell of a slot.
-    fn place(&self, slot: u32) -> usize {
+    fn cell_index(&self, slot: u32) -> usize {
         self.present.as_ref().map_or(slot as usize, |present| present.rank(slot.into()))
     }
 
@@ -212,68 +212,72 @@ impl<T> Page<T> {
 
     /// Puts a value into a free slot.
     #[inline]
-    fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
+    fn insert_with(&mut self, make: impl FnOnce() -> T) -> u32 {
         // The capacity check proves to the compiler that `push` cannot reallocate, so it constructs the value in place.
         if self.free == NONE && self.present.is_none() && self.cells.len() < self.cells.capacity() {
             self.cells.push(Cell::Full(make()));
             return self.cells.len() as u32 - 1;
         }
-        self.put_where_room_is(make())
+        self.insert_slow(make())
     }
 
     #[cold]
-    fn put_where_room_is(&mut self, value: T) -> u32 {
+    fn insert_slow(&mut self, value: T) -> u32 {
         if self.free == NONE {
             return self.add_cell(value);
         }
         let slot = self.free;
-        let place = self.place(slot);
-        self.cells[place].fill(value, &mut self.free);
+        let index = self.cell_index(slot);
+        self.cells[index].fill(value, &mut self.free);
         self.holes -= 1;
         slot
     }
 
     /// Puts a value into the first slot without a cell.
     fn add_cell(&mut self, value: T) -> u32 {
-        let room = Self::CAPACITY - self.cells.len();
+        let spare = Self::CAPACITY - self.cells.len();
         if self.cells.len() == self.cells.capacity() {
-            self.grow(room);
+            self.grow(spare);
         }
         let Some(present) = &mut self.present else {
             self.cells.push(Cell::Full(value));
-            return (Self::CAPACITY - room) as u32;
+            return (Self::CAPACITY - spare) as u32;
         };
         let slot = (!**present).iter().next().expect("a page with room has a free cell");
         self.cells.insert(present.rank(slot), Cell::Full(value));
         present.set(slot);
-        if room == 1 {
+        if spare == 1 {
             self.present = None;
         }
         slot as u32
     }
 
     /// Reserves memory for more cells, at most `spare`.
-    fn grow(&mut self, room: usize) {
+    fn grow(&mut self, spare: usize) {
         // Growing in two steps avoids a half-empty last page in a small slab.
-        let dense = if self.cells.is_empty() { room / 2 } else { room };
-        self.cells.reserve_exact(if self.present.is_none() { dense } else { room.min(KEPT.into()) });
+        let dense = if self.cells.is_empty() { spare / 2 } else { spare };
+        self.cells.reserve_exact(if self.present.is_none() {
+            dense
+        } else {
+            spare.min(COMPACTION_SLACK.into())
+        });
     }
 
     /// Empties a full slot.
     fn take(&mut self, slot: u32) -> T {
-        let place = self.place(slot);
-        let value = self.cells[place].empty(slot, &mut self.free);
+        let index = self.cell_index(slot);
+        let value = self.cells[index].take(slot, &mut self.free);
         self.holes += 1;
-        let is_thin = usize::from(self.holes) * 4 > self.cells.len();
-        if is_thin && (self.present.is_some() || self.holes >= KEPT) {
-            self.squeeze();
+        let is_sparse = usize::from(self.holes) * 4 > self.cells.len();
+        if is_sparse && (self.present.is_some() || self.holes >= COMPACTION_SLACK) {
+            self.compact();
         }
         value
     }
 
     /// Removes the free cells.
     #[inline(never)]
-    fn squeeze(&mut self) {
+    fn compact(&mut self) {
         let mut present = Bits::default();
         for (slot, _) in self.iter() {
             present.set(slot.into());

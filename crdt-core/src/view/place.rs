@@ -80,8 +80,8 @@ impl<E: fmt::Debug, O> fmt::Debug for Place<E, O> {
 impl<E, O> Place<E, O> {
     /// Adds or removes the dot of an unreadable entry.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_in: bool) {
-        self.siblings.mark(dot, is_in);
+    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_present: bool) {
+        self.siblings.mark(dot, is_present);
     }
 
     /// Returns the first entry.
@@ -188,7 +188,7 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-        editor.take_back(change);
+        editor.undo(change);
     }
 }
 
@@ -334,11 +334,11 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     ///
     /// These keep their old timestamps, so they lose against a concurrent write as if they had never been
     /// replaced (I40).
-    fn take_back(&self, change: &Change<'_, Place<E, O>>) {
+    fn undo(&self, change: &Change<'_, Place<E, O>>) {
         // First supersede the entries that the change added. Other users' writes to this cell limit which entries may
         // be restored.
         let added_dots = change.added().into_iter().flat_map(Place::dots);
-        let room = change.clear(self.tx, added_dots, self.base_dots());
+        let restore = change.clear(self.tx, added_dots, self.base_dots());
         let latest_remaining = self.fold_seen(None, |latest, _, entry| O::stamp(entry).max(latest));
 
         // Then restore the removed entries, from the last to the first. The former winner thus gets the
@@ -346,27 +346,27 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
         let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
         for (old_dot, mut entry) in removed.cloned() {
             // Writers without a clock often have equal timestamps. The restored entry wins such a tie.
-            if room.is_tie(O::stamp(&entry), latest_remaining) {
+            if restore.is_tie(O::stamp(&entry), latest_remaining) {
                 O::break_tie(&mut entry);
             }
             // Do not restore an entry that another writer may have replaced too. A concurrent writer with a smaller
             // timestamp cannot have seen the entry, so it is restored in that case.
-            if room.admits(O::stamp(&entry), latest_remaining) {
+            if restore.admits(O::stamp(&entry), latest_remaining) {
                 // A superseded dot never becomes live again. Earlier steps of the undo log name the old dot,
                 // and must find the new one (I42).
                 let new_dot = self.tx.mint();
-                change.renew(self.tx, old_dot, new_dot.seq());
+                change.remap(self.tx, old_dot, new_dot.seq());
                 self.scratch.entries.borrow_mut().insert(0, (new_dot, entry));
             }
         }
     }
 
     /// Undoes the change of a [grow-only](Change::undo_grow_only) register.
-    pub(crate) fn take_back_growth(&self, change: &Change<'_, Place<E, O>>)
+    pub(crate) fn undo_grow_only(&self, change: &Change<'_, Place<E, O>>)
     where
         E: 'static,
     {
-        change.take_back_growth(self, self.tx, self.base_dots());
+        change.undo_grow_only(self, self.tx, self.base_dots());
 
         // An entry is *shared* if it stands for a write of another user, and undos leave such an entry. The
         // entries that have replaced a shared one inherit the mark. Otherwise the undo of an earlier step
@@ -375,7 +375,7 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
             change.removed().into_iter().flat_map(Place::dots).any(|dot| change.was_shared(dot));
         if has_replaced_shared {
             for dot in self.base_dots().filter(|dot| !self.tx.is_superseded(*dot)) {
-                change.share(self.tx.ids().dot(dot));
+                change.mark_shared(self.tx.ids().dot(dot));
             }
         }
     }

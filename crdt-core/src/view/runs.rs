@@ -76,9 +76,9 @@ impl Characters {
     }
 
     #[inline]
-    pub(crate) fn as_str<'a>(&'a self, room: &'a mut [u8; 4]) -> &'a str {
+    pub(crate) fn as_str<'a>(&'a self, buffer: &'a mut [u8; 4]) -> &'a str {
         match &self.0 {
-            Content::One(character) => character.encode_utf8(room),
+            Content::One(character) => character.encode_utf8(buffer),
             Content::Run(run) => &run.0,
         }
     }
@@ -110,7 +110,7 @@ pub(crate) fn last_seq<T: Crdt>((dot, entry): &(Dot, T::Entry)) -> u64 {
 
 /// Splits an entry, and calls `each` with the part for each range of sequence numbers. The ranges must ascend and lie
 /// within the entry.
-pub(crate) fn cut<T: Crdt>(
+pub(crate) fn split<T: Crdt>(
     (dot, entry): &(Dot, T::Entry),
     ranges: &mut dyn Iterator<Item = (u64, u64)>,
     each: &mut dyn FnMut((Dot, T::Entry)),
@@ -133,8 +133,8 @@ pub(crate) fn cut<T: Crdt>(
         if let Some(characters) = T::characters_mut(&mut part)
             && len < run.1
         {
-            rest = &rest[bytes_of(rest, first - next)..];
-            let (text, after) = rest.split_at(bytes_of(rest, len));
+            rest = &rest[byte_offset(rest, first - next)..];
+            let (text, after) = rest.split_at(byte_offset(rest, len));
             *characters = Characters::new(text.into(), len);
             rest = after;
             next = last + 1;
@@ -144,7 +144,7 @@ pub(crate) fn cut<T: Crdt>(
 }
 
 /// Calls `each` with the parts of an entry whose sequence numbers are not in `seqs`.
-pub(crate) fn cut_out<T: Crdt>(
+pub(crate) fn split_excluding<T: Crdt>(
     entry: (Dot, T::Entry),
     seqs: Option<&Intervals>,
     each: &mut dyn FnMut((Dot, T::Entry)),
@@ -154,30 +154,30 @@ pub(crate) fn cut_out<T: Crdt>(
     match seqs {
         Some(seqs) if seqs.covers(first, last) => {}
         Some(seqs) if T::HAS_RUNS && first < last => {
-            cut::<T>(&entry, &mut Intervals::from_run(first, last).difference(seqs).iter(), each);
+            split::<T>(&entry, &mut Intervals::from_run(first, last).difference(seqs).iter(), each);
         }
         _ => each(entry),
     }
 }
 
 /// Looks up a replica's sequence numbers in a set of dots.
-pub(crate) type SeqsOf<'a> = dyn Fn(ReplicaId) -> Option<&'a Intervals> + 'a;
+pub(crate) type SeqLookup<'a> = dyn Fn(ReplicaId) -> Option<&'a Intervals> + 'a;
 
 /// Appends the parts of `entries` whose dots are not in `excluded`.
 #[inline(never)]
 pub(crate) fn extend_without<T: Crdt>(
-    to: &mut Vec<(Dot, T::Entry)>,
+    out: &mut Vec<(Dot, T::Entry)>,
     entries: Vec<(Dot, T::Entry)>,
-    dots: &SeqsOf<'_>,
+    excluded: &SeqLookup<'_>,
 ) {
     for entry in entries {
-        let seqs = dots(entry.0.replica);
-        cut_out::<T>(entry, seqs, &mut |part| to.push(part));
+        let seqs = excluded(entry.0.replica);
+        split_excluding::<T>(entry, seqs, &mut |part| out.push(part));
     }
 }
 
 /// Returns the byte offset after the first `characters` characters, or the length of a shorter text.
-pub(crate) fn bytes_of(text: &str, characters: u64) -> usize {
+pub(crate) fn byte_offset(text: &str, characters: u64) -> usize {
     let characters = usize::try_from(characters).unwrap_or(usize::MAX);
     if text.as_bytes().get(..characters).is_some_and(<[u8]>::is_ascii) {
         return characters;

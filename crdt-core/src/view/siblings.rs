@@ -44,13 +44,17 @@ impl<E> Siblings<E> {
                 let rank = list.partition_point(|old| precedes(&new, old));
                 list.insert(rank, new);
             }
-            _ => self.insert_many(new, precedes),
+            _ => self.insert_into_tree(new, precedes),
         }
     }
 
     /// Inserts an entry into the tree.
     #[cold]
-    fn insert_many(&mut self, new: (LocalDot, E), precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool) {
+    fn insert_into_tree(
+        &mut self,
+        new: (LocalDot, E),
+        precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool,
+    ) {
         self.tree().insert(new, &precedes);
     }
 
@@ -70,11 +74,11 @@ impl<E> Siblings<E> {
 
     /// Adds or removes the dot of an unreadable entry.
     #[cfg(feature = "codec")]
-    pub(super) fn mark(&mut self, dot: LocalDot, is_in: bool) {
-        self.tree().entries.mark(dot, is_in);
+    pub(super) fn mark(&mut self, dot: LocalDot, is_present: bool) {
+        self.tree().entries.mark(dot, is_present);
         // This removes nothing, because the dot has no entry. It converts the tree back to a list once the last marker
         // is gone.
-        self.remove_one_of_many(dot);
+        self.remove_from_tree(dot);
     }
 
     /// Returns the unreadable entries, if there are any.
@@ -90,12 +94,12 @@ impl<E> Siblings<E> {
                     list.remove(at);
                 }
             }
-            Self::Many(_) => self.remove_one_of_many(dot),
+            Self::Many(_) => self.remove_from_tree(dot),
         }
     }
 
     #[cold]
-    fn remove_one_of_many(&mut self, dot: LocalDot) {
+    fn remove_from_tree(&mut self, dot: LocalDot) {
         let Self::Many(tree) = self else { return };
         if let Some(slot) = tree.slots.remove(&dot) {
             tree.entries.take(slot);

@@ -8,7 +8,7 @@ use super::pages::{Cell, NONE, PAGE, Pages};
 use crate::few::{Few, push_tight};
 
 /// Up to this many slots, a linear scan is as fast as a hash lookup.
-pub(super) const FEW: usize = 8;
+pub(super) const MAX_SMALL_SLOTS: usize = 8;
 
 /// Values in slots. The slots of removed values are reused.
 #[derive(Clone)]
@@ -29,9 +29,9 @@ pub(super) struct Large<T> {
     /// The head of the free list in `first`.
     free: u32,
     /// The number of full slots in `first`.
-    first_full: u32,
+    first_len: u32,
     /// The number of full slots.
-    full: u32,
+    len: u32,
     /// The slots from `PAGE` on.
     pages: Pages<T>,
 }
@@ -54,7 +54,7 @@ impl<T> Slab<T> {
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Small(cells) => cells.iter().filter(|cell| cell.is_full()).count(),
-            Self::Large(large) => large.full as usize,
+            Self::Large(large) => large.len as usize,
         }
     }
 
@@ -67,14 +67,14 @@ impl<T> Slab<T> {
     /// Returns whether a small slab is full, so that the next value makes it a large one.
     #[inline]
     pub(super) fn is_full(&self) -> bool {
-        matches!(self, Self::Small(Few::Many(cells)) if cells.len() == FEW && cells.iter().all(Cell::is_full))
+        matches!(self, Self::Small(Few::Many(cells)) if cells.len() == MAX_SMALL_SLOTS && cells.iter().all(Cell::is_full))
     }
 
     /// Returns the value in `slot`, which is full.
     #[inline]
     pub(super) fn get(&self, slot: u32) -> &T {
         match self {
-            Self::Small(cells) => cells[slot as usize].full(),
+            Self::Small(cells) => cells[slot as usize].value(),
             Self::Large(large) => large.get(slot),
         }
     }
@@ -83,16 +83,16 @@ impl<T> Slab<T> {
     #[inline]
     pub(super) fn get_mut(&mut self, slot: u32) -> &mut T {
         match self {
-            Self::Small(cells) => cells[slot as usize].full_mut(),
+            Self::Small(cells) => cells[slot as usize].value_mut(),
             Self::Large(large) => large.get_mut(slot),
         }
     }
 
     /// Returns the first slot whose value satisfies `predicate`.
     #[inline]
-    pub(super) fn position(&self, is_such: impl Fn(&T) -> bool) -> Option<u32> {
-        let Self::Small(cells) = self else { return self.position_in_large(&is_such) };
-        let at = cells.iter().position(|cell| matches!(cell, Cell::Full(value) if is_such(value)));
+    pub(super) fn position(&self, predicate: impl Fn(&T) -> bool) -> Option<u32> {
+        let Self::Small(cells) = self else { return self.position_in_large(&predicate) };
+        let at = cells.iter().position(|cell| matches!(cell, Cell::Full(value) if predicate(value)));
         at.map(|at| at as u32)
     }
 
@@ -113,7 +113,7 @@ impl<T> Slab<T> {
     /// Removes every value in the order of slots, and passes it to `each`.
     #[inline]
     pub(super) fn drain(&mut self, mut each: impl FnMut(T)) {
-        let Self::Small(cells) = self else { return mem::take(self).large().drain(&mut each) };
+        let Self::Small(cells) = self else { return mem::take(self).make_large().drain(&mut each) };
         cells.drain(|cell| {
             if let Cell::Full(value) = cell {
                 each(value);
@@ -122,10 +122,10 @@ impl<T> Slab<T> {
     }
 
     /// Returns an exclusive upper bound on all slots, including the next one to be allocated.
-    pub(super) fn next_end(&self) -> u32 {
+    pub(super) fn slot_bound(&self) -> u32 {
         match self {
             Self::Small(_) => 2 * PAGE,
-            Self::Large(large) => PAGE + large.pages.next_end(),
+            Self::Large(large) => PAGE + large.pages.slot_bound(),
         }
     }
 
@@ -133,17 +133,17 @@ impl<T> Slab<T> {
     ///
     /// # Panics
     /// If two billion slots are full. No memory holds that many.
-    pub(super) fn put(&mut self, value: T) -> u32 {
-        self.put_with(|| value)
+    pub(super) fn insert(&mut self, value: T) -> u32 {
+        self.insert_with(|| value)
     }
 
     /// Works like `insert`, but [constructs the value in place](Few::push_with).
     #[inline]
-    pub(super) fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
-        let Self::Small(cells) = self else { return self.large().put_with(make) };
+    pub(super) fn insert_with(&mut self, make: impl FnOnce() -> T) -> u32 {
+        let Self::Small(cells) = self else { return self.make_large().insert_with(make) };
         let slot = cells.iter().position(|cell| !cell.is_full()).unwrap_or(cells.len());
-        if slot == FEW {
-            return self.large().put_with(make);
+        if slot == MAX_SMALL_SLOTS {
+            return self.make_large().insert_with(make);
         }
         if slot == cells.len() {
             if is_wide::<T>() && slot > 0 {
@@ -170,7 +170,7 @@ impl<T> Slab<T> {
             }
             Self::Large(large) => {
                 let value = large.take(slot);
-                if large.full == 0 {
+                if large.len == 0 {
                     *self = Self::default();
                 }
                 value
@@ -191,25 +191,25 @@ impl<T> Slab<T> {
 
     /// Returns the number of allocated cells.
     #[cfg(test)]
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         match self {
             Self::Small(cells) => cells.len(),
-            Self::Large(large) => large.first.len() + large.pages.room(),
+            Self::Large(large) => large.first.len() + large.pages.capacity(),
         }
     }
 
     /// A large slab has a hash table, so this search is rare. With `dyn`, it is compiled once for all callers.
     #[cold]
-    fn position_in_large(&self, is_such: &dyn Fn(&T) -> bool) -> Option<u32> {
-        self.iter().find(|(_, value)| is_such(value)).map(|(slot, _)| slot)
+    fn position_in_large(&self, predicate: &dyn Fn(&T) -> bool) -> Option<u32> {
+        self.iter().find(|(_, value)| predicate(value)).map(|(slot, _)| slot)
     }
 
     /// Returns the large representation, converting a small slab first. A small slab must have no free slots.
-    fn large(&mut self) -> &mut Large<T> {
+    fn make_large(&mut self) -> &mut Large<T> {
         if let Self::Small(cells) = self {
             let first = mem::take(cells).into_vec();
-            let full = first.len() as u32;
-            let large = Large { first, free: NONE, first_full: full, full, pages: Pages::default() };
+            let len = first.len() as u32;
+            let large = Large { first, free: NONE, first_len: len, len, pages: Pages::default() };
             *self = Self::Large(Box::new(large));
         }
         match self {
@@ -222,26 +222,29 @@ impl<T> Slab<T> {
 impl<T> Large<T> {
     #[inline]
     fn get(&self, slot: u32) -> &T {
-        if slot >= PAGE { self.pages.get(slot - PAGE) } else { self.first[slot as usize].full() }
+        if slot >= PAGE { self.pages.get(slot - PAGE) } else { self.first[slot as usize].value() }
     }
 
     #[inline]
     fn get_mut(&mut self, slot: u32) -> &mut T {
-        if slot >= PAGE { self.pages.get_mut(slot - PAGE) } else { self.first[slot as usize].full_mut() }
+        if slot >= PAGE { self.pages.get_mut(slot - PAGE) } else { self.first[slot as usize].value_mut() }
     }
 
     #[inline]
-    fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
-        let slot =
-            if self.first_full == PAGE { PAGE + self.pages.put_with(make) } else { self.put_first(make) };
+    fn insert_with(&mut self, make: impl FnOnce() -> T) -> u32 {
+        let slot = if self.first_len == PAGE {
+            PAGE + self.pages.insert_with(make)
+        } else {
+            self.insert_in_first(make)
+        };
         // The count changes last, because `make` can call user code, which may panic.
-        self.full += 1;
+        self.len += 1;
         slot
     }
 
     /// Inserts a value into a free slot below `PAGE`. The caller ensures that one exists.
     #[inline]
-    fn put_first(&mut self, make: impl FnOnce() -> T) -> u32 {
+    fn insert_in_first(&mut self, make: impl FnOnce() -> T) -> u32 {
         let slot = if self.free == NONE {
             if is_wide::<T>() {
                 push_tight(&mut self.first, Cell::Full(make()));
@@ -254,7 +257,7 @@ impl<T> Large<T> {
             self.first[slot as usize].fill(make(), &mut self.free);
             slot
         };
-        self.first_full += 1;
+        self.first_len += 1;
         slot
     }
 
@@ -264,13 +267,13 @@ impl<T> Large<T> {
     }
 
     fn take(&mut self, slot: u32) -> T {
-        self.full -= 1;
+        self.len -= 1;
         if slot >= PAGE {
             return self.pages.take(slot - PAGE);
         }
-        let value = self.first[slot as usize].empty(slot, &mut self.free);
-        self.first_full -= 1;
-        if self.first_full == 0 {
+        let value = self.first[slot as usize].take(slot, &mut self.free);
+        self.first_len -= 1;
+        if self.first_len == 0 {
             self.first = Vec::new();
             self.free = NONE;
         }

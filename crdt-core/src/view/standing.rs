@@ -29,8 +29,8 @@ pub(crate) enum Presence {
     /// The container is not visible.
     Absent,
     /// The container was removed, and is visible only because of a concurrent edit.
-    Loose,
-    Firm,
+    Revived,
+    Present,
 }
 
 impl Standing {
@@ -64,18 +64,18 @@ impl Standing {
         let firm = self.firm.saturating_add(1);
         match container {
             Presence::Absent => Self { shown: 0, firm: 0, is_cut: true, ..self },
-            Presence::Loose => Self { shown, firm: 0, ..self },
-            Presence::Firm => Self { shown, firm, ..self },
+            Presence::Revived => Self { shown, firm: 0, ..self },
+            Presence::Present => Self { shown, firm, ..self },
         }
     }
 
     /// Returns whether a container was removed since an earlier standing.
-    pub(crate) fn is_below(self, earlier: Self) -> bool {
+    pub(crate) fn lost_container_since(self, earlier: Self) -> bool {
         self.shown < earlier.shown || self.firm < earlier.firm
     }
 
     /// Returns the standing with only the containers that are visible in both.
-    pub(crate) fn least(self, other: Self) -> Self {
+    pub(crate) fn intersect(self, other: Self) -> Self {
         let shown = self.shown.min(other.shown);
         let firm = self.firm.min(other.firm);
         Self { shown, firm, is_cut: self.is_cut || other.is_cut, ..self }

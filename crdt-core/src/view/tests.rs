@@ -67,16 +67,16 @@ fn check(store: &Keyed<String, u32>, model: &Model, is_ordered: bool) -> Result<
 
 /// The order in which many payloads are added, or the order in which they are removed.
 #[derive(Clone, Copy, Debug)]
-enum Turn {
+enum Pattern {
     Rising,
     Falling,
     Random,
     BothEnds,
 }
 
-const TURNS: [Turn; 4] = [Turn::Rising, Turn::Falling, Turn::Random, Turn::BothEnds];
+const PATTERNS: [Pattern; 4] = [Pattern::Rising, Pattern::Falling, Pattern::Random, Pattern::BothEnds];
 
-impl Turn {
+impl Pattern {
     /// Returns the `n`-th payload to add.
     fn payload(self, n: u32) -> u32 {
         const MIDDLE: u32 = 1 << 31;
@@ -95,22 +95,22 @@ impl Turn {
     }
 
     /// Returns the index, among `len` payloads, of the `n`-th one to add or remove.
-    fn place(self, n: u32, many: usize) -> usize {
+    fn index(self, n: u32, len: usize) -> usize {
         match self {
             Self::Rising => 0,
-            Self::Falling => many - 1,
-            Self::Random => n.wrapping_mul(0x9e37_79b1) as usize % many,
-            Self::BothEnds => n as usize % 2 * (many - 1),
+            Self::Falling => len - 1,
+            Self::Random => n.wrapping_mul(0x9e37_79b1) as usize % len,
+            Self::BothEnds => n as usize % 2 * (len - 1),
         }
     }
 }
 
 /// A burst of operations on one of three keys: `(is insertion, key, pattern, count)`.
-type Surge = (bool, usize, Turn, u32);
+type Burst = (bool, usize, Pattern, u32);
 
-fn surges() -> impl Strategy<Value = Vec<Surge>> {
-    let surge = (any::<bool>(), 0usize..3, prop::sample::select(TURNS.to_vec()), 0u32..200);
-    prop::collection::vec(surge, 1..6)
+fn bursts() -> impl Strategy<Value = Vec<Burst>> {
+    let burst = (any::<bool>(), 0usize..3, prop::sample::select(PATTERNS.to_vec()), 0u32..200);
+    prop::collection::vec(burst, 1..6)
 }
 
 /// A store, its model, and the slots of three keys in order of insertion.
@@ -133,10 +133,10 @@ impl FilledStore {
         self.slots[key].push(slot);
     }
 
-    fn take(&mut self, key: usize, place: impl Fn(usize) -> usize) {
+    fn take(&mut self, key: usize, pick_index: impl Fn(usize) -> usize) {
         if !self.slots[key].is_empty() {
-            let place = place(self.slots[key].len());
-            let slot = self.slots[key].remove(place);
+            let index = pick_index(self.slots[key].len());
+            let slot = self.slots[key].remove(index);
             assert_eq!(Some(self.store.take(slot)), self.model.slots.remove(&slot));
         }
     }
@@ -146,26 +146,26 @@ impl FilledStore {
 #[test]
 fn adding_one_of_many_payloads_takes_logarithmic_comparisons() {
     const MANY: u32 = 20_000;
-    for turn in TURNS {
-        let (mut store, asked) = (Keyed::default(), Cell::new(0));
-        for payload in (0..MANY).map(|n| turn.payload(n)) {
+    for pattern in PATTERNS {
+        let (mut store, comparisons) = (Keyed::default(), Cell::new(0));
+        for payload in (0..MANY).map(|n| pattern.payload(n)) {
             store.add((), payload, |old| {
-                asked.set(asked.get() + 1);
+                comparisons.set(comparisons.get() + 1);
                 payload > *old
             });
         }
-        assert!(asked.get() < 64 * MANY, "{turn:?}: {} comparisons", asked.get());
-        let mut payloads: Vec<u32> = (0..MANY).map(|n| turn.payload(n)).collect();
+        assert!(comparisons.get() < 64 * MANY, "{pattern:?}: {} comparisons", comparisons.get());
+        let mut payloads: Vec<u32> = (0..MANY).map(|n| pattern.payload(n)).collect();
         payloads.sort_unstable_by(|a, b| b.cmp(a));
-        assert!(store.chain_of(&()).map(|(_, payload)| *payload).eq(payloads), "{turn:?}");
+        assert!(store.chain_of(&()).map(|(_, payload)| *payload).eq(payloads), "{pattern:?}");
     }
 }
 
 /// A key that counts how often keys are hashed.
 #[derive(Clone, PartialEq, Eq)]
-struct Hashed(u32, Rc<Cell<usize>>);
+struct HashCountingKey(u32, Rc<Cell<usize>>);
 
-impl Hash for Hashed {
+impl Hash for HashCountingKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.1.set(self.1.get() + 1);
         self.0.hash(state);
@@ -175,16 +175,16 @@ impl Hash for Hashed {
 /// A rebuild of the table reads every payload, not only those of the added and removed keys.
 #[test]
 fn changes_beside_a_key_with_many_payloads_do_not_rebuild_the_table() {
-    let hashed = Rc::new(Cell::new(0));
-    let key = |number| Hashed(number, Rc::clone(&hashed));
+    let hash_count = Rc::new(Cell::new(0));
+    let key = |number| HashCountingKey(number, Rc::clone(&hash_count));
     let mut store = Keyed::default();
     (0..1_000).for_each(|_| _ = store.add_anywhere(key(0), ()));
-    hashed.set(0);
+    hash_count.set(0);
     for _ in 0..100 {
         let slots: Vec<u32> = (1..=40).map(|number| store.add_anywhere(key(number), ())).collect();
         slots.into_iter().for_each(|slot| _ = store.take(slot));
     }
-    assert!(hashed.get() < 8_200, "{} hashes for 8,000 steps", hashed.get());
+    assert!(hash_count.get() < 8_200, "{} hashes for 8,000 steps", hash_count.get());
 }
 
 /// Checks each slot's predecessor, and that the depth of the tree is bounded.
@@ -199,20 +199,20 @@ fn check_tree(trees: &OverflowTrees, chain: &[u32]) {
 #[test]
 fn an_overflow_tree_stays_balanced_for_any_order_of_changes() {
     const MANY: u32 = 4_000;
-    for (come, go) in TURNS.into_iter().flat_map(|come| TURNS.map(|go| (come, go))) {
+    for (come, go) in PATTERNS.into_iter().flat_map(|inserts| PATTERNS.map(|removals| (inserts, removals))) {
         let (mut trees, mut chain) = (OverflowTrees::default(), vec![0, 1, 2]);
         trees.add_chain(chain.iter().copied());
         for slot in 3..MANY {
-            let at = come.place(slot, chain.len() + 1);
+            let at = come.index(slot, chain.len() + 1);
             match at.checked_sub(1) {
-                Some(before) => trees.add_behind(chain[before], slot, *chain.get(at).unwrap_or(&NONE)),
-                None => trees.add_before(chain[0], slot),
+                Some(before) => trees.insert_between(chain[before], slot, *chain.get(at).unwrap_or(&NONE)),
+                None => trees.push_front(chain[0], slot),
             }
             chain.insert(at, slot);
         }
         check_tree(&trees, &chain);
         while chain.len() > 2 {
-            trees.remove(chain.remove(go.place(chain.len() as u32, chain.len())));
+            trees.remove(chain.remove(go.index(chain.len() as u32, chain.len())));
             if chain.len() as u32 % (MANY / 4) == 2 {
                 check_tree(&trees, &chain);
             }
@@ -279,18 +279,18 @@ fn few_keys_are_found_in_any_slots() {
 
 /// A key that counts how often it is compared.
 #[derive(Clone, Debug)]
-struct Counted(u32, Rc<Cell<usize>>);
+struct EqCountingKey(u32, Rc<Cell<usize>>);
 
-impl PartialEq for Counted {
+impl PartialEq for EqCountingKey {
     fn eq(&self, other: &Self) -> bool {
         self.1.set(self.1.get() + 1);
         self.0 == other.0
     }
 }
 
-impl Eq for Counted {}
+impl Eq for EqCountingKey {}
 
-impl Hash for Counted {
+impl Hash for EqCountingKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.hash(state);
     }
@@ -300,38 +300,39 @@ impl Hash for Counted {
 /// one key per ten unsuccessful lookups.
 #[test]
 fn a_lookup_reads_hardly_any_other_key() {
-    let read = Rc::new(Cell::new(0));
-    let key = |number| Counted(number, Rc::clone(&read));
+    let comparisons = Rc::new(Cell::new(0));
+    let key = |number| EqCountingKey(number, Rc::clone(&comparisons));
     let mut store = Keyed::default();
     (0..10_000).for_each(|number| _ = store.add_anywhere(key(number), ()));
     assert!((10_000..20_000).all(|number| store.head(&key(number)).is_none()));
-    assert!(read.get() < 100, "{} keys read by 20,000 who looked for another", read.get());
-    read.set(0);
+    assert!(comparisons.get() < 100, "{} keys read by 20,000 who looked for another", comparisons.get());
+    comparisons.set(0);
     assert!((0..10_000).all(|number| store.head(&key(number)).is_some()));
-    assert!(read.get() < 10_100, "{} keys read by 10,000 who found theirs", read.get());
+    assert!(comparisons.get() < 10_100, "{} keys read by 10,000 who found theirs", comparisons.get());
 }
 
 #[test]
 fn a_slab_frees_the_memory_of_removed_values() {
     let mut slab = Slab::default();
-    let slots: Vec<u32> = (0..10_240).map(|value| slab.put(value)).collect();
+    let slots: Vec<u32> = (0..10_240).map(|value| slab.insert(value)).collect();
     slots.iter().step_by(2).for_each(|slot| _ = slab.take(*slot));
-    assert!(slab.room() * 4 <= slab.len() * 5, "half: {} of {}", slab.room(), slab.len());
+    assert!(slab.capacity() * 4 <= slab.len() * 5, "half: {} of {}", slab.capacity(), slab.len());
     slots.iter().skip(1).step_by(2).skip(1).for_each(|slot| _ = slab.take(*slot));
     assert_eq!((slab.len(), slab.get(slots[1])), (1, &1));
-    assert!(slab.room() <= 256, "one: {}", slab.room());
+    assert!(slab.capacity() <= 256, "one: {}", slab.capacity());
 }
 
 #[test]
 fn a_slab_with_many_changes_needs_memory_for_its_content_only() {
     let mut slab = Slab::default();
-    let mut inside: std::collections::VecDeque<u32> = (0..1_000).map(|value| slab.put(value)).collect();
+    let mut live_slots: std::collections::VecDeque<u32> =
+        (0..1_000).map(|value| slab.insert(value)).collect();
     for value in 0..50_000 {
-        inside.push_back(slab.put(value));
-        inside.pop_front().map(|oldest| slab.take(oldest)).unwrap();
+        live_slots.push_back(slab.insert(value));
+        live_slots.pop_front().map(|oldest| slab.take(oldest)).unwrap();
     }
     assert_eq!(slab.len(), 1_000);
-    assert!(slab.room() <= 1_280, "{}", slab.room());
+    assert!(slab.capacity() <= 1_280, "{}", slab.capacity());
 }
 
 proptest! {
@@ -367,7 +368,7 @@ proptest! {
 
     /// Overflow trees at several keys at once grow and shrink, in sorted and random order, and in clones.
     #[test]
-    fn many_payloads_of_a_key_stay_in_order(surges in surges(), is_ordered: bool) {
+    fn many_payloads_of_a_key_stay_in_order(surges in bursts(), is_ordered: bool) {
         let mut all = FilledStore::default();
         for (comes, key, turn, many) in surges {
             all.store = all.store.clone();
@@ -375,7 +376,7 @@ proptest! {
                 if comes {
                     all.add(key, turn.payload(n), is_ordered);
                 } else {
-                    all.take(key, |many| turn.place(n, many));
+                    all.take(key, |many| turn.index(n, many));
                 }
                 if n % 64 == 0 {
                     check(&all.store, &all.model, is_ordered)?;
@@ -387,7 +388,7 @@ proptest! {
 
     /// Crosses the size at which a list becomes an overflow tree, in both directions, several times.
     #[test]
-    fn the_entries_of_a_place_are_an_ordered_list(surges in surges()) {
+    fn the_entries_of_a_place_are_an_ordered_list(surges in bursts()) {
         let (mut siblings, mut model, mut last) = (Siblings::default(), Vec::new(), 0);
         for (comes, _, turn, many) in surges {
             siblings = siblings.clone();
@@ -398,7 +399,7 @@ proptest! {
                     siblings.insert(new, |new, old| (new.1, new.0) > (old.1, old.0));
                     model.push(new);
                 } else if !model.is_empty() {
-                    let (dot, _) = model.remove(turn.place(n, model.len()));
+                    let (dot, _) = model.remove(turn.index(n, model.len()));
                     siblings.remove(dot);
                     prop_assert_eq!(siblings.get(dot), None);
                 }
@@ -416,7 +417,7 @@ proptest! {
         let (mut slab, mut model) = (Slab::default(), BTreeMap::new());
         for (round, (puts, takes)) in rounds.into_iter().enumerate() {
             for value in 0..puts {
-                prop_assert_eq!(model.insert(slab.put((round, value)), (round, value)), None, "the slot was free");
+                prop_assert_eq!(model.insert(slab.insert((round, value)), (round, value)), None, "the slot was free");
             }
             for _ in 0..takes.min(model.len()) {
                 let slot = *model.keys().nth(takes % model.len()).unwrap();

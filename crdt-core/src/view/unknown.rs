@@ -24,14 +24,14 @@ pub struct Opaque {
 /// A struct has no field for them, so its parent stores them. The document does so for the root. A map does so for its
 /// values, each under the slot number of its key, so that removing the key removes them too.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Unknown(BTreeMap<(u32, LocalDot), Block>);
+pub(crate) struct UnknownFields(BTreeMap<(u32, LocalDot), Block>);
 
 /// The tag of the field with the receipts of client replicas. Its entries are always stored whole.
 pub(crate) const LEDGER_TAG: u32 = 267_218_517;
 /// The tag that marks an unreadable value. No real field has this tag.
 const MARKER_TAG: u32 = 0;
 /// The number of trailing bytes that each entry stores itself: the maximum length of a UTF-8 character.
-const TAIL: usize = 4;
+const SUFFIX_LEN: usize = 4;
 
 /// The prefix-compressed entries of one holder within a range of 256 dots.
 ///
@@ -52,7 +52,7 @@ struct Entry {
     /// The index in `Block::models`.
     model: u8,
     /// Replaces the last bytes of the model.
-    tail: [u8; TAIL],
+    tail: [u8; SUFFIX_LEN],
 }
 
 impl Entry {
@@ -67,8 +67,10 @@ fn block_of(dot: LocalDot) -> (LocalDot, u8) {
 }
 
 /// Returns whether two entries have the same tag and length, and agree in their first `prefix_len` bytes.
-fn has_same_head(old: &Opaque, new: &Opaque, head: usize) -> bool {
-    old.tag == new.tag && old.bytes.len() == new.bytes.len() && old.bytes[..head] == new.bytes[..head]
+fn has_same_prefix(old: &Opaque, new: &Opaque, prefix_len: usize) -> bool {
+    old.tag == new.tag
+        && old.bytes.len() == new.bytes.len()
+        && old.bytes[..prefix_len] == new.bytes[..prefix_len]
 }
 
 impl Block {
@@ -78,13 +80,13 @@ impl Block {
 
     fn insert(&mut self, low: u8, new: Opaque) {
         self.remove(low);
-        let head = new.bytes.len().saturating_sub(TAIL);
-        let mut tail = [0; TAIL];
-        tail[..new.bytes.len() - head].copy_from_slice(&new.bytes[head..]);
+        let prefix_len = new.bytes.len().saturating_sub(SUFFIX_LEN);
+        let mut tail = [0; SUFFIX_LEN];
+        tail[..new.bytes.len() - prefix_len].copy_from_slice(&new.bytes[prefix_len..]);
         // A run of text needs one model per UTF-8 character length, so only that many recent models are searched.
-        let mut recent = (0..self.models.len()).rev().take(TAIL);
+        let mut recent = (0..self.models.len()).rev().take(SUFFIX_LEN);
         let shared =
-            recent.find(|at| new.tag != LEDGER_TAG && has_same_head(&self.models[*at].0, &new, head));
+            recent.find(|at| new.tag != LEDGER_TAG && has_same_prefix(&self.models[*at].0, &new, prefix_len));
         let model = shared.unwrap_or_else(|| self.add_model(new));
         self.models[model].1 += 1;
         let (Ok(at) | Err(at)) = self.find(low);
@@ -116,9 +118,9 @@ impl Block {
     fn get(&self, low: u8) -> Option<Opaque> {
         let Entry { model, tail, .. } = self.entries[self.find(low).ok()?];
         let mut entry = self.models[usize::from(model)].0.clone();
-        let head = entry.bytes.len().saturating_sub(TAIL);
-        for (byte, own) in entry.bytes[head..].iter_mut().zip(tail) {
-            *byte = own;
+        let prefix_len = entry.bytes.len().saturating_sub(SUFFIX_LEN);
+        for (byte, suffix_byte) in entry.bytes[prefix_len..].iter_mut().zip(tail) {
+            *byte = suffix_byte;
         }
         Some(entry)
     }
@@ -130,29 +132,31 @@ impl Block {
     }
 }
 
-impl Unknown {
+impl UnknownFields {
     /// Returns whether there are entries for the value at `holder`.
-    pub(crate) fn holds(&self, holder: u32) -> bool {
-        self.shows(holder, false, None)
+    pub(crate) fn has_entries(&self, holder: u32) -> bool {
+        self.makes_visible(holder, false, None)
     }
 
     /// Returns whether opaque entries make the record at `holder` visible, although its known fields are empty. If the
     /// record has a required field, only an unreadable value counts. With `tx`, entries hidden from that edit are
     /// ignored.
     #[inline]
-    pub(crate) fn shows(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
+    pub(crate) fn makes_visible(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
         !self.0.is_empty() && self.has_content(holder, has_required, tx)
     }
 
     fn has_content(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
-        let counts = |(model, _): &(Opaque, u16)| !has_required || model.tag == MARKER_TAG;
+        let is_content = |(model, _): &(Opaque, u16)| !has_required || model.tag == MARKER_TAG;
         // A block of a text has few models, so they are faster to check than its entries.
-        self.blocks(holder).filter(|(_, block)| block.models.iter().any(counts)).any(|(&(_, base), block)| {
-            block.entries.iter().any(|entry| {
-                counts(&block.models[usize::from(entry.model)])
-                    && tx.is_none_or(|tx| !tx.is_superseded(entry.dot(base)))
-            })
-        })
+        self.blocks(holder).filter(|(_, block)| block.models.iter().any(is_content)).any(
+            |(&(_, base), block)| {
+                block.entries.iter().any(|entry| {
+                    is_content(&block.models[usize::from(entry.model)])
+                        && tx.is_none_or(|tx| !tx.is_superseded(entry.dot(base)))
+                })
+            },
+        )
     }
 
     fn blocks(&self, holder: u32) -> impl Iterator<Item = (&(u32, LocalDot), &Block)> {
@@ -192,7 +196,7 @@ impl Unknown {
 #[doc(alias = "write context")]
 pub struct At<'a> {
     pub(crate) ids: &'a Ids,
-    pub(crate) unknown: &'a mut Unknown,
+    pub(crate) unknown: &'a mut UnknownFields,
     pub(crate) holder: u32,
     /// Whether an enclosing `Json` hides leftovers, so that removed values stay removed.
     #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` reads it"))]
@@ -203,7 +207,7 @@ pub struct At<'a> {
 }
 
 impl<'a> At<'a> {
-    pub(crate) fn new(ids: &'a Ids, unknown: &'a mut Unknown, holder: u32) -> Self {
+    pub(crate) fn new(ids: &'a Ids, unknown: &'a mut UnknownFields, holder: u32) -> Self {
         Self { ids, unknown, holder, hides_fragments: false, is_tracked: false }
     }
 
@@ -222,8 +226,8 @@ impl<'a> At<'a> {
     /// Adds or removes a marker for an entry that the view cannot hold. The marker counts as an entry of the
     /// holder.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark(&mut self, dot: LocalDot, is_in: bool) {
-        if is_in {
+    pub(crate) fn mark(&mut self, dot: LocalDot, is_present: bool) {
+        if is_present {
             self.keep(dot, Opaque { tag: MARKER_TAG, bytes: Box::default() });
         } else {
             self.release(dot);
@@ -232,8 +236,8 @@ impl<'a> At<'a> {
 
     /// Works like `mark`, for a view that [tracks](Self::is_tracked) the entry.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark_tracked(&mut self, dot: LocalDot, is_in: bool) {
-        self.mark(dot, is_in);
+    pub(crate) fn mark_tracked(&mut self, dot: LocalDot, is_present: bool) {
+        self.mark(dot, is_present);
         self.is_tracked = true;
     }
 
@@ -253,7 +257,7 @@ impl<'a> At<'a> {
 #[doc(alias = "read context")]
 pub struct Look<'a> {
     pub(crate) ids: &'a Ids,
-    pub(crate) unknown: &'a Unknown,
+    pub(crate) unknown: &'a UnknownFields,
     pub(crate) holder: u32,
 }
 

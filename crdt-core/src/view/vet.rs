@@ -3,9 +3,9 @@
 use crate::dot::{Dot, ReplicaId};
 
 /// The position depth that a client may always use in a text or list.
-const FREE_DEPTH: usize = 4096;
+const BASE_DEPTH_LIMIT: usize = 4096;
 /// Beyond the base limit, a position may be this much deeper than the deepest existing one in its text or list.
-const FURTHER_DEPTH: usize = 64;
+const MAX_DEPTH_INCREASE: usize = 64;
 
 /// A validation error: the reason why a client's entry is rejected. See [`Crdt::vet`](super::Crdt::vet).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Flaw {
 pub struct Vetting<'a> {
     pub(crate) has_seen: &'a dyn Fn(Dot) -> bool,
     /// The replica ids of the client, ascending.
-    pub(crate) own: &'a [ReplicaId],
+    pub(crate) client_ids: &'a [ReplicaId],
     pub(crate) is_removal: bool,
     /// Whether the entry is in the value of a map or a list.
     pub(crate) is_nested: bool,
@@ -43,7 +43,7 @@ impl Vetting<'_> {
     /// Returns whether the client writes under this id.
     #[must_use]
     pub fn is_own(&self, replica: ReplicaId) -> bool {
-        self.own.binary_search(&replica).is_ok()
+        self.client_ids.binary_search(&replica).is_ok()
     }
 
     /// Checks that an entry may refer to this dot. A reference to an unseen dot could affect another replica's later
@@ -70,14 +70,14 @@ impl Vetting<'_> {
     }
 
     /// Checks the depth of a position. The depth is limited because later insertions next to the position inherit it.
-    pub(crate) fn depth(&self, depth: usize, deepest: usize) -> Result<(), Flaw> {
-        let is_allowed = self.is_removal || depth <= FREE_DEPTH.max(deepest + FURTHER_DEPTH);
+    pub(crate) fn check_depth(&self, depth: usize, deepest: usize) -> Result<(), Flaw> {
+        let is_allowed = self.is_removal || depth <= BASE_DEPTH_LIMIT.max(deepest + MAX_DEPTH_INCREASE);
         if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("use such a deep position in a text or a list")) }
     }
 }
 
 impl core::fmt::Debug for Vetting<'_> {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Vetting").field("own", &self.own).finish_non_exhaustive()
+        f.debug_struct("Vetting").field("own", &self.client_ids).finish_non_exhaustive()
     }
 }

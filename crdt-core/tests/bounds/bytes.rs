@@ -10,6 +10,6 @@ pub(super) fn number(number: usize) -> Vec<u8> {
 
 /// Returns the bytes of a delta of replica 7, with these entries.
 pub(super) fn delta_of(entries: &[Vec<u8>]) -> Vec<u8> {
-    let head = [&[1, 1][..], &[7; 16], &[1, 0], &number(entries.len() - 1), &[0]].concat();
-    [head, entries.concat()].concat()
+    let header = [&[1, 1][..], &[7; 16], &[1, 0], &number(entries.len() - 1), &[0]].concat();
+    [header, entries.concat()].concat()
 }

@@ -4,21 +4,21 @@
 use allocation_counter::{AllocationInfo, measure};
 
 /// Returns the total number of bytes that `make` allocated, and its result.
-pub(crate) fn requested<R>(make: impl FnOnce() -> R) -> (usize, R) {
-    let (counts, made) = counted(make);
-    (counts.bytes_total.try_into().unwrap(), made)
+pub(crate) fn allocated_bytes<R>(make: impl FnOnce() -> R) -> (usize, R) {
+    let (counts, result) = count_allocations(make);
+    (counts.bytes_total.try_into().unwrap(), result)
 }
 
 /// Returns the number of heap bytes that the result of `make` uses, and the result.
-pub(crate) fn held<R>(make: impl FnOnce() -> R) -> (usize, R) {
-    let (counts, made) = counted(make);
-    (counts.bytes_current.try_into().expect("`make` frees no more than it allocates"), made)
+pub(crate) fn retained_bytes<R>(make: impl FnOnce() -> R) -> (usize, R) {
+    let (counts, result) = count_allocations(make);
+    (counts.bytes_current.try_into().expect("`make` frees no more than it allocates"), result)
 }
 
-fn counted<R>(make: impl FnOnce() -> R) -> (AllocationInfo, R) {
-    let mut made = None;
-    let counts = measure(|| made = Some(make()));
-    (counts, made.unwrap())
+fn count_allocations<R>(make: impl FnOnce() -> R) -> (AllocationInfo, R) {
+    let mut result = None;
+    let counts = measure(|| result = Some(make()));
+    (counts, result.unwrap())
 }
 
 #[test]
@@ -30,5 +30,5 @@ fn a_count_has_the_allocations_of_this_thread_only() {
         (vec![1u8; 2 * MIB], other)
     };
     let nearest_mib = |bytes: usize| (bytes + MIB / 2) / MIB;
-    assert_eq!([requested(allocate).0, held(allocate).0].map(nearest_mib), [3, 2]);
+    assert_eq!([allocated_bytes(allocate).0, retained_bytes(allocate).0].map(nearest_mib), [3, 2]);
 }

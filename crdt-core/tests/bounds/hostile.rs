@@ -5,18 +5,18 @@ use std::fmt::{Debug, Write};
 use crdt_core::codec::{DecodeError, Limits, Wire};
 use crdt_core::{Delta, Doc, Dot};
 
-use super::requested;
-use super::samples::{Visit, each};
+use super::allocated_bytes;
+use super::samples::{Visit, visit_all};
 
 /// Returns replacements and insertions for a byte: boundary values, `MessagePack` headers with huge lengths, numbers of
 /// 64 and 128 bits, and deeply nested values.
-fn lies() -> Vec<Vec<u8>> {
+fn corruptions() -> Vec<Vec<u8>> {
     let bytes = [0, 1, 2, 0x7f, 0x80, 0xc0, 0xc1, 0xc3, 0xe0, 0xff].map(|byte| vec![byte]);
-    let heads = [0xc6, 0xc9, 0xdb, 0xdd, 0xdf].map(|head| vec![head, 0xff, 0xff, 0xff, 0xff]);
+    let headers = [0xc6, 0xc9, 0xdb, 0xdd, 0xdf].map(|head| vec![head, 0xff, 0xff, 0xff, 0xff]);
     let numbers = [9, 10, 18, 19].map(|ones| [vec![0xff; ones], vec![1]].concat());
     let counts = [vec![0xff, 0x0f], vec![0xff, 0xff, 0x03]];
     let deep = [0x91, 0x81].map(|nest| vec![nest; 3_000]);
-    bytes.into_iter().chain(heads).chain(numbers).chain(counts).chain(deep).collect()
+    bytes.into_iter().chain(headers).chain(numbers).chain(counts).chain(deep).collect()
 }
 
 struct Hostile;
@@ -28,16 +28,18 @@ impl Visit for Hostile {
         // Only documents with texts have a separate format.
         let whole = Some(whole).filter(|whole| whole[0] == 4);
         // Several entries with paths are a tree.
-        let two = Delta::<T>::decode(&twice(&compact), &Limits::default()).expect(name);
+        let two = Delta::<T>::decode(&duplicate_entry(&compact), &Limits::default()).expect(name);
         let tree = Some(two.encode().unwrap()).filter(|tree| tree[0] == 6);
-        for honest in [one.encode().unwrap(), twice(&compact), compact].into_iter().chain(whole).chain(tree) {
-            let decoded = Delta::<T>::decode(&honest, &Limits::default()).expect(name);
+        for valid in
+            [one.encode().unwrap(), duplicate_entry(&compact), compact].into_iter().chain(whole).chain(tree)
+        {
+            let decoded = Delta::<T>::decode(&valid, &Limits::default()).expect(name);
             assert!(decoded.context().is_superset(&one.context()), "{name}");
-            for at in 0..honest.len() {
-                assert!(Delta::<T>::decode(&honest[..at], &Limits::default()).is_err(), "{name} cut at {at}");
-                for lie in lies() {
-                    survive::<T>(name, &[&honest[..at], &lie, &honest[at + 1..]].concat());
-                    survive::<T>(name, &[&honest[..at], &lie, &honest[at..]].concat());
+            for at in 0..valid.len() {
+                assert!(Delta::<T>::decode(&valid[..at], &Limits::default()).is_err(), "{name} cut at {at}");
+                for corruption in corruptions() {
+                    assert_decodes_safely::<T>(name, &[&valid[..at], &corruption, &valid[at + 1..]].concat());
+                    assert_decodes_safely::<T>(name, &[&valid[..at], &corruption, &valid[at..]].concat());
                 }
             }
         }
@@ -45,24 +47,24 @@ impl Visit for Hostile {
 }
 
 /// Returns version 3 of a delta with this entry under two dots. The second dot comes first.
-fn twice(compact: &[u8]) -> Vec<u8> {
+fn duplicate_entry(compact: &[u8]) -> Vec<u8> {
     // The version, one id, one live run of length one, no removed run, then the entry, which shares nothing.
-    let (head, entry) = compact.split_at(22);
+    let (header, entry) = compact.split_at(22);
     let bytes = &entry[2..];
     let shared = bytes.len().min(63);
     let again = [&[shared as u8 * 2 + 1][..], &bytes[shared..]].concat();
-    [&[3], &head[1..20], &[1, 0], &[1], entry, &[0], &again].concat()
+    [&[3], &header[1..20], &[1, 0], &[1], entry, &[0], &again].concat()
 }
 
 /// The decoder must reject the bytes or return a valid delta. It must not use more memory than their length
 /// allows.
-fn survive<T: Wire + Debug>(name: &str, bytes: &[u8]) {
+fn assert_decodes_safely<T: Wire + Debug>(name: &str, bytes: &[u8]) {
     let limits = Limits { max_entries: 1 << 12, max_replicas: 1 << 6, ..Limits::default() };
-    let (asked, decoded) = requested(|| Delta::<T>::decode(bytes, &limits));
+    let (allocated, decoded) = allocated_bytes(|| Delta::<T>::decode(bytes, &limits));
     let bound = (256 + 4 * size_of::<(Dot, T::Entry)>()) * (bytes.len() + 16);
-    assert!(asked <= bound, "{name}: {asked} bytes of memory for {} of input", bytes.len());
-    let (asked, read) = requested(|| Doc::<T>::decode(bytes, &limits));
-    assert!(asked <= bound, "{name}: {asked} bytes of memory for {} of input", bytes.len());
+    assert!(allocated <= bound, "{name}: {allocated} bytes of memory for {} of input", bytes.len());
+    let (allocated, read) = allocated_bytes(|| Doc::<T>::decode(bytes, &limits));
+    assert!(allocated <= bound, "{name}: {allocated} bytes of memory for {} of input", bytes.len());
     let Ok(delta) = decoded else { return assert!(read.is_err(), "{name}: {bytes:?}") };
     if let Err(DecodeError::OtherType { .. }) = read {
         return assert!(delta.unreadable_len() > 0, "{name}: {bytes:?}");
@@ -78,7 +80,7 @@ fn survive<T: Wire + Debug>(name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn bytes_that_lie_are_refused_or_harmless_for_every_type() {
-    each(&mut Hostile);
-    super::text::samples::each(&mut Hostile);
+fn corrupt_bytes_are_rejected_or_harmless_for_every_type() {
+    visit_all(&mut Hostile);
+    super::text::samples::visit_all(&mut Hostile);
 }

@@ -19,6 +19,6 @@ mod short_lists;
 mod starts;
 mod text;
 
+use heap::allocated_bytes;
 #[cfg(feature = "exhaustive")]
-use heap::held;
-use heap::requested;
+use heap::retained_bytes;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::codec::{Limits, Writer};
 use crdt_core::{Doc, OrSet, Past, Span};
 
-use crate::timing::{no_square, time};
+use crate::timing::{assert_linear, time};
 
 /// Creates a document with one live and one removed dot in each of `blocks` blocks.
 fn sparse(blocks: usize) -> Doc<OrSet<u8>> {
@@ -22,20 +22,20 @@ fn sparse(blocks: usize) -> Doc<OrSet<u8>> {
     Doc::decode(&bytes.into_bytes(), &Limits::default()).unwrap()
 }
 
-fn ask_and_answer(blocks: usize) -> Duration {
+fn time_range_comparison(blocks: usize) -> Duration {
     let doc = sparse(blocks);
     let past = Past::new(doc.context(), 1);
     let all = vec![Span { first: 0, blocks: u64::MAX, hash: 1 }; blocks];
-    let mut walk = doc.walk(&doc.context(), 0);
-    assert!(!walk.compare(1, 2).is_empty());
+    let mut transfer = doc.walk(&doc.context(), 0);
+    assert!(!transfer.compare(1, 2).is_empty());
     time(|| {
-        let answers = past.answer(&doc, &all, 2, usize::MAX);
-        let questions = walk.narrow(&all, 2, usize::MAX);
-        assert_eq!((answers.len(), questions.len()), (2, 2));
+        let responses = past.answer(&doc, &all, 2, usize::MAX);
+        let requests = transfer.narrow(&all, 2, usize::MAX);
+        assert_eq!((responses.len(), requests.len()), (2, 2));
     })
 }
 
 #[test]
-fn ranges_that_overlap_cost_a_look_at_each_block_once() {
-    no_square("everything, as often as there are blocks", |size| ask_and_answer(size / 5));
+fn overlapping_ranges_visit_each_block_once() {
+    assert_linear("everything, as often as there are blocks", |size| time_range_comparison(size / 5));
 }

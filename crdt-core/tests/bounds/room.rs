@@ -7,7 +7,7 @@ use crdt_core::{
     BoundedCounter, Crdt, Delta, Doc, GCounter, LwwMap, LwwRegister, OrMap, OrSet, Replica, ReplicaId,
 };
 
-use super::held;
+use super::retained_bytes;
 
 fn filled<T: Crdt>(fill: impl Fn(T::Editor<'_>)) -> Doc<T> {
     let mut doc = Doc::<T>::default();
@@ -17,11 +17,11 @@ fn filled<T: Crdt>(fill: impl Fn(T::Editor<'_>)) -> Doc<T> {
 
 /// The statistics must match the allocator's count to within a fifth.
 #[test]
-fn statistics_say_how_much_memory_a_document_holds() {
+fn stats_report_the_memory_use_of_a_document() {
     fn check<T: Crdt>(name: &str, fill: impl Fn(T::Editor<'_>)) {
-        let (held, doc) = held(|| filled::<T>(fill));
-        let said = doc.stats().bytes;
-        assert!(said.abs_diff(held) * 5 <= held, "{name}: it says {said} and holds {held}");
+        let (held, doc) = retained_bytes(|| filled::<T>(fill));
+        let reported = doc.stats().bytes;
+        assert!(reported.abs_diff(held) * 5 <= held, "{name}: it says {reported} and holds {held}");
     }
     check::<OrSet<u64>>("OrSet", |set| set.extend(0..20_000));
     check::<LwwMap<u64, u64>>("LwwMap", |map| map.extend((0..20_000).map(|n| (n, n))));
@@ -36,14 +36,15 @@ fn statistics_say_how_much_memory_a_document_holds() {
 
 /// A counter with one writer has memory for its count and for the next one, not for more writers.
 #[test]
-fn counters_in_a_map_hold_no_room_for_others() {
+fn counters_in_a_map_reserve_no_capacity_for_other_writers() {
     const KEYS: u64 = 2_000;
     fn check<T: Crdt>(name: &str, count: impl Fn(T::Editor<'_>)) {
         let mut me = Replica::new(ReplicaId::from_u128(1));
         let mut counters = Doc::<OrMap<u64, T>>::default();
         let mut count_all = || {
-            let all =
-                held(|| (0..KEYS).for_each(|n| _ = counters.update(&mut me, |map| count(map.entry(&n)))));
+            let all = retained_bytes(|| {
+                (0..KEYS).for_each(|n| _ = counters.update(&mut me, |map| count(map.entry(&n))))
+            });
             all.0 / KEYS as usize
         };
         let (once, again) = (count_all(), count_all());
@@ -59,19 +60,19 @@ fn counters_in_a_map_hold_no_room_for_others() {
 fn mass_removal_gives_back_the_memory() {
     fn check<T: Crdt>(
         name: &str,
-        most: usize,
+        max_tenths: usize,
         fill: impl Fn(T::Editor<'_>),
-        thin: impl Fn(T::Editor<'_>),
-        few: impl Fn(T::Editor<'_>),
+        remove_most: impl Fn(T::Editor<'_>),
+        fill_few: impl Fn(T::Editor<'_>),
     ) {
-        let (fresh, doc) = held(|| filled::<T>(few));
-        let (left, thinned) = held(|| {
+        let (fresh, doc) = retained_bytes(|| filled::<T>(fill_few));
+        let (left, thinned) = retained_bytes(|| {
             let mut doc = filled::<T>(fill);
-            let _ = doc.update(&mut Replica::new(ReplicaId::from_u128(1)), thin);
+            let _ = doc.update(&mut Replica::new(ReplicaId::from_u128(1)), remove_most);
             doc
         });
         assert_eq!(thinned.live_len(), doc.live_len());
-        assert!(left * 10 <= fresh * most, "{name}: {left} held, where {fresh} would do");
+        assert!(left * 10 <= fresh * max_tenths, "{name}: {left} held, where {fresh} would do");
     }
     const ALL: u64 = 30_000;
     let key = |n: u64| format!("user:{n:06}");
@@ -112,14 +113,14 @@ fn mass_removal_gives_back_the_memory() {
 #[test]
 fn removed_keys_leave_no_memory_behind() {
     let keys = |from: u64, many: u64| (from..from + many).map(|n| format!("user:{n:06}"));
-    let (fresh, doc) = held(|| filled::<OrSet<String>>(|set| set.extend(keys(20_000, 1_000))));
-    let (left, busy) = held(|| {
+    let (fresh, doc) = retained_bytes(|| filled::<OrSet<String>>(|set| set.extend(keys(20_000, 1_000))));
+    let (left, busy) = retained_bytes(|| {
         let (mut me, mut doc) = (Replica::new(ReplicaId::from_u128(1)), Doc::<OrSet<String>>::default());
         for from in (0..21_000).step_by(100) {
             let _ = doc.update(&mut me, |set| set.extend(keys(from, 100)));
-            let gone: BTreeSet<_> =
+            let expired: BTreeSet<_> =
                 from.checked_sub(1_000).into_iter().flat_map(|old| keys(old, 100)).collect();
-            let _ = doc.update(&mut me, |set| set.retain(|key| !gone.contains(key)));
+            let _ = doc.update(&mut me, |set| set.retain(|key| !expired.contains(key)));
         }
         doc
     });
@@ -149,8 +150,9 @@ fn a_mass_removal_does_not_change_the_remaining_entries() {
         (0..3_000).for_each(|n| doc.names.entry(&n).insert(0, n));
         doc.tags.extend(0..600);
     });
-    let rivals = there.update(&mut b, |doc| (0..10).for_each(|n| doc.names.entry(&n).insert(0, 1_000 + n)));
-    here.merge(rivals);
+    let concurrent =
+        there.update(&mut b, |doc| (0..10).for_each(|n| doc.names.entry(&n).insert(0, 1_000 + n)));
+    here.merge(concurrent);
     let mut old = Doc::<Old>::decode(&here.encode().unwrap(), &Limits::default()).unwrap();
     assert_eq!(old.live_len(), 3_610);
 

@@ -19,9 +19,9 @@ pub(crate) trait Visit {
 
 /// A resolver that returns the largest sibling.
 #[derive(Debug)]
-pub(crate) struct Most;
+pub(crate) struct Largest;
 
-impl Resolve<u8> for Most {
+impl Resolve<u8> for Largest {
     fn resolve(siblings: &[&u8]) -> u8 {
         siblings.iter().copied().copied().max().unwrap_or_default()
     }
@@ -34,7 +34,7 @@ pub(crate) struct Shop {
     by_id: OrMap<u8, LwwMap<String, Vec<Vec<u8>>>>,
 }
 
-pub(crate) fn one<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
+pub(crate) fn first_delta<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
     Doc::<T>::default().update(&mut Replica::new(ReplicaId::from_u128(7)), edit)
 }
 
@@ -43,46 +43,56 @@ fn text() -> String {
 }
 
 /// Visits a selection of the public types, plain and nested. The exhaustive run visits all of them.
-pub(crate) fn each(visit: &mut impl Visit) {
-    visit.visit::<PnCounter>("PnCounter", &one::<PnCounter>(|e| e.sub(300)));
-    visit.visit::<BoundedCounter>("BoundedCounter", &one::<BoundedCounter>(|e| e.add(300)));
-    visit.visit::<DwFlag>("DwFlag", &one::<DwFlag>(|e| e.enable()));
-    visit.visit::<LwwRegister<String>>("LwwRegister", &one::<LwwRegister<String>>(|e| e.set(text())));
-    visit.visit::<OrSet<String>>("OrSet", &one::<OrSet<_>>(|e| e.insert(text())));
-    visit.visit::<RwSet<u8>>("RwSet", &one::<RwSet<_>>(|e| e.insert(7)));
-    let nested = one::<OrMap<String, OrSet<String>>>(|e| e.entry("ab").insert(text()));
+pub(crate) fn visit_all(visit: &mut impl Visit) {
+    visit.visit::<PnCounter>("PnCounter", &first_delta::<PnCounter>(|e| e.sub(300)));
+    visit.visit::<BoundedCounter>("BoundedCounter", &first_delta::<BoundedCounter>(|e| e.add(300)));
+    visit.visit::<DwFlag>("DwFlag", &first_delta::<DwFlag>(|e| e.enable()));
+    visit.visit::<LwwRegister<String>>("LwwRegister", &first_delta::<LwwRegister<String>>(|e| e.set(text())));
+    visit.visit::<OrSet<String>>("OrSet", &first_delta::<OrSet<_>>(|e| e.insert(text())));
+    visit.visit::<RwSet<u8>>("RwSet", &first_delta::<RwSet<_>>(|e| e.insert(7)));
+    let nested = first_delta::<OrMap<String, OrSet<String>>>(|e| e.entry("ab").insert(text()));
     visit.visit::<OrMap<String, OrSet<String>>>("OrMap of OrSet", &nested);
-    visit.visit::<Shop>("Shop", &one::<Shop>(|e| e.by_id.entry(&7).insert(text(), vec![vec![1], vec![]])));
+    visit.visit::<Shop>(
+        "Shop",
+        &first_delta::<Shop>(|e| e.by_id.entry(&7).insert(text(), vec![vec![1], vec![]])),
+    );
     if EXHAUSTIVE {
-        others(visit);
+        visit_remaining(visit);
     }
 }
 
-fn others(visit: &mut impl Visit) {
-    visit.visit::<GCounter>("GCounter", &one::<GCounter>(|e| e.add(300)));
-    visit.visit::<EwFlag>("EwFlag", &one::<EwFlag>(|e| e.enable()));
-    visit.visit::<MvRegister<Vec<u16>>>("MvRegister", &one::<MvRegister<Vec<u16>>>(|e| e.set(vec![1, 300])));
+fn visit_remaining(visit: &mut impl Visit) {
+    visit.visit::<GCounter>("GCounter", &first_delta::<GCounter>(|e| e.add(300)));
+    visit.visit::<EwFlag>("EwFlag", &first_delta::<EwFlag>(|e| e.enable()));
+    visit.visit::<MvRegister<Vec<u16>>>(
+        "MvRegister",
+        &first_delta::<MvRegister<Vec<u16>>>(|e| e.set(vec![1, 300])),
+    );
     visit.visit::<RankedRegister<(u8, String)>>(
         "RankedRegister",
-        &one::<RankedRegister<_>>(|e| e.set((1, text()))),
+        &first_delta::<RankedRegister<_>>(|e| e.set((1, text()))),
     );
-    visit.visit::<ResolvedRegister<u8, Most>>(
+    visit.visit::<ResolvedRegister<u8, Largest>>(
         "ResolvedRegister",
-        &one::<ResolvedRegister<_, Most>>(|e| e.set(7)),
+        &first_delta::<ResolvedRegister<_, Largest>>(|e| e.set(7)),
     );
-    visit.visit::<Max<u64>>("Max", &one::<Max<_>>(|e| _ = e.raise(70_000)));
-    visit.visit::<Min<i64>>("Min", &one::<Min<_>>(|e| _ = e.lower(-70_000)));
-    visit.visit::<GSet<(u8, String)>>("GSet", &one::<GSet<_>>(|e| _ = e.insert((7, text()))));
-    visit.visit::<LwwMap<String, f64>>("LwwMap", &one::<LwwMap<_, _>>(|e| e.insert(text(), 0.5)));
+    visit.visit::<Max<u64>>("Max", &first_delta::<Max<_>>(|e| _ = e.raise(70_000)));
+    visit.visit::<Min<i64>>("Min", &first_delta::<Min<_>>(|e| _ = e.lower(-70_000)));
+    visit.visit::<GSet<(u8, String)>>("GSet", &first_delta::<GSet<_>>(|e| _ = e.insert((7, text()))));
+    visit.visit::<LwwMap<String, f64>>("LwwMap", &first_delta::<LwwMap<_, _>>(|e| e.insert(text(), 0.5)));
     visit.visit::<OrMap<u8, GCounter>>(
         "OrMap of GCounter",
-        &one::<OrMap<_, GCounter>>(|e| e.entry(&7).add(1)),
+        &first_delta::<OrMap<_, GCounter>>(|e| e.entry(&7).add(1)),
     );
-    visit.visit::<OrMap<u8, DwFlag>>("OrMap of DwFlag", &one::<OrMap<_, DwFlag>>(|e| e.entry(&7).enable()));
-    let nested = one::<OrMap<String, OrMap<u8, MvRegister<String>>>>(|e| e.entry("ab").entry(&7).set(text()));
+    visit.visit::<OrMap<u8, DwFlag>>(
+        "OrMap of DwFlag",
+        &first_delta::<OrMap<_, DwFlag>>(|e| e.entry(&7).enable()),
+    );
+    let nested =
+        first_delta::<OrMap<String, OrMap<u8, MvRegister<String>>>>(|e| e.entry("ab").entry(&7).set(text()));
     visit.visit::<OrMap<String, OrMap<u8, MvRegister<String>>>>("OrMap of OrMap of MvRegister", &nested);
     visit.visit::<OrMap<u8, Shop>>(
         "OrMap of Shop",
-        &one::<OrMap<_, Shop>>(|e| e.entry(&7).carts.entry("ab").insert(text())),
+        &first_delta::<OrMap<_, Shop>>(|e| e.entry(&7).carts.entry("ab").insert(text())),
     );
 }

@@ -4,7 +4,7 @@ use crdt_core::json::Value;
 use crdt_core::{Doc, Json, Replica, ReplicaId};
 
 #[test]
-fn an_edit_of_many_pairs_has_little_spare_room() {
+fn an_edit_of_many_pairs_has_little_spare_capacity() {
     const PAIRS: u64 = 3000;
     let pairs = Value::List((0..PAIRS).map(|at| Value::List(vec![at.into(), 0.into()])).collect());
     let mut me = Replica::new(ReplicaId::from_u128(1));

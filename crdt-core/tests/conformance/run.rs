@@ -61,9 +61,9 @@ enum Wire {
     Compact,
 }
 
-struct Fixed(u64);
+struct FixedClock(u64);
 
-impl Clock for Fixed {
+impl Clock for FixedClock {
     fn now_millis(&mut self) -> u64 {
         self.0
     }
@@ -75,9 +75,9 @@ struct World<T: Subject> {
     writers: BTreeMap<String, Replica>,
     docs: BTreeMap<String, Doc<T>>,
     /// All written deltas, in order.
-    said: Vec<Delta<T>>,
-    named: BTreeMap<String, usize>,
-    screens: BTreeMap<String, Observed>,
+    deltas: Vec<Delta<T>>,
+    delta_indices: BTreeMap<String, usize>,
+    observations: BTreeMap<String, Observed>,
     wire: Wire,
 }
 
@@ -103,15 +103,15 @@ pub(crate) fn file<T: Subject>(text: &str) -> usize {
 fn run<T: Subject>(case: &Case, order: &[usize], wire: Wire) {
     let mut world = World::<T>::new(case, order, wire);
     for (number, step) in case.steps.iter().enumerate() {
-        let place = format!("{}, step {number}, order of ids {order:?}, {wire:?}", case.name);
-        world.step(step, &place);
+        let context = format!("{}, step {number}, order of ids {order:?}, {wire:?}", case.name);
+        world.step(step, &context);
     }
-    let place = format!("{}, in the end, order of ids {order:?}, {wire:?}", case.name);
+    let context = format!("{}, in the end, order of ids {order:?}, {wire:?}", case.name);
     let docs: Vec<&Doc<T>> = world.docs.values().collect();
-    let end = settle::every_way(&docs, &world.said, &place);
-    assert_eq!(end.read(), case.finally, "{place}");
+    let end = settle::assert_convergence(&docs, &world.deltas, &context);
+    assert_eq!(end.read(), case.finally, "{context}");
     if let Some(siblings) = &case.finally_siblings {
-        assert_eq!(end.listed().as_ref(), Some(siblings), "{place}: siblings");
+        assert_eq!(end.listed().as_ref(), Some(siblings), "{context}: siblings");
     }
 }
 
@@ -121,15 +121,15 @@ impl<T: Subject> World<T> {
         let numbers = order.iter().map(|place| ReplicaId::from_u128(numbers[*place].into()));
         let ids: Ids = case.replicas.keys().cloned().zip(numbers).collect();
         let writer = |(name, writer): (&String, &Writer)| {
-            (name.clone(), Replica::with_clock(ids[name], Fixed(writer.clock_ms)))
+            (name.clone(), Replica::with_clock(ids[name], FixedClock(writer.clock_ms)))
         };
         let writers = case.replicas.iter().map(writer).collect();
         let docs = ids.keys().map(|name| (name.clone(), Doc::default())).collect();
-        let (said, named, screens) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        Self { ids, writers, docs, said, named, screens, wire }
+        let (deltas, delta_indices, observations) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        Self { ids, writers, docs, deltas, delta_indices, observations, wire }
     }
 
-    fn step(&mut self, step: &Step, place: &str) {
+    fn step(&mut self, step: &Step, context: &str) {
         match step {
             Step {
                 at: Some(at),
@@ -141,7 +141,7 @@ impl<T: Subject> World<T> {
                 ..
             } => {
                 let call = std::iter::once(call.as_str().into()).chain(step.args.iter().cloned()).collect();
-                self.operate(at, &[call], step, place);
+                self.apply_calls(at, &[call], step, context);
             }
             Step {
                 at: Some(at),
@@ -152,18 +152,18 @@ impl<T: Subject> World<T> {
                 merge: None,
                 ..
             } => {
-                self.operate(at, calls, step, place);
+                self.apply_calls(at, calls, step, context);
             }
             Step { at: Some(at), call: None, all: None, observe: Some(screen), .. } => {
                 let observed = self.doc(at).observe();
                 assert!(
-                    self.screens.insert(screen.clone(), observed).is_none(),
+                    self.observations.insert(screen.clone(), observed).is_none(),
                     "two screens named {screen}"
                 );
             }
             Step { at: None, deliver: Some(names), to: Some(to), merge: None, .. } => {
                 for name in names {
-                    let delta = self.said[self.named[name]].clone();
+                    let delta = self.deltas[self.delta_indices[name]].clone();
                     self.doc(to).merge(delta);
                 }
             }
@@ -171,9 +171,9 @@ impl<T: Subject> World<T> {
                 let from = self.docs[from].clone();
                 self.doc(into).merge_from(&from);
             }
-            _ => unreachable!("{place}: not one kind of step"),
+            _ => unreachable!("{context}: not one kind of step"),
         }
-        self.check(step, place);
+        self.check(step, context);
     }
 
     fn doc(&mut self, name: &str) -> &mut Doc<T> {
@@ -181,47 +181,50 @@ impl<T: Subject> World<T> {
     }
 
     /// Performs all these calls in one update.
-    fn operate(&mut self, at: &str, calls: &[Vec<Value>], step: &Step, place: &str) {
+    fn apply_calls(&mut self, at: &str, calls: &[Vec<Value>], step: &Step, context: &str) {
         let doc = self.docs.get_mut(at).expect("the case names a replica of its own");
         let me = self.writers.get_mut(at).expect("every replica writes");
-        let observed = step.by.as_ref().map(|screen| &self.screens[screen]);
+        let observed = step.by.as_ref().map(|screen| &self.observations[screen]);
         let before = doc.clone();
         let done = doc.stage_with(me, observed, |editor| {
             calls.iter().try_for_each(|call| T::apply(&editor, call, &self.ids))
         });
         match done {
             Ok(((), delta)) => {
-                assert!(!step.refused, "{place}: should be refused");
+                assert!(!step.refused, "{context}: should be refused");
                 doc.merge(delta.clone());
-                self.keep(step.name.as_ref(), &delta);
+                self.record_delta(step.name.as_ref(), &delta);
             }
             Err(fail) => {
-                assert!(step.refused && matches!(fail, Fail::Refused), "{place}: {fail:?}");
-                assert!(*doc == before, "{place}: refused, and yet changed");
+                assert!(step.refused && matches!(fail, Fail::Refused), "{context}: {fail:?}");
+                assert!(*doc == before, "{context}: refused, and yet changed");
             }
         }
     }
 
-    fn keep(&mut self, name: Option<&String>, delta: &Delta<T>) {
-        let through = |bytes: Result<Vec<u8>, _>| {
+    fn record_delta(&mut self, name: Option<&String>, delta: &Delta<T>) {
+        let decode = |bytes: Result<Vec<u8>, _>| {
             Delta::decode(&bytes.expect("small deltas encode"), &Limits::default()).expect("own bytes decode")
         };
         if let Some(name) = name {
-            assert!(self.named.insert(name.clone(), self.said.len()).is_none(), "two deltas named {name}");
+            assert!(
+                self.delta_indices.insert(name.clone(), self.deltas.len()).is_none(),
+                "two deltas named {name}"
+            );
         }
-        self.said.push(match self.wire {
+        self.deltas.push(match self.wire {
             Wire::Memory => delta.clone(),
-            Wire::Plain => through(delta.encode()),
-            Wire::Compact => through(delta.encode_compact()),
+            Wire::Plain => decode(delta.encode()),
+            Wire::Compact => decode(delta.encode_compact()),
         });
     }
 
-    fn check(&self, step: &Step, place: &str) {
+    fn check(&self, step: &Step, context: &str) {
         for (name, value) in step.expect.iter().flatten() {
-            assert_eq!(self.docs[name].read(), *value, "{place}, at {name}");
+            assert_eq!(self.docs[name].read(), *value, "{context}, at {name}");
         }
         for (name, value) in step.siblings.iter().flatten() {
-            assert_eq!(self.docs[name].listed().as_ref(), Some(value), "{place}, siblings at {name}");
+            assert_eq!(self.docs[name].listed().as_ref(), Some(value), "{context}, siblings at {name}");
         }
     }
 }

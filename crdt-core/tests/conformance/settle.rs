@@ -4,55 +4,58 @@ use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc};
 
 use super::subject::Subject;
-use crate::support::{by_states, by_walks};
+use crate::support::{by_states, by_transfers};
 
 /// Up to this number of items, all orders are tested. For more items, a sample is tested.
-const EXHAUSTED: usize = 5;
+const MAX_EXHAUSTIVE: usize = 5;
 /// The number of random orders in a sample.
-const SAMPLED: u64 = 24;
+const SAMPLE_SIZE: u64 = 24;
 
 /// Returns the final state of all replicas, and checks that every delivery leads to it. It delivers deltas in
 /// many orders, each twice, merged into groups, and in groups with gaps. It delivers states in every order:
 /// whole, as differences, in the chunks of a state transfer, and as bytes. It also merges the deltas into the
 /// state of each replica.
-pub(crate) fn every_way<T: Subject>(docs: &[&Doc<T>], said: &[Delta<T>], place: &str) -> Doc<T> {
+pub(crate) fn assert_convergence<T: Subject>(docs: &[&Doc<T>], deltas: &[Delta<T>], context: &str) -> Doc<T> {
     let first = by_states(docs);
-    let same = |other: &Doc<T>, way: &str| {
-        assert_eq!(other.read(), first.read(), "{place}: {way}");
-        assert_eq!(other.listed(), first.listed(), "{place}: {way}");
-        assert_eq!(other.fingerprint(), first.fingerprint(), "{place}: {way}");
+    let assert_same = |other: &Doc<T>, way: &str| {
+        assert_eq!(other.read(), first.read(), "{context}: {way}");
+        assert_eq!(other.listed(), first.listed(), "{context}: {way}");
+        assert_eq!(other.fingerprint(), first.fingerprint(), "{context}: {way}");
     };
-    for order in orders(said.len()) {
-        let ordered: Vec<&Delta<T>> = order.iter().map(|at| &said[*at]).collect();
-        same(&one_by_one(&Doc::default(), &ordered), "deltas one by one");
-        same(&in_groups(&ordered, |at| at / 2), "deltas in pairs");
-        same(&in_groups(&ordered, |at| at % 2), "deltas in groups with gaps");
+    for order in orders(deltas.len()) {
+        let ordered: Vec<&Delta<T>> = order.iter().map(|at| &deltas[*at]).collect();
+        assert_same(&one_by_one(&Doc::default(), &ordered), "deltas one by one");
+        assert_same(&in_groups(&ordered, |at| at / 2), "deltas in pairs");
+        assert_same(&in_groups(&ordered, |at| at % 2), "deltas in groups with gaps");
     }
     for order in orders(docs.len()) {
         let ordered: Vec<&Doc<T>> = order.iter().map(|at| docs[*at]).collect();
-        same(&by_states(&ordered), "states");
-        same(&by_differences(&ordered), "differences");
-        same(&by_walks(&ordered), "walks");
+        assert_same(&by_states(&ordered), "states");
+        assert_same(&by_differences(&ordered), "differences");
+        assert_same(&by_transfers(&ordered), "walks");
     }
-    let all: Vec<&Delta<T>> = said.iter().collect();
-    docs.iter().for_each(|doc| same(&one_by_one(doc, &all), "deltas on top of a replica's state"));
+    let all: Vec<&Delta<T>> = deltas.iter().collect();
+    docs.iter().for_each(|doc| assert_same(&one_by_one(doc, &all), "deltas on top of a replica's state"));
     let bytes = [first.encode(), first.encode_compact()].map(|bytes| bytes.expect("small documents encode"));
     for bytes in bytes {
-        same(&Doc::decode(&bytes, &Limits::default()).expect("own bytes decode"), "bytes of the state");
+        assert_same(
+            &Doc::decode(&bytes, &Limits::default()).expect("own bytes decode"),
+            "bytes of the state",
+        );
     }
     first
 }
 
 /// Returns orders of this many items. For a sample, the given order is first and its reverse is last.
-pub(crate) fn orders(things: usize) -> Vec<Vec<usize>> {
-    let given: Vec<usize> = (0..things).collect();
+pub(crate) fn orders(count: usize) -> Vec<Vec<usize>> {
+    let given: Vec<usize> = (0..count).collect();
     let mut orders = vec![];
-    if things <= EXHAUSTED {
+    if count <= MAX_EXHAUSTIVE {
         permute(&mut vec![], &given, &mut orders);
         return orders;
     }
     orders.push(given.clone());
-    orders.extend((0..SAMPLED).map(|seed| shuffled(given.clone(), seed)));
+    orders.extend((0..SAMPLE_SIZE).map(|seed| shuffled(given.clone(), seed)));
     orders.push(given.into_iter().rev().collect());
     orders
 }
@@ -70,19 +73,19 @@ fn permute(chosen: &mut Vec<usize>, left: &[usize], orders: &mut Vec<Vec<usize>>
 }
 
 /// Returns an order that depends only on the seed. (Knuth's multiplier, high bits.)
-fn shuffled(mut things: Vec<usize>, seed: u64) -> Vec<usize> {
-    let mut dice = seed;
-    for end in (1..things.len()).rev() {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        things.swap(end, (dice >> 33) as usize % (end + 1));
+fn shuffled(mut items: Vec<usize>, seed: u64) -> Vec<usize> {
+    let mut rng = seed;
+    for end in (1..items.len()).rev() {
+        rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        items.swap(end, (rng >> 33) as usize % (end + 1));
     }
-    things
+    items
 }
 
 /// Merges each delta twice. The second merge must change nothing.
-fn one_by_one<T: Subject>(base: &Doc<T>, said: &[&Delta<T>]) -> Doc<T> {
+fn one_by_one<T: Subject>(base: &Doc<T>, deltas: &[&Delta<T>]) -> Doc<T> {
     let mut doc = base.clone();
-    for delta in said {
+    for delta in deltas {
         doc.merge((*delta).clone());
         assert!(!doc.merge((*delta).clone()), "a delta counts once");
     }
@@ -90,9 +93,9 @@ fn one_by_one<T: Subject>(base: &Doc<T>, said: &[&Delta<T>]) -> Doc<T> {
 }
 
 /// Merges the deltas with the same `group` number before delivery. The numbers grow or alternate.
-fn in_groups<T: Subject>(said: &[&Delta<T>], group: impl Fn(usize) -> usize) -> Doc<T> {
-    let mut groups = vec![Delta::default(); said.len() + 1];
-    for (at, delta) in said.iter().enumerate() {
+fn in_groups<T: Subject>(deltas: &[&Delta<T>], group: impl Fn(usize) -> usize) -> Doc<T> {
+    let mut groups = vec![Delta::default(); deltas.len() + 1];
+    for (at, delta) in deltas.iter().enumerate() {
         groups[group(at)].merge((*delta).clone());
     }
     let mut doc = Doc::<T>::default();

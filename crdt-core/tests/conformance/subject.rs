@@ -229,7 +229,7 @@ impl Subject for Json {
         let number = |value: &Value| value.as_i64().ok_or(Fail::Unknown);
         let plain = |value: &Value| serde_json::from_value::<json::Value>(value.clone()).expect("it is JSON");
         let at = || editor.at(path).map_err(|_| Fail::Refused);
-        let done = match (op.as_str(), arguments) {
+        let result = match (op.as_str(), arguments) {
             ("set", [value]) => at()?.set(plain(value)),
             ("patch", [value]) => at()?.merge_patch(&plain(value)),
             ("remove", []) => editor.remove_at(path),
@@ -241,7 +241,7 @@ impl Subject for Json {
             ("move", [from, to]) => at()?.move_item(number(from)? as usize, number(to)? as usize),
             _ => return Err(Fail::Unknown),
         };
-        done.map_err(|_| Fail::Refused)
+        result.map_err(|_| Fail::Refused)
     }
 
     fn read(&self) -> Value {

@@ -140,10 +140,10 @@ fn an_observed_edit_continues_no_run_that_another_copy_has_ended() {
     let mut first = Counters::new();
     let _ = first.update(&mut me, |map| map.entry(&0).add(1));
     let mut second = first.clone();
-    let screen = second.observe();
+    let observed = second.observe();
     let _ = first.update(&mut Replica::new(ReplicaId::from_u128(2)), |map| map.remove(&0));
     second.merge(first.update(&mut me, |map| map.entry(&0).add(10)));
-    let _ = second.update_observed(&mut me, &screen, |map| map.entry(&0).add(100));
+    let _ = second.update_observed(&mut me, &observed, |map| map.entry(&0).add(100));
     assert_eq!(count(&merged(&[first, second]), 0), 110);
 }
 
@@ -152,9 +152,9 @@ fn overlapping_observed_edits_keep_a_counter_small() {
     let mut me = replica();
     let mut doc = Counters::new();
     for _ in 0..100 {
-        let screen = doc.observe();
+        let observed = doc.observe();
         for _ in 0..2 {
-            let _ = doc.update_observed(&mut me, &screen, |map| map.entry(&0).add(1));
+            let _ = doc.update_observed(&mut me, &observed, |map| map.entry(&0).add(1));
         }
     }
     assert_eq!((count(&doc, 0), doc.to_delta().entries().len()), (200, 2));

@@ -98,10 +98,10 @@ fn a_count_comes_back_once_if_the_first_undo_had_not_seen_the_second_removal() {
         for (list, me, log) in &mut users {
             let _ = log.update(list, me, |list| list.remove(1));
         }
-        let [(laptop, ann, hers), (phone, bob, his)] = &mut users;
-        hers.undo(laptop, ann);
+        let [(laptop, ann, ann_log), (phone, bob, bob_log)] = &mut users;
+        ann_log.undo(laptop, ann);
         Doc::sync(laptop, phone);
-        his.undo(phone, bob);
+        bob_log.undo(phone, bob);
         assert_eq!(json!(**phone), json!(*shopping("milk tea")));
     }
 }
@@ -121,15 +121,15 @@ fn a_redo_brings_back_an_item_whose_json_an_undo_has_emptied() {
 
 #[test]
 fn a_count_comes_back_once_if_it_has_grown_since_the_first_undo() {
-    let (mut laptop, mut ann, mut hers) = (Doc::<Json>::new(), replica(1), UndoLog::new());
+    let (mut laptop, mut ann, mut ann_log) = (Doc::<Json>::new(), replica(1), UndoLog::new());
     let _ = laptop.update(&mut ann, |root| root.at("/n").unwrap().add(2));
-    let (mut phone, mut bob, mut his) = (laptop.clone(), replica(2), UndoLog::new());
-    let _ = hers.update(&mut laptop, &mut ann, |root| root.remove("n"));
-    let _ = his.update(&mut phone, &mut bob, |root| root.remove("n"));
-    hers.undo(&mut laptop, &mut ann);
-    let _ = hers.update(&mut laptop, &mut ann, |root| root.at("/n").unwrap().add(1));
+    let (mut phone, mut bob, mut bob_log) = (laptop.clone(), replica(2), UndoLog::new());
+    let _ = ann_log.update(&mut laptop, &mut ann, |root| root.remove("n"));
+    let _ = bob_log.update(&mut phone, &mut bob, |root| root.remove("n"));
+    ann_log.undo(&mut laptop, &mut ann);
+    let _ = ann_log.update(&mut laptop, &mut ann, |root| root.at("/n").unwrap().add(1));
     phone.merge_from(&laptop);
-    his.undo(&mut phone, &mut bob);
+    bob_log.undo(&mut phone, &mut bob);
     assert_eq!(json!(*phone), json!({"n": 3}));
 }
 

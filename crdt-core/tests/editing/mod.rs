@@ -11,19 +11,19 @@ use serde_json::{Value, json};
 
 use crate::size::scaled;
 use crate::support::replica;
-use crate::undo::Dice;
+use crate::undo::Rng;
 use samples::{Leaves, Record, Sample};
 
 type Map<V> = OrMap<usize, V>;
 type Save<T> = fn(<T as crdt_core::Crdt>::Editor<'_>, &Value) -> Result<(), crdt_core::json::Error>;
 
 /// Returns a document after concurrent edits of two users, so with conflicts and leftovers.
-fn merged<T: Sample>(dice: &mut Dice) -> Doc<T> {
+fn merged<T: Sample>(rng: &mut Rng) -> Doc<T> {
     let mut users = [1, 2].map(|id| (Doc::<T>::new(), replica(id)));
-    for _ in 0..=dice.below(4) {
+    for _ in 0..=rng.below(4) {
         for _ in 0..5 {
-            let (doc, me) = &mut users[dice.below(2)];
-            let _ = doc.update(me, |editor| T::change(&editor, dice));
+            let (doc, me) = &mut users[rng.below(2)];
+            let _ = doc.update(me, |editor| T::change(&editor, rng));
         }
         let [(here, _), (there, _)] = &mut users;
         Doc::sync(here, there);
@@ -52,12 +52,12 @@ fn form_of(value: &Value, shows: &mut dyn FnMut(&str) -> bool) -> Value {
 }
 
 /// Returns whether `value` has the content of `form`, and otherwise only empty fields.
-fn has_only(value: &Value, form: &Value) -> bool {
+fn matches_form(value: &Value, form: &Value) -> bool {
     match value {
-        Value::Object(fields) => fields.iter().all(|(name, field)| has_only(field, &form[name])),
+        Value::Object(fields) => fields.iter().all(|(name, field)| matches_form(field, &form[name])),
         Value::Array(items) if form.is_array() => {
             items.len() == form.as_array().unwrap().len()
-                && items.iter().all(|item| form.as_array().unwrap().iter().any(|row| has_only(item, row)))
+                && items.iter().all(|item| form.as_array().unwrap().iter().any(|row| matches_form(item, row)))
         }
         _ => {
             value == form || form.is_null() && [json!(0), json!(false), json!(""), json!([])].contains(value)
@@ -67,13 +67,13 @@ fn has_only(value: &Value, form: &Value) -> bool {
 
 fn unchanged_form<T: Sample>(save: Save<T>) {
     for seed in 0..scaled(200) {
-        let mut dice = Dice(seed);
-        let mut doc = merged::<T>(&mut dice);
+        let mut rng = Rng(seed);
+        let mut doc = merged::<T>(&mut rng);
         let before = json!(*doc);
-        let mask = dice.below(1 << 16);
+        let mask = rng.below(1 << 16);
         let form = form_of(&before, &mut |name| match seed % 4 {
             0 => true,
-            1 => dice.below(3) > 0,
+            1 => rng.below(3) > 0,
             _ => (mask >> (name.bytes().map(usize::from).sum::<usize>() % 16)) & 1 == 1,
         });
         let ((), delta) = doc.try_update(&mut replica(3), |editor| save(editor, &form)).unwrap();
@@ -86,15 +86,15 @@ fn unchanged_form<T: Sample>(save: Save<T>) {
 /// saves a new value over the hidden leftovers.
 fn new_value<T: Sample>(save: Save<T>) {
     for seed in 0..scaled(100) {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut doc = Doc::<T>::new();
         let mut fill = |doc: &mut Doc<T>, id| {
-            doc.update(&mut replica(id), |editor| (0..5).for_each(|_| _ = T::change(&editor, &mut dice)))
+            doc.update(&mut replica(id), |editor| (0..5).for_each(|_| _ = T::change(&editor, &mut rng)))
         };
         let mut other = Doc::<T>::new();
         other.merge(fill(&mut doc, 1));
         let edits = fill(&mut other, 2);
-        let form = form_of(&json!(*doc), &mut |name| name == "author" || dice.below(2) == 0);
+        let form = form_of(&json!(*doc), &mut |name| name == "author" || rng.below(2) == 0);
         let write = |doc: &mut Doc<T>, id, form: &Value| {
             let _ = doc.try_update(&mut replica(id), |editor| save(editor, form)).unwrap();
         };
@@ -103,7 +103,7 @@ fn new_value<T: Sample>(save: Save<T>) {
         doc.merge(edits);
         write(&mut doc, 4, &nothing);
         write(&mut doc, 5, &form);
-        assert!(has_only(&json!(*doc), &form), "seed {seed}: {form} shows as {}", json!(*doc));
+        assert!(matches_form(&json!(*doc), &form), "seed {seed}: {form} shows as {}", json!(*doc));
         let mut fresh = Doc::<T>::new();
         write(&mut fresh, 5, &form);
         assert_eq!(json!(*doc), json!(*fresh), "seed {seed}");
@@ -112,24 +112,24 @@ fn new_value<T: Sample>(save: Save<T>) {
 
 fn undo_and_redo<T: Sample>() {
     for seed in 0..scaled(200) {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let is_new = seed % 3 > 0;
-        let mut doc = if is_new { Doc::<T>::new() } else { merged(&mut dice) };
+        let mut doc = if is_new { Doc::<T>::new() } else { merged(&mut rng) };
         let mut me = replica(3);
         let mut log = UndoLog::new();
-        for turn in 0..=dice.below(12) {
+        for turn in 0..=rng.below(12) {
             let before = json!(*doc);
-            let mut is_whole = false;
-            let _ = log.update(&mut doc, &mut me, |editor| is_whole = T::change(&editor, &mut dice));
+            let mut is_structural = false;
+            let _ = log.update(&mut doc, &mut me, |editor| is_structural = T::change(&editor, &mut rng));
             let after = json!(*doc);
-            if dice.below(6) == 0 {
+            if rng.below(6) == 0 {
                 log = rmp_serde::from_slice(&rmp_serde::to_vec(&log).unwrap()).unwrap();
                 me = replica(10 + turn as u128);
             }
-            if !is_whole && dice.below(4) == 0 {
+            if !is_structural && rng.below(4) == 0 {
                 log.join_last();
             }
-            for _ in 0..if is_whole && before != after { dice.below(3) } else { 0 } {
+            for _ in 0..if is_structural && before != after { rng.below(3) } else { 0 } {
                 log.undo(&mut doc, &mut me);
                 assert_eq!(json!(*doc), before, "seed {seed}: the undo of {after}");
                 log.redo(&mut doc, &mut me);

@@ -5,25 +5,24 @@ use crdt_core::{Doc, Json, JsonEditor, UndoLog};
 use serde_json::{Value, json};
 
 use crate::support::replica;
-use crate::undo::Dice;
+use crate::undo::Rng;
 
 /// Makes the same random edit in both trees.
-fn edit(node: JsonEditor<'_>, plain: &mut Value, dice: &mut Dice, depth: usize) -> Result<(), Error> {
-    let key =
-        ["map", "map", "list", "text", "count", "plain"][dice.below(6).max(depth.saturating_sub(1) * 3)];
-    if plain.get(key).is_some() && dice.below(3) == 0 {
+fn edit(node: JsonEditor<'_>, plain: &mut Value, rng: &mut Rng, depth: usize) -> Result<(), Error> {
+    let key = ["map", "map", "list", "text", "count", "plain"][rng.below(6).max(depth.saturating_sub(1) * 3)];
+    if plain.get(key).is_some() && rng.below(3) == 0 {
         node.remove(key);
         plain.as_object_mut().unwrap().remove(key);
         return Ok(());
     }
     let (node, plain) = (node.entry(key)?, &mut plain[key]);
     match key {
-        "map" => edit(node, plain, dice, depth + 1)?,
+        "map" => edit(node, plain, rng, depth + 1)?,
         "list" if plain.get(0).is_none() => {
             *plain = json!([null]);
-            edit(node.push()?, &mut plain[0], dice, depth + 1)?;
+            edit(node.push()?, &mut plain[0], rng, depth + 1)?;
         }
-        "list" => edit(node.item(0)?, &mut plain[0], dice, depth + 1)?,
+        "list" => edit(node.item(0)?, &mut plain[0], rng, depth + 1)?,
         "text" => {
             *plain = json!(format!("{}x", plain.as_str().unwrap_or_default()));
             node.text()?.push_str("x");
@@ -33,7 +32,7 @@ fn edit(node: JsonEditor<'_>, plain: &mut Value, dice: &mut Dice, depth: usize) 
             node.add(2)?;
         }
         _ => {
-            *plain = json!({ "n": dice.below(9) });
+            *plain = json!({ "n": rng.below(9) });
             node.merge_patch(&plain.clone().into())?;
         }
     }
@@ -43,16 +42,16 @@ fn edit(node: JsonEditor<'_>, plain: &mut Value, dice: &mut Dice, depth: usize) 
 #[test]
 fn an_edit_and_its_undo_reveal_no_hidden_edits() {
     for seed in 0..crate::size::scaled(400) {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut users = [1, 2].map(|id| (Doc::<Json>::new(), replica(id)));
         for turn in 0..60 {
-            let (doc, me) = &mut users[dice.below(2)];
+            let (doc, me) = &mut users[rng.below(2)];
             let before = json!(**doc);
             let mut plain = before.clone();
             let mut log = UndoLog::new();
-            let _ = log.try_update(doc, me, |root| edit(root, &mut plain, &mut dice, 0)).unwrap();
+            let _ = log.try_update(doc, me, |root| edit(root, &mut plain, &mut rng, 0)).unwrap();
             assert_eq!(json!(**doc), plain, "seed {seed}, from {before}");
-            if dice.below(4) == 0 {
+            if rng.below(4) == 0 {
                 log.undo(doc, me);
                 assert_eq!(json!(**doc), before, "seed {seed}: the undo of {plain}");
                 log.redo(doc, me);
@@ -108,13 +107,13 @@ fn removed_votes() -> Doc<Json> {
 }
 
 #[test]
-fn a_page_may_vote_beside_hidden_votes_but_not_remove_them() {
-    let own: PathPattern = "/votes/{user}".parse().unwrap();
-    let mut page = Doc::<Json>::new();
-    page.merge(removed_votes().to_delta());
+fn a_client_may_add_its_vote_but_not_change_hidden_votes() {
+    let pattern: PathPattern = "/votes/{user}".parse().unwrap();
+    let mut client = Doc::<Json>::new();
+    client.merge(removed_votes().to_delta());
     let permits = |edit: Edit, place| {
-        let ((), change) = page.stage(&mut replica(9), |root| edit(root, place)).unwrap();
-        page.offered(&change).writes().all(|write| own.permits(&write, &page, "ann"))
+        let ((), change) = client.stage(&mut replica(9), |root| edit(root, place)).unwrap();
+        client.offered(&change).writes().all(|write| pattern.permits(&write, &client, "ann"))
     };
     assert!(permits(|root, place| root.at(place)?.add(1), "/votes/ann"));
     assert!(!permits(|root, place| root.at(place)?.add(1), "/votes/bob"));

@@ -8,11 +8,11 @@ use crdt_core::{
 };
 use serde::Serialize;
 
-use crate::undo::Dice;
+use crate::undo::Rng;
 
 pub(super) trait Sample: Wire + Reset + Serialize {
     /// Makes a random edit. Returns whether it has created or removed a key or an item.
-    fn change(editor: &Self::Editor<'_>, dice: &mut Dice) -> bool;
+    fn change(editor: &Self::Editor<'_>, rng: &mut Rng) -> bool;
 }
 
 pub(super) struct Sum;
@@ -27,7 +27,7 @@ impl Resolve<usize> for Sum {
 macro_rules! leaves {
     ($($field:ident: $leaf:ty = |$editor:ident, $number:ident| $edit:expr;)+) => {
         $(impl Sample for $leaf {
-            fn change($editor: &Self::Editor<'_>, dice: &mut Dice) -> bool {
+            fn change($editor: &Self::Editor<'_>, dice: &mut Rng) -> bool {
                 let $number = dice.below(6);
                 $edit;
                 false
@@ -40,7 +40,7 @@ macro_rules! leaves {
         }
 
         impl Sample for Leaves {
-            fn change(editor: &Self::Editor<'_>, dice: &mut Dice) -> bool {
+            fn change(editor: &Self::Editor<'_>, dice: &mut Rng) -> bool {
                 $(if dice.below(3) == 0 {
                     <$leaf>::change(&editor.$field, dice);
                 })+
@@ -78,36 +78,36 @@ pub(super) struct Record<V: Crdt> {
 }
 
 impl<V: Sample> Sample for Record<V> {
-    fn change(record: &Self::Editor<'_>, dice: &mut Dice) -> bool {
+    fn change(record: &Self::Editor<'_>, rng: &mut Rng) -> bool {
         if record.author.is_empty() {
-            record.author.set(dice.below(3));
+            record.author.set(rng.below(3));
         }
-        if dice.below(4) == 0 {
-            GCounter::change(&record.visits, dice)
+        if rng.below(4) == 0 {
+            GCounter::change(&record.visits, rng)
         } else {
-            V::change(&record.content, dice)
+            V::change(&record.content, rng)
         }
     }
 }
 
 impl<V: Sample> Sample for OrMap<usize, V> {
-    fn change(map: &Self::Editor<'_>, dice: &mut Dice) -> bool {
-        let key = dice.below(2);
-        if dice.below(5) == 0 {
+    fn change(map: &Self::Editor<'_>, rng: &mut Rng) -> bool {
+        let key = rng.below(2);
+        if rng.below(5) == 0 {
             return map.remove(&key);
         }
         let is_new = !map.contains_key(&key);
-        V::change(&map.entry(&key), dice) || is_new
+        V::change(&map.entry(&key), rng) || is_new
     }
 }
 
 impl<V: Sample> Sample for List<V> {
-    fn change(list: &Self::Editor<'_>, dice: &mut Dice) -> bool {
-        let at = dice.below(list.len().max(1));
-        match if list.is_empty() { 0 } else { dice.below(7) } {
-            0 | 1 => _ = V::change(&list.insert(at), dice),
+    fn change(list: &Self::Editor<'_>, rng: &mut Rng) -> bool {
+        let at = rng.below(list.len().max(1));
+        match if list.is_empty() { 0 } else { rng.below(7) } {
+            0 | 1 => _ = V::change(&list.insert(at), rng),
             2 => list.remove(at),
-            _ => return V::change(&list.entry(at), dice),
+            _ => return V::change(&list.entry(at), rng),
         }
         true
     }

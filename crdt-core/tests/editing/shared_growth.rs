@@ -24,7 +24,7 @@ enum Step {
 use Step::{Ann, Bob, Join, Remove};
 
 /// Returns the scores after Ann has undone all her steps. Her log is saved and loaded before each undo.
-fn undone(steps: &[Step], shares_replica: bool) -> Value {
+fn scores_after_undo(steps: &[Step], shares_replica: bool) -> Value {
     let (mut doc, mut log) = (Doc::<OrMap<u8, Scores>>::new(), UndoLog::new());
     let (mut ann, mut bob) = (replica(1), replica(2));
     let score = |scores: ScoresEditor<'_>, n| {
@@ -56,7 +56,10 @@ fn the_content_of_another_user_stays_on_any_replica() {
         for steps in
             [&[Ann(1), Bob(100)][..], &[Ann(1), Bob(100), Remove], &[Ann(1), Bob(100), Join, Ann(200)]]
         {
-            assert_eq!(undone(steps, shares_replica), json!({"sum": 100, "all": [100], "best": 100}));
+            assert_eq!(
+                scores_after_undo(steps, shares_replica),
+                json!({"sum": 100, "all": [100], "best": 100})
+            );
         }
     }
 }
@@ -64,6 +67,6 @@ fn the_content_of_another_user_stays_on_any_replica() {
 #[test]
 fn a_maximum_stays_if_it_has_replaced_that_of_another_user() {
     for steps in [&[Ann(5), Bob(7), Ann(9)][..], &[Ann(5), Bob(7), Ann(8), Ann(9)]] {
-        assert_eq!(undone(steps, false), json!({"sum": 7, "all": [7], "best": 9}));
+        assert_eq!(scores_after_undo(steps, false), json!({"sum": 7, "all": [7], "best": 9}));
     }
 }

@@ -5,7 +5,7 @@ use crdt_core::json::{Content, Error, Kinds, Request, Taker};
 use serde_json::json;
 
 use super::requests::Changes;
-use super::{Person, meet, plain};
+use super::{Person, plain, sync_pair};
 
 const NOW: u64 = 1_800_000_000_000;
 const DAY: u64 = 86_400_000;
@@ -40,12 +40,12 @@ impl Person {
         Taker::new(self.me.id(), name, &members.chars().map(String::from).collect::<Vec<_>>())
     }
 
-    fn take(&mut self, name: &str, keepers: &str) -> i64 {
-        self.doc.merge(self.doc.take_shares(&self.taker(name, keepers), "event", usize::MAX));
+    fn take_shares(&mut self, name: &str, hosts: &str) -> i64 {
+        self.doc.merge(self.doc.take_shares(&self.taker(name, hosts), "event", usize::MAX));
         self.sellable()
     }
 
-    fn close(&mut self, name: &str, members: &str) -> i64 {
+    fn close_deliveries(&mut self, name: &str, members: &str) -> i64 {
         let (taker, stable) = (self.taker(name, members), self.doc.context());
         for _ in 0..2 {
             self.doc.merge(self.doc.close_deliveries(&taker, &stable, usize::MAX));
@@ -71,9 +71,9 @@ fn a_creation_loses_against_edits_and_earlier_creations() {
             people[0].edit(|json| json.at(at).unwrap().text().unwrap().push_str("!"));
         }
         people[1].create(second, profile("bob"));
-        meet(&mut people);
+        sync_pair(&mut people);
         people.iter_mut().for_each(|person| _ = person.repair());
-        let mut value = meet(&mut people);
+        let mut value = sync_pair(&mut people);
         // An insertion stays at the position of the copy that it was made in.
         let note = value["note"].take();
         assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
@@ -87,9 +87,9 @@ fn a_late_creation_does_not_bring_a_replaced_text_back() {
     people[0].create(1, json!({"note": "Untitled"}));
     people[0].set("/note", json!("Report"));
     people[1].create(2, json!({"note": "Untitled"}));
-    meet(&mut people);
+    sync_pair(&mut people);
     people.iter_mut().for_each(|person| _ = person.repair());
-    assert_eq!(meet(&mut people), json!({"note": "Report"}));
+    assert_eq!(sync_pair(&mut people), json!({"note": "Report"}));
 }
 
 #[test]
@@ -118,9 +118,12 @@ fn the_first_of_two_bodies_with_one_key_counts() {
             });
             assert_eq!(served, Ok(true));
         }
-        meet(&mut people);
+        sync_pair(&mut people);
         _ = people[0].repair();
-        assert_eq!(meet(&mut people), json!({"paid": 100, "last": 1, "payments": [{"sum": 100, "at": 1}]}));
+        assert_eq!(
+            sync_pair(&mut people),
+            json!({"paid": 100, "last": 1, "payments": [{"sum": 100, "at": 1}]})
+        );
         assert_eq!(people[0].conflicts()[0]["reason"], "reused");
     }
 }
@@ -157,11 +160,14 @@ fn equal_creations_sell_their_seats_once() {
     let mut people = [1, 2].map(Person::new);
     for (person, name) in people.iter_mut().zip(["a", "b"]) {
         person.create(0, json!({"seats": 10}));
-        assert_eq!((person.sellable(), person.take(name, "ab"), person.take(name, "ab")), (0, 5, 5));
+        assert_eq!(
+            (person.sellable(), person.take_shares(name, "ab"), person.take_shares(name, "ab")),
+            (0, 5, 5)
+        );
         person.add("/seats", -2);
     }
-    assert_eq!(meet(&mut people), json!({"seats": 6}));
-    assert_eq!([people[0].close("a", "ab"), people[1].close("b", "ab")], [3, 3]);
+    assert_eq!(sync_pair(&mut people), json!({"seats": 6}));
+    assert_eq!([people[0].close_deliveries("a", "ab"), people[1].close_deliveries("b", "ab")], [3, 3]);
     assert!(!people[0].doc.has_open_deliveries());
 }
 
@@ -170,10 +176,10 @@ fn a_delivery_into_two_counters_counts_once() {
     for mut people in [[1, 2], [2, 1]].map(|ids| ids.map(Person::new)) {
         people[1].change_seats("small", &[2]).unwrap();
         people.iter_mut().for_each(|person| _ = person.change_seats("large", &[20]).unwrap());
-        assert_eq!([people[0].take("a", "ab"), people[1].take("b", "ab")], [10, 11]);
+        assert_eq!([people[0].take_shares("a", "ab"), people[1].take_shares("b", "ab")], [10, 11]);
         people[1].sell_all();
-        assert_eq!(meet(&mut people), json!({"seats": 11}));
-        assert_eq!(people[0].take("a", "ab"), 11);
+        assert_eq!(sync_pair(&mut people), json!({"seats": 11}));
+        assert_eq!(people[0].take_shares("a", "ab"), 11);
     }
 }
 
@@ -182,17 +188,17 @@ fn a_request_sells_from_its_own_delivery() {
     let mut ann = Person::new(1);
     assert_eq!(ann.change_seats("none", &[5, -6]), Err(Error::SoldOut { asked: 6, units: 5 }));
     ann.change_seats("first", &[5, 6, -3]).unwrap();
-    assert_eq!((ann.json(), ann.take("a", "ab")), (json!({"seats": 8}), 4));
+    assert_eq!((ann.json(), ann.take_shares("a", "ab")), (json!({"seats": 8}), 4));
     ann.change_seats("second", &[2, -3]).unwrap();
-    assert_eq!((ann.json(), ann.take("a", "ab")), (json!({"seats": 7}), 3));
+    assert_eq!((ann.json(), ann.take_shares("a", "ab")), (json!({"seats": 7}), 3));
 }
 
 #[test]
-fn single_units_spread_over_the_keepers() {
+fn single_units_spread_over_the_replica_hosts() {
     let mut ann = Person::new(1);
     (0..300).for_each(|number| _ = ann.change_seats(&number.to_string(), &[1]).unwrap());
-    let shares =
-        ["a", "b", "c"].map(|name| Person { doc: ann.doc.clone(), ..Person::new(2) }.take(name, "abc"));
+    let shares = ["a", "b", "c"]
+        .map(|name| Person { doc: ann.doc.clone(), ..Person::new(2) }.take_shares(name, "abc"));
     assert!(shares.iter().sum::<i64>() == 300 && shares.iter().all(|share| *share > 70), "{shares:?}");
 }
 
@@ -200,11 +206,11 @@ fn single_units_spread_over_the_keepers() {
 fn one_of_two_bidders_gets_the_units_that_nobody_has_taken() {
     let mut people = [1, 2].map(Person::new);
     people[0].change_seats("delivery", &[12]).unwrap();
-    assert_eq!(people[0].take("a", "ac"), 6);
-    meet(&mut people);
-    assert_eq!(people[1].take("b", "abc"), 0, "c can have taken the other half");
-    assert_eq!([people[0].close("a", "ab"), people[1].close("b", "ab")], [6, 0]);
-    meet(&mut people);
-    assert_eq!(Person { doc: people[0].doc.clone(), ..Person::new(3) }.take("c", "ac"), 0);
-    assert_eq!(people[0].close("a", "ab") + people[1].close("b", "ab"), 12);
+    assert_eq!(people[0].take_shares("a", "ac"), 6);
+    sync_pair(&mut people);
+    assert_eq!(people[1].take_shares("b", "abc"), 0, "c can have taken the other half");
+    assert_eq!([people[0].close_deliveries("a", "ab"), people[1].close_deliveries("b", "ab")], [6, 0]);
+    sync_pair(&mut people);
+    assert_eq!(Person { doc: people[0].doc.clone(), ..Person::new(3) }.take_shares("c", "ac"), 0);
+    assert_eq!(people[0].close_deliveries("a", "ab") + people[1].close_deliveries("b", "ab"), 12);
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Person, plain};
 
 /// Returns the error of an edit that must write nothing.
-fn refused(person: &mut Person, edit: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>) -> Error {
+fn expect_rejection(person: &mut Person, edit: impl FnOnce(JsonEditor<'_>) -> Result<(), Error>) -> Error {
     let before = person.doc.clone();
     let mut error = None;
     let delta = person.write(|json| error = edit(json).err());
@@ -32,12 +32,12 @@ fn lists_insert_move_and_remove() {
 }
 
 #[test]
-fn a_change_that_does_not_fit_the_value_is_refused() {
+fn a_change_that_does_not_fit_the_value_is_rejected() {
     let mut person = Person::new(1);
     person.edit(|json| json.set(plain(json!({ "n": 1, "s": "text", "l": [1] }))).unwrap());
     let kind = |found, needed| Error::Kind { found, needed };
     let mut check = |edit: &dyn Fn(JsonEditor<'_>) -> Result<(), Error>, error: Error| {
-        assert_eq!(refused(&mut person, edit), error);
+        assert_eq!(expect_rejection(&mut person, edit), error);
     };
     check(&|json| at(json, "/s").add(1), kind(Kind::Value, Kind::Counter));
     check(&|json| at(json, "/n").text().map(drop), kind(Kind::Value, Kind::Text));
@@ -71,17 +71,17 @@ fn values_nest_up_to_the_limit_and_no_deeper() {
     let mut person = Person::new(1);
     person.edit(|json| json.set(nested(MAX_DEPTH)).unwrap());
     let bytes = person.doc.encode().unwrap();
-    let back = Doc::<Json>::decode(&bytes, &Limits::default()).unwrap();
-    assert_eq!(back.value(), nested(MAX_DEPTH));
+    let decoded = Doc::<Json>::decode(&bytes, &Limits::default()).unwrap();
+    assert_eq!(decoded.value(), nested(MAX_DEPTH));
     let lower = Limits { max_depth: MAX_DEPTH - 1, ..Limits::default() };
     let found = Doc::<Json>::decode(&bytes, &lower).map(drop);
     assert_eq!(found, Err(DecodeError::TooLarge { limit: "max_depth" }));
 
-    assert_eq!(refused(&mut person, |json| json.set(nested(MAX_DEPTH + 1))), Error::TooDeep);
+    assert_eq!(expect_rejection(&mut person, |json| json.set(nested(MAX_DEPTH + 1))), Error::TooDeep);
     let deepest = (0..MAX_DEPTH).map(|level| if level % 2 == 0 { "/k" } else { "/0" }).collect::<String>();
     assert_eq!(nested(MAX_DEPTH).get("k").is_some(), MAX_DEPTH % 2 == 1);
     let deepest = if MAX_DEPTH % 2 == 1 { deepest } else { deepest.replace("/k/0", "/0/k") };
-    let found = refused(&mut person, |json| json.at(&deepest)?.set([("k", 1)]));
+    let found = expect_rejection(&mut person, |json| json.at(&deepest)?.set([("k", 1)]));
     assert_eq!(found, Error::TooDeep);
     person.edit(|json| json.at(&deepest).unwrap().set(2).unwrap());
     assert_eq!(person.doc.pointer(&deepest).unwrap().value(), Value::from(2));
@@ -98,7 +98,7 @@ fn a_cancelled_edit_changes_nothing() {
 }
 
 #[test]
-fn removed_places_leave_no_memory() {
+fn removed_paths_release_their_memory() {
     let mut person = Person::new(1);
     person.edit(|json| json.entry("keep").unwrap().set(1).unwrap());
     let before = person.doc.stats();

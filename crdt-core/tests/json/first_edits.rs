@@ -5,7 +5,7 @@ use crdt_core::{Delta, Json};
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::{Person, meet};
+use super::{Person, sync_pair};
 
 impl Person {
     fn convert(&mut self, at: &str) {
@@ -21,7 +21,7 @@ impl Person {
 fn edit_both(people: &mut [Person; 2]) -> serde_json::Value {
     people[0].splice("/note", 8..8, "!");
     people[1].splice("/note", 4..4, "oat ");
-    meet(people)
+    sync_pair(people)
 }
 
 proptest! {
@@ -79,7 +79,7 @@ fn only_a_string_with_characters_has_a_conversion() {
 }
 
 #[test]
-fn a_concurrent_string_wins_without_a_clock_and_its_hidden_rival_never_shows() {
+fn a_concurrent_string_wins_without_a_clock_and_its_sibling_stays_hidden() {
     for old in ["a", "b", "c", "d"] {
         let mut people = Person::pair(json!({"note": old}));
         people[0].splice("/note", 0..0, "lost");
@@ -98,7 +98,7 @@ fn a_string_that_two_replicas_have_written_is_converted_once() {
     for person in &mut people {
         person.set("/note", json!("Buy milk"));
     }
-    meet(&mut people);
+    sync_pair(&mut people);
     assert_eq!(edit_both(&mut people), json!({"note": "Buy oat milk!"}));
     assert_eq!(people[0].conflicts(), json!([]));
 }
@@ -119,12 +119,12 @@ fn a_repeated_first_edit_counts_once_with_and_without_a_conversion() {
                     json.run_once(&request, edit).unwrap();
                 });
             }
-            meet(&mut people);
+            sync_pair(&mut people);
             for _ in 0..2 {
                 for Person { doc, .. } in &mut people {
                     doc.merge(doc.repair_repeats(&Default::default(), usize::MAX));
                 }
-                assert_eq!(meet(&mut people), json!({"note": expected}), "{converts:?}");
+                assert_eq!(sync_pair(&mut people), json!({"note": expected}), "{converts:?}");
             }
         }
     }

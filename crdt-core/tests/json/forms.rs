@@ -15,7 +15,7 @@ fn ids(json: &Json) -> String {
     format!("{:?}{}", json.ids().collect::<Vec<_>>(), below.concat())
 }
 
-fn reading(doc: &Doc<Json>) -> impl PartialEq + std::fmt::Debug + use<> {
+fn observable_state(doc: &Doc<Json>) -> impl PartialEq + std::fmt::Debug + use<> {
     let bytes = (doc.encode(), doc.encode_old(), doc.collect_tombstones(&doc.context()).encode());
     (doc.value(), doc.conflicts(), doc.find_conflicts().len(), ids(doc), bytes)
 }
@@ -26,10 +26,10 @@ fn compare(deltas: impl IntoIterator<Item = Delta<Json>>) -> Doc<Json> {
     for delta in deltas {
         without_small_forms(|| full.merge(delta.clone()));
         small.merge(delta);
-        assert_eq!(reading(&small), reading(&full));
+        assert_eq!(observable_state(&small), observable_state(&full));
     }
     let loaded = Doc::<Json>::decode(&full.encode().unwrap(), &Limits::TRUSTED).unwrap();
-    assert_eq!(reading(&loaded), reading(&full));
+    assert_eq!(observable_state(&loaded), observable_state(&full));
     small
 }
 
@@ -37,8 +37,8 @@ fn compare(deltas: impl IntoIterator<Item = Delta<Json>>) -> Doc<Json> {
 fn fragments(delta: &Delta<Json>) -> Vec<Delta<Json>> {
     let mut doc = Doc::<Json>::new();
     doc.merge(delta.clone());
-    let mut walk = doc.walk(&Default::default(), usize::MAX);
-    std::iter::from_fn(|| walk.next_chunk(&doc, 1, usize::MAX, |_| 0)).collect()
+    let mut transfer = doc.walk(&Default::default(), usize::MAX);
+    std::iter::from_fn(|| transfer.next_chunk(&doc, 1, usize::MAX, |_| 0)).collect()
 }
 
 #[test]
@@ -66,7 +66,7 @@ proptest! {
         let in_order = compare(deltas.clone());
         let mut parts: Vec<_> = ranks.iter().cycle().zip(deltas.iter().flat_map(fragments)).collect();
         parts.sort_by_key(|(rank, _)| **rank);
-        assert_eq!(reading(&compare(parts.into_iter().map(|(_, part)| part))), reading(&in_order));
+        assert_eq!(observable_state(&compare(parts.into_iter().map(|(_, part)| part))), observable_state(&in_order));
     }
 
     /// `set` opens no editor for a small node that has the value already.
@@ -112,7 +112,7 @@ fn entries_keep_their_slots_when_a_node_grows() {
 }
 
 #[test]
-fn a_record_takes_less_than_half_of_the_full_form_on_each_way() {
+fn a_compact_record_takes_under_half_the_memory_when_edited_loaded_or_merged() {
     let record = |id| json!({"id": id, "name": "abcdefgh", "done": true, "tags": ["a", "b"]});
     let mut ann = Person::new(1);
     let delta =

@@ -16,7 +16,7 @@ fn edited(before: Value, kinds: Value, edit: Edit<'_>) -> Result<Person, Error> 
 }
 
 /// Returns for each item of the root whether its field `v` has this kind.
-fn have(ann: &Person, kind: Kind) -> Vec<bool> {
+fn items_have_kind(ann: &Person, kind: Kind) -> Vec<bool> {
     ann.doc.iter().map(|item| item.get("v").is_some_and(|field| field.kind() == Some(kind))).collect()
 }
 
@@ -49,14 +49,14 @@ fn each_step_gives_each_kind_to_a_new_item_and_to_no_other() {
             for (number, edit) in edits.iter().enumerate() {
                 let ann = edited(json!([old]), json!({pointer: name}), edit).unwrap();
                 assert_eq!(ann.json(), json!([old, new]), "{name} at {pointer}, edit {number}");
-                assert_eq!(have(&ann, kind), [false, true], "{name} at {pointer}, edit {number}");
+                assert_eq!(items_have_kind(&ann, kind), [false, true], "{name} at {pointer}, edit {number}");
             }
         }
     }
 }
 
 #[test]
-fn a_declaration_protects_exactly_the_stocks_that_it_names() {
+fn a_declaration_bounds_exactly_the_counters_that_it_names() {
     let event = json!({"days": [{"id": "a", "seats": 1}, {"id": "b", "seats": 2}], "hall": {"seats": 3}});
     for (pointer, protected) in [
         ("/days/1/seats", [false, true]),
@@ -70,9 +70,9 @@ fn a_declaration_protects_exactly_the_stocks_that_it_names() {
     ] {
         let mut ann =
             edited(json!({}), json!({pointer: "stock"}), &|json| json.set(plain(event.clone()))).unwrap();
-        let refused =
+        let rejected =
             ["/days/0/seats", "/days/1/seats"].map(|at| ann.try_edit(|json| json.at(at)?.add(-5)).is_err());
-        assert_eq!(refused, protected, "{pointer}");
+        assert_eq!(rejected, protected, "{pointer}");
     }
 }
 
@@ -80,7 +80,8 @@ fn a_declaration_protects_exactly_the_stocks_that_it_names() {
 fn a_step_with_a_field_follows_the_new_value_of_an_item() {
     let write = |edit: Edit<'_>| {
         let kinds = json!({"/id=1/v": "text", "/id=2/v": "counter", "/state=draft/v": "counter"});
-        edited(json!([{"id": 1}, {"state": "draft"}]), kinds, edit).map(|ann| have(&ann, Kind::Counter))
+        edited(json!([{"id": 1}, {"state": "draft"}]), kinds, edit)
+            .map(|ann| items_have_kind(&ann, Kind::Counter))
     };
     let second = || plain(json!({"id": 2, "v": 5}));
     assert_eq!(write(&|list| list.set_at("/0", second())), Ok(vec![true, false]));
@@ -88,16 +89,16 @@ fn a_step_with_a_field_follows_the_new_value_of_an_item() {
     let opening = plain(json!({"state": "open", "v": 5}));
     assert_eq!(write(&|list| list.at("/state=draft")?.merge_patch(&opening)), Ok(vec![false, true]));
 
-    let misfit = Err(Error::Declared { kind: Kind::Text });
-    assert_eq!(write(&|list| list.set_at("/0/v", 5)), misfit);
-    assert_eq!(write(&|list| list.set(plain(json!([{"id": 1, "v": 5}])))), misfit);
+    let mismatch = Err(Error::Declared { kind: Kind::Text });
+    assert_eq!(write(&|list| list.set_at("/0/v", 5)), mismatch);
+    assert_eq!(write(&|list| list.set(plain(json!([{"id": 1, "v": 5}])))), mismatch);
 }
 
 #[test]
 fn an_insertion_before_the_end_is_no_append() {
     let ann =
         edited(json!([{}]), json!({"/-/v": "counter"}), &|list| list.insert(0)?.set([("v", 1)])).unwrap();
-    assert_eq!(have(&ann, Kind::Counter), [false, false]);
+    assert_eq!(items_have_kind(&ann, Kind::Counter), [false, false]);
 }
 
 #[test]
@@ -118,7 +119,7 @@ fn a_whole_item_is_found_by_its_field() {
 fn a_pointer_leads_into_a_whole_value_that_it_appends() {
     let ann = edited(json!([]), json!({"/-/v": "whole"}), &|list| list.set_at("/-/v/x", 1)).unwrap();
     assert_eq!(ann.json(), json!([{"v": {"x": 1}}]));
-    assert_eq!(have(&ann, Kind::Value), [true]);
+    assert_eq!(items_have_kind(&ann, Kind::Value), [true]);
 }
 
 #[test]

@@ -11,10 +11,10 @@ fn text(doc: &Doc<Json>) -> Text {
 
 #[test]
 fn text_changes_are_exact_for_deltas_in_any_order_and_number() {
-    let mut dice = 7_u64;
-    let mut roll = |end: usize| {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (dice >> 33) as usize % end
+    let mut rng = 7_u64;
+    let mut random = |end: usize| {
+        rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (rng >> 33) as usize % end
     };
     for _ in 0..scaled(200) {
         let mut writers = [Person::new(1), Person::new(2)];
@@ -22,13 +22,13 @@ fn text_changes_are_exact_for_deltas_in_any_order_and_number() {
         writers[1].doc.merge(first.clone());
         let mut deltas: Vec<Delta<Json>> = Vec::new();
         for _ in 0..20 {
-            let writer = roll(2);
+            let writer = random(2);
             let delta = writers[writer].write(|json| {
                 let note = json.at("/note").unwrap().text().unwrap();
-                let from = roll(note.len() + 1);
-                note.remove(from..note.len().min(from + roll(6)));
+                let from = random(note.len() + 1);
+                note.remove(from..note.len().min(from + random(6)));
                 // Insertions at one index make a run that goes backwards.
-                (0..roll(4)).for_each(|_| note.insert(from, ["x", "😀", "long😀er"][roll(3)]));
+                (0..random(4)).for_each(|_| note.insert(from, ["x", "😀", "long😀er"][random(3)]));
             });
             writers[1 - writer].doc.merge(delta.clone());
             deltas.push(delta);
@@ -36,8 +36,8 @@ fn text_changes_are_exact_for_deltas_in_any_order_and_number() {
         let mut reader = Doc::from(first);
         for _ in 0..20 {
             let (before, mut journal) = (text(&reader), Journal::default());
-            for _ in 0..=roll(4) {
-                let delta = &deltas[roll(deltas.len())];
+            for _ in 0..=random(4) {
+                let delta = &deltas[random(deltas.len())];
                 journal.note(&reader, delta);
                 reader.merge(delta.clone());
             }
@@ -49,13 +49,13 @@ fn text_changes_are_exact_for_deltas_in_any_order_and_number() {
 }
 
 #[test]
-fn the_news_in_a_delta_have_its_effect_and_nothing_more() {
+fn news_in_keeps_only_the_unseen_part_of_a_delta() {
     let [mut ann, mut bob] = Person::pair(serde_json::json!({"kept": 1, "gone": 2}));
     ann.remove("/gone");
     ann.set("/new", 3.into());
-    let news = bob.doc.news_in(ann.doc.to_delta());
-    assert_eq!((news.entries().len(), news.dead().len()), (1, 1));
-    bob.doc.merge(news);
+    let unseen = bob.doc.news_in(ann.doc.to_delta());
+    assert_eq!((unseen.entries().len(), unseen.dead().len()), (1, 1));
+    bob.doc.merge(unseen);
     assert_eq!(bob.doc.to_string(), r#"{"kept":1,"new":3}"#);
     assert!(bob.doc.news_in(ann.doc.to_delta()).is_empty());
 }

@@ -5,7 +5,7 @@ use crdt_core::json::{Error, Kind, Kinds, Patch};
 use crdt_core::{Delta, Json};
 use serde_json::json;
 
-use super::{Person, meet, plain};
+use super::{Person, plain, sync_pair};
 
 fn kinds() -> Kinds {
     let rules =
@@ -16,7 +16,7 @@ fn kinds() -> Kinds {
 fn declared(value: serde_json::Value) -> [Person; 2] {
     let mut people = Person::pair(json!({}));
     people[0].edit(|json| json.with_kinds(&kinds()).set(plain(value)).unwrap());
-    meet(&mut people);
+    sync_pair(&mut people);
     people
 }
 
@@ -26,11 +26,11 @@ fn values_get_their_declared_kinds() {
     let kinds_at = ["/pos", "/cards", "/cards/0/note", "/cards/0/key", "/views"]
         .map(|at| ann.doc.pointer(at).unwrap().kind());
     assert_eq!(kinds_at, [Kind::Value, Kind::List, Kind::Text, Kind::Value, Kind::Counter].map(Some));
-    let refused = ann.write(|json| {
-        let refused = json.with_kinds(&kinds()).set(plain(json!({ "pos": 1, "views": "many" })));
-        assert_eq!(refused, Err(Error::Declared { kind: Kind::Counter }));
+    let delta = ann.write(|json| {
+        let result = json.with_kinds(&kinds()).set(plain(json!({ "pos": 1, "views": "many" })));
+        assert_eq!(result, Err(Error::Declared { kind: Kind::Counter }));
     });
-    assert!(refused.is_empty());
+    assert!(delta.is_empty());
     for (rules, part) in
         [(json!({ "/a": "txet" }), "needs"), (json!({ "a": "text" }), "invalid path"), (json!([]), "object")]
     {
@@ -43,7 +43,7 @@ fn a_whole_value_is_never_mixed() {
     let mut people = declared(json!({ "pos": [1, 2] }));
     people[0].set("/pos", json!([2, 3]));
     people[1].set("/pos/0", json!(0));
-    let (shown, lost) = (meet(&mut people)["pos"].clone(), people[0].conflicts()[0]["value"].clone());
+    let (shown, lost) = (sync_pair(&mut people)["pos"].clone(), people[0].conflicts()[0]["value"].clone());
     assert!(
         [json!([[2, 3], [0, 2]]), json!([[0, 2], [2, 3]])].contains(&json!([shown, lost])),
         "{shown}, {lost}"
@@ -92,7 +92,7 @@ fn initial_content_counts_once_and_keeps_the_edits_of_both() {
         person.add("/views", 1);
     }
     assert_eq!(
-        meet(&mut people),
+        sync_pair(&mut people),
         json!({ "cards": [{ "key": 1, "note": "Ann: Welcome. Bob" }], "views": 12 })
     );
     people[0].remove("/cards/0");

@@ -32,8 +32,9 @@ fn an_unchanged_string_is_not_converted() {
     let (mut doc, _) = notes(3);
     assert!(stage(&doc, &|json| json.set(doc.value())).is_empty());
 
-    let ((), rival) = Doc::<Json>::new().try_update(&mut writer(2), |json| json.set_at("/0", "tea")).unwrap();
-    doc.merge(rival);
+    let ((), concurrent) =
+        Doc::<Json>::new().try_update(&mut writer(2), |json| json.set_at("/0", "tea")).unwrap();
+    doc.merge(concurrent);
     let shown = doc.value();
     let delta = stage(&doc, &|json| json.set(shown.clone()));
     assert_eq!((delta.entries().len(), doc.conflicts().len()), (0, 1));

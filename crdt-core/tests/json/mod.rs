@@ -53,7 +53,7 @@ impl Person {
             <Json as crdt_core::view::Reset>::reset(&json);
             json.set(plain(value)).unwrap();
         });
-        meet(&mut people);
+        sync_pair(&mut people);
         assert!(!people[1].doc.hides_fragments());
         people
     }
@@ -88,7 +88,7 @@ impl Person {
 }
 
 /// Merges both documents into each other, asserts that they converge, and returns their value.
-fn meet([ann, bob]: &mut [Person; 2]) -> serde_json::Value {
+fn sync_pair([ann, bob]: &mut [Person; 2]) -> serde_json::Value {
     let before = ann.doc.clone();
     ann.doc.merge_from(&bob.doc);
     bob.doc.merge_from(&before);

@@ -8,19 +8,19 @@ use crdt_core::{JsonEditor, Replica, ReplicaId};
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::{Person, meet, plain};
+use super::{Person, plain, sync_pair};
 
 #[test]
 fn a_plain_integer_takes_additions() {
     for pair in [Person::pair, Person::old_pair] {
         let mut people = pair(json!({ "n": 100 }));
         people.iter_mut().for_each(|person| person.add("/n", 1));
-        assert_eq!((meet(&mut people), people[0].conflicts()), (json!({ "n": 102 }), json!([])));
+        assert_eq!((sync_pair(&mut people), people[0].conflicts()), (json!({ "n": 102 }), json!([])));
     }
     let mut people = Person::pair(json!({}));
     people[0].set("/views", json!(0));
     people[1].add("/views", 7);
-    assert_eq!(meet(&mut people), json!({ "views": 7 }));
+    assert_eq!(sync_pair(&mut people), json!({ "views": 7 }));
 }
 
 #[test]
@@ -28,9 +28,9 @@ fn a_counter_that_is_set_twice_has_that_number() {
     for number in [0, 100, -3] {
         let mut people = Person::pair(json!({}));
         people[0].add("/n", 10);
-        meet(&mut people);
+        sync_pair(&mut people);
         people.iter_mut().for_each(|person| person.set("/n", json!(number)));
-        assert_eq!(meet(&mut people), json!({ "n": number }));
+        assert_eq!(sync_pair(&mut people), json!({ "n": number }));
         assert!(people[0].write(|json| json.set_at("/n", number).unwrap()).is_empty());
     }
 }
@@ -100,15 +100,15 @@ fn a_request_that_runs_on_two_replicas_counts_once() {
         }
     }
     let expected = json!({ "paid": 2000, "log": vec![json!({ "parts": [5, 5] }); 200] });
-    assert_eq!(meet(&mut people), expected);
+    assert_eq!(sync_pair(&mut people), expected);
     people[1].edit(|json| assert_eq!(json.once(&[1], b"refund"), Err(Error::KeyReused)));
 
     let collected = people[0].doc.collect_removed_keys(&people[0].doc.context(), usize::MAX);
     assert_eq!(collected.dead().len(), 2 * 180, "the receipts of the requests that ran once");
     people[0].doc.merge(collected);
-    assert_eq!(meet(&mut people), expected);
+    assert_eq!(sync_pair(&mut people), expected);
     people[1].set("/paid", json!(3));
-    assert_eq!(meet(&mut people)["paid"], 3);
+    assert_eq!(sync_pair(&mut people)["paid"], 3);
 }
 
 #[test]
@@ -119,15 +119,15 @@ fn a_second_run_does_not_win_against_an_edit_of_the_first() {
     // Bob's clock is ahead.
     (0..50).for_each(|n| people[1].set("/other", json!(n)));
     people[1].edit(|json| assert_eq!(pay(json, 1), Ok(true)));
-    assert_eq!(meet(&mut people)["log"], json!([{ "parts": ["refunded", 5] }]));
+    assert_eq!(sync_pair(&mut people)["log"], json!([{ "parts": ["refunded", 5] }]));
 }
 
 #[test]
-fn an_addition_makes_no_stock_of_another_number() {
+fn an_addition_does_not_convert_a_number_to_a_bounded_counter() {
     let [mut ann, _] = Person::pair(json!({ "tea": 5 }));
     let kinds = Kinds::default().with("/tea", Kind::Stock).unwrap();
-    let refused = Err(Error::Kind { found: Kind::Value, needed: Kind::Stock });
-    ann.edit(|json| assert_eq!(json.with_kinds(&kinds).at("/tea").unwrap().add(-1), refused));
+    let rejected = Err(Error::Kind { found: Kind::Value, needed: Kind::Stock });
+    ann.edit(|json| assert_eq!(json.with_kinds(&kinds).at("/tea").unwrap().add(-1), rejected));
 }
 
 #[test]
@@ -147,18 +147,18 @@ fn old_keys_are_forgotten_and_the_latest_stay() {
     ann.edit(|json| assert!((2744..3000u32).all(|key| json.once(&key.to_le_bytes(), b"") == Ok(false))));
 }
 
-fn with_stock(units: u8) -> [Person; 2] {
+fn with_bounded_counter(units: u8) -> [Person; 2] {
     let mut people = Person::pair(json!({}));
     let kinds = Kinds::default().with("/stock/*", Kind::Stock).unwrap();
     assert!(!people[0].doc.has_rights());
     people[0].edit(|json| json.with_kinds(&kinds).set(plain(json!({ "stock": { "tea": units } }))).unwrap());
-    meet(&mut people);
+    sync_pair(&mut people);
     people
 }
 
 #[test]
 fn a_replica_sells_only_units_that_it_has_the_rights_to() {
-    let mut people = with_stock(5);
+    let mut people = with_bounded_counter(5);
     people[1].edit(|json| {
         assert_eq!(json.at("/stock/tea").unwrap().add(-1), Err(Error::Rights { asked: 1, held: 0 }))
     });
@@ -168,12 +168,12 @@ fn a_replica_sells_only_units_that_it_has_the_rights_to() {
         assert_eq!((tea.set(9), tea.set(5), tea.add(-4)), (Err(Error::Stock { units: 5 }), Ok(()), Ok(())));
     });
     people[1].add("/stock/tea", 2);
-    assert_eq!(meet(&mut people), json!({ "stock": { "tea": 3 } }));
+    assert_eq!(sync_pair(&mut people), json!({ "stock": { "tea": 3 } }));
     assert!(people[1].doc.has_rights());
 }
 
 #[test]
-fn a_renamed_item_keeps_its_stock() {
+fn a_renamed_item_keeps_its_bounded_counter() {
     let (kinds, [mut ann, _]) =
         (Kinds::default().with("/*/s", Kind::Stock).unwrap(), Person::pair(json!([])));
     ann.edit(|json| json.with_kinds(&kinds).set(plain(json!([{ "n": "apple", "s": 4 }]))).unwrap());
@@ -183,27 +183,27 @@ fn a_renamed_item_keeps_its_stock() {
 }
 
 #[test]
-fn a_new_stock_inherits_nothing_from_a_removed_one() {
-    let mut people = with_stock(5);
+fn a_new_bounded_counter_inherits_nothing_from_a_removed_one() {
+    let mut people = with_bounded_counter(5);
     people[1].remove("/stock");
     assert!(!people[1].doc.has_rights());
     let kinds = Kinds::default().with("/stock/tea", Kind::Stock).unwrap();
     people[1].edit(|json| json.with_kinds(&kinds).set_at("/stock/tea", 2).unwrap());
     people[0].add("/stock/tea", -1);
-    assert_eq!(meet(&mut people), json!({ "stock": { "tea": 2 } }));
+    assert_eq!(sync_pair(&mut people), json!({ "stock": { "tea": 2 } }));
     people[0].edit(|json| {
         assert_eq!(json.at("/stock/tea").unwrap().add(-1), Err(Error::Rights { asked: 1, held: 0 }))
     });
 }
 
 #[test]
-fn a_repeated_change_of_a_stock_is_a_conflict() {
-    let mut people = with_stock(5);
+fn a_retried_change_of_a_bounded_counter_is_a_conflict() {
+    let mut people = with_bounded_counter(5);
     for person in &mut people {
         person.edit(|json| {
             assert_eq!((json.once(b"k", b""), json.at("/stock/tea").unwrap().add(3)), (Ok(true), Ok(())))
         });
     }
-    assert_eq!(meet(&mut people), json!({ "stock": { "tea": 11 } }));
+    assert_eq!(sync_pair(&mut people), json!({ "stock": { "tea": 11 } }));
     assert_eq!(people[0].conflicts(), json!([{ "at": "/stock/tea", "value": 3, "reason": "repeated" }]));
 }

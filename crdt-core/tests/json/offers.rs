@@ -18,9 +18,9 @@ fn size(doc: &Doc<Json>) -> u64 {
 }
 
 /// Collects the kind and length of each visible value, by path.
-fn shown(json: &Json, path: String, all: &mut BTreeMap<String, (Option<Kind>, usize)>) {
-    json.entries().for_each(|(key, value)| shown(value, format!("{path}/{key}"), all));
-    json.ids().zip(json.iter()).for_each(|(id, item)| shown(item, format!("{path}/{id}"), all));
+fn collect_visible(json: &Json, path: String, all: &mut BTreeMap<String, (Option<Kind>, usize)>) {
+    json.entries().for_each(|(key, value)| collect_visible(value, format!("{path}/{key}"), all));
+    json.ids().zip(json.iter()).for_each(|(id, item)| collect_visible(item, format!("{path}/{id}"), all));
     all.insert(path, (json.kind(), json.size()));
 }
 
@@ -31,19 +31,19 @@ fn merge_and_compare(doc: &mut Doc<Json>, change: Delta<Json>, meter: &mut SizeM
     let growth = offered.growth(&before);
     doc.merge(change.clone());
     let (mut old, mut new, bytes) = (BTreeMap::new(), BTreeMap::new(), size(doc));
-    shown(&before, String::new(), &mut old);
-    shown(doc, String::new(), &mut new);
+    collect_visible(&before, String::new(), &mut old);
+    collect_visible(doc, String::new(), &mut new);
     assert_eq!(growth.bytes, bytes as i64 - size(&before) as i64, "{:?} to {:?}", *before, **doc);
     assert!(bytes == 0 || !meter.clone().is_within(doc, bytes - 1));
     assert!(meter.is_within(doc, bytes + 100));
     for (path, (kind, len)) in &new {
-        let told = growth
+        let predicted = growth
             .longer
             .iter()
             .find(|longer| longer.path.to_string() == *path && Some(longer.kind) == *kind);
         let Some((old_kind, old_len)) = old.get(path) else { continue };
         if old_kind == kind {
-            assert_eq!(told.map(|told| told.len), (len > old_len).then_some(*len), "{path}");
+            assert_eq!(predicted.map(|told| told.len), (len > old_len).then_some(*len), "{path}");
         }
         let is_emptied = growth.empty_items.iter().any(|item| item.to_string() == *path);
         assert_eq!(is_emptied, !path.is_empty() && kind.is_none() && old_kind.is_some(), "{path}");
@@ -97,10 +97,10 @@ fn permits(
     pattern: &str,
     user: &str,
     doc: &Doc<Json>,
-    page: &Doc<Json>,
+    client: &Doc<Json>,
     edit: impl FnOnce(JsonEditor<'_>),
 ) -> bool {
-    let change = Person { doc: page.clone(), ..Person::new(9) }.write(edit);
+    let change = Person { doc: client.clone(), ..Person::new(9) }.write(edit);
     let pattern: PathPattern = pattern.parse().unwrap();
     doc.offered(&change).writes().all(|write| pattern.permits(&write, doc, user))
 }
@@ -129,7 +129,7 @@ fn a_first_write_may_create_its_maps_but_hide_or_remove_nothing() {
 }
 
 #[test]
-fn a_right_inside_items_is_no_right_to_the_list() {
+fn a_permission_inside_items_does_not_cover_the_list() {
     let ([ann, _], empty) = (Person::pair(json!({"log": [{}, {"a": 1}]})), Doc::new());
     let may = |pattern, edit: &dyn Fn(JsonEditor<'_>)| permits(pattern, "ann", &ann.doc, &ann.doc, edit);
     assert!(may("/log/*/seen", &|json| set("/log/0/seen", json!(true))(json)));

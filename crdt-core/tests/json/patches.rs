@@ -32,29 +32,34 @@ fn apply(value: &mut Value, patches: &[Patch]) {
     }
 }
 
-fn roll(dice: &mut u64, end: usize) -> usize {
-    *dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    (*dice >> 33) as usize % end
+fn random_below(rng: &mut u64, end: usize) -> usize {
+    *rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+    (*rng >> 33) as usize % end
 }
 
 /// Makes one change at a random path.
-fn edit(json: JsonEditor<'_>, dice: &mut u64, depth: usize) {
-    let (size, key, long) = (json.size(), ["a", "b/~", "c"][roll(dice, 3)], "é😀 word".repeat(20));
-    let kind = json.kind().unwrap_or([Kind::Map, Kind::List, Kind::Text, Kind::Counter][roll(dice, 4)]);
-    match (kind, roll(dice, 8)) {
+fn edit(json: JsonEditor<'_>, rng: &mut u64, depth: usize) {
+    let (size, key, long) = (json.size(), ["a", "b/~", "c"][random_below(rng, 3)], "é😀 word".repeat(20));
+    let kind =
+        json.kind().unwrap_or([Kind::Map, Kind::List, Kind::Text, Kind::Counter][random_below(rng, 4)]);
+    match (kind, random_below(rng, 8)) {
         (Kind::Map, 0) => _ = json.remove(key),
-        (Kind::List, 0) if size > 0 => json.remove_item(roll(dice, size)).unwrap(),
-        (Kind::List, 1) if size > 0 => json.move_item(roll(dice, size), roll(dice, size)).unwrap(),
-        (Kind::List, 2..5) if size > 0 => edit(json.item(roll(dice, size)).unwrap(), dice, depth + 1),
-        (Kind::Map, _) if depth < 4 => edit(json.entry(key).unwrap(), dice, depth + 1),
-        (Kind::List, _) if depth < 4 => edit(json.insert(roll(dice, size + 1)).unwrap(), dice, depth + 1),
+        (Kind::List, 0) if size > 0 => json.remove_item(random_below(rng, size)).unwrap(),
+        (Kind::List, 1) if size > 0 => {
+            json.move_item(random_below(rng, size), random_below(rng, size)).unwrap()
+        }
+        (Kind::List, 2..5) if size > 0 => edit(json.item(random_below(rng, size)).unwrap(), rng, depth + 1),
+        (Kind::Map, _) if depth < 4 => edit(json.entry(key).unwrap(), rng, depth + 1),
+        (Kind::List, _) if depth < 4 => {
+            edit(json.insert(random_below(rng, size + 1)).unwrap(), rng, depth + 1)
+        }
         (Kind::Text, 1..) => {
-            let at = roll(dice, size + 1);
-            let text = [&long, "x", ""][roll(dice, 3)];
-            json.text().unwrap().replace(at..at + roll(dice, 30).min(size - at), text);
+            let at = random_below(rng, size + 1);
+            let text = [&long, "x", ""][random_below(rng, 3)];
+            json.text().unwrap().replace(at..at + random_below(rng, 30).min(size - at), text);
         }
         (Kind::Counter, 2..) => json.add(1).unwrap(),
-        (_, 0..4) => json.set(format!("{long}{}{long}", roll(dice, 3))).unwrap(),
+        (_, 0..4) => json.set(format!("{long}{}{long}", random_below(rng, 3))).unwrap(),
         _ => json.clear(),
     }
 }
@@ -65,17 +70,18 @@ fn patches_follow_concurrent_changes_in_any_order_at_every_place() {
     let shown = |doc: &Doc<Json>| pointers.map(|at| serde_json::to_value(doc.pointer(at)).unwrap());
     for seed in 0..scaled(160) {
         let writers = [1, 2].map(|id| (Replica::new(ReplicaId::from_u128(id)), Doc::<Json>::new()));
-        let (mut dice, mut writers, mut follower) = (seed, writers, Doc::<Json>::new());
+        let (mut rng, mut writers, mut follower) = (seed, writers, Doc::<Json>::new());
         let (mut values, mut deltas) = (shown(&follower), Vec::new());
         for _ in 0..120 {
-            let (me, doc) = &mut writers[roll(&mut dice, 2)];
-            if roll(&mut dice, 4) == 0 {
+            let (me, doc) = &mut writers[random_below(&mut rng, 2)];
+            if random_below(&mut rng, 4) == 0 {
                 doc.merge_from(&follower);
             }
-            deltas
-                .push(doc.update(me, |json| (0..=roll(&mut dice, 3)).for_each(|_| edit(json, &mut dice, 0))));
-            let late = deltas[deltas.len() - 1 - roll(&mut dice, deltas.len().min(4))].clone();
-            let delta = if roll(&mut dice, 3) == 0 { doc.difference(&follower) } else { late };
+            deltas.push(
+                doc.update(me, |json| (0..=random_below(&mut rng, 3)).for_each(|_| edit(json, &mut rng, 0))),
+            );
+            let late = deltas[deltas.len() - 1 - random_below(&mut rng, deltas.len().min(4))].clone();
+            let delta = if random_below(&mut rng, 3) == 0 { doc.difference(&follower) } else { late };
             let patches = follower.merge_with_patches(delta, &pointers);
             values.iter_mut().zip(&patches).for_each(|(value, patches)| apply(value, patches));
             assert_eq!(values, shown(&follower), "seed {seed}: {patches:?}");

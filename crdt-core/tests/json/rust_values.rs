@@ -7,7 +7,7 @@ use crdt_core::{Dot, Json, Side};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Person, meet, plain};
+use super::{Person, plain, sync_pair};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Size {
@@ -63,7 +63,7 @@ fn order() -> Order {
 }
 
 #[test]
-fn a_struct_goes_in_and_out_in_the_form_of_serde_json() {
+fn a_struct_round_trips_in_the_format_of_serde_json() {
     let mut ann = Person::new(1);
     ann.edit(|root| {
         root.set_from(&order()).unwrap();
@@ -79,20 +79,21 @@ fn a_struct_goes_in_and_out_in_the_form_of_serde_json() {
 }
 
 #[test]
-fn a_mismatch_names_its_place() {
+fn a_mismatch_names_its_path() {
     let value = plain(json!({"a/b": [[1], [2, "x"]]}));
     let error = value.to_serde::<BTreeMap<String, Vec<Vec<u8>>>>().unwrap_err();
     assert_eq!(
         error.to_string(),
         r#"cannot convert the value at /a~1b/1/1: invalid type: string "x", expected u8"#
     );
-    let place = |error: Error| if let Error::Mismatch { at, .. } = error { at } else { error.to_string() };
+    let error_path =
+        |error: Error| if let Error::Mismatch { at, .. } = error { at } else { error.to_string() };
     assert_eq!(
-        Value::from_serde(&[Shape::Dot, Shape::Circle(f64::NAN)]).map_err(place),
+        Value::from_serde(&[Shape::Dot, Shape::Circle(f64::NAN)]).map_err(error_path),
         Err("/1/Circle".into())
     );
-    assert_eq!(Value::from_serde(&(0, u128::MAX)).map_err(place), Err("/1".into()));
-    assert_eq!(Value::from_serde(&BTreeMap::from([((1, 2), 3)])).map_err(place), Err(String::new()));
+    assert_eq!(Value::from_serde(&(0, u128::MAX)).map_err(error_path), Err("/1".into()));
+    assert_eq!(Value::from_serde(&BTreeMap::from([((1, 2), 3)])).map_err(error_path), Err(String::new()));
     assert!(plain(json!([1, 2, 3])).to_serde::<(u8, u8)>().is_err(), "an item would be lost");
 }
 
@@ -135,7 +136,7 @@ fn the_id_of_an_item_survives_as_text_and_finds_the_moved_item() {
     assert_eq!(serde_json::from_value::<Dot>(json!(id.to_string())).unwrap(), id);
     assert_eq!(rmp_serde::from_slice::<Dot>(&rmp_serde::to_vec(&id).unwrap()).unwrap(), id);
     people[1].edit(|list| list.move_item(2, 0).unwrap());
-    meet(&mut people);
+    sync_pair(&mut people);
     people[0].edit(|list| {
         assert_eq!((list.index_of(id), list.id(0)), (Some(0), Some(id)));
         list.iter()

@@ -7,7 +7,7 @@ use crdt_core::Tree;
 use crdt_core::json::{Kind, Kinds, TreeId, Value};
 use serde_json::json;
 
-use super::{Person, meet, plain};
+use super::{Person, plain, sync_pair};
 
 type Parents = BTreeMap<u32, Option<u32>>;
 
@@ -31,7 +31,7 @@ fn oracle(records: &Parents) -> Parents {
 }
 
 #[test]
-fn the_cases_for_pages_give_the_same_trees_and_records() {
+fn the_browser_test_cases_give_the_same_trees_and_records() {
     let cases: Vec<serde_json::Value> = serde_json::from_str(include_str!("trees.json")).unwrap();
     let id = |value: &serde_json::Value| TreeId::from_value(&plain(value.clone()));
     for kinds in [Kinds::default(), Kinds::default().with("/*", Kind::Value).unwrap()] {
@@ -84,7 +84,7 @@ fn two_nodes_that_move_below_each_other_show_once() {
     let mut people = Person::pair(json!([{ "id": 2 }, { "id": 1 }]));
     people[0].edit(|list| list.move_node(1, Some(2), None).unwrap());
     people[1].edit(|list| list.move_node(2, Some(1), None).unwrap());
-    meet(&mut people);
+    sync_pair(&mut people);
     assert_eq!(outline(&people[0].doc.tree()), json!([[1, 0], [2, 1]]));
 }
 

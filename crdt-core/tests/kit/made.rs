@@ -26,7 +26,7 @@ crdt_core::crdt_subject!(PlaceLaws: Place { city: LwwRegister<String> });
 crdt_core::crdt_subject!(PersonLaws: Person { home: PlaceLaws, tags: OrSet<u8>, active: EwFlag });
 
 #[test]
-fn a_made_subject_edits_and_shows_every_field() {
+fn a_generated_subject_edits_and_shows_every_field() {
     let (mut runner, edits) = (TestRunner::deterministic(), PersonLaws::edits());
     let mut me = Replica::new(ReplicaId::from_u128(1));
     let (mut seen, mut facts) = ([false; 3], BTreeSet::new());
@@ -65,7 +65,7 @@ struct Titled {
 crdt_core::crdt_subject!(TitledLaws: Titled { title: ResolvedRegister<u8, Fickle> });
 
 #[test]
-fn a_resolver_that_is_no_function_is_found_within_a_made_subject() {
+fn a_nondeterministic_resolver_is_detected_in_a_generated_subject() {
     let broken = check::<TitledLaws>(Law::Idempotent).unwrap_err();
     assert!(broken.to_string().starts_with("TitledLaws breaks the law"), "{broken}");
 }

@@ -22,7 +22,7 @@ macro_rules! values {
 
 /// The law for copies cannot hold here, because two copies can spend the same rights.
 #[test]
-fn a_bounded_counter_is_the_sum_of_what_its_writers_held_rights_for() -> Result<(), Broken> {
+fn a_bounded_counter_sums_the_edits_that_escrow_rights_cover() -> Result<(), Broken> {
     println!("{}", crate::size::HISTORIES.check_values::<BoundedCounter>()?);
     Ok(())
 }

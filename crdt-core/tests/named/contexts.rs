@@ -6,7 +6,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc, Dot, LwwRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId};
 
-use super::sites::{Dice, Site, both_orders, same, settled, shuffle};
+use super::sites::{Rng, Site, assert_same, both_orders, converged, shuffle};
 use crate::support::through_bytes;
 use crate::timing::within;
 
@@ -19,7 +19,7 @@ fn writes_after_a_restore_survive_under_a_new_id() {
     let _ = a.edit(|set| set.insert(1));
     let backup = a.doc.encode().unwrap();
     let lost = a.edit(|set| set.insert(2));
-    peer.hear_all(&a);
+    peer.merge_state(&a);
 
     // Wrong: start with the id of the backup. The new write gets the same dot as the lost one.
     let mut restored = Doc::<OrSet<u8>>::decode(&backup, &Limits::default()).unwrap();
@@ -30,18 +30,18 @@ fn writes_after_a_restore_survive_under_a_new_id() {
     let mut restored = Site::<OrSet<u8>>::new(3);
     restored.doc = Doc::decode(&backup, &Limits::default()).unwrap();
     let _ = restored.edit(|set| set.insert(3));
-    assert_eq!(settled(&[&a, &peer, &restored]).sorted(), [&1, &2, &3]);
+    assert_eq!(converged(&[&a, &peer, &restored]).sorted(), [&1, &2, &3]);
 }
 
 /// Bug in another library: the next sequence number came from the part of the context before the first gap.
 /// Dots of the same replica had already arrived after the gap.
 #[test]
-fn own_dots_that_come_back_out_of_order_are_not_minted_again() {
+fn local_dots_received_out_of_order_are_not_reused() {
     let mut before = Site::<OrSet<u8>>::new(1);
-    let said = [1, 2, 3, 4].map(|n| before.edit(|set| set.insert(n)));
+    let deltas = [1, 2, 3, 4].map(|n| before.edit(|set| set.insert(n)));
     for arrived in [&[0, 2][..], &[2, 0], &[0, 3, 1], &[2], &[1, 2, 3], &[3]] {
         let mut again = Site::<OrSet<u8>>::new(1);
-        arrived.iter().for_each(|at| assert!(again.hear(&said[*at])));
+        arrived.iter().for_each(|at| assert!(again.merge(&deltas[*at])));
         let last = arrived.iter().max().unwrap() + 1;
         let next = again.edit(|set| set.insert(9));
         assert_eq!(next.entries()[0].0.seq, last as u64 + 1, "after {arrived:?}");
@@ -51,7 +51,7 @@ fn own_dots_that_come_back_out_of_order_are_not_minted_again() {
 
 /// A loaded state must count all dots of the writer that it has seen, live or removed.
 #[test]
-fn a_state_that_went_through_bytes_knows_which_numbers_are_used() {
+fn a_decoded_state_does_not_reuse_sequence_numbers() {
     let mut site = Site::<OrMap<u8, PnCounter>>::new(1);
     let _ = site.edit(|map| map.entry(&1).add(1));
     let _ = site.edit(|map| map.entry(&2).add(1));
@@ -68,22 +68,22 @@ fn a_state_that_went_through_bytes_knows_which_numbers_are_used() {
 /// Bug in another library: a merge failed halfway, and left an empty store with its context. The next
 /// exchange deleted all data everywhere. Here, only decoding can fail, before there is a delta.
 #[test]
-fn refused_bytes_change_nothing() {
+fn rejected_bytes_change_nothing() {
     both_orders::<OrSet<u8>>(|mut a, b| {
         let _ = a.edit(|set| (0..9).for_each(|n| set.insert(n)));
-        let (bytes, print) = (a.doc.encode().unwrap(), a.doc.fingerprint());
-        let mut refused = 0;
+        let (bytes, fingerprint) = (a.doc.encode().unwrap(), a.doc.fingerprint());
+        let mut rejected = 0;
         for at in 0..bytes.len() {
-            let mut torn = bytes.clone();
-            torn[at] ^= 0x80;
-            match Delta::<OrSet<u8>>::decode(&torn[..], &Limits::default()) {
+            let mut corrupted = bytes.clone();
+            corrupted[at] ^= 0x80;
+            match Delta::<OrSet<u8>>::decode(&corrupted[..], &Limits::default()) {
                 Ok(other) => drop(Doc::from(other)),
-                Err(_) => refused += 1,
+                Err(_) => rejected += 1,
             }
         }
-        assert!(refused > 0);
-        assert_eq!((a.doc.encode().unwrap(), a.doc.fingerprint()), (bytes, print));
-        assert_eq!(settled(&[&a, &b]).len(), 9);
+        assert!(rejected > 0);
+        assert_eq!((a.doc.encode().unwrap(), a.doc.fingerprint()), (bytes, fingerprint));
+        assert_eq!(converged(&[&a, &b]).len(), 9);
     });
 }
 
@@ -97,19 +97,19 @@ fn a_hundred_shuffled_constructions_are_one_state() {
         let _ = sites[at].edit(|map| map.entry(&(n % 4)).entry(format!("key {}", n % 7).as_str()).set(n));
         if n % 6 == 5 {
             let _ = sites[at].edit(|map| map.remove(&(n % 4)));
-            let heard = Doc::from(sites[at].doc.to_delta());
-            sites[(at + 1) % 3].doc.merge_from(&heard);
+            let state = Doc::from(sites[at].doc.to_delta());
+            sites[(at + 1) % 3].doc.merge_from(&state);
         }
     }
-    let mut said: Vec<_> = sites.iter().flat_map(|site| site.said.clone()).collect();
+    let mut deltas: Vec<_> = sites.iter().flat_map(|site| site.deltas.clone()).collect();
     let [a, b, c] = &sites;
-    let expected = settled(&[a, b, c]);
+    let expected = converged(&[a, b, c]);
     let bytes = expected.encode().unwrap();
     assert!(expected.len() > 1 && expected.live_len() > 10);
     for round in 0..100 {
-        shuffle(&mut said, round);
+        shuffle(&mut deltas, round);
         let mut doc = Doc::<OrMap<u8, OrMap<String, LwwRegister<u8>>>>::default();
-        for delta in &said {
+        for delta in &deltas {
             doc.merge(delta.clone());
         }
         assert_eq!((doc.fingerprint(), &doc.encode().unwrap()), (expected.fingerprint(), &bytes), "{round}");
@@ -124,11 +124,11 @@ fn a_hundred_shuffled_constructions_are_one_state() {
 fn fingerprints_of_large_states_follow_every_change() {
     let mut site = Site::<OrSet<u32>>::new(1);
     let _ = site.edit(|set| (0..40_000).for_each(|n| set.insert(n)));
-    let mut dice = Dice::new(3);
+    let mut rng = Rng::new(3);
     for round in 0..12 {
         let _ = site.edit(|set| {
             (0..200).for_each(|_| {
-                set.remove(&u32::try_from(dice.below(40_000)).unwrap());
+                set.remove(&u32::try_from(rng.below(40_000)).unwrap());
             });
             set.insert(50_000 + round);
         });
@@ -144,25 +144,25 @@ fn fingerprints_of_large_states_follow_every_change() {
 #[test]
 fn contexts_with_gaps_compare_as_sets() {
     let a = ReplicaId::from_u128(1);
-    let of = |numbers: &[u64]| numbers.iter().map(|seq| Dot::new(a, *seq)).collect::<CausalContext>();
+    let context_of = |numbers: &[u64]| numbers.iter().map(|seq| Dot::new(a, *seq)).collect::<CausalContext>();
     for left in 0u64..32 {
         for right in 0u64..32 {
             let bits =
                 |mask: u64| (0..5).filter(|bit| mask >> bit & 1 == 1).map(|bit| bit + 1).collect::<Vec<_>>();
-            let (one, other) = (of(&bits(left)), of(&bits(right)));
+            let (one, other) = (context_of(&bits(left)), context_of(&bits(right)));
             assert_eq!(one == other, left == right);
             assert_eq!(one.is_superset(&other), left & right == right);
-            assert_eq!(one.difference(&other), of(&bits(left & !right)));
-            assert_eq!(one.intersection(&other), of(&bits(left & right)));
+            assert_eq!(one.difference(&other), context_of(&bits(left & !right)));
+            assert_eq!(one.intersection(&other), context_of(&bits(left & right)));
             let mut both = one.clone();
             assert_eq!(both.union_with(&other), left | right != left);
-            assert_eq!(both, of(&bits(left | right)));
+            assert_eq!(both, context_of(&bits(left | right)));
         }
     }
 }
 
 /// Returns a delta without entries whose context has all dots of `ids` replicas up to 2^62.
-fn claims(ids: u8) -> Delta<OrSet<u8>> {
+fn huge_context_delta(ids: u8) -> Delta<OrSet<u8>> {
     let mut bytes = vec![1, ids];
     (1..=ids).for_each(|id| bytes.extend(u128::from(id).to_be_bytes()));
     for _ in 0..ids {
@@ -177,28 +177,28 @@ fn claims(ids: u8) -> Delta<OrSet<u8>> {
 /// Bug in another library: a merge visited every dot in a context. Sixty bytes kept a machine busy for a
 /// minute.
 #[test]
-fn a_context_of_everything_costs_its_bytes() {
+fn the_cost_of_a_huge_context_depends_only_on_its_encoded_size() {
     let mut site = Site::<OrSet<u8>>::new(1);
     let _ = site.edit(|set| (0..200).for_each(|n| set.insert(n)));
     let mut gaps = Site::<OrSet<u8>>::new(2);
-    site.said.iter().for_each(|delta| assert!(gaps.hear(delta)));
-    let everything = claims(5);
+    site.deltas.iter().for_each(|delta| assert!(gaps.merge(delta)));
+    let everything = huge_context_delta(5);
     assert_eq!(everything.dead().len(), u64::MAX, "more than there are numbers");
     within(Duration::from_secs(1), || {
         let mut group = site.doc.to_delta();
         group.merge(everything.clone());
         assert!(group.entries().is_empty());
         let before = site.doc.clone();
-        assert!(site.hear(&everything) && !site.hear(&everything));
+        assert!(site.merge(&everything) && !site.merge(&everything));
         assert!(site.doc.is_empty());
         assert_eq!(before.difference(&site.doc), Delta::default());
         assert_eq!(site.doc.difference(&before).dead().len(), u64::MAX);
         assert_eq!(through_bytes(&site.doc.to_delta()), everything);
-        let mut walk = site.doc.walk(&gaps.doc.context(), 10);
-        while let Some(chunk) = walk.next_chunk(&site.doc, 1, usize::MAX, |_| 0) {
-            gaps.hear(&chunk);
+        let mut transfer = site.doc.walk(&gaps.doc.context(), 10);
+        while let Some(chunk) = transfer.next_chunk(&site.doc, 1, usize::MAX, |_| 0) {
+            gaps.merge(&chunk);
         }
-        same(&gaps.doc, &site.doc, "after a walk");
+        assert_same(&gaps.doc, &site.doc, "after a walk");
         let next = gaps.edit(|set| set.insert(7));
         assert_eq!(next.entries().len(), 1, "others write on");
     });
@@ -206,7 +206,7 @@ fn a_context_of_everything_costs_its_bytes() {
 
 /// Operations on ranges must be fast, even up to the largest sequence number.
 #[test]
-fn ranges_to_the_last_number_cost_nothing() {
+fn ranges_up_to_the_largest_sequence_number_are_fast() {
     within(Duration::from_secs(1), || {
         let ids = || (1..=50).map(ReplicaId::from_u128);
         let mut all = CausalContext::default();
@@ -226,7 +226,7 @@ fn ranges_to_the_last_number_cost_nothing() {
 /// A peer can send removals of dots from invented writers. Ten thousand of them cost only their bytes, and do
 /// not slow down other operations.
 #[test]
-fn removals_of_invented_writers_cost_their_bytes() {
+fn removals_from_forged_writers_have_linear_cost() {
     let invented = |id: u128| {
         let mut bytes = vec![1, 1];
         bytes.extend((id << 64).to_be_bytes());
@@ -235,7 +235,7 @@ fn removals_of_invented_writers_cost_their_bytes() {
     };
     let mut site = Site::<OrSet<u8>>::new(1);
     let _ = site.edit(|set| set.insert(7));
-    within(Duration::from_secs(5), || (1..=10_000).for_each(|id| assert!(site.hear(&invented(id)))));
+    within(Duration::from_secs(5), || (1..=10_000).for_each(|id| assert!(site.merge(&invented(id)))));
     assert_eq!((site.doc.len(), site.doc.live_len()), (1, 1));
     assert!(site.doc.encode().unwrap().len() < 10_001 * 21);
     within(Duration::from_secs(1), || {
@@ -253,10 +253,10 @@ fn a_difference_is_found_although_some_hashes_are_outdated() {
     const ELEMENTS: usize = 6_000; // more blocks than may await their hash
     const REMOVED: usize = 60;
     let (mut here, mut there) = (Site::<OrSet<usize>>::new(1), Site::<OrSet<usize>>::new(2));
-    there.hear(&here.edit(|set| set.extend(0..ELEMENTS)));
-    let mut dice = Dice::new(7);
-    let each = ELEMENTS / REMOVED;
-    let elements = (0..REMOVED).map(|at| at * each + dice.below(each));
+    there.merge(&here.edit(|set| set.extend(0..ELEMENTS)));
+    let mut rng = Rng::new(7);
+    let stride = ELEMENTS / REMOVED;
+    let elements = (0..REMOVED).map(|at| at * stride + rng.below(stride));
     let removal = |element| here.doc.stage(&mut here.me, |set| Ok::<_, ()>(set.remove(&element))).unwrap().1;
     let mut removals: Vec<_> = elements.map(removal).collect();
     shuffle(&mut removals, 7);
@@ -265,18 +265,18 @@ fn a_difference_is_found_although_some_hashes_are_outdated() {
             // The hashes of a copy are up to date for other blocks than those of the original state.
             there.doc = Doc::from(there.doc.to_delta());
         }
-        here.hear(&pair[0]);
-        there.hear(&pair[1]);
+        here.merge(&pair[0]);
+        there.merge(&pair[1]);
         assert_eq!(here.doc.difference(&there.doc).dead(), pair[0].dead());
         assert_eq!(there.doc.difference(&here.doc).dead(), pair[1].dead());
-        here.hear(&pair[1]);
-        there.hear(&pair[0]);
+        here.merge(&pair[1]);
+        there.merge(&pair[0]);
         assert!(here.doc.difference(&there.doc).is_empty() && there.doc.difference(&here.doc).is_empty());
     }
     let (one, other) = (here.edit(|set| set.insert(1)), there.edit(|set| set.insert(2)));
     assert!(!here.doc.difference(&there.doc).is_empty() && !there.doc.difference(&here.doc).is_empty());
-    here.hear(&other);
-    there.hear(&one);
-    same(&here.doc, &there.doc, "after both");
+    here.merge(&other);
+    there.merge(&one);
+    assert_same(&here.doc, &there.doc, "after both");
     assert!(here.doc.difference(&there.doc).is_empty());
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, Replica, ReplicaId, RunEntry};
 
 use super::model::Model;
-use super::sites::{Dice, Site, both_orders, every_order, same, settled};
+use super::sites::{Rng, Site, assert_same, both_orders, converged, every_order};
 
 type Stock = OrMap<u8, PnCounter>;
 
@@ -23,12 +23,12 @@ fn a_removal_takes_exactly_the_increments_that_it_saw() {
 
     every_order::<Stock>(|mut a, mut b, mut c| {
         let ten = a.edit(|stock| stock.entry(&1).add(10));
-        b.hear(&ten);
+        b.merge(&ten);
         let _ = b.edit(|stock| assert!(stock.remove(&1)));
         let _ = a.edit(|stock| stock.entry(&1).add(5));
-        assert_eq!(value(&settled(&[&a, &b])), Some(5), "by who wrote the ten");
+        assert_eq!(value(&converged(&[&a, &b])), Some(5), "by who wrote the ten");
         let _ = c.edit(|stock| stock.entry(&1).sub(2));
-        assert_eq!(value(&settled(&[&a, &b, &c])), Some(3), "and by who had written nothing");
+        assert_eq!(value(&converged(&[&a, &b, &c])), Some(3), "and by who had written nothing");
     });
 }
 
@@ -46,20 +46,24 @@ fn a_run_of_increments_is_one_live_entry() {
 }
 
 /// Runs three sites that count, remove and merge at random.
-fn turmoil(steps: usize, seed: u64, mut each: impl FnMut(&[Site<Stock>])) -> [Site<Stock>; 3] {
-    let (mut sites, mut dice) = ([1, 2, 3].map(Site::<Stock>::new), Dice::new(seed));
+fn run_random_history(
+    steps: usize,
+    seed: u64,
+    mut after_step: impl FnMut(&[Site<Stock>]),
+) -> [Site<Stock>; 3] {
+    let (mut sites, mut rng) = ([1, 2, 3].map(Site::<Stock>::new), Rng::new(seed));
     for _ in 0..steps {
-        let at = dice.below(3);
-        match dice.below(6) {
+        let at = rng.below(3);
+        match rng.below(6) {
             0 | 1 => drop(sites[at].edit(|stock| stock.entry(&1).add(3))),
             2 => drop(sites[at].edit(|stock| stock.entry(&1).sub(1))),
             3 => drop(sites[at].edit(|stock| stock.remove(&1))),
             _ => {
-                let heard = Doc::from(sites[dice.below(3)].doc.to_delta());
-                sites[at].doc.merge_from(&heard);
+                let state = Doc::from(sites[rng.below(3)].doc.to_delta());
+                sites[at].doc.merge_from(&state);
             }
         }
-        each(&sites);
+        after_step(&sites);
     }
     sites
 }
@@ -71,7 +75,7 @@ fn an_entry_never_changes_under_its_dot() {
     let mut known: BTreeMap<Dot, RunEntry> = BTreeMap::new();
     for seed in 0..20 {
         known.clear();
-        let _ = turmoil(60, seed, |sites| {
+        let _ = run_random_history(60, seed, |sites| {
             let entries = sites.iter().flat_map(|site| site.doc.to_delta().entries().to_vec());
             entries.for_each(|(dot, (_, entry))| assert_eq!(*known.entry(dot).or_insert(entry), entry));
         });
@@ -92,17 +96,17 @@ fn removals_take_a_prefix_and_are_not_compared_by_their_net() {
 
     every_order::<Stock>(|mut a, mut b, mut c| {
         let five = a.edit(|stock| stock.entry(&1).add(5));
-        b.hear(&five);
+        b.merge(&five);
         let _ = b.edit(|stock| assert!(stock.remove(&1)));
         let three = a.edit(|stock| stock.entry(&1).sub(3));
-        c.hear(&five);
-        c.hear(&three);
+        c.merge(&five);
+        c.merge(&three);
         assert_eq!(value(&c.doc), Some(2));
         let _ = c.edit(|stock| assert!(stock.remove(&1)));
-        let all = settled(&[&a, &b, &c]);
+        let all = converged(&[&a, &b, &c]);
         assert_eq!((value(&all), all.is_empty()), (None, true));
         let _ = a.edit(|stock| stock.entry(&1).add(4));
-        assert_eq!(value(&settled(&[&a, &b, &c])), Some(4));
+        assert_eq!(value(&converged(&[&a, &b, &c])), Some(4));
     });
 }
 
@@ -112,57 +116,57 @@ fn removals_take_a_prefix_and_are_not_compared_by_their_net() {
 fn of_two_live_entries_of_a_run_the_newest_counts() {
     let (mut donor, mut receiver) = (Site::<PnCounter>::new(1), Site::<PnCounter>::new(2));
     let five = donor.edit(|counter| counter.add(5));
-    receiver.hear(&five);
+    receiver.merge(&five);
     let _ = donor.edit(|counter| counter.add(3));
-    let mut walk = donor.doc.walk(&receiver.doc.context(), 0);
-    receiver.hear(&walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
+    let mut transfer = donor.doc.walk(&receiver.doc.context(), 0);
+    receiver.merge(&transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
     assert_eq!(receiver.doc.live_len(), 2);
     assert_eq!(receiver.doc.value(), 8, "not 5 + 8");
-    receiver.hear(&walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
-    same(&receiver.doc, &donor.doc, "after the walk");
+    receiver.merge(&transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
+    assert_same(&receiver.doc, &donor.doc, "after the walk");
 }
 
 /// During a state transfer, the owner can have its run and the record that removes it. If the owner continued
 /// the run and deleted the record, the removed increments would return.
 #[test]
-fn an_owner_that_counts_in_the_middle_of_a_walk_begins_anew() {
+fn an_increment_during_a_state_transfer_starts_a_new_run() {
     both_orders::<PnCounter>(|mut owner, mut remover| {
-        remover.hear(&owner.edit(|counter| counter.add(10)));
+        remover.merge(&owner.edit(|counter| counter.add(10)));
         let _ = remover.edit(|counter| counter.reset());
-        let mut walk = remover.doc.walk(&owner.doc.context(), 0);
+        let mut transfer = remover.doc.walk(&owner.doc.context(), 0);
         while owner.doc.live_len() == 1 {
-            owner.hear(&walk.next_chunk(&remover.doc, 1, usize::MAX, |_| 0).unwrap());
+            owner.merge(&transfer.next_chunk(&remover.doc, 1, usize::MAX, |_| 0).unwrap());
         }
         assert_eq!((owner.doc.live_len(), owner.doc.value()), (2, 0), "the run and what takes it");
         let _ = owner.edit(|counter| counter.add(5));
         assert_eq!(owner.doc.value(), 5);
-        while let Some(chunk) = walk.next_chunk(&remover.doc, 1, usize::MAX, |_| 0) {
-            owner.hear(&chunk);
+        while let Some(chunk) = transfer.next_chunk(&remover.doc, 1, usize::MAX, |_| 0) {
+            owner.merge(&chunk);
             assert_eq!(owner.doc.value(), 5);
         }
-        let all = settled(&[&owner, &remover]);
+        let all = converged(&[&owner, &remover]);
         assert_eq!((all.value(), all.live_len()), (5, 1));
     });
 }
 
 /// The removal can arrive before the increments that it removes.
 #[test]
-fn a_removal_that_comes_first_takes_no_more_than_there_is() {
+fn an_early_removal_does_not_make_a_counter_negative() {
     let not_clipped = |plus: i128, taken: i128| plus - taken;
     assert_eq!(not_clipped(0, 10), -10, "the wrong reading");
 
     every_order::<Stock>(|mut a, mut b, mut c| {
         let ten = a.edit(|stock| stock.entry(&1).add(10));
-        b.hear(&ten);
+        b.merge(&ten);
         let removal = b.edit(|stock| stock.remove(&1));
         let five = a.edit(|stock| stock.entry(&1).add(5));
-        assert!(c.hear(&removal));
+        assert!(c.merge(&removal));
         assert_eq!((value(&c.doc), c.doc.len()), (None, 0));
-        assert!(!c.hear(&ten), "it is gone already");
+        assert!(!c.merge(&ten), "it is gone already");
         assert_eq!(value(&c.doc), None);
-        c.hear(&five);
+        c.merge(&five);
         assert_eq!(value(&c.doc), Some(5));
-        same(&c.doc, &settled(&[&a, &b]), "by the removal first");
+        assert_same(&c.doc, &converged(&[&a, &b]), "by the removal first");
     });
 }
 
@@ -172,17 +176,17 @@ fn a_removal_that_comes_first_takes_no_more_than_there_is() {
 fn the_owner_deletes_records_about_a_deleted_run() {
     every_order::<Stock>(|mut a, mut b, mut c| {
         let ten = a.edit(|stock| stock.entry(&1).add(10));
-        b.hear(&ten);
-        c.hear(&ten);
+        b.merge(&ten);
+        c.merge(&ten);
         let one = b.edit(|stock| stock.remove(&1));
         let two = c.edit(|stock| stock.remove(&1));
-        a.hear(&one);
+        a.merge(&one);
         let _ = a.edit(|stock| stock.entry(&1).add(1));
         assert_eq!((value(&a.doc), a.doc.live_len()), (Some(1), 1), "the first record went with its run");
-        a.hear(&two);
+        a.merge(&two);
         assert_eq!((value(&a.doc), a.doc.live_len()), (Some(1), 2));
         let _ = a.edit(|stock| stock.entry(&1).add(1));
-        let all = settled(&[&a, &b, &c]);
+        let all = converged(&[&a, &b, &c]);
         assert_eq!((value(&all), all.live_len()), (Some(2), 1));
     });
 }
@@ -192,7 +196,7 @@ fn the_owner_deletes_records_about_a_deleted_run() {
 fn a_counter_that_lives_long_stays_small() {
     let most = (0..5).map(|seed| {
         let mut most = 0;
-        let _ = turmoil(1_000, seed, |sites| {
+        let _ = run_random_history(1_000, seed, |sites| {
             most = sites.iter().map(|site| site.doc.live_len()).chain([most]).max().unwrap();
         });
         most
@@ -210,29 +214,29 @@ fn a_counter_that_starts_again_is_not_overtaken_by_a_stale_copy() {
 
     both_orders::<Stock>(|mut a, mut b| {
         let _ = a.edit(|stock| stock.entry(&1).add(10));
-        b.hear_all(&a);
+        b.merge_state(&a);
         let _ = a.edit(|stock| assert!(stock.remove(&1)));
         let _ = a.edit(|stock| stock.entry(&1).add(3));
         let stale = b.doc.to_delta();
-        assert!(!a.hear(&stale), "there is nothing new in it");
-        assert_eq!(value(&settled(&[&a, &b])), Some(3));
+        assert!(!a.merge(&stale), "there is nothing new in it");
+        assert_eq!(value(&converged(&[&a, &b])), Some(3));
     });
 }
 
 /// Bug in another library: a merge lost negative amounts. One replica showed 2, and its peer kept 5.
 #[test]
-fn a_subtraction_arrives_like_an_addition_and_zero_says_nothing() {
+fn subtractions_replicate_and_zero_amounts_give_an_empty_delta() {
     both_orders::<PnCounter>(|mut a, mut b| {
-        b.hear(&a.edit(|counter| counter.add(5)));
+        b.merge(&a.edit(|counter| counter.add(5)));
         let three = a.edit(|counter| counter.sub(3));
         let nothing = a.edit(|counter| {
             counter.add(0);
             counter.sub(0);
         });
         assert!(nothing.is_empty());
-        assert!(b.hear(&three));
-        assert!(!b.hear(&nothing));
-        assert_eq!((a.doc.value(), b.doc.value(), settled(&[&a, &b]).value()), (2, 2, 2));
+        assert!(b.merge(&three));
+        assert!(!b.merge(&nothing));
+        assert_eq!((a.doc.value(), b.doc.value(), converged(&[&a, &b]).value()), (2, 2, 2));
         assert_eq!(a.doc.context().len(), 2, "zero takes no number");
     });
 }
@@ -245,13 +249,13 @@ fn the_widest_amounts_add_up_exactly() {
             let _ = site.edit(|counter| counter.add(u64::MAX));
             let _ = site.edit(|counter| counter.add(u64::MAX));
         }
-        assert_eq!(settled(&[&a, &b, &c]).value(), 6 * u128::from(u64::MAX));
+        assert_eq!(converged(&[&a, &b, &c]).value(), 6 * u128::from(u64::MAX));
     });
     both_orders::<PnCounter>(|mut a, mut b| {
         let _ = a.edit(|counter| counter.add(u64::MAX));
         let _ = b.edit(|counter| counter.sub(u64::MAX));
         let _ = b.edit(|counter| counter.sub(u64::MAX));
-        assert_eq!(settled(&[&a, &b]).value(), -i128::from(u64::MAX));
+        assert_eq!(converged(&[&a, &b]).value(), -i128::from(u64::MAX));
     });
 }
 
@@ -260,11 +264,11 @@ fn the_widest_amounts_add_up_exactly() {
 fn a_reset_keeps_unseen_increments() {
     every_order::<PnCounter>(|mut a, mut b, mut c| {
         let ten = a.edit(|counter| counter.add(10));
-        b.hear(&ten);
-        c.hear(&ten);
+        b.merge(&ten);
+        c.merge(&ten);
         let _ = b.edit(|counter| counter.reset());
         let _ = c.edit(|counter| counter.sub(4));
-        let all = settled(&[&a, &b, &c]);
+        let all = converged(&[&a, &b, &c]);
         assert_eq!((all.value(), all.is_empty()), (-4, false));
     });
 }
@@ -274,13 +278,13 @@ fn a_reset_keeps_unseen_increments() {
 fn a_counter_of_many_writers_has_the_right_value_in_and_after_each_edit() {
     let mut doc = Doc::<PnCounter>::default();
     let mut writers: Vec<_> = (1..=90).map(|id| Replica::new(ReplicaId::from_u128(id))).collect();
-    let mut dice = Dice::new(1);
+    let mut rng = Rng::new(1);
     let mut expected = 0;
     for _ in 0..1_000 {
-        let _ = doc.update(&mut writers[dice.below(90)], |counter| {
+        let _ = doc.update(&mut writers[rng.below(90)], |counter| {
             for _ in 0..3 {
-                let amount = dice.below(200) as i64 - 100;
-                if dice.below(400) == 0 {
+                let amount = rng.below(200) as i64 - 100;
+                if rng.below(400) == 0 {
                     counter.reset();
                     expected = 0;
                 } else {

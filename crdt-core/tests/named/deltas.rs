@@ -19,7 +19,7 @@ fn deltas_merge_into_a_batch_in_either_order() {
         deltas.iter().for_each(|delta| batch.merge(delta.clone()));
         batch
     });
-    let turned = within(Duration::from_secs(2), || {
+    let swapped = within(Duration::from_secs(2), || {
         deltas.iter().fold(Delta::default(), |batch, delta| {
             let mut longer = delta.clone();
             longer.merge(batch);
@@ -27,7 +27,7 @@ fn deltas_merge_into_a_batch_in_either_order() {
         })
     });
     assert_eq!(batch.entries().len(), 60_000);
-    assert!(batch == turned && batch == doc.to_delta());
+    assert!(batch == swapped && batch == doc.to_delta());
 }
 
 /// A group must not contain a dot as both live and removed.
@@ -35,16 +35,16 @@ fn deltas_merge_into_a_batch_in_either_order() {
 fn a_group_is_the_same_in_every_order() {
     let (mut a, mut b) = (Site::<OrSet<u8>>::new(1), Site::<OrSet<u8>>::new(2));
     let _ = a.edit(|set| (0..5).for_each(|n| set.insert(n)));
-    b.hear(&a.said[0]);
+    b.merge(&a.deltas[0]);
     let _ = b.edit(|set| set.insert(9));
     let _ = b.edit(|set| set.remove(&3));
     let _ = a.edit(|set| set.insert(1));
     let _ = b.edit(|set| set.insert(4));
-    let mut said: Vec<_> = a.said.iter().chain(&b.said).cloned().collect();
+    let mut deltas: Vec<_> = a.deltas.iter().chain(&b.deltas).cloned().collect();
     for round in 0..60 {
-        shuffle(&mut said, round);
+        shuffle(&mut deltas, round);
         let mut group = Delta::default();
-        said.iter().for_each(|delta| group.merge(delta.clone()));
+        deltas.iter().for_each(|delta| group.merge(delta.clone()));
         let live: Vec<_> =
             group.entries().iter().map(|(dot, n)| (dot.replica.as_u128(), dot.seq, *n)).collect();
         assert_eq!(live, [(1, 1, 0), (1, 3, 2), (1, 6, 1), (2, 1, 9), (2, 2, 4)]);

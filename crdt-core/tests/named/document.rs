@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Crdt, Doc, Dot, LwwRegister, OrMap, OrSet, OrSetEditor, PnCounter, ReplicaId};
 
-use super::sites::{Site, both_orders, same, settled};
+use super::sites::{Site, assert_same, both_orders, converged};
 
 #[derive(Crdt, Debug)]
 struct Page {
@@ -19,9 +19,9 @@ struct Page {
 #[test]
 fn fields_written_in_turn_leave_one_run() {
     let me = ReplicaId::from_u128(1);
-    let mut of_fields = [(); 3].map(|()| CausalContext::default());
-    (1..=300).for_each(|seq| assert!(of_fields[seq as usize % 3].insert(Dot::new(me, seq))));
-    assert_eq!(of_fields.map(|context| context.runs()), [100; 3], "the wrong contexts");
+    let mut field_contexts = [(); 3].map(|()| CausalContext::default());
+    (1..=300).for_each(|seq| assert!(field_contexts[seq as usize % 3].insert(Dot::new(me, seq))));
+    assert_eq!(field_contexts.map(|context| context.runs()), [100; 3], "the wrong contexts");
 
     let mut site = Site::<Page>::new(1);
     for round in 0..100 {
@@ -51,19 +51,19 @@ fn a_set_is_one_type_at_the_root_and_under_a_key() {
 /// Wrong design: a struct is a product of lattices. It is then no store of dots, and cannot be the value of a
 /// map.
 #[test]
-fn a_struct_is_the_value_of_a_map_and_goes_with_its_key() {
+fn a_struct_in_a_map_is_removed_with_its_key() {
     both_orders::<OrMap<u8, Page>>(|mut a, mut b| {
         let written = a.edit(|pages| {
             pages.entry(&1).title.set("home".to_owned());
             pages.entry(&1).tags.insert(7);
             pages.entry(&1).visits.add(2);
         });
-        b.hear(&written);
+        b.merge(&written);
         let removal = b.edit(|pages| pages.remove(&1));
         assert_eq!(removal.dead().len(), 3, "all that was under the key");
         let visit = a.edit(|pages| pages.entry(&1).visits.add(1));
         assert_eq!(visit.entries().len(), 1);
-        let both = settled(&[&a, &b]);
+        let both = converged(&[&a, &b]);
         let page = both.get(&1).unwrap();
         assert!(page.title.is_empty() && page.tags.is_empty());
         assert_eq!(page.visits.value(), 1, "the visit that the removal had not seen");
@@ -73,20 +73,20 @@ fn a_struct_is_the_value_of_a_map_and_goes_with_its_key() {
 /// A removal names a dot but no path. Without an index at the root, each level would have to search for the
 /// dot or keep its own index.
 #[test]
-fn a_removal_deep_inside_is_one_dot_and_finds_its_place() {
+fn a_deeply_nested_removal_needs_only_one_dot() {
     both_orders::<OrMap<u8, OrMap<u8, Page>>>(|mut a, mut b| {
         let written = a.edit(|sites| {
             (0..20).for_each(|tag| sites.entry(&1).entry(&2).tags.insert(tag));
             sites.entry(&1).entry(&3).tags.insert(5);
             sites.entry(&2).entry(&2).tags.insert(5);
         });
-        b.hear(&written);
+        b.merge(&written);
         let removal = b.edit(|sites| sites.entry(&1).entry(&2).tags.remove(&5));
         assert!(removal.entries().is_empty());
         assert_eq!(removal.dead().iter().map(|(_, seqs)| seqs.len()).collect::<Vec<_>>(), [1]);
         assert!(removal.encode().unwrap().len() <= 24, "an id, a run, and the frame of both");
-        a.hear(&removal);
-        same(&a.doc, &b.doc, "after the removal");
+        a.merge(&removal);
+        assert_same(&a.doc, &b.doc, "after the removal");
         let tags = |site: u8, page: u8| a.doc.get(&site).unwrap().get(&page).unwrap().tags.len();
         assert_eq!((tags(1, 2), tags(1, 3), tags(2, 2)), (19, 1, 1));
     });
@@ -111,13 +111,13 @@ fn a_dot_with_two_payloads_is_left_as_it_is_on_either_side() {
 
     let (mut here, mut there) = (Site::<OrSet<u8>>::new(1), Site::<OrSet<u8>>::new(1));
     let (one, two) = (here.edit(|set| set.insert(1)), there.edit(|set| set.insert(2)));
-    assert!(!here.hear(&two) && !there.hear(&one) && !here.hear_all(&there));
+    assert!(!here.merge(&two) && !there.merge(&one) && !here.merge_state(&there));
     assert_eq!((here.doc.sorted(), there.doc.sorted()), (vec![&1], vec![&2]));
     assert_eq!(here.doc.fingerprint(), there.doc.fingerprint());
     assert!(here.doc.difference(&there.doc).is_empty());
     // A removal removes the dot on all replicas, which then agree again.
     let removal = here.edit(|set| set.remove(&1));
-    there.hear(&removal);
+    there.merge(&removal);
     assert!(here.doc.is_empty() && there.doc.is_empty());
-    same(&here.doc, &there.doc, "after the removal");
+    assert_same(&here.doc, &there.doc, "after the removal");
 }

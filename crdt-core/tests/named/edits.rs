@@ -19,11 +19,15 @@ fn a_failed_edit_changes_nothing_and_uses_no_sequence_number() {
     let mut in_place = Model::new(&[(('a', 1), "x")], &[]).joined(&delta);
     delta.live.keys().for_each(|dot| assert!(in_place.live.remove(dot).is_some()));
     assert!(!in_place.has("x"), "it does not bring back x");
-    assert_eq!(in_place.gone(), [('a', 1), ('a', 2)], "and what it took back stays seen: nobody may use a2");
+    assert_eq!(
+        in_place.removed_dots(),
+        [('a', 1), ('a', 2)],
+        "and what it took back stays seen: nobody may use a2"
+    );
 
     let mut site = Site::<OrSet<char>>::new(1);
     let _ = site.edit(|set| set.insert('x'));
-    let (bytes, print) = (site.doc.encode().unwrap(), site.doc.fingerprint());
+    let (bytes, fingerprint) = (site.doc.encode().unwrap(), site.doc.fingerprint());
     let failed = site.doc.try_update(&mut site.me, |set| {
         assert!(set.remove(&'x'));
         set.insert('y');
@@ -31,7 +35,7 @@ fn a_failed_edit_changes_nothing_and_uses_no_sequence_number() {
         Err::<(), _>("no")
     });
     assert_eq!(failed.err(), Some("no"));
-    assert_eq!((site.doc.encode().unwrap(), site.doc.fingerprint()), (bytes, print));
+    assert_eq!((site.doc.encode().unwrap(), site.doc.fingerprint()), (bytes, fingerprint));
     let next = site.edit(|set| set.insert('z'));
     assert_eq!(next.entries()[0].0.seq, 2, "the number of the failed edit is given to this one");
     assert_eq!(site.doc.context().runs(), 1, "without a gap");

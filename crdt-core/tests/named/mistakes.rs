@@ -48,7 +48,7 @@ struct Account {
 /// A disabled `DwFlag` must stay disabled after the removal of its key. This is also true for a flag in a
 /// struct.
 #[test]
-fn removing_a_key_lifts_no_disabling() {
+fn removing_a_key_keeps_a_disable_wins_flag_disabled() {
     let (mut a, mut b) = (replica(1), replica(2));
     let mut flags = Doc::<OrMap<u8, DwFlag>>::default();
     let mut accounts = Doc::<OrMap<u8, Account>>::default();

@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Replica and sequence number.
-pub(crate) type At = (char, u64);
+pub(crate) type ModelDot = (char, u64);
 
 /// `{x@a1 | a1,a2}` means that x is live under a1, and that a1 and a2 have been seen.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Model {
-    pub(crate) live: BTreeMap<At, &'static str>,
-    pub(crate) seen: BTreeSet<At>,
+    pub(crate) live: BTreeMap<ModelDot, &'static str>,
+    pub(crate) seen: BTreeSet<ModelDot>,
 }
 
 impl Model {
     /// Makes a set of live entries and removed dots.
-    pub(crate) fn new(live: &[(At, &'static str)], gone: &[At]) -> Self {
-        let live: BTreeMap<At, &'static str> = live.iter().copied().collect();
-        let seen = live.keys().chain(gone).copied().collect();
+    pub(crate) fn new(live: &[(ModelDot, &'static str)], removed: &[ModelDot]) -> Self {
+        let live: BTreeMap<ModelDot, &'static str> = live.iter().copied().collect();
+        let seen = live.keys().chain(removed).copied().collect();
         Self { live, seen }
     }
 
@@ -40,7 +40,7 @@ impl Model {
     }
 
     /// Returns the removed dots.
-    pub(crate) fn gone(&self) -> Vec<At> {
+    pub(crate) fn removed_dots(&self) -> Vec<ModelDot> {
         self.seen.iter().filter(|dot| !self.live.contains_key(dot)).copied().collect()
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, MvRegister, Observed, OrMap, OrSet, RwSet};
 
-use super::sites::{Dice, Site, same, shuffle};
+use super::sites::{Rng, Site, assert_same, shuffle};
 
 /// The effect of a write on its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +16,10 @@ enum What {
 }
 
 /// A write in the model, and the earlier writes that it removed.
-struct Said {
-    place: u8,
-    what: What,
-    took: BTreeSet<usize>,
+struct ModelWrite {
+    slot: u8,
+    op: What,
+    removed: BTreeSet<usize>,
 }
 
 /// A type whose writes remove earlier writes in the same slot.
@@ -64,16 +64,16 @@ impl Taking for OrMap<u8, MvRegister<u8>> {
     const BANS: bool = false;
     const IS_SET: bool = false;
 
-    fn write(editor: &Self::Editor<'_>, place: u8, what: What) {
-        match what {
-            What::Put(value) => editor.entry(&place).set(value),
-            What::Remove => drop(editor.remove(&place)),
+    fn write(editor: &Self::Editor<'_>, slot: u8, op: What) {
+        match op {
+            What::Put(value) => editor.entry(&slot).set(value),
+            What::Remove => drop(editor.remove(&slot)),
         }
     }
 
-    fn shown(&self, place: u8) -> Vec<u8> {
+    fn shown(&self, slot: u8) -> Vec<u8> {
         let mut values: Vec<_> =
-            self.get(&place).into_iter().flat_map(MvRegister::siblings).copied().collect();
+            self.get(&slot).into_iter().flat_map(MvRegister::siblings).copied().collect();
         values.sort_unstable();
         values
     }
@@ -83,39 +83,39 @@ impl Taking for OrMap<u8, MvRegister<u8>> {
 struct World<T: Taking> {
     sites: Vec<Site<T>>,
     /// The writes that each site has received.
-    heard: Vec<BTreeSet<usize>>,
+    received: Vec<BTreeSet<usize>>,
     /// Saved views, with the writes that they had seen, live or removed.
-    screens: Vec<(Observed, BTreeSet<usize>)>,
-    writes: Vec<Said>,
+    views: Vec<(Observed, BTreeSet<usize>)>,
+    writes: Vec<ModelWrite>,
     sent: Vec<Delta<T>>,
     /// The number of edits that were made while a delta was missing.
-    over_gaps: usize,
+    edits_with_gaps: usize,
 }
 
-const PLACES: u8 = 3;
+const SLOTS: u8 = 3;
 
 impl<T: Taking> World<T> {
     fn new(ids: [u128; 3]) -> Self {
-        let heard = vec![BTreeSet::new(); ids.len()];
+        let received = vec![BTreeSet::new(); ids.len()];
         let sites = ids.map(Site::new).into();
-        Self { sites, heard, screens: Vec::new(), writes: Vec::new(), sent: Vec::new(), over_gaps: 0 }
+        Self { sites, received, views: Vec::new(), writes: Vec::new(), sent: Vec::new(), edits_with_gaps: 0 }
     }
 
     /// Returns the live writes of a site that has received these.
-    fn live(&self, heard: &BTreeSet<usize>) -> BTreeSet<usize> {
-        let gone: BTreeSet<_> = heard.iter().flat_map(|&number| &self.writes[number].took).collect();
-        heard.iter().filter(|number| !gone.contains(number)).copied().collect()
+    fn live(&self, received: &BTreeSet<usize>) -> BTreeSet<usize> {
+        let removed: BTreeSet<_> = received.iter().flat_map(|&number| &self.writes[number].removed).collect();
+        received.iter().filter(|number| !removed.contains(number)).copied().collect()
     }
 
-    fn write(&mut self, at: usize, place: u8, what: What, screen: Option<usize>) {
-        self.over_gaps += usize::from(self.sites[at].doc.stats().gaps > 0);
-        let screen = screen.map(|screen| self.screens[screen].clone());
-        let live = self.live(&self.heard[at]);
+    fn write(&mut self, at: usize, slot: u8, op: What, screen: Option<usize>) {
+        self.edits_with_gaps += usize::from(self.sites[at].doc.stats().gaps > 0);
+        let screen = screen.map(|screen| self.views[screen].clone());
+        let live = self.live(&self.received[at]);
         let is_shown = |number: &usize| screen.as_ref().is_none_or(|(_, known)| known.contains(number));
-        let here = live.into_iter().filter(|&number| self.writes[number].place == place);
-        let took = here.filter(is_shown).collect();
+        let here = live.into_iter().filter(|&number| self.writes[number].slot == slot);
+        let removed = here.filter(is_shown).collect();
 
-        let edit = |editor: T::Editor<'_>| T::write(&editor, place, what);
+        let edit = |editor: T::Editor<'_>| T::write(&editor, slot, op);
         let delta = match &screen {
             None => self.sites[at].edit(edit),
             Some((observed, _)) => {
@@ -123,50 +123,48 @@ impl<T: Taking> World<T> {
                 doc.update_observed(me, observed, edit)
             }
         };
-        self.heard[at].insert(self.writes.len());
-        self.writes.push(Said { place, what, took });
+        self.received[at].insert(self.writes.len());
+        self.writes.push(ModelWrite { slot, op, removed });
         self.sent.push(delta);
     }
 
     fn observe(&mut self, at: usize) {
-        let heard = &self.heard[at];
-        let gone = heard.iter().flat_map(|&number| self.writes[number].took.iter());
-        let known = heard.iter().chain(gone).copied().collect();
-        self.screens.push((self.sites[at].doc.observe(), known));
+        let received = &self.received[at];
+        let removed = received.iter().flat_map(|&number| self.writes[number].removed.iter());
+        let known = received.iter().chain(removed).copied().collect();
+        self.views.push((self.sites[at].doc.observe(), known));
     }
 
-    fn step(&mut self, dice: &mut Dice) {
-        let (at, other) = (dice.below(3), dice.below(3));
-        let place = dice.below(PLACES.into()) as u8;
-        let what = if dice.below(2) == 0 { What::Remove } else { What::Put(self.writes.len() as u8) };
-        match dice.below(10) {
-            0..=2 => self.write(at, place, what, None),
+    fn step(&mut self, rng: &mut Rng) {
+        let (at, other) = (rng.below(3), rng.below(3));
+        let slot = rng.below(SLOTS.into()) as u8;
+        let op = if rng.below(2) == 0 { What::Remove } else { What::Put(self.writes.len() as u8) };
+        match rng.below(10) {
+            0..=2 => self.write(at, slot, op, None),
             3 => self.observe(at),
-            4 | 5 if !self.screens.is_empty() => {
-                self.write(at, place, what, Some(dice.below(self.screens.len())))
-            }
+            4 | 5 if !self.views.is_empty() => self.write(at, slot, op, Some(rng.below(self.views.len()))),
             6..=8 if !self.sent.is_empty() => {
-                let number = dice.below(self.sent.len());
-                self.sites[at].hear(&self.sent[number]);
-                self.heard[at].insert(number);
+                let number = rng.below(self.sent.len());
+                self.sites[at].merge(&self.sent[number]);
+                self.received[at].insert(number);
             }
             _ => {
                 let doc = self.sites[other].doc.to_delta();
-                self.sites[at].hear(&doc);
-                let heard = self.heard[other].clone();
-                self.heard[at].extend(heard);
+                self.sites[at].merge(&doc);
+                let received = self.received[other].clone();
+                self.received[at].extend(received);
             }
         }
         self.check(at);
     }
 
     fn check(&self, at: usize) {
-        let live = self.live(&self.heard[at]);
-        for place in 0..PLACES {
-            let here = live.iter().map(|&number| &self.writes[number]).filter(|said| said.place == place);
-            let marks: Vec<_> = here.filter(|said| T::BANS || said.what != What::Remove).collect();
-            let is_banned = marks.iter().any(|said| said.what == What::Remove);
-            let put = marks.iter().filter_map(|said| match said.what {
+        let live = self.live(&self.received[at]);
+        for slot in 0..SLOTS {
+            let here = live.iter().map(|&number| &self.writes[number]).filter(|write| write.slot == slot);
+            let marks: Vec<_> = here.filter(|write| T::BANS || write.op != What::Remove).collect();
+            let is_banned = marks.iter().any(|write| write.op == What::Remove);
+            let put = marks.iter().filter_map(|write| match write.op {
                 What::Put(value) if !is_banned => Some(value),
                 _ => None,
             });
@@ -176,48 +174,50 @@ impl<T: Taking> World<T> {
                 expected.fill(1);
             }
             expected.sort_unstable();
-            assert_eq!(self.sites[at].doc.shown(place), expected, "place {place} at {at}");
+            assert_eq!(self.sites[at].doc.shown(slot), expected, "place {slot} at {at}");
         }
     }
 
     /// Delivers everything to all sites, in a different order for each.
-    fn settle(&mut self, dice: &mut Dice) {
+    fn deliver_all(&mut self, rng: &mut Rng) {
         for at in 0..self.sites.len() {
             let mut order: Vec<_> = (0..self.sent.len()).collect();
-            shuffle(&mut order, dice.below(1_000) as u64);
-            order.iter().for_each(|&number| _ = self.sites[at].hear(&self.sent[number]));
-            self.heard[at].extend(order);
+            shuffle(&mut order, rng.below(1_000) as u64);
+            order.iter().for_each(|&number| _ = self.sites[at].merge(&self.sent[number]));
+            self.received[at].extend(order);
             self.check(at);
         }
-        self.sites[1..].iter().for_each(|site| same(&site.doc, &self.sites[0].doc, "after all has arrived"));
+        self.sites[1..]
+            .iter()
+            .for_each(|site| assert_same(&site.doc, &self.sites[0].doc, "after all has arrived"));
     }
 }
 
 /// The context of a view must match its content exactly. With too many dots, an edit would remove entries that the user
 /// never saw. With too few, it would leave entries that the user removed.
-fn observed_edits_remove_only_the_entries_on_their_screen<T: Taking>() {
-    let mut over_gaps = 0;
+fn check_observed_edits<T: Taking>() {
+    let mut edits_with_gaps = 0;
     for seed in 0..150 {
-        let mut dice = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let mut world = World::<T>::new(if seed % 2 == 0 { [1, 2, 3] } else { [3, 1, 2] });
-        (0..30).for_each(|_| world.step(&mut dice));
-        world.settle(&mut dice);
-        over_gaps += world.over_gaps;
+        (0..30).for_each(|_| world.step(&mut rng));
+        world.deliver_all(&mut rng);
+        edits_with_gaps += world.edits_with_gaps;
     }
-    assert!(over_gaps > 50, "{over_gaps} edits were made where something was missing");
+    assert!(edits_with_gaps > 50, "{edits_with_gaps} edits were made where something was missing");
 }
 
 #[test]
-fn observed_edits_of_a_set_remove_only_the_entries_on_their_screen() {
-    observed_edits_remove_only_the_entries_on_their_screen::<OrSet<u8>>();
+fn stale_edits_of_a_set_remove_only_observed_entries() {
+    check_observed_edits::<OrSet<u8>>();
 }
 
 #[test]
-fn bans_that_a_screen_did_not_show_stay() {
-    observed_edits_remove_only_the_entries_on_their_screen::<RwSet<u8>>();
+fn unobserved_removals_stay_in_a_remove_wins_set() {
+    check_observed_edits::<RwSet<u8>>();
 }
 
 #[test]
-fn observed_edits_of_registers_in_a_map_remove_only_the_entries_on_their_screen() {
-    observed_edits_remove_only_the_entries_on_their_screen::<OrMap<u8, MvRegister<u8>>>();
+fn stale_edits_of_registers_in_a_map_remove_only_observed_entries() {
+    check_observed_edits::<OrMap<u8, MvRegister<u8>>>();
 }

@@ -3,7 +3,7 @@
 use crdt_core::{Crdt, Delta, OrMap, OrSet};
 
 use super::model::Model;
-use super::sites::{Site, both_orders, every_order, same, settled};
+use super::sites::{Site, assert_same, both_orders, converged, every_order};
 
 /// Bug in another library: an element stayed because both sides had it, although each side had removed the
 /// other one's dot.
@@ -15,17 +15,17 @@ fn crossing_removes_leave_nothing() {
     assert!(!left.joined(&right).has("x"));
 
     every_order::<OrSet<u8>>(|mut a, mut b, mut c| {
-        let (of_a, of_b) = (a.edit(|set| set.insert(7)), b.edit(|set| set.insert(7)));
+        let (add_a, add_b) = (a.edit(|set| set.insert(7)), b.edit(|set| set.insert(7)));
         let mut d = Site::<OrSet<u8>>::new(4);
-        c.hear(&of_a);
-        d.hear(&of_b);
-        let (not_a, not_b) = (c.edit(|set| set.remove(&7)), d.edit(|set| set.remove(&7)));
-        [&of_b, &not_b].into_iter().for_each(|delta| assert!(a.hear(delta)));
-        [&of_a, &not_a].into_iter().for_each(|delta| assert!(b.hear(delta)));
+        c.merge(&add_a);
+        d.merge(&add_b);
+        let (remove_a, remove_b) = (c.edit(|set| set.remove(&7)), d.edit(|set| set.remove(&7)));
+        [&add_b, &remove_b].into_iter().for_each(|delta| assert!(a.merge(delta)));
+        [&add_a, &remove_a].into_iter().for_each(|delta| assert!(b.merge(delta)));
         assert!(a.doc.contains(&7) && b.doc.contains(&7), "each has one dot left");
-        assert!(settled(&[&a, &b, &c, &d]).is_empty());
-        assert!(settled(&[&d, &c, &b, &a]).is_empty());
-        a.hear_all(&b);
+        assert!(converged(&[&a, &b, &c, &d]).is_empty());
+        assert!(converged(&[&d, &c, &b, &a]).is_empty());
+        a.merge_state(&b);
         assert!(a.doc.is_empty() && a.doc.live_len() == 0);
     });
 }
@@ -43,14 +43,14 @@ fn equal_contexts_do_not_hide_a_removal() {
 
     both_orders::<OrSet<u8>>(|mut a, mut b| {
         let _ = a.edit(|set| set.insert(7));
-        b.hear_all(&a);
+        b.merge_state(&a);
         let removal = b.edit(|set| set.remove(&7));
         assert_eq!(a.doc.context(), b.doc.context());
         assert_ne!(a.doc.fingerprint(), b.doc.fingerprint());
         assert_eq!(b.doc.delta_since(&a.doc.digest()), removal, "the digest alone is enough");
         assert_eq!(b.doc.difference(&a.doc), removal);
         assert!(a.doc.difference(&b.doc).is_empty(), "nothing goes the other way");
-        assert!(a.hear_all(&b));
+        assert!(a.merge_state(&b));
         assert!(a.doc.is_empty());
     });
 }
@@ -60,15 +60,15 @@ fn equal_contexts_do_not_hide_a_removal() {
 #[test]
 fn each_addition_is_tested_by_itself() {
     every_order::<OrSet<u8>>(|mut a, mut b, mut c| {
-        let (of_a, of_b) = (a.edit(|set| set.insert(7)), b.edit(|set| set.insert(7)));
-        assert_eq!(settled(&[&a, &b]).sorted(), [&7]);
-        c.hear(&of_a);
+        let (add_a, add_b) = (a.edit(|set| set.insert(7)), b.edit(|set| set.insert(7)));
+        assert_eq!(converged(&[&a, &b]).sorted(), [&7]);
+        c.merge(&add_a);
         let _ = c.edit(|set| set.remove(&7));
-        let half = settled(&[&a, &b, &c]);
+        let half = converged(&[&a, &b, &c]);
         assert_eq!((half.sorted(), half.live_len()), (vec![&7], 1), "the other addition was not seen");
-        c.hear(&of_b);
+        c.merge(&add_b);
         let _ = c.edit(|set| set.remove(&7));
-        assert!(settled(&[&a, &b, &c]).is_empty());
+        assert!(converged(&[&a, &b, &c]).is_empty());
     });
 }
 
@@ -85,12 +85,13 @@ fn a_removal_takes_every_copy_that_it_saw() {
     ];
     for removal in removals {
         every_order::<Sets>(|mut a, mut b, mut c| {
-            let (of_a, of_b) = (a.edit(|map| map.entry(&1).insert(7)), b.edit(|map| map.entry(&1).insert(7)));
-            c.hear(&of_a);
-            c.hear(&of_b);
+            let (add_a, add_b) =
+                (a.edit(|map| map.entry(&1).insert(7)), b.edit(|map| map.entry(&1).insert(7)));
+            c.merge(&add_a);
+            c.merge(&add_b);
             let delta = c.edit(|map| removal(&map));
             assert_eq!((delta.entries().len(), delta.dead().len(), c.doc.live_len()), (0, 2, 0));
-            assert!(settled(&[&a, &b, &c]).is_empty());
+            assert!(converged(&[&a, &b, &c]).is_empty());
         });
     }
 }
@@ -101,19 +102,19 @@ fn a_removal_takes_every_copy_that_it_saw() {
 fn a_removal_that_comes_first_works_through_a_third_replica() {
     every_order::<OrSet<u8>>(|mut a, mut b, mut c| {
         let addition = a.edit(|set| set.insert(7));
-        b.hear(&addition);
+        b.merge(&addition);
         let removal = b.edit(|set| set.remove(&7));
         let mut d = Site::<OrSet<u8>>::new(4);
-        c.hear(&removal);
-        d.hear_all(&c);
+        c.merge(&removal);
+        d.merge_state(&c);
         for site in [&mut c, &mut d] {
-            assert!(!site.hear(&addition), "it is gone before it comes");
+            assert!(!site.merge(&addition), "it is gone before it comes");
             assert!(site.doc.is_empty() && site.doc.live_len() == 0);
         }
         let again = a.edit(|set| set.insert(7));
-        d.hear(&again);
+        d.merge(&again);
         assert_eq!(d.doc.sorted(), [&7], "a new addition is another dot");
-        same(&d.doc, &settled(&[&a, &b]), "by the removal first");
+        assert_same(&d.doc, &converged(&[&a, &b]), "by the removal first");
     });
 }
 
@@ -123,14 +124,14 @@ fn a_removal_that_comes_first_works_through_a_third_replica() {
 fn a_nested_removal_outlives_the_removal_of_its_parent() {
     every_order::<OrMap<u8, OrSet<u8>>>(|mut a, mut b, mut c| {
         let addition = a.edit(|map| map.entry(&1).insert(7));
-        b.hear(&addition);
+        b.merge(&addition);
         let nested = b.edit(|map| map.entry(&1).remove(&7));
-        c.hear(&nested);
+        c.merge(&nested);
         let _ = c.edit(|map| map.entry(&1).insert(8));
         let _ = c.edit(|map| assert!(map.remove(&1)));
-        c.hear_all(&a);
+        c.merge_state(&a);
         assert!(c.doc.is_empty(), "what was removed came back with the full state");
-        assert!(settled(&[&a, &b, &c]).is_empty());
+        assert!(converged(&[&a, &b, &c]).is_empty());
     });
 }
 
@@ -142,14 +143,14 @@ fn additions_by_one_replica_arrive_in_any_order() {
     for n in 0..6 {
         let _ = a.edit(|map| map.entry(&(n % 2)).insert(n));
     }
-    let backwards = a.said.iter().rev().fold(Site::new(2), |mut site, delta| {
-        assert!(site.hear(delta), "each of them is news");
-        assert!(!site.hear(delta), "once");
+    let backwards = a.deltas.iter().rev().fold(Site::new(2), |mut site, delta| {
+        assert!(site.merge(delta), "each of them is news");
+        assert!(!site.merge(delta), "once");
         site
     });
     assert_eq!(backwards.doc.get(&0).unwrap().sorted(), [&0, &2, &4]);
     assert_eq!(backwards.doc.get(&1).unwrap().sorted(), [&1, &3, &5]);
-    same(&backwards.doc, &settled(&[&a]), "backwards");
+    assert_same(&backwards.doc, &converged(&[&a]), "backwards");
 }
 
 /// Bug in another library: a context was sent as a version vector. All missing dots before the last one
@@ -161,41 +162,41 @@ fn a_gap_is_not_closed_by_assumption() {
     assert!(!up_to_three.has("two"), "the wrong context loses it");
 
     every_order::<OrSet<u8>>(|mut a, mut b, mut c| {
-        let said = [1, 2, 3].map(|n| a.edit(|set| set.insert(n)));
-        b.hear(&said[0]);
-        b.hear(&said[2]);
-        c.hear_all(&b);
+        let deltas = [1, 2, 3].map(|n| a.edit(|set| set.insert(n)));
+        b.merge(&deltas[0]);
+        b.merge(&deltas[2]);
+        c.merge_state(&b);
         assert_eq!(c.doc.context().runs(), 2);
         assert_eq!(c.doc.sorted(), [&1, &3]);
-        a.hear_all(&c);
+        a.merge_state(&c);
         assert_eq!(a.doc.len(), 3, "gossip back deletes nothing");
-        c.hear(&said[1]);
+        c.merge(&deltas[1]);
         assert_eq!(c.doc.sorted(), [&1, &2, &3]);
-        b.hear_all(&c);
-        same(&b.doc, &a.doc, "all have all");
+        b.merge_state(&c);
+        assert_same(&b.doc, &a.doc, "all have all");
     });
 }
 
 /// Bug in another library: a removal contained the whole version vector of its writer. Earlier additions that
 /// were still on their way were accepted but never shown.
 #[test]
-fn a_removal_speaks_of_the_removed_dots_alone() {
+fn a_removal_contains_only_the_removed_dots() {
     let whole_vector = Model::new(&[], &[('a', 1), ('a', 2)]);
     assert!(!whole_vector.joined(&Model::new(&[(('a', 1), "y")], &[])).has("y"), "the wrong removal");
 
     every_order::<OrSet<char>>(|mut a, mut b, mut c| {
         let kept = a.edit(|set| set.insert('y'));
         let gone = a.edit(|set| set.insert('x'));
-        b.hear(&kept);
-        b.hear(&gone);
+        b.merge(&kept);
+        b.merge(&gone);
         let _ = b.edit(|set| set.insert('z'));
         let removal = b.edit(|set| set.remove(&'x'));
         assert!(removal.entries().is_empty());
         assert_eq!(removal.context(), gone.context(), "exactly what it takes away");
-        c.hear(&removal);
-        c.hear(&kept);
+        c.merge(&removal);
+        c.merge(&kept);
         assert_eq!(c.doc.sorted(), [&'y']);
-        assert_eq!(settled(&[&a, &b, &c]).sorted(), [&'y', &'z']);
+        assert_eq!(converged(&[&a, &b, &c]).sorted(), [&'y', &'z']);
     });
 }
 
@@ -220,7 +221,7 @@ fn one_edit_is_one_delta_of_its_size() {
         carts.remove(&1);
     });
     assert_eq!(size(&in_and_out), (0, 1), "its own number, used up");
-    assert!(settled(&[&a]).is_empty());
+    assert!(converged(&[&a]).is_empty());
 }
 
 /// An empty map must equal a new one, at every level of nesting. In other libraries, removed keys left data
@@ -248,16 +249,16 @@ fn received_changes_do_not_alter_an_unsent_delta() {
         let mut pending = a.edit(|set| set.insert(1));
         pending.merge(a.edit(|set| set.insert(2)));
         let bytes = pending.encode().unwrap();
-        b.hear(&a.edit(|set| set.insert(3)));
+        b.merge(&a.edit(|set| set.insert(3)));
         let theirs = b.edit(|set| {
             set.clear();
             set.insert(4);
         });
-        a.hear(&theirs);
+        a.merge(&theirs);
         assert_eq!(pending.encode().unwrap(), bytes);
-        b.hear(&pending);
+        b.merge(&pending);
         assert_eq!((b.doc.sorted(), a.doc.sorted()), (vec![&1, &2, &4], vec![&1, &2, &4]));
-        same(&a.doc, &b.doc, "after both");
+        assert_same(&a.doc, &b.doc, "after both");
     });
 }
 
@@ -267,16 +268,16 @@ fn received_changes_do_not_alter_an_unsent_delta() {
 fn a_replaced_value_has_nothing_of_the_old_one() {
     every_order::<OrMap<u8, OrSet<u8>>>(|mut a, mut b, mut c| {
         let old = a.edit(|map| [1, 2].into_iter().for_each(|n| map.entry(&1).insert(n)));
-        b.hear(&old);
-        c.hear(&old);
+        b.merge(&old);
+        c.merge(&old);
         let _ = b.edit(|map| {
             assert!(map.remove(&1));
             map.entry(&1).insert(9);
         });
-        assert_eq!(settled(&[&a, &b, &c]).get(&1).unwrap().sorted(), [&9]);
+        assert_eq!(converged(&[&a, &b, &c]).get(&1).unwrap().sorted(), [&9]);
         let _ = c.edit(|map| map.entry(&1).insert(3));
         let _ = a.edit(|map| map.entry(&1).insert(2));
-        let all = settled(&[&a, &b, &c]);
+        let all = converged(&[&a, &b, &c]);
         assert_eq!(all.get(&1).unwrap().sorted(), [&2, &3, &9], "and what was put in at the same time");
     });
 }
@@ -288,31 +289,31 @@ fn the_content_of_a_key_does_not_depend_on_the_order_of_merges() {
     for meetings in 0u32..64 {
         let [mut a, mut b, mut c] = [1, 2, 3].map(Site::<OrMap<u8, OrSet<u8>>>::new);
         let first = a.edit(|map| map.entry(&1).insert(1));
-        b.hear(&first);
-        meet(&mut c, &a, &b, meetings);
+        b.merge(&first);
+        merge_selected(&mut c, &a, &b, meetings);
         let _ = b.edit(|map| map.remove(&1));
-        meet(&mut c, &b, &a, meetings >> 2);
+        merge_selected(&mut c, &b, &a, meetings >> 2);
         let _ = a.edit(|map| map.entry(&1).insert(2));
-        meet(&mut c, &a, &b, meetings >> 4);
-        let all = settled(&[&a, &b, &c]);
+        merge_selected(&mut c, &a, &b, meetings >> 4);
+        let all = converged(&[&a, &b, &c]);
         assert_eq!(all.get(&1).unwrap().sorted(), [&2], "after meetings {meetings:b}");
         for site in [&mut a, &mut b, &mut c] {
             site.doc.merge_from(&all);
-            same(&site.doc, &all, "after the last meeting");
+            assert_same(&site.doc, &all, "after the last meeting");
         }
     }
 }
 
-fn meet(
-    who: &mut Site<OrMap<u8, OrSet<u8>>>,
+fn merge_selected(
+    receiver: &mut Site<OrMap<u8, OrSet<u8>>>,
     first: &Site<OrMap<u8, OrSet<u8>>>,
     second: &Site<OrMap<u8, OrSet<u8>>>,
-    whom: u32,
+    mask: u32,
 ) {
-    if whom & 1 == 1 {
-        who.hear_all(first);
+    if mask & 1 == 1 {
+        receiver.merge_state(first);
     }
-    if whom & 2 == 2 {
-        who.hear_all(second);
+    if mask & 2 == 2 {
+        receiver.merge_state(second);
     }
 }

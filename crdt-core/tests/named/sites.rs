@@ -3,95 +3,95 @@
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, Replica, ReplicaId};
 
-use crate::support::{by_states, by_walks, through_bytes};
+use crate::support::{by_states, by_transfers, through_bytes};
 
 /// A document, its replica, and all deltas that it made.
 pub(crate) struct Site<T: Wire> {
     pub(crate) doc: Doc<T>,
     pub(crate) me: Replica,
-    pub(crate) said: Vec<Delta<T>>,
+    pub(crate) deltas: Vec<Delta<T>>,
 }
 
 impl<T: Wire> Site<T> {
     pub(crate) fn new(id: u128) -> Self {
         let me = Replica::new(ReplicaId::from_u128(id));
-        Self { doc: Doc::default(), me, said: Vec::new() }
+        Self { doc: Doc::default(), me, deltas: Vec::new() }
     }
 
     /// Makes an edit and keeps its delta.
     pub(crate) fn edit<R>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Delta<T> {
         let delta = self.doc.update(&mut self.me, edit);
-        self.said.push(delta.clone());
+        self.deltas.push(delta.clone());
         delta
     }
 
-    pub(crate) fn hear(&mut self, delta: &Delta<T>) -> bool {
+    pub(crate) fn merge(&mut self, delta: &Delta<T>) -> bool {
         self.doc.merge(delta.clone())
     }
 
     /// Merges the whole state of another site.
-    pub(crate) fn hear_all(&mut self, other: &Self) -> bool {
+    pub(crate) fn merge_state(&mut self, other: &Self) -> bool {
         self.doc.merge_from(&other.doc)
     }
 }
 
 /// Runs a test with two sites, once for each order of their ids. Ids can decide ties.
-pub(crate) fn both_orders<T: Wire>(story: impl Fn(Site<T>, Site<T>)) {
-    story(Site::new(1), Site::new(2));
-    story(Site::new(2), Site::new(1));
+pub(crate) fn both_orders<T: Wire>(scenario: impl Fn(Site<T>, Site<T>)) {
+    scenario(Site::new(1), Site::new(2));
+    scenario(Site::new(2), Site::new(1));
 }
 
 /// Runs a test with three sites, once for each order of their ids.
-pub(crate) fn every_order<T: Wire>(story: impl Fn(Site<T>, Site<T>, Site<T>)) {
+pub(crate) fn every_order<T: Wire>(scenario: impl Fn(Site<T>, Site<T>, Site<T>)) {
     for [a, b, c] in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
-        story(Site::new(a), Site::new(b), Site::new(c));
+        scenario(Site::new(a), Site::new(b), Site::new(c));
     }
 }
 
 /// Returns the final document after all updates have arrived. Checks that every way of delivery leads to the
 /// same state: deltas in many orders, twice, grouped and as bytes, and states in every order, whole, as
 /// differences and in chunks.
-pub(crate) fn settled<T: Wire>(sites: &[&Site<T>]) -> Doc<T> {
-    let mut said: Vec<Delta<T>> = sites.iter().flat_map(|site| site.said.iter().cloned()).collect();
+pub(crate) fn converged<T: Wire>(sites: &[&Site<T>]) -> Doc<T> {
+    let mut deltas: Vec<Delta<T>> = sites.iter().flat_map(|site| site.deltas.iter().cloned()).collect();
     let docs: Vec<&Doc<T>> = sites.iter().map(|site| &site.doc).collect();
     let expected = by_states(&docs);
     for round in 0..24 {
-        shuffle(&mut said, round);
-        same(&by_deltas(&said), &expected, "deltas one by one");
-        same(&in_groups(&said), &expected, "deltas in groups");
+        shuffle(&mut deltas, round);
+        assert_same(&by_deltas(&deltas), &expected, "deltas one by one");
+        assert_same(&in_groups(&deltas), &expected, "deltas in groups");
     }
     for turn in 0..docs.len() {
         let mut order = docs.clone();
         order.rotate_left(turn);
-        same(&by_states(&order), &expected, "states");
+        assert_same(&by_states(&order), &expected, "states");
         order.reverse();
-        same(&by_states(&order), &expected, "states, backwards");
-        same(&by_differences(&order), &expected, "differences");
-        same(&by_walks(&order), &expected, "walks");
+        assert_same(&by_states(&order), &expected, "states, backwards");
+        assert_same(&by_differences(&order), &expected, "differences");
+        assert_same(&by_transfers(&order), &expected, "walks");
     }
     expected
 }
 
 /// Checks that two documents are equal in their dots, bytes and fingerprints.
-pub(crate) fn same<T: Wire>(left: &Doc<T>, right: &Doc<T>, what: &str) {
-    assert!(left == right, "{what}: {:?} and {:?}", left.to_delta(), right.to_delta());
-    assert_eq!(left.fingerprint(), right.fingerprint(), "{what}: fingerprints");
-    assert_eq!(left.encode().unwrap(), right.encode().unwrap(), "{what}: bytes");
+pub(crate) fn assert_same<T: Wire>(left: &Doc<T>, right: &Doc<T>, context: &str) {
+    assert!(left == right, "{context}: {:?} and {:?}", left.to_delta(), right.to_delta());
+    assert_eq!(left.fingerprint(), right.fingerprint(), "{context}: fingerprints");
+    assert_eq!(left.encode().unwrap(), right.encode().unwrap(), "{context}: bytes");
 }
 
-fn by_deltas<T: Wire>(said: &[Delta<T>]) -> Doc<T> {
+fn by_deltas<T: Wire>(deltas: &[Delta<T>]) -> Doc<T> {
     let mut doc = Doc::<T>::default();
-    for delta in said.iter().chain(said.first()) {
+    for delta in deltas.iter().chain(deltas.first()) {
         doc.merge(through_bytes(delta));
     }
     doc
 }
 
-fn in_groups<T: Wire>(said: &[Delta<T>]) -> Doc<T> {
+fn in_groups<T: Wire>(deltas: &[Delta<T>]) -> Doc<T> {
     let mut doc = Doc::<T>::default();
-    for some in said.chunks(3) {
+    for batch in deltas.chunks(3) {
         let mut group = Delta::default();
-        some.iter().for_each(|delta| group.merge(delta.clone()));
+        batch.iter().for_each(|delta| group.merge(delta.clone()));
         doc.merge(group);
     }
     doc
@@ -113,16 +113,16 @@ pub(crate) fn shuffle<X>(items: &mut [X], round: u64) {
         0 => {}
         1 => items.reverse(),
         _ => {
-            let mut dice = Dice::new(round);
-            (1..items.len()).rev().for_each(|end| items.swap(end, dice.below(end + 1)));
+            let mut rng = Rng::new(round);
+            (1..items.len()).rev().for_each(|end| items.swap(end, rng.below(end + 1)));
         }
     }
 }
 
 /// A deterministic source of random choices. (Steele, Lea, Flood 2014: `SplitMix`.)
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }

@@ -4,12 +4,12 @@ use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RwSet, WalkOverflow};
 
 use super::model::Model;
-use super::sites::{Dice, Site, both_orders, every_order, same, settled};
+use super::sites::{Rng, Site, assert_same, both_orders, converged, every_order};
 
 /// Merges a state transfer chunk by chunk, and calls `check` with the receiver after each chunk.
-fn walk<T: Wire>(donor: &Doc<T>, receiver: &mut Doc<T>, size: usize, check: impl Fn(&Doc<T>)) {
-    let mut walk = donor.walk(&receiver.context(), usize::MAX);
-    while let Some(chunk) = walk.next_chunk(donor, size, usize::MAX, |_| 0) {
+fn run_transfer<T: Wire>(donor: &Doc<T>, receiver: &mut Doc<T>, size: usize, check: impl Fn(&Doc<T>)) {
+    let mut transfer = donor.walk(&receiver.context(), usize::MAX);
+    while let Some(chunk) = transfer.next_chunk(donor, size, usize::MAX, |_| 0) {
         receiver.merge(chunk);
         check(receiver);
     }
@@ -17,27 +17,27 @@ fn walk<T: Wire>(donor: &Doc<T>, receiver: &mut Doc<T>, size: usize, check: impl
 
 /// Returns all chunks of a state transfer. The receiver does not change in between.
 fn chunks<T: Wire>(donor: &Doc<T>, receiver: &Doc<T>, size: usize) -> Vec<Delta<T>> {
-    let mut walk = donor.walk(&receiver.context(), usize::MAX);
-    std::iter::from_fn(|| walk.next_chunk(donor, size, usize::MAX, |_| 0)).collect()
+    let mut transfer = donor.walk(&receiver.context(), usize::MAX);
+    std::iter::from_fn(|| transfer.next_chunk(donor, size, usize::MAX, |_| 0)).collect()
 }
 
 /// Wrong design: the donor sends its current state in chunks, and then its final version vector. If the donor
 /// removes an entry that it has already sent, this creates no new dot. The receiver shows the entry forever,
 /// and a comparison of vectors does not reveal it.
 #[test]
-fn a_walk_transfers_the_state_at_its_start_and_later_changes_are_detected() {
+fn a_transfer_sends_its_initial_state_and_later_changes_are_detected() {
     let (mut donor, mut receiver) = (Site::<OrSet<u8>>::new(1), Site::<OrSet<u8>>::new(2));
     let _ = donor.edit(|set| set.insert(7));
     let start = donor.doc.clone();
-    let mut walk = donor.doc.walk(&receiver.doc.context(), 10);
-    receiver.hear(&walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
+    let mut transfer = donor.doc.walk(&receiver.doc.context(), 10);
+    receiver.merge(&transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
     let removal = Doc::from(donor.doc.to_delta()).update(&mut donor.me, |set| set.remove(&7));
-    walk.before_merge(&donor.doc, &removal).unwrap();
-    donor.hear(&removal);
-    while let Some(chunk) = walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
-        receiver.hear(&chunk);
+    transfer.before_merge(&donor.doc, &removal).unwrap();
+    donor.merge(&removal);
+    while let Some(chunk) = transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
+        receiver.merge(&chunk);
     }
-    same(&receiver.doc, &start, "the start is what the walk brings");
+    assert_same(&receiver.doc, &start, "the start is what the walk brings");
 
     // Both sides have seen the same dots but show different values.
     assert_eq!(receiver.doc.context(), donor.doc.context());
@@ -49,48 +49,48 @@ fn a_walk_transfers_the_state_at_its_start_and_later_changes_are_detected() {
 /// Wrong design: each chunk is a range of dots, with the whole range as its context. The receiver's element
 /// is removed with the first range. Its replacement arrives in a later one, or never.
 #[test]
-fn a_replaced_element_stays_in_sight_while_its_replacement_is_on_its_way() {
+fn a_replaced_element_stays_visible_until_its_replacement_arrives() {
     let holder = Model::new(&[(('a', 1), "x")], &[]);
     let range_of_a = Model::new(&[], &[('a', 1)]);
     assert!(!holder.joined(&range_of_a).has("x"), "the wrong chunks hide it");
 
     every_order::<OrSet<u8>>(|mut a, mut donor, mut other| {
         let first = a.edit(|set| set.insert(7));
-        donor.hear(&first);
+        donor.merge(&first);
         let again = donor.edit(|set| set.insert(7));
         assert_eq!(again.dead().len(), 1, "it replaces the first");
         let elsewhere = other.edit(|set| set.extend(1..4));
-        donor.hear(&elsewhere);
-        walk(&donor.doc, &mut a.doc, 1, |set| assert!(set.contains(&7)));
-        same(&a.doc, &donor.doc, "after the walk");
+        donor.merge(&elsewhere);
+        run_transfer(&donor.doc, &mut a.doc, 1, |set| assert!(set.contains(&7)));
+        assert_same(&a.doc, &donor.doc, "after the walk");
     });
 }
 
 /// Wrong design: the donor sends the current entries first and the removed dots last. An entry can be
 /// replaced twice before its turn. Neither part then contains it.
 #[test]
-fn an_entry_that_dies_before_its_turn_is_sent_all_the_same() {
+fn an_entry_removed_during_a_transfer_is_still_sent() {
     // In the wrong transfer, b7 was replaced by c3, whose position was already passed.
     let holder = Model::new(&[(('a', 1), "x")], &[]);
     let donor_now = Model::new(&[(('c', 3), "x")], &[('a', 1), ('b', 7)]);
     let ahead_of_the_cursor = Model::new(&[], &[]);
-    let dead_now = Model::new(&[], &donor_now.gone());
+    let dead_now = Model::new(&[], &donor_now.removed_dots());
     assert!(!holder.joined(&ahead_of_the_cursor).joined(&dead_now).has("x"), "the wrong walk loses it");
 
     every_order::<OrSet<u8>>(|mut a, mut donor, mut c| {
         let first = a.edit(|set| set.insert(7));
-        donor.hear(&first);
+        donor.merge(&first);
         let _ = donor.edit(|set| set.insert(7));
         let others = c.edit(|set| set.extend(1..4));
-        donor.hear(&others);
-        c.hear_all(&donor);
-        let mut walk = donor.doc.walk(&a.doc.context(), 10);
-        a.hear(&walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
+        donor.merge(&others);
+        c.merge_state(&donor);
+        let mut transfer = donor.doc.walk(&a.doc.context(), 10);
+        a.merge(&transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0).unwrap());
         let again = c.edit(|set| set.insert(7));
-        walk.before_merge(&donor.doc, &again).unwrap();
-        donor.hear(&again);
-        while let Some(chunk) = walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
-            a.hear(&chunk);
+        transfer.before_merge(&donor.doc, &again).unwrap();
+        donor.merge(&again);
+        while let Some(chunk) = transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
+            a.merge(&chunk);
             assert!(a.doc.contains(&7), "lost on the way");
         }
         assert_eq!(a.doc.sorted(), [&1, &2, &3, &7]);
@@ -98,11 +98,11 @@ fn an_entry_that_dies_before_its_turn_is_sent_all_the_same() {
 }
 
 /// Writes all keys twice in random order, so that about every second dot is dead.
-fn overwritten(donor: &mut Site<LwwMap<u16, u8>>, keys: u16) {
-    let mut dice = Dice::new(1);
+fn overwrite_keys(donor: &mut Site<LwwMap<u16, u8>>, keys: u16) {
+    let mut rng = Rng::new(1);
     for round in 0..2 {
         let mut order: Vec<u16> = (0..keys).collect();
-        (1..order.len()).rev().for_each(|end| order.swap(end, dice.below(end + 1)));
+        (1..order.len()).rev().for_each(|end| order.swap(end, rng.below(end + 1)));
         let _ = donor.edit(|map| order.into_iter().for_each(|key| map.insert(key, round)));
         let _ = donor.edit(|map| (0..keys).step_by(3).for_each(|key| map.insert(key, round)));
     }
@@ -113,32 +113,32 @@ fn overwritten(donor: &mut Site<LwwMap<u16, u8>>, keys: u16) {
 #[test]
 fn dead_dots_that_the_receiver_never_saw_come_in_chunks() {
     let (mut donor, mut fresh) = (Site::new(1), Site::new(2));
-    overwritten(&mut donor, 3_000);
+    overwrite_keys(&mut donor, 3_000);
     let chunks = chunks(&donor.doc, &fresh.doc, 64);
     let dead: Vec<usize> = chunks.iter().map(|chunk| chunk.dead().runs()).filter(|runs| *runs > 0).collect();
     assert!(dead.iter().sum::<usize>() > 500, "there are many: {dead:?}");
     assert!(dead.iter().all(|runs| *runs <= 64), "{dead:?}");
     assert!(chunks.iter().all(|chunk| chunk.entries().len() <= 64));
     chunks.iter().for_each(|chunk| {
-        fresh.hear(chunk);
+        fresh.merge(chunk);
     });
-    same(&fresh.doc, &donor.doc, "after the walk");
+    assert_same(&fresh.doc, &donor.doc, "after the walk");
 }
 
 /// The removals of entries that the receiver may show must all arrive in the last chunk.
 #[test]
 fn dead_dots_that_the_receiver_saw_come_last_and_at_once() {
     both_orders::<LwwMap<u16, u8>>(|mut donor, mut old| {
-        overwritten(&mut donor, 300);
-        old.hear_all(&donor);
-        overwritten(&mut donor, 300);
+        overwrite_keys(&mut donor, 300);
+        old.merge_state(&donor);
+        overwrite_keys(&mut donor, 300);
         let chunks = chunks(&donor.doc, &old.doc, 10);
         let (last, before) = chunks.split_last().unwrap();
         let seen = old.doc.context();
         assert!(before.iter().all(|chunk| chunk.dead().intersection(&seen).is_empty()));
         assert!(last.entries().is_empty() && seen.is_superset(last.dead()) && last.dead().len() > 290);
-        walk(&donor.doc, &mut old.doc, 10, |map| assert_eq!(map.len(), 300));
-        same(&old.doc, &donor.doc, "after the walk");
+        run_transfer(&donor.doc, &mut old.doc, 10, |map| assert_eq!(map.len(), 300));
+        assert_same(&old.doc, &donor.doc, "after the walk");
     });
 }
 
@@ -146,25 +146,27 @@ fn dead_dots_that_the_receiver_saw_come_last_and_at_once() {
 /// smaller timestamp. If the old value were removed first, the old removal would win for a moment. It would hide a key
 /// that is present before and after the transfer.
 #[test]
-fn removals_of_a_walk_arrive_together_and_uncover_no_hidden_entry() {
+fn removals_of_a_transfer_arrive_together_and_uncover_no_hidden_entry() {
     every_order::<OrMap<u8, LwwMap<u8, u8>>>(|mut a, mut b, mut c| {
         let first = a.edit(|map| map.entry(&1).insert(1, 1));
-        b.hear(&first);
+        b.merge(&first);
         let removal = b.edit(|map| map.entry(&1).remove(&1));
         (0..5).for_each(|_| {
             let _ = a.edit(|map| map.entry(&1).insert(1, 2));
         });
-        a.hear(&removal);
+        a.merge(&removal);
         assert_eq!(a.doc.get(&1).unwrap().siblings(&1).collect::<Vec<_>>(), [Some(&2), None]);
 
         let mut donor = Site::new(9);
-        donor.hear_all(&a);
+        donor.merge_state(&a);
         let _ = donor.edit(|map| map.remove(&1));
         let new = c.edit(|map| map.entry(&1).insert(1, 3));
-        donor.hear(&new);
-        walk(&donor.doc, &mut a.doc, 1, |map| assert!(map.contains_key(&1), "the key is absent on the way"));
+        donor.merge(&new);
+        run_transfer(&donor.doc, &mut a.doc, 1, |map| {
+            assert!(map.contains_key(&1), "the key is absent on the way")
+        });
         assert_eq!(a.doc.get(&1).unwrap().get(&1), Some(&3));
-        same(&a.doc, &donor.doc, "after the walk");
+        assert_same(&a.doc, &donor.doc, "after the walk");
     });
 }
 
@@ -178,66 +180,70 @@ fn a_removal_does_not_overtake_another_value_of_its_key() {
         let _ = donor.edit(|map| map.entry(&1).insert(1, 2));
         let _ = donor.edit(|map| map.entry(&1).remove(&1));
         let kept = other.edit(|map| map.entry(&1).insert(2, 3));
-        donor.hear(&kept);
-        let whole = settled(&[&receiver, &donor, &other]);
-        walk(&donor.doc, &mut receiver.doc, 1, |map| {
+        donor.merge(&kept);
+        let whole = converged(&[&receiver, &donor, &other]);
+        run_transfer(&donor.doc, &mut receiver.doc, 1, |map| {
             assert!(map.contains_key(&1), "the key is absent on the way")
         });
-        same(&receiver.doc, &whole, "after the walk");
+        assert_same(&receiver.doc, &whole, "after the walk");
     });
 }
 
 /// Both sides have a remove-wins tombstone. The receiver also has an insertion that the donor lacks. The donor has
 /// replaced the tombstone by a new one. If the old one were removed first, the element would appear for a moment.
 #[test]
-fn a_ban_that_replaces_another_is_not_lifted_on_the_way() {
+fn replacing_a_tombstone_does_not_reveal_its_element_during_a_transfer() {
     every_order::<RwSet<u8>>(|mut donor, mut receiver, _| {
         let _ = receiver.edit(|set| set.insert(1));
-        receiver.hear(&donor.edit(|set| set.remove(&1)));
+        receiver.merge(&donor.edit(|set| set.remove(&1)));
         let _ = donor.edit(|set| set.remove(&1));
-        walk(&donor.doc, &mut receiver.doc, 1, |set| assert!(!set.contains(&1), "lifted on the way"));
+        run_transfer(&donor.doc, &mut receiver.doc, 1, |set| assert!(!set.contains(&1), "lifted on the way"));
     });
 }
 
 /// The donor must send all visible data before any removal.
 #[test]
-fn removals_go_out_behind_all_that_shows() {
+fn removals_are_sent_after_all_visible_data() {
     let mut donor = Site::<LwwMap<u16, u8>>::new(1);
     let _ = donor.edit(|map| (0..500).for_each(|key| map.insert(key, 1)));
     let _ = donor.edit(|map| (0..500).filter(|key| key % 5 != 0).for_each(|key| assert!(map.remove(&key))));
     let _ = donor.edit(|map| (500..510).for_each(|key| map.insert(key, 1)));
-    let mut shown = Doc::<LwwMap<u16, u8>>::default();
-    for chunk in chunks(&donor.doc, &shown, 7) {
+    let mut receiver = Doc::<LwwMap<u16, u8>>::default();
+    for chunk in chunks(&donor.doc, &receiver, 7) {
         assert!(chunk.entries().len() <= 7, "one key is one entry here");
         let removes = chunk.entries().iter().any(|(_, (_, written))| written.value.is_none());
-        shown.merge(chunk);
-        assert!(!removes || shown.len() == 110, "a removal came when {} of 110 keys were there", shown.len());
+        receiver.merge(chunk);
+        assert!(
+            !removes || receiver.len() == 110,
+            "a removal came when {} of 110 keys were there",
+            receiver.len()
+        );
     }
-    same(&shown, &donor.doc, "after the walk");
+    assert_same(&receiver, &donor.doc, "after the walk");
 }
 
 /// The entries that were kept for a transfer must also be sent in chunks. One chunk could be as large as all
 /// entries that died.
 #[test]
-fn entries_kept_for_a_walk_are_sent_in_chunks() {
+fn entries_kept_for_a_transfer_are_sent_in_chunks() {
     let (mut donor, mut receiver) = (Site::<OrSet<u16>>::new(1), Site::<OrSet<u16>>::new(2));
     let _ = donor.edit(|set| set.extend(0..100));
     let start = donor.doc.clone();
-    let mut walk = donor.doc.walk(&receiver.doc.context(), 100);
+    let mut transfer = donor.doc.walk(&receiver.doc.context(), 100);
     let removal = start.clone().update(&mut donor.me, |set| set.clear());
-    walk.before_merge(&donor.doc, &removal).unwrap();
-    donor.hear(&removal);
-    while let Some(chunk) = walk.next_chunk(&donor.doc, 10, usize::MAX, |_| 0) {
+    transfer.before_merge(&donor.doc, &removal).unwrap();
+    donor.merge(&removal);
+    while let Some(chunk) = transfer.next_chunk(&donor.doc, 10, usize::MAX, |_| 0) {
         assert!(chunk.entries().len() <= 10);
-        receiver.hear(&chunk);
+        receiver.merge(&chunk);
     }
-    same(&receiver.doc, &start, "the start is what the walk brings");
-    receiver.hear(&removal);
-    same(&receiver.doc, &donor.doc, "and what came later comes after it");
+    assert_same(&receiver.doc, &start, "the start is what the walk brings");
+    receiver.merge(&removal);
+    assert_same(&receiver.doc, &donor.doc, "and what came later comes after it");
 }
 
 #[test]
-fn a_walk_fails_if_more_entries_die_than_it_may_keep() {
+fn a_transfer_fails_if_more_entries_are_removed_than_it_may_keep() {
     let mut donor = Site::<OrSet<u16>>::new(1);
     let _ = donor.edit(|set| set.extend(0..100));
     let receiver = Doc::<OrSet<u16>>::default();
@@ -253,18 +259,18 @@ fn a_walk_fails_if_more_entries_die_than_it_may_keep() {
 /// Without a call of `before_merge`, a state transfer cannot send the entries that a change removed. It still
 /// completes. The receiver then has the initial state without these entries.
 #[test]
-fn a_walk_that_misses_a_change_omits_the_removed_entries() {
+fn a_transfer_that_misses_a_change_omits_the_removed_entries() {
     let (mut donor, mut receiver) = (Site::<OrSet<u8>>::new(1), Site::<OrSet<u8>>::new(2));
     let _ = donor.edit(|set| set.extend(0..3));
-    let mut walk = donor.doc.walk(&receiver.doc.context(), 10);
+    let mut transfer = donor.doc.walk(&receiver.doc.context(), 10);
     let _ = donor.edit(|set| set.remove(&1));
-    while let Some(chunk) = walk.next_chunk(&donor.doc, 10, usize::MAX, |_| 0) {
-        receiver.hear(&chunk);
+    while let Some(chunk) = transfer.next_chunk(&donor.doc, 10, usize::MAX, |_| 0) {
+        receiver.merge(&chunk);
     }
     assert_eq!(receiver.doc.sorted(), [&0, &2]);
     assert_eq!(receiver.doc.context().len(), 2, "it does not say that the third is gone");
-    receiver.hear_all(&donor);
-    same(&receiver.doc, &donor.doc, "the next exchange repairs it");
+    receiver.merge_state(&donor);
+    assert_same(&receiver.doc, &donor.doc, "the next exchange repairs it");
 }
 
 /// If a losing value arrives one chunk before the winner, the receiver shows it for a moment.
@@ -274,10 +280,10 @@ fn a_loser_never_comes_without_its_winner() {
         let _ = a.edit(|register| register.set(1));
         let _ = b.edit(|register| register.set(2));
         let _ = b.edit(|register| register.set(3));
-        a.hear_all(&b);
+        a.merge_state(&b);
         let chunks = chunks(&a.doc, &c.doc, 1);
         assert_eq!(chunks[0].entries().len(), 2);
-        walk(&a.doc, &mut Doc::default(), 1, |register| assert_eq!(register.get(), Some(&3)));
+        run_transfer(&a.doc, &mut Doc::default(), 1, |register| assert_eq!(register.get(), Some(&3)));
     });
 }
 
@@ -289,14 +295,14 @@ fn a_removal_that_was_kept_does_not_overtake_either() {
         let _ = receiver.edit(|map| map.entry(&1).insert(1, 1));
         let _ = donor.edit(|map| map.entry(&1).insert(1, 2));
         let _ = donor.edit(|map| map.entry(&1).remove(&1));
-        donor.hear(&other.edit(|map| map.entry(&1).insert(2, 3)));
-        let mut walk = donor.doc.walk(&receiver.doc.context(), 10);
+        donor.merge(&other.edit(|map| map.entry(&1).insert(2, 3)));
+        let mut transfer = donor.doc.walk(&receiver.doc.context(), 10);
         let mut copy = Doc::<OrMap<u8, LwwMap<u8, u8>>>::from(donor.doc.to_delta());
         let removal = copy.update(&mut donor.me, |map| map.remove(&1));
-        walk.before_merge(&donor.doc, &removal).unwrap();
-        donor.hear(&removal);
-        while let Some(chunk) = walk.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
-            receiver.hear(&chunk);
+        transfer.before_merge(&donor.doc, &removal).unwrap();
+        donor.merge(&removal);
+        while let Some(chunk) = transfer.next_chunk(&donor.doc, 1, usize::MAX, |_| 0) {
+            receiver.merge(&chunk);
             assert!(receiver.doc.contains_key(&1), "the key is absent on the way");
         }
         assert_eq!(receiver.doc.get(&1).unwrap().sorted(), [(&2, &3)]);
@@ -309,13 +315,15 @@ fn a_removal_that_was_kept_does_not_overtake_either() {
 fn the_removal_of_a_counter_does_not_overtake_another_value_of_its_key() {
     every_order::<OrMap<u8, OrMap<u8, PnCounter>>>(|mut donor, mut other, mut receiver| {
         let ten = receiver.edit(|map| map.entry(&1).entry(&1).add(10));
-        donor.hear(&ten);
+        donor.merge(&ten);
         let _ = donor.edit(|map| assert!(map.entry(&1).remove(&1)));
         let kept = other.edit(|map| map.entry(&1).entry(&2).add(5));
-        donor.hear(&kept);
-        let whole = settled(&[&receiver, &donor, &other]);
-        walk(&donor.doc, &mut receiver.doc, 1, |map| assert!(map.contains_key(&1), "absent on the way"));
-        same(&receiver.doc, &whole, "after the walk");
+        donor.merge(&kept);
+        let whole = converged(&[&receiver, &donor, &other]);
+        run_transfer(&donor.doc, &mut receiver.doc, 1, |map| {
+            assert!(map.contains_key(&1), "absent on the way")
+        });
+        assert_same(&receiver.doc, &whole, "after the walk");
         assert_eq!(receiver.doc.get(&1).unwrap().len(), 1);
     });
 }
@@ -323,16 +331,16 @@ fn the_removal_of_a_counter_does_not_overtake_another_value_of_its_key() {
 /// A run of increments and the record that removes it must be deleted together. If the record were deleted
 /// first, the removed increments would count again for a moment.
 #[test]
-fn removed_increments_do_not_count_again_during_a_walk() {
+fn removed_increments_do_not_count_again_during_a_transfer() {
     both_orders::<PnCounter>(|mut donor, mut remover| {
         let mut receiver = Site::<PnCounter>::new(3);
-        remover.hear(&donor.edit(|counter| counter.add(10)));
-        donor.hear(&remover.edit(|counter| counter.reset()));
-        receiver.hear_all(&donor);
+        remover.merge(&donor.edit(|counter| counter.add(10)));
+        donor.merge(&remover.edit(|counter| counter.reset()));
+        receiver.merge_state(&donor);
         let _ = receiver.edit(|counter| counter.add(1));
-        receiver.hear_all(&remover);
+        receiver.merge_state(&remover);
         let _ = donor.edit(|counter| counter.add(5));
-        walk(&donor.doc, &mut receiver.doc, 1, |counter| assert_eq!(counter.value(), 6));
+        run_transfer(&donor.doc, &mut receiver.doc, 1, |counter| assert_eq!(counter.value(), 6));
         assert_eq!(receiver.doc.live_len(), 2);
     });
 }

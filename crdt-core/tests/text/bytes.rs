@@ -4,7 +4,7 @@ use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Crdt, Delta, Doc, EwFlag, OrMap, PnCounter, Text};
 use serde::{Deserialize, Serialize};
 
-use super::{Dice, Person, meet};
+use super::{Person, Rng, sync_all};
 
 #[derive(Crdt, Clone, Debug)]
 struct Note {
@@ -40,29 +40,29 @@ fn load<T: Wire>(bytes: &[u8]) -> Doc<T> {
 
 /// Returns the notes of several writers, with words at random positions.
 fn notes(seed: u64) -> Doc<OrMap<u8, Note>> {
-    let mut dice = Dice::new(seed);
+    let mut rng = Rng::new(seed);
     let mut people: Vec<_> = (1..=3).map(Person::<OrMap<u8, Note>>::new).collect();
     for _ in 0..40 {
-        let at = dice.below(3);
+        let at = rng.below(3);
         let _ = people[at].edit(|notes| {
-            let note = notes.entry(&(dice.below(3) as u8));
-            let name = if dice.below(2) == 0 { Name::First } else { Name::Numbered(dice.below(3) as u8) };
+            let note = notes.entry(&(rng.below(3) as u8));
+            let name = if rng.below(2) == 0 { Name::First } else { Name::Numbered(rng.below(3) as u8) };
             let draft = note.drafts.entry(&name);
-            let text = if dice.below(2) == 0 { &note.body } else { &draft };
-            text.insert(dice.below(text.len() + 1), ["cat ", "é", "😀 dog"][dice.below(3)]);
+            let text = if rng.below(2) == 0 { &note.body } else { &draft };
+            text.insert(rng.below(text.len() + 1), ["cat ", "é", "😀 dog"][rng.below(3)]);
             let end = text.len();
-            text.remove(dice.below(end)..end);
+            text.remove(rng.below(end)..end);
             text.push_str("bird");
-            if dice.below(3) == 0 {
+            if rng.below(3) == 0 {
                 note.done.enable();
                 note.readers.entry(&1).add(1);
             }
         });
-        if dice.below(4) == 0 {
-            meet(&mut people);
+        if rng.below(4) == 0 {
+            sync_all(&mut people);
         }
     }
-    meet(&mut people);
+    sync_all(&mut people);
     people.swap_remove(0).doc
 }
 
@@ -73,11 +73,11 @@ fn a_document_with_texts_is_read_as_it_was_written() {
         let encode = if version == 4 { Doc::encode_old } else { Doc::encode };
         let bytes = encode(&doc).expect("notes have bytes");
         assert_eq!(bytes[0], version);
-        let back = load::<OrMap<u8, Note>>(&bytes);
-        assert!(back == doc && back.fingerprint() == doc.fingerprint());
-        assert_eq!(encode(&back).as_ref(), Ok(&bytes));
+        let decoded = load::<OrMap<u8, Note>>(&bytes);
+        assert!(decoded == doc && decoded.fingerprint() == doc.fingerprint());
+        assert_eq!(encode(&decoded).as_ref(), Ok(&bytes));
         assert_eq!(
-            back.to_delta().encode(),
+            decoded.to_delta().encode(),
             doc.to_delta().encode(),
             "every character has its dot and its place"
         );
@@ -97,8 +97,8 @@ fn an_older_build_keeps_texts_that_it_does_not_know() {
         for key in 0..3 {
             assert_eq!(old.get(&key).and_then(old_firsts), doc.get(&key).and_then(firsts));
         }
-        let back = load::<OrMap<u8, Note>>(&old.encode().expect("entries that were read have bytes"));
-        assert_eq!(back.encode(), doc.encode(), "a new build finds all that the old one kept");
+        let decoded = load::<OrMap<u8, Note>>(&old.encode().expect("entries that were read have bytes"));
+        assert_eq!(decoded.encode(), doc.encode(), "a new build finds all that the old one kept");
         assert_eq!(old.to_delta().encode_old(), doc.to_delta().encode_old());
     }
 }
@@ -106,11 +106,11 @@ fn an_older_build_keeps_texts_that_it_does_not_know() {
 /// A person writes an essay and corrects it here and there.
 #[test]
 fn a_text_takes_little_more_than_its_characters() {
-    let (mut dice, mut ann) = (Dice::new(1), Person::<Text>::new(1));
+    let (mut rng, mut ann) = (Rng::new(1), Person::<Text>::new(1));
     for _ in 0..400 {
         let _ = ann.edit(|text| text.push_str("The quick brown fox jumps over the lazy dog. "));
         let _ = ann.edit(|text| {
-            let at = dice.below(text.len() - 3);
+            let at = rng.below(text.len() - 3);
             text.replace(at..at + 3, "new");
         });
     }
@@ -122,15 +122,15 @@ fn a_text_takes_little_more_than_its_characters() {
 /// The encoding of a text is canonical: if corrupted bytes decode, they encode to the same bytes again. Only entries
 /// outside a text may have any order.
 #[test]
-fn a_changed_text_is_refused_or_has_one_form() {
+fn a_corrupted_text_is_rejected_or_canonical() {
     let mut people = [Person::<Text>::new(1), Person::<Text>::new(2)];
     for at in [0, 1, 0, 1] {
         let _ = people[at].edit(|text| text.insert(text.len() / 2, "añb"));
         let _ = people[at].edit(|text| text.remove(..1));
-        meet(&mut people);
+        sync_all(&mut people);
     }
     let bytes = people[0].doc.encode().expect("text has bytes");
-    let mut read = 0;
+    let mut accepted = 0;
     for at in 0..bytes.len() {
         assert!(Doc::<Text>::decode(&bytes[..at], &Limits::default()).is_err());
         for byte in 0..=u8::MAX {
@@ -138,9 +138,9 @@ fn a_changed_text_is_refused_or_has_one_form() {
             other[at] = byte;
             if let Ok(doc) = Doc::<Text>::decode(&other, &Limits::default()) {
                 assert_eq!(doc.encode(), Ok(other));
-                read += 1;
+                accepted += 1;
             }
         }
     }
-    assert!(read > bytes.len(), "other ids and characters are as good");
+    assert!(accepted > bytes.len(), "other ids and characters are as good");
 }

@@ -6,7 +6,7 @@ use crdt_core::json::Value;
 use crdt_core::{Delta, Doc, Json, List, ListEditor, LwwRegister, Text, UndoLog};
 use serde_json::json;
 
-use super::Dice;
+use super::Rng;
 use crate::size::scaled;
 use crate::support::{replica, through_bytes};
 
@@ -14,10 +14,10 @@ type Cards = List<LwwRegister<u32>>;
 
 const NOTE: &str = "/notes/3f2b8c1e-0000-4000-8000-5a6b7c8d9e0f/body";
 
-fn loaded<T: Wire>(doc: &Doc<T>) -> Doc<T> {
-    let back = Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap();
-    assert!(back == *doc && back.encode().unwrap() == doc.encode().unwrap());
-    back
+fn round_trip<T: Wire>(doc: &Doc<T>) -> Doc<T> {
+    let decoded = Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap();
+    assert!(decoded == *doc && decoded.encode().unwrap() == doc.encode().unwrap());
+    decoded
 }
 
 fn value(json: &serde_json::Value) -> Value {
@@ -35,7 +35,7 @@ fn a_paste_at_a_nested_path_takes_its_own_size_and_its_removal_can_be_undone() {
             undo.update(&mut here, &mut me, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&paste));
         assert!(delta.encode().unwrap().len() < paste.len() + 200);
         there.merge(through_bytes(&delta));
-        assert!(note(&loaded(&there)) == Some(paste.clone()));
+        assert!(note(&round_trip(&there)) == Some(paste.clone()));
 
         there.merge(through_bytes(&undo.update(&mut here, &mut me, |doc| doc.remove("notes"))));
         assert_eq!(note(&there), None);
@@ -66,7 +66,7 @@ fn texts_in_lists_take_their_own_size() {
         }
     });
     assert!(delta.encode().unwrap().len() < 100 * line.len() * 21 / 20);
-    assert_eq!(loaded(&doc).value(), value(&json!({"cells": vec![json!({"source": line}); 100]})));
+    assert_eq!(round_trip(&doc).value(), value(&json!({"cells": vec![json!({"source": line}); 100]})));
 }
 
 #[test]
@@ -77,21 +77,21 @@ fn records_take_less_than_twice_their_json() {
     let delta = doc.update(&mut replica(1), |doc| doc.set(value(&rows)).unwrap());
     assert!(delta.encode().unwrap().len() < 2 * rows.to_string().len());
     assert_eq!(Doc::from(through_bytes(&delta)).value(), value(&rows));
-    assert_eq!(loaded(&doc).value(), value(&rows));
+    assert_eq!(round_trip(&doc).value(), value(&rows));
 }
 
 /// Open tasks are above, finished ones below. Any open task can be finished next.
 #[test]
 fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
-    let (mut doc, mut me, mut dice) = (Doc::<Cards>::new(), replica(1), Dice::new(1));
+    let (mut doc, mut me, mut rng) = (Doc::<Cards>::new(), replica(1), Rng::new(1));
     let (mut model, mut open, edits) = (Vec::new(), 0, scaled(10_000) as u32);
     for number in 0..edits {
-        if open < 2 || open < 12 && dice.below(2) == 0 {
+        if open < 2 || open < 12 && rng.below(2) == 0 {
             let _ = doc.update(&mut me, |list| list.insert(open).set(number));
             model.insert(open, number);
             open += 1;
         } else {
-            let from = dice.below(open);
+            let from = rng.below(open);
             open -= 1;
             let _ = doc.update(&mut me, |list| list.move_to(from, open));
             model[from..=open].rotate_left(1);
@@ -100,14 +100,14 @@ fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
     let bytes = doc.encode().unwrap().len();
     assert!(bytes < 12 * edits as usize, "{bytes} bytes");
     let shown = |doc: &Doc<Cards>| doc.iter().map(|card| *card.get().unwrap()).collect::<Vec<_>>();
-    assert_eq!(shown(&loaded(&doc)), model);
+    assert_eq!(shown(&round_trip(&doc)), model);
     assert_eq!(shown(&Doc::from(through_bytes(&doc.to_delta()))), model);
     let last = doc.update(&mut me, |list| list.move_to(0, open)).encode().unwrap();
     assert!(last.len() - stem_of(&last).unwrap()[0].len() < 50, "the stem is all that grows");
 }
 
 /// Returns the size of the largest of the last 100 updates. The writer restarts after every `session` updates.
-fn last_update<T: Wire>(
+fn max_late_update_size<T: Wire>(
     doc: &mut Doc<T>,
     session: usize,
     mut edit: impl FnMut(T::Editor<'_>, usize),
@@ -132,10 +132,10 @@ fn updates_stay_small_where_two_parts_grow_from_one_border() {
             0 => list.insert(5).set(step as u32 + 1),
             _ => list.move_to(0, 5),
         };
-        assert!(last_update(&mut cards, session, edit) < 300);
+        assert!(max_late_update_size(&mut cards, session, edit) < 300);
 
         let (mut text, mut model) = (Doc::<Text>::new(), String::new());
-        let sections = last_update(&mut text, session, |text, step| {
+        let sections = max_late_update_size(&mut text, session, |text, step| {
             text.insert(step.div_ceil(2) * 5, &format!("{step:04}\n"));
             model.insert_str(step.div_ceil(2) * 5, &format!("{step:04}\n"));
         });
@@ -143,7 +143,7 @@ fn updates_stay_small_where_two_parts_grow_from_one_border() {
 
         let (mut text, mut model) = (Doc::<Text>::new(), "Count 0000".to_owned());
         let _ = text.update(&mut replica(1), |text| text.push_str(&model));
-        let rows = last_update(&mut text, session, |text, step| {
+        let rows = max_late_update_size(&mut text, session, |text, step| {
             text.replace(0..10, &format!("Count {step:04}"));
             text.insert(10, &format!("\n{step}"));
             model.replace_range(0..10, &format!("Count {step:04}\n{step}"));
@@ -155,18 +155,18 @@ fn updates_stay_small_where_two_parts_grow_from_one_border() {
 #[test]
 fn a_word_that_continues_after_a_restart_stays_whole() {
     for ids in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
-        let [mut ann, mut again, mut bob] = ids.map(replica);
+        let [mut ann, mut restarted, mut bob] = ids.map(replica);
         let (mut here, mut there) = (Doc::<Text>::new(), Doc::<Text>::new());
         there.merge(here.update(&mut ann, |text| text.push_str("say ")));
         let _ = here.update(&mut ann, |text| text.push_str("hel"));
-        let _ = here.update(&mut again, |text| text.push_str("lo"));
+        let _ = here.update(&mut restarted, |text| text.push_str("lo"));
         here.merge(there.update(&mut bob, |text| text.push_str("WORLD")));
         assert_eq!(here.to_string(), "say helloWORLD");
     }
 }
 
 #[test]
-fn a_document_of_many_starts_loads_through_serde() {
+fn a_document_of_many_incarnations_loads_through_serde() {
     let mut doc = Doc::<Text>::new();
     (1..=5_000).for_each(|start| _ = doc.update(&mut replica(start), |text| text.push_str("x")));
     let back: Doc<Text> = serde_json::from_str(&serde_json::to_string(&doc).unwrap()).unwrap();
@@ -174,16 +174,16 @@ fn a_document_of_many_starts_loads_through_serde() {
 }
 
 #[test]
-fn many_entries_under_long_keys_load_and_pay_for_their_copies() {
+fn many_entries_under_long_keys_need_padding_to_load_untrusted() {
     let (mut doc, key, zeros) = (Doc::<Json>::new(), "k".repeat(1_000), json!(vec![0; 2_500]));
-    let place = format!("/{key}").repeat(8);
-    let _ = doc.update(&mut replica(1), |doc| doc.at(&place).unwrap().set(value(&zeros)).unwrap());
-    assert_eq!(loaded(&doc).pointer(&place).map(Json::value), Some(value(&zeros)));
+    let path = format!("/{key}").repeat(8);
+    let _ = doc.update(&mut replica(1), |doc| doc.at(&path).unwrap().set(value(&zeros)).unwrap());
+    assert_eq!(round_trip(&doc).pointer(&path).map(Json::value), Some(value(&zeros)));
 
     let bytes = doc.encode().unwrap();
     let unpadded = &bytes[..bytes.iter().rposition(|byte| *byte != 0).unwrap() + 8];
-    let refused = Delta::<Json>::decode(unpadded, &Limits::default()).unwrap_err();
-    assert!(matches!(refused, DecodeError::Malformed { rule } if rule.contains("long keys")), "{refused}");
+    let error = Delta::<Json>::decode(unpadded, &Limits::default()).unwrap_err();
+    assert!(matches!(error, DecodeError::Malformed { rule } if rule.contains("long keys")), "{error}");
     assert_eq!(Delta::<Json>::decode(unpadded, &Limits::TRUSTED).unwrap(), doc.to_delta());
 }
 
@@ -191,17 +191,17 @@ fn many_entries_under_long_keys_load_and_pay_for_their_copies() {
 #[test]
 fn runs_merge_like_their_single_characters() {
     for seed in 0..scaled(120) {
-        let (mut doc, mut me, mut dice, mut deltas) =
-            (Doc::<Text>::new(), replica(1), Dice::new(seed), Vec::new());
+        let (mut doc, mut me, mut rng, mut deltas) =
+            (Doc::<Text>::new(), replica(1), Rng::new(seed), Vec::new());
         for _ in 0..12 {
-            let at = dice.below(doc.len() + 1);
-            let to = at + dice.below(6).min(doc.len() - at);
-            deltas.push(doc.update(&mut me, |text| text.replace(at..to, &"aé😀bc".repeat(dice.below(3)))));
+            let at = rng.below(doc.len() + 1);
+            let to = at + rng.below(6).min(doc.len() - at);
+            deltas.push(doc.update(&mut me, |text| text.replace(at..to, &"aé😀bc".repeat(rng.below(3)))));
             deltas.push(doc.to_delta());
         }
         let (mut joined, mut merged, mut singly) = (Delta::default(), Doc::<Text>::new(), Doc::<Text>::new());
         for _ in 0..6 {
-            let delta = &deltas[dice.below(deltas.len())];
+            let delta = &deltas[rng.below(deltas.len())];
             joined.merge(through_bytes(delta));
             merged.merge(through_bytes(delta));
             singly.merge(Delta::decode(&delta.encode_old().unwrap(), &Limits::default()).unwrap());

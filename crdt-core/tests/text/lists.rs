@@ -5,7 +5,7 @@ use crdt_core::{
     Crdt, Delta, Doc, Dot, EwFlag, List, LwwRegister, Observed, OrMap, PnCounter, Replica, ReplicaId, Text,
 };
 
-use super::{Dice, Person, meet};
+use super::{Person, Rng, sync_all};
 
 type Titles = List<LwwRegister<String>>;
 
@@ -22,13 +22,13 @@ fn shopping() -> Person<Titles> {
 }
 
 /// Returns the result of two concurrent edits. Checks both orders of the replica ids and of arrival.
-fn at_once(one: impl Fn(&mut Person<Titles>), other: impl Fn(&mut Person<Titles>)) -> Vec<String> {
+fn merge_concurrent(one: impl Fn(&mut Person<Titles>), other: impl Fn(&mut Person<Titles>)) -> Vec<String> {
     let start = shopping();
     let all = [(2, 3), (3, 2), (1, 9), (9, 1)].map(|(first, second)| {
         let mut people = [start.copy(first), start.copy(second)];
         one(&mut people[0]);
         other(&mut people[1]);
-        meet(&mut people);
+        sync_all(&mut people);
         titles(&people[0].doc).into_iter().map(ToOwned::to_owned).collect::<Vec<_>>()
     });
     assert!(all.iter().all(|shown| *shown == all[0]), "{all:?}");
@@ -36,14 +36,14 @@ fn at_once(one: impl Fn(&mut Person<Titles>), other: impl Fn(&mut Person<Titles>
 }
 
 #[test]
-fn an_item_that_two_move_is_there_once() {
+fn concurrent_moves_do_not_duplicate_an_item() {
     let start = shopping();
     for (one, other) in [(2, 3), (3, 2)] {
         let mut people = [start.copy(one), start.copy(other)];
         let milk = start.doc.id(0).expect("the list has three items");
         let _ = people[0].edit(|list| list.move_to(0, 2));
         let _ = people[1].edit(|list| list.move_to(0, 1));
-        meet(&mut people);
+        sync_all(&mut people);
         let doc = &people[0].doc;
         assert_eq!(doc.len(), 3);
         let conflicts = doc.find_conflicts();
@@ -62,18 +62,18 @@ fn an_item_that_two_move_is_there_once() {
 }
 
 #[test]
-fn a_moved_item_keeps_its_edits_and_a_removed_one_those_that_nobody_saw() {
+fn concurrent_edits_survive_a_move_or_a_removal_of_their_item() {
     let set = |at: usize, title: &'static str| {
         move |p: &mut Person<Titles>| _ = p.edit(|l| l.entry(at).set(title.into()))
     };
     let remove = |at: usize| move |p: &mut Person<Titles>| _ = p.edit(|list| list.remove(at));
     let shift =
         |from: usize, to: usize| move |p: &mut Person<Titles>| _ = p.edit(|list| list.move_to(from, to));
-    assert_eq!(at_once(shift(0, 2), set(0, "oat milk")), ["eggs", "bread", "oat milk"]);
-    assert_eq!(at_once(remove(0), shift(0, 2)), ["eggs", "bread"]);
-    assert_eq!(at_once(remove(0), set(0, "oat milk")), ["eggs", "bread", "oat milk"]);
-    assert_eq!(at_once(remove(0), remove(0)), ["eggs", "bread"]);
-    assert_eq!(at_once(shift(0, 2), shift(1, 0)), ["eggs", "bread", "milk"]);
+    assert_eq!(merge_concurrent(shift(0, 2), set(0, "oat milk")), ["eggs", "bread", "oat milk"]);
+    assert_eq!(merge_concurrent(remove(0), shift(0, 2)), ["eggs", "bread"]);
+    assert_eq!(merge_concurrent(remove(0), set(0, "oat milk")), ["eggs", "bread", "oat milk"]);
+    assert_eq!(merge_concurrent(remove(0), remove(0)), ["eggs", "bread"]);
+    assert_eq!(merge_concurrent(shift(0, 2), shift(1, 0)), ["eggs", "bread", "milk"]);
 }
 
 #[test]
@@ -94,16 +94,16 @@ fn an_item_whose_place_was_removed_has_an_index_and_can_be_moved() {
     let mut people = [ann.copy(2), ann.copy(3)];
     let _ = people[0].edit(|list| list.remove(0));
     let _ = people[1].edit(|list| list.entry(0).set("edited".into()));
-    meet(&mut people);
+    sync_all(&mut people);
     let id = people[0].doc.id(0);
     assert_eq!((people[0].doc.len(), people[0].doc.index_of(id.expect("it is in"))), (1, Some(0)));
     let _ = people[0].edit(|list| list.push().set("new".into()));
     assert_eq!(titles(&people[0].doc), ["edited", "new"]);
     let _ = people[1].edit(|list| list.insert(0).set("first".into()));
-    meet(&mut people);
+    sync_all(&mut people);
     assert_eq!(titles(&people[0].doc), ["first", "edited", "new"]);
     let _ = people[1].edit(|list| list.clear());
-    meet(&mut people);
+    sync_all(&mut people);
     assert!(people[0].doc.is_empty());
     assert_eq!(people[0].doc.live_len(), 0);
 }
@@ -117,7 +117,7 @@ fn a_removed_counter_leaves_no_item() {
     let mut people = [ann, bob];
     let _ = people[0].edit(|list| list.remove(0));
     assert!(people[0].doc.is_empty());
-    meet(&mut people);
+    sync_all(&mut people);
     assert_eq!(people[0].doc.iter().map(PnCounter::value).collect::<Vec<_>>(), [2]);
 }
 
@@ -137,24 +137,24 @@ fn assert_changes<V>(before: &List<V>, after: &List<V>) {
 #[test]
 fn a_list_reads_like_a_vec() {
     for seed in 1..=crate::size::scaled(300) {
-        let mut dice = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let mut ann = Person::<List<LwwRegister<u64>>>::new(1 + u128::from(seed % 2));
         let mut bob = Doc::<List<LwwRegister<u64>>>::default();
         let mut model = Vec::new();
         for round in 0..20 {
-            let some = if seed % 3 == 0 { 1 } else { 1 + dice.below(8) };
+            let count = if seed % 3 == 0 { 1 } else { 1 + rng.below(8) };
             let before = List::clone(&bob);
             bob.merge(ann.edit(|list| {
-                for edit in 0..some as u64 {
+                for edit in 0..count as u64 {
                     let (len, value) = (model.len(), round * 100 + edit);
-                    let at = dice.below(len + 1);
-                    match dice.below(5) {
+                    let at = rng.below(len + 1);
+                    match rng.below(5) {
                         0 if at < len => {
                             list.remove(at);
                             model.remove(at);
                         }
                         1 | 2 if at < len => {
-                            let to = dice.below(len);
+                            let to = rng.below(len);
                             list.move_to(at, to);
                             let item = model.remove(at);
                             model.insert(to, item);
@@ -203,29 +203,29 @@ fn an_item_with_the_id_of_a_move_is_an_item_of_its_own() {
 fn replicas_of_a_list_agree_and_show_each_item_once() {
     let mut contested = 0;
     for seed in 1..=crate::size::scaled(200) {
-        let mut dice = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let mut people = [3, 1, 2].map(Person::<List<PnCounter>>::new);
         let mut sent = Vec::new();
         for _ in 0..80 {
-            let person = &mut people[dice.below(3)];
+            let person = &mut people[rng.below(3)];
             let len = person.doc.len();
-            match dice.below(3) {
+            match rng.below(3) {
                 0 if !sent.is_empty() => {
-                    for _ in 0..dice.below(8) {
-                        let delta: &Delta<List<PnCounter>> = &sent[dice.below(sent.len())];
+                    for _ in 0..rng.below(8) {
+                        let delta: &Delta<List<PnCounter>> = &sent[rng.below(sent.len())];
                         person.doc.merge(delta.clone());
                     }
                 }
                 1 if len > 1 => {
-                    let (from, to) = (dice.below(len), dice.below(len));
+                    let (from, to) = (rng.below(len), rng.below(len));
                     sent.push(person.edit(|list| list.move_to(from, to)));
                 }
-                _ if len == 0 || dice.below(3) == 0 => {
-                    sent.push(person.edit(|list| list.insert(dice.below(len + 1)).add(1)));
+                _ if len == 0 || rng.below(3) == 0 => {
+                    sent.push(person.edit(|list| list.insert(rng.below(len + 1)).add(1)));
                 }
                 _ => {
-                    let at = dice.below(len);
-                    let remove = dice.below(4) == 0;
+                    let at = rng.below(len);
+                    let remove = rng.below(4) == 0;
                     sent.push(
                         person.edit(|list| if remove { list.remove(at) } else { list.entry(at).add(1) }),
                     );
@@ -233,9 +233,9 @@ fn replicas_of_a_list_agree_and_show_each_item_once() {
             }
             contested += people.iter().map(|person| person.doc.find_conflicts().len()).sum::<usize>();
         }
-        meet(&mut people);
+        sync_all(&mut people);
         sent.iter().for_each(|delta| _ = people[0].doc.merge(delta.clone()));
-        meet(&mut people);
+        sync_all(&mut people);
         let ids: Vec<_> = people[0].doc.ids().collect();
         for person in &people {
             assert!(person.doc.ids().eq(ids.iter().copied()), "seed {seed}");
@@ -248,15 +248,15 @@ fn replicas_of_a_list_agree_and_show_each_item_once() {
 }
 
 #[test]
-fn a_stale_screen_removes_and_moves_only_its_items() {
+fn an_edit_from_a_stale_view_changes_only_observed_items() {
     let mut ann = shopping();
-    let screen: Observed = ann.doc.observe();
+    let observed: Observed = ann.doc.observe();
     let mut bob = ann.copy(2);
     ann.doc.merge(bob.edit(|list| list.insert(0).set("tea".into())));
     ann.doc.merge(bob.edit(|list| list.move_to(1, 3)));
     assert_eq!(titles(&ann.doc), ["tea", "eggs", "bread", "milk"]);
     let Person { doc, me } = &mut ann;
-    let _ = doc.update_observed(me, &screen, |list| {
+    let _ = doc.update_observed(me, &observed, |list| {
         assert_eq!(list.len(), 3);
         list.remove(0);
     });
@@ -264,9 +264,9 @@ fn a_stale_screen_removes_and_moves_only_its_items() {
 
     let mut text = Doc::<Text>::default();
     let _ = text.update(me, |text| text.push_str("one two"));
-    let screen = text.observe();
+    let observed = text.observe();
     let _ = text.update(me, |text| text.insert(3, " and a half"));
-    let _ = text.update_observed(me, &screen, |text| {
+    let _ = text.update_observed(me, &observed, |text| {
         assert_eq!(text.to_string(), "one two");
         text.replace(4..7, "three");
         text.remove(..3);

@@ -12,9 +12,9 @@ use crdt_core::codec::Wire;
 use crdt_core::{Crdt, Doc, Replica, ReplicaId, Text};
 
 /// A seeded random number generator (xorshift*).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -49,7 +49,7 @@ impl<T: Crdt + Clone> Person<T> {
 }
 
 /// Merges all documents into each other. Then all have the same bytes.
-fn meet<T: Wire + Clone>(people: &mut [Person<T>]) {
+fn sync_all<T: Wire + Clone>(people: &mut [Person<T>]) {
     let docs: Vec<_> = people.iter().map(|person| person.doc.clone()).collect();
     for person in &mut *people {
         docs.iter().for_each(|doc| _ = person.doc.merge_from(doc));
@@ -59,7 +59,7 @@ fn meet<T: Wire + Clone>(people: &mut [Person<T>]) {
 }
 
 /// Merges all documents and returns the text.
-fn shown(people: &mut [Person<Text>]) -> String {
-    meet(people);
+fn merged_text(people: &mut [Person<Text>]) -> String {
+    sync_all(people);
     people[0].doc.to_string()
 }

@@ -3,7 +3,7 @@
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Delta, Doc, EwFlag, List, LwwRegister, OrMap, Text};
 
-use super::{Dice, Person, meet, shown};
+use super::{Person, Rng, merged_text, sync_all};
 
 /// Inserts each word at its index, in an edit of its own.
 fn write(person: &mut Person<Text>, steps: &[(usize, &str)]) {
@@ -20,7 +20,7 @@ fn text_at_the_end_comes_after_a_correction_of_the_end() {
     let mut people = [ann.copy(2), ann];
     let _ = people[1].edit(|text| text.replace(2.., "r"));
     let _ = people[0].edit(|text| text.push_str("s"));
-    meet(&mut people);
+    sync_all(&mut people);
     assert_eq!(people[0].doc.to_string(), "cars");
 }
 
@@ -31,7 +31,7 @@ fn a_word_typed_from_its_end_is_in_one_piece() {
         let mut people = ids.map(Person::<Text>::new);
         write(&mut people[0], &[(0, "k"), (0, "l"), (0, "i"), (0, "m")]);
         write(&mut people[1], &[(0, "E"), (1, "G"), (2, "G"), (3, "S")]);
-        assert_eq!(shown(&mut people), expected);
+        assert_eq!(merged_text(&mut people), expected);
     }
 }
 
@@ -45,7 +45,7 @@ fn a_correction_of_a_word_by_somebody_else_comes_before_text_at_its_end() {
         let _ = people[0].edit(|text| text.remove(2..3));
         write(&mut people[0], &[(2, "r")]);
         write(&mut people[1], &[(3, "s")]);
-        assert_eq!(shown(&mut people), "cars", "{one} {other}");
+        assert_eq!(merged_text(&mut people), "cars", "{one} {other}");
     }
 }
 
@@ -64,7 +64,7 @@ fn insertions_at_the_top_do_not_nest() {
     let mut people = [ann.copy(2), ann.copy(3)];
     write(&mut people[0], &[(0, "b"), (0, "a"), (2, "c")]);
     write(&mut people[1], &[(0, "Y"), (0, "X"), (2, "Z")]);
-    assert_eq!(shown(&mut people), "XYZabc87654321");
+    assert_eq!(merged_text(&mut people), "XYZabc87654321");
 }
 
 /// A branch after the left neighbour looks nearer to the root than one before the word. It would give
@@ -80,7 +80,7 @@ fn text_before_a_word_stays_with_it() {
         let mut ann = ann.copy(ids[1]);
         write(&mut ann, &[(5, "hel")]);
         write(&mut bob, &[(5, "WORLD")]);
-        assert_eq!(shown(&mut [ann, bob]), expected);
+        assert_eq!(merged_text(&mut [ann, bob]), expected);
     }
 }
 
@@ -93,7 +93,7 @@ fn a_word_stays_whole_if_its_writer_restarts_within_it() {
         let mut ann = ann.copy(ids[1]);
         write(&mut ann, &[(3, "lo")]);
         write(&mut bob, &[(0, "WORLD")]);
-        assert_eq!(shown(&mut [ann, bob]), expected);
+        assert_eq!(merged_text(&mut [ann, bob]), expected);
     }
 }
 
@@ -129,7 +129,7 @@ fn a_word_that_arrives_late_surrounds_the_text_inserted_into_it() {
 
 /// Rules out sending a path only once, with its first character.
 #[test]
-fn a_place_is_known_though_all_that_it_was_named_by_is_gone() {
+fn a_position_stays_valid_after_its_neighbours_are_removed() {
     let (mut ann, mut bob) = (Person::<Text>::new(1), Person::<Text>::new(2));
     bob.doc.merge(ann.edit(|text| text.push_str("()")));
     let first = bob.edit(|text| text.insert(1, "x"));
@@ -167,7 +167,7 @@ fn a_position_is_never_used_again() {
 #[test]
 fn entries_stay_small_in_a_text_with_a_long_history() {
     for writers in [1, 2, 5] {
-        let mut dice = Dice::new(writers);
+        let mut rng = Rng::new(writers);
         let mut people: Vec<_> = (0..writers).map(|id| Person::<Text>::new(u128::from(id) + 1)).collect();
         let mut largest = 0;
         for round in 0..600 {
@@ -175,7 +175,7 @@ fn entries_stay_small_in_a_text_with_a_long_history() {
             let delta = people[at].edit(|text| {
                 let end = text.len();
                 text.push_str("some words ");
-                if dice.below(2) == 0 {
+                if rng.below(2) == 0 {
                     text.replace(end + 2..end + 4, "m");
                 }
             });
@@ -195,9 +195,9 @@ fn an_edit_beside_forged_positions_reads_the_same_everywhere() {
     let first = ann.edit(|text| text.push_str("a"));
     // One character of replica 3, on a branch of replica 1: after its key 3, or -3, which is not in use yet.
     let tag = 0x6869_1772u32;
-    for head in [0x30u8, 0x32] {
+    for header in [0x30u8, 0x32] {
         let id = |id: u128| id.to_be_bytes();
-        let path = [&[0x09][..], &tag.to_be_bytes(), &[head]].concat();
+        let path = [&[0x09][..], &tag.to_be_bytes(), &[header]].concat();
         let bytes = [&[1, 1][..], &id(3), &[1, 0, 0, 0], &path, b"X"].concat();
         let forged = Delta::<Text>::decode(&bytes, &Limits::default()).expect("it is a delta like any other");
         let (mut ann, mut bob) = (ann.copy(1), Person::<Text>::new(2));
@@ -229,8 +229,8 @@ fn equal_states_have_equal_bytes_after_a_removal() {
 fn an_id_is_in_the_bytes_once() {
     let id = 1u128.to_be_bytes();
     let bytes = [&[1, 2][..], &id, &id, &[1, 0, 0, 0, 1, 0, 0, 0], &[0, b'a', 0, b'b']].concat();
-    let refused = Delta::<Text>::decode(&bytes, &Limits::default());
-    assert_eq!(refused, Err(DecodeError::Malformed { rule: "replica ids ascend" }));
+    let result = Delta::<Text>::decode(&bytes, &Limits::default());
+    assert_eq!(result, Err(DecodeError::Malformed { rule: "replica ids ascend" }));
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn text_written_while_its_key_is_removed_stays_in_order() {
     for letter in ["s", "e", "c"] {
         let _ = people[1].edit(|notes| notes.entry(&1).push_str(letter));
     }
-    meet(&mut people);
+    sync_all(&mut people);
     assert_eq!(people[0].doc.get(&1).map(ToString::to_string).as_deref(), Some("sec"));
 }
 
@@ -267,7 +267,7 @@ fn a_moved_item_is_there_until_somebody_removes_it() {
         let mut people = [ann.copy(one), ann.copy(other)];
         let _ = people[0].edit(|list| list.remove(0));
         let _ = people[1].edit(|list| list.move_to(0, 1));
-        meet(&mut people);
+        sync_all(&mut people);
         assert_eq!(items(&people[0].doc), ["eggs"]);
     }
 }
@@ -280,6 +280,6 @@ fn two_moves_of_an_item_leave_one() {
     let mut people = [ann.copy(2), ann.copy(3)];
     let _ = people[0].edit(|list| list.move_to(0, 2));
     let _ = people[1].edit(|list| list.move_to(0, 1));
-    meet(&mut people);
+    sync_all(&mut people);
     assert_eq!(items(&people[0].doc), ["eggs", "milk", "bread"]);
 }

@@ -7,8 +7,8 @@ use crdt_core::{
 
 use super::replica;
 
-fn id(of: u128) -> ReplicaId {
-    ReplicaId::from_u128(of)
+fn id(number: u128) -> ReplicaId {
+    ReplicaId::from_u128(number)
 }
 
 /// Creates a stock of a hundred units. Three warehouses share the rights.
@@ -52,7 +52,7 @@ fn three_regions_that_each_sell_sixty_of_a_hundred_sell_no_more_than_there_is() 
                     sold += 1;
                     deltas.push(delta);
                 }
-                Err(refusal) => assert_eq!(refusal, InsufficientRights { asked: 1, held: 0 }),
+                Err(error) => assert_eq!(error, InsufficientRights { asked: 1, held: 0 }),
             }
         }
     }
@@ -64,23 +64,23 @@ fn three_regions_that_each_sell_sixty_of_a_hundred_sell_no_more_than_there_is() 
 }
 
 #[test]
-fn a_refused_subtraction_changes_nothing() {
+fn a_rejected_subtraction_changes_nothing() {
     let (mut replicas, mut docs) = warehouses();
     let before = docs[1].encode().unwrap();
-    let refused = docs[1].try_update(&mut replicas[1], |stock| stock.sub(34));
-    assert_eq!(refused.unwrap_err(), InsufficientRights { asked: 34, held: 33 });
-    let refused = docs[1].try_update(&mut replicas[1], |stock| stock.transfer(id(1), u64::MAX));
-    assert_eq!(refused.unwrap_err().held, 33);
+    let rejected = docs[1].try_update(&mut replicas[1], |stock| stock.sub(34));
+    assert_eq!(rejected.unwrap_err(), InsufficientRights { asked: 34, held: 33 });
+    let rejected = docs[1].try_update(&mut replicas[1], |stock| stock.transfer(id(1), u64::MAX));
+    assert_eq!(rejected.unwrap_err().held, 33);
     assert_eq!(docs[1].encode().unwrap(), before);
 }
 
 #[test]
 fn received_rights_count_once_and_only_when_they_have_arrived() {
     let (mut replicas, mut docs) = warehouses();
-    let gift = docs[0].try_update(&mut replicas[0], |stock| stock.transfer(id(2), 10)).unwrap().1;
+    let transfer = docs[0].try_update(&mut replicas[0], |stock| stock.transfer(id(2), 10)).unwrap().1;
     assert_eq!((docs[0].rights(id(1)), docs[1].rights(id(2))), (24, 33));
     for _ in 0..3 {
-        docs[1].merge(gift.clone());
+        docs[1].merge(transfer.clone());
         assert_eq!(docs[1].rights(id(2)), 43);
     }
 }
@@ -116,11 +116,11 @@ fn no_replay_of_any_subset_of_deltas_makes_rights() {
 fn a_use_that_arrives_before_its_rights_shows_nothing_below_zero() {
     let (mut a, mut b) = (replica(1), replica(2));
     let (mut here, mut there) = (Doc::<BoundedCounter>::default(), Doc::<BoundedCounter>::default());
-    let gift = here.try_update(&mut a, |stock| {
+    let transfer = here.try_update(&mut a, |stock| {
         stock.add(100);
         stock.transfer(id(2), 60)
     });
-    there.merge(gift.unwrap().1);
+    there.merge(transfer.unwrap().1);
     let sale = there.try_update(&mut b, |stock| stock.sub(60)).unwrap().1;
     let mut third = Doc::<BoundedCounter>::default();
     third.merge(sale);
@@ -146,8 +146,8 @@ fn zero_and_transfers_to_oneself_ship_nothing() {
 fn a_new_incarnation_has_none_of_the_rights_of_the_old() {
     let (_, mut docs) = warehouses();
     let mut restored = replica(77);
-    let refused = docs[0].try_update(&mut restored, |stock| stock.sub(1));
-    assert_eq!(refused.unwrap_err(), InsufficientRights { asked: 1, held: 0 });
+    let rejected = docs[0].try_update(&mut restored, |stock| stock.sub(1));
+    assert_eq!(rejected.unwrap_err(), InsufficientRights { asked: 1, held: 0 });
 }
 
 #[test]
@@ -179,8 +179,8 @@ fn of_two_totals_of_one_replica_the_newer_counts() {
     let mut there = Doc::<BoundedCounter>::default();
     there.merge(here.update(&mut me, |stock| stock.add(10)));
     let _ = here.update(&mut me, |stock| stock.add(5));
-    let mut walk = here.walk(&there.context(), 0);
-    let chunk = walk.next_chunk(&here, 1, usize::MAX, |_| 0).expect("there is something to send");
+    let mut transfer = here.walk(&there.context(), 0);
+    let chunk = transfer.next_chunk(&here, 1, usize::MAX, |_| 0).expect("there is something to send");
     there.merge(chunk);
     assert_eq!((there.live_len(), there.value(), there.rights(id(1))), (2, 15, 15));
 }
@@ -194,11 +194,11 @@ struct Shop {
 }
 
 /// Returns the paths where a replica holds rights: the keys in the stock, and `-` for the vouchers.
-fn places(shop: &Doc<Shop>, holder: ReplicaId) -> Vec<String> {
-    let mut places = Vec::new();
-    shop.rights_of(holder, &mut |at| places.push(name(&at)));
-    places.sort_unstable();
-    places
+fn counter_paths(shop: &Doc<Shop>, holder: ReplicaId) -> Vec<String> {
+    let mut paths = Vec::new();
+    shop.rights_of(holder, &mut |at| paths.push(name(&at)));
+    paths.sort_unstable();
+    paths
 }
 
 fn name(at: &ShopEntry) -> String {
@@ -219,9 +219,9 @@ fn rights_are_found_wherever_they_are_and_only_there() {
         shop.stock.entry("ink").add(2);
         shop.stock.entry("ink").transfer(id(2), 2).expect("two are held");
     });
-    assert_eq!(places(&shop, id(1)), ["-", "pen"]);
-    assert_eq!(places(&shop, id(2)), ["ink"]);
-    assert!(places(&shop, id(3)).is_empty());
+    assert_eq!(counter_paths(&shop, id(1)), ["-", "pen"]);
+    assert_eq!(counter_paths(&shop, id(2)), ["ink"]);
+    assert!(counter_paths(&shop, id(3)).is_empty());
     let none = [OrSet::<u32>::HAS_RIGHTS, OrMap::<u32, PnCounter>::HAS_RIGHTS, PnCounter::HAS_RIGHTS];
     assert_eq!((Shop::HAS_RIGHTS, none), (true, [false; 3]));
 }
@@ -264,9 +264,9 @@ fn all_rights_are_given_at_once_however_many_they_are() {
 fn an_edit_reports_used_and_missing_rights() {
     let (mut me, mut shop) = (replica(1), Doc::<Shop>::default());
     let _ = shop.update(&mut me, |shop| shop.stock.entry("pen").add(10));
-    let mut drawn = Vec::new();
-    let mut note = |at, lacking| drawn.push((name(&at), lacking));
-    let refused = shop.stage_watched(
+    let mut shortfalls = Vec::new();
+    let mut note = |at, lacking| shortfalls.push((name(&at), lacking));
+    let rejected = shop.stage_watched(
         &mut me,
         None,
         |shop| {
@@ -279,8 +279,8 @@ fn an_edit_reports_used_and_missing_rights() {
         },
         &mut note,
     );
-    assert_eq!(refused.err(), Some(InsufficientRights { asked: 9, held: 6 }));
-    drawn.sort_unstable();
-    assert_eq!(drawn, [("ink".to_owned(), 3), ("pen".to_owned(), 3)]);
+    assert_eq!(rejected.err(), Some(InsufficientRights { asked: 9, held: 6 }));
+    shortfalls.sort_unstable();
+    assert_eq!(shortfalls, [("ink".to_owned(), 3), ("pen".to_owned(), 3)]);
     assert_eq!(shop.stock.get("pen").map(BoundedCounter::value), Some(10));
 }

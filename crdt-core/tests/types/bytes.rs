@@ -87,7 +87,7 @@ struct Store {
     first: Sealed<OrMap<String, Item>>,
 }
 
-fn comes_back<T: Wire + Debug>(edit: impl Fn(T::Editor<'_>, u8)) {
+fn assert_round_trip<T: Wire + Debug>(edit: impl Fn(T::Editor<'_>, u8)) {
     let (mut me, mut doc) = (Replica::new(ReplicaId::from_u128(1)), Doc::<T>::default());
     for number in 1..=3 {
         let _ = doc.update(&mut me, |editor| edit(editor, number));
@@ -112,10 +112,10 @@ fn write(item: &ItemEditor<'_>, number: u8) {
 
 #[test]
 fn data_behind_the_entry_of_a_struct_is_read_in_every_version() {
-    comes_back::<Sealed<Item>>(|item, number| write(&item, number));
-    comes_back::<OrMap<String, Sealed<Item>>>(|items, number| write(&items.entry("a"), number));
-    comes_back::<Sealed<OrMap<String, Item>>>(|items, number| write(&items.entry("a"), number));
-    comes_back::<Store>(|store, number| {
+    assert_round_trip::<Sealed<Item>>(|item, number| write(&item, number));
+    assert_round_trip::<OrMap<String, Sealed<Item>>>(|items, number| write(&items.entry("a"), number));
+    assert_round_trip::<Sealed<OrMap<String, Item>>>(|items, number| write(&items.entry("a"), number));
+    assert_round_trip::<Store>(|store, number| {
         write(&store.by_name.entry("a"), number);
         write(&store.first.entry("a"), number);
     });
@@ -154,8 +154,8 @@ fn maps_of_several_fields_are_written_key_by_key_and_read_by_builds_that_know_fe
     }
     let bytes = new.encode().unwrap();
     assert_eq!(bytes[0], 3);
-    let back = Doc::<Depot>::decode(&bytes, &Limits::default()).unwrap();
-    assert_eq!((format!("{back:?}"), back.encode().unwrap()), (format!("{new:?}"), bytes.clone()));
+    let decoded = Doc::<Depot>::decode(&bytes, &Limits::default()).unwrap();
+    assert_eq!((format!("{decoded:?}"), decoded.encode().unwrap()), (format!("{new:?}"), bytes.clone()));
 
     let mut old = Doc::<OldDepot>::decode(&bytes, &Limits::default()).unwrap();
     assert_eq!(old.fingerprint(), new.fingerprint());

@@ -2,28 +2,28 @@
 
 use crdt_core::{Doc, DwFlag, EwFlag, OrMap};
 
-use super::{at_once, replica};
+use super::{concurrently, replica};
 
 #[test]
 fn enabling_wins_in_an_enable_wins_flag() {
     let read = EwFlag::is_enabled;
-    assert!(at_once::<EwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|f| f.enable(), read));
-    assert!(at_once::<EwFlag, _>(&|_| (), &|f| f.disable(), &|f| f.enable(), read));
-    assert!(!at_once::<EwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|_| (), read));
+    assert!(concurrently::<EwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|f| f.enable(), read));
+    assert!(concurrently::<EwFlag, _>(&|_| (), &|f| f.disable(), &|f| f.enable(), read));
+    assert!(!concurrently::<EwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|_| (), read));
 }
 
 #[test]
 fn disabling_wins_in_a_disable_wins_flag() {
     let read = DwFlag::is_enabled;
-    assert!(!at_once::<DwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|f| f.enable(), read));
-    assert!(!at_once::<DwFlag, _>(&|_| (), &|f| f.disable(), &|f| f.enable(), read));
-    assert!(at_once::<DwFlag, _>(&|f| f.disable(), &|f| f.enable(), &|_| (), read));
+    assert!(!concurrently::<DwFlag, _>(&|f| f.enable(), &|f| f.disable(), &|f| f.enable(), read));
+    assert!(!concurrently::<DwFlag, _>(&|_| (), &|f| f.disable(), &|f| f.enable(), read));
+    assert!(concurrently::<DwFlag, _>(&|f| f.disable(), &|f| f.enable(), &|_| (), read));
 }
 
 #[test]
 fn disabling_a_disabled_flag_wins_over_a_concurrent_enabling() {
     let read = DwFlag::is_enabled;
-    assert!(!at_once::<DwFlag, _>(&|f| f.disable(), &|f| f.disable(), &|f| f.enable(), read));
+    assert!(!concurrently::<DwFlag, _>(&|f| f.disable(), &|f| f.disable(), &|f| f.enable(), read));
 }
 
 #[test]

@@ -90,9 +90,9 @@ fn stable_tombstones_are_deleted_together_with_the_values_that_they_hide() {
     assert!(!here.contains_key("k"));
     assert_eq!(here.live_len(), 2);
 
-    let of_a: CausalContext =
+    let dots_of_a: CausalContext =
         here.context().iter().filter(|(id, _)| *id == a.id()).map(|(id, dots)| (id, dots.clone())).collect();
-    assert!(here.collect_tombstones(&of_a).is_empty(), "the write that lost could come up again");
+    assert!(here.collect_tombstones(&dots_of_a).is_empty(), "the write that lost could come up again");
     let collected = here.collect_tombstones(&here.context());
     here.merge(collected.clone());
     there.merge(here.to_delta());

@@ -26,7 +26,7 @@ type Edit<'f, T> = &'f dyn Fn(<T as Crdt>::Editor<'_>);
 /// All replicas have seen `before`. Then one replica does `left` and another one does `right`. Both, and a
 /// third replica without edits, must then read the same. The order of the ids and the path of the updates
 /// must not matter. Returns the value that they read.
-fn at_once<T: Wire + Clone, R: PartialEq + Debug>(
+fn concurrently<T: Wire + Clone, R: PartialEq + Debug>(
     before: Edit<'_, T>,
     left: Edit<'_, T>,
     right: Edit<'_, T>,
@@ -40,14 +40,14 @@ fn at_once<T: Wire + Clone, R: PartialEq + Debug>(
         let mut docs = [start.clone(), start.clone()];
         let first = docs[0].update(&mut replicas[0], left);
         let second = docs[1].update(&mut replicas[1], right);
-        every_way(&start, &docs, [first, second], &read)
+        assert_convergence(&start, &docs, [first, second], &read)
     });
     assert_eq!(one, other, "the replica ids must not decide");
     one
 }
 
 /// Merges in every possible way, and returns the value that all replicas read.
-fn every_way<T: Wire + Clone, R: PartialEq + Debug>(
+fn assert_convergence<T: Wire + Clone, R: PartialEq + Debug>(
     start: &Doc<T>,
     docs: &[Doc<T>; 2],
     [first, second]: [Delta<T>; 2],

@@ -5,14 +5,14 @@ use crdt_core::{BoundedCounter, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounte
 use super::replica;
 
 #[test]
-fn a_removal_by_a_stale_screen_leaves_newer_entries() {
+fn a_removal_from_a_stale_view_keeps_newer_entries() {
     let (mut me, mut other) = (replica(1), replica(2));
     let mut carts = Doc::<OrMap<String, OrSet<&str>>>::default();
     let _ = carts.update(&mut me, |carts| carts.entry("alice").insert("apple"));
-    let screen = carts.observe();
+    let view = carts.observe();
     let _ = carts.update(&mut me, |carts| carts.entry("alice").insert("pear"));
     let _ = carts.update(&mut other, |carts| carts.entry("alice").insert("plum"));
-    let delta = carts.update_observed(&mut me, &screen, |carts| carts.remove("alice"));
+    let delta = carts.update_observed(&mut me, &view, |carts| carts.remove("alice"));
     assert_eq!(delta.dead().len(), 1);
     let mut left = carts.get("alice").map(OrSet::sorted).unwrap_or_default();
     left.sort_unstable();
@@ -20,11 +20,11 @@ fn a_removal_by_a_stale_screen_leaves_newer_entries() {
 }
 
 #[test]
-fn an_edit_by_a_stale_screen_that_fails_changes_nothing_and_uses_up_no_number() {
+fn a_failed_edit_from_a_stale_view_changes_nothing_and_uses_no_dot() {
     let mut me = replica(1);
     let mut set = Doc::<OrSet<&str>>::default();
     let _ = set.update(&mut me, |set| set.insert("seen"));
-    let screen = set.observe();
+    let view = set.observe();
     let _ = set.update(&mut me, |set| set.insert("since"));
 
     let take = |name: &'static str| {
@@ -33,12 +33,11 @@ fn an_edit_by_a_stale_screen_that_fails_changes_nothing_and_uses_up_no_number() 
             if set.remove(name) { Ok(name) } else { Err(name) }
         }
     };
-    let refused = set.try_update_observed(&mut me, &screen, take("since"));
-    assert_eq!(refused.unwrap_err(), "since", "it is not on the screen");
+    let rejected = set.try_update_observed(&mut me, &view, take("since"));
+    assert_eq!(rejected.unwrap_err(), "since", "it is not on the screen");
     assert_eq!((set.sorted(), set.last_seen(me.id())), (vec![&"seen", &"since"], 2));
 
-    let (taken, delta) =
-        set.try_update_observed(&mut me, &screen, take("seen")).expect("it is on the screen");
+    let (taken, delta) = set.try_update_observed(&mut me, &view, take("seen")).expect("it is on the screen");
     assert_eq!((taken, delta.dead().len()), ("seen", 1));
     assert_eq!((set.sorted(), set.last_seen(me.id())), (vec![&"note", &"since"], 3));
 }
@@ -48,10 +47,10 @@ fn an_element_added_again_since_survives_its_removal() {
     let (mut me, mut other) = (replica(1), replica(2));
     let mut set = Doc::<OrSet<&str>>::default();
     let _ = set.update(&mut me, |set| set.insert("x"));
-    let screen = set.observe();
+    let view = set.observe();
     let _ = set.update(&mut other, |set| set.insert("x"));
-    let gone = set.update_observed(&mut me, &screen, |set| assert!(!set.remove("x"), "what it saw is gone"));
-    assert!(gone.is_empty() && set.contains("x"));
+    let removal = set.update_observed(&mut me, &view, |set| assert!(!set.remove("x"), "what it saw is gone"));
+    assert!(removal.is_empty() && set.contains("x"));
 }
 
 #[test]
@@ -72,38 +71,38 @@ fn a_form_that_overwrites_an_unseen_value_makes_a_conflict_and_loses_nothing() {
 }
 
 #[test]
-fn a_reset_by_a_stale_screen_leaves_the_increments_that_it_did_not_show() {
+fn a_reset_from_a_stale_view_keeps_unobserved_increments() {
     let mut me = replica(1);
     let mut counter = Doc::<PnCounter>::default();
     let _ = counter.update(&mut me, |counter| counter.add(10));
-    let screen = counter.observe();
+    let view = counter.observe();
     let _ = counter.update(&mut replica(2), |counter| counter.add(5));
-    let _ = counter.update_observed(&mut me, &screen, |counter| counter.reset());
+    let _ = counter.update_observed(&mut me, &view, |counter| counter.reset());
     assert_eq!(counter.value(), 5);
-    let _ = counter.update_observed(&mut me, &screen, |counter| counter.add(1));
+    let _ = counter.update_observed(&mut me, &view, |counter| counter.add(1));
     assert_eq!(counter.value(), 6);
 }
 
 #[test]
-fn a_reset_by_a_stale_screen_leaves_later_increments_of_its_replica() {
+fn a_reset_from_a_stale_view_keeps_later_local_increments() {
     let mut me = replica(1);
     let mut counter = Doc::<PnCounter>::default();
     let _ = counter.update(&mut me, |counter| counter.add(10));
-    let screen = counter.observe();
+    let view = counter.observe();
     let _ = counter.update(&mut me, |counter| counter.add(5));
-    let reset = counter.update_observed(&mut me, &screen, |counter| counter.reset());
+    let reset = counter.update_observed(&mut me, &view, |counter| counter.reset());
     assert!(reset.is_empty());
     assert_eq!(counter.value(), 15);
 }
 
 #[test]
-fn a_stale_screen_makes_no_rights() {
+fn a_stale_view_creates_no_escrow_rights() {
     let mut me = replica(1);
     let mut stock = Doc::<BoundedCounter>::default();
-    let screen = stock.observe();
+    let view = stock.observe();
     let _ = stock.update(&mut me, |stock| stock.add(10));
     let _ = stock.try_update(&mut me, |stock| stock.sub(7)).unwrap();
-    let _ = stock.update_observed(&mut me, &screen, |stock| {
+    let _ = stock.update_observed(&mut me, &view, |stock| {
         assert_eq!(stock.rights(), 3);
         stock.add(1);
     });
@@ -111,7 +110,7 @@ fn a_stale_screen_makes_no_rights() {
 }
 
 #[test]
-fn a_token_of_now_is_an_ordinary_update() {
+fn an_edit_from_the_current_view_is_an_ordinary_update() {
     let mut me = replica(1);
     let mut set = Doc::<OrSet<u8>>::default();
     let _ = set.update(&mut me, |set| set.insert(1));
@@ -126,14 +125,14 @@ fn a_token_of_now_is_an_ordinary_update() {
 }
 
 #[test]
-fn a_stale_screen_lists_the_keys_that_it_showed_and_no_others() {
+fn a_stale_view_lists_exactly_the_observed_keys() {
     let (mut me, mut other) = (replica(1), replica(2));
     const SHOWN: u8 = 1;
     const GONE: u8 = 2;
     let (mut here, mut there) = (Doc::<LwwMap<u8, u8>>::default(), Doc::<LwwMap<u8, u8>>::default());
     let _ = here.update(&mut me, |map| map.extend([(SHOWN, 1), (GONE, 1)]));
     let _ = here.update(&mut me, |map| map.remove(&GONE));
-    let screen = here.observe();
+    let view = here.observe();
     // The concurrent writes of the other replica have later timestamps: a removal of one key, and a value for the
     // other.
     (2..5).for_each(|n| _ = there.update(&mut other, |map| map.extend([(SHOWN, n), (GONE, n)])));
@@ -141,7 +140,7 @@ fn a_stale_screen_lists_the_keys_that_it_showed_and_no_others() {
     here.merge_from(&there);
     assert_eq!(here.sorted(), [(&GONE, &4)]);
 
-    let _ = here.update_observed(&mut me, &screen, |map| {
+    let _ = here.update_observed(&mut me, &view, |map| {
         assert_eq!((map.get(&SHOWN), map.get(&GONE)), (Some(1), None));
         assert_eq!((map.keys(), map.is_empty()), (vec![SHOWN], false));
         map.clear();
@@ -151,15 +150,15 @@ fn a_stale_screen_lists_the_keys_that_it_showed_and_no_others() {
 }
 
 #[test]
-fn an_element_that_was_banned_since_is_listed_by_a_stale_screen() {
+fn a_stale_view_lists_a_concurrently_removed_element() {
     let (mut me, mut other, mut third) = (replica(1), replica(2), replica(3));
     let (mut here, mut there) = (Doc::<RwSet<u8>>::default(), Doc::<RwSet<u8>>::default());
     let _ = here.update(&mut me, |set| set.insert(1));
-    let screen = here.observe();
+    let view = here.observe();
     let _ = there.update(&mut other, |set| set.remove(&1));
     here.merge_from(&there);
     let mut elsewhere = here.clone();
-    let _ = here.update_observed(&mut me, &screen, |set| {
+    let _ = here.update_observed(&mut me, &view, |set| {
         assert_eq!((set.contains(&1), set.to_vec(), set.is_empty()), (true, vec![1], false));
         set.clear();
     });
@@ -170,7 +169,7 @@ fn an_element_that_was_banned_since_is_listed_by_a_stale_screen() {
 }
 
 #[test]
-fn an_increment_by_the_screen_of_another_brings_back_none_that_were_taken() {
+fn an_increment_from_a_remote_view_restores_no_removed_increments() {
     let (mut me, mut other) = (replica(1), replica(2));
     let mut here = Doc::<PnCounter>::default();
     let _ = here.update(&mut me, |counter| counter.add(100));
@@ -178,10 +177,10 @@ fn an_increment_by_the_screen_of_another_brings_back_none_that_were_taken() {
     let _ = here.update(&mut me, |counter| counter.add(7));
     let _ = there.update(&mut other, |counter| counter.reset());
     // The view includes the reset, but not yet the increment by seven.
-    let screen = there.observe();
+    let view = there.observe();
     here.merge_from(&there);
     assert_eq!(here.value(), 7);
-    there.merge(here.update_observed(&mut me, &screen, |counter| counter.add(1)));
+    there.merge(here.update_observed(&mut me, &view, |counter| counter.add(1)));
     there.merge_from(&here);
     assert_eq!((here.value(), there.value()), (8, 8));
 }

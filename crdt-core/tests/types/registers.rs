@@ -4,7 +4,7 @@ use crdt_core::{
     Doc, Max, Min, MvRegister, OrMap, RankedRegister, RankedRegisterEditor, Resolve, ResolvedRegister,
 };
 
-use super::{at_once, replica};
+use super::{concurrently, replica};
 
 fn values(register: &MvRegister<u8>) -> Vec<u8> {
     let mut values: Vec<u8> = register.values().into_iter().copied().collect();
@@ -14,14 +14,14 @@ fn values(register: &MvRegister<u8>) -> Vec<u8> {
 
 #[test]
 fn a_multi_value_register_keeps_both_of_two_concurrent_values() {
-    let both = at_once::<MvRegister<u8>, _>(&|r| r.set(0), &|r| r.set(1), &|r| r.set(2), values);
+    let both = concurrently::<MvRegister<u8>, _>(&|r| r.set(0), &|r| r.set(1), &|r| r.set(2), values);
     assert_eq!(both, [1, 2]);
 }
 
 #[test]
 fn equal_concurrent_values_show_once_and_are_no_conflict() {
     let read = |r: &MvRegister<u8>| (values(r), r.get().copied(), r.is_conflicting(), r.siblings().len());
-    let shown = at_once::<MvRegister<u8>, _>(&|_| (), &|r| r.set(5), &|r| r.set(5), read);
+    let shown = concurrently::<MvRegister<u8>, _>(&|_| (), &|r| r.set(5), &|r| r.set(5), read);
     assert_eq!(shown, (vec![5], Some(5), false, 2));
 }
 
@@ -34,8 +34,8 @@ fn a_lone_value_that_does_not_equal_itself_is_no_conflict() {
 }
 
 #[test]
-fn a_clearing_beside_a_write_leaves_the_write() {
-    let left = at_once::<MvRegister<u8>, _>(&|r| r.set(0), &|r| r.clear(), &|r| r.set(2), values);
+fn a_write_survives_a_concurrent_clear() {
+    let left = concurrently::<MvRegister<u8>, _>(&|r| r.set(0), &|r| r.clear(), &|r| r.set(2), values);
     assert_eq!(left, [2]);
 }
 
@@ -92,7 +92,7 @@ fn the_higher_rank_wins_among_concurrent_writes_regardless_of_clocks() {
         r.set((1, 2));
     };
     let read = |r: &RankedRegister<(u8, u8)>| r.siblings().copied().collect::<Vec<_>>();
-    let shown = at_once::<RankedRegister<(u8, u8)>, _>(
+    let shown = concurrently::<RankedRegister<(u8, u8)>, _>(
         &|r| r.set((0, 0)),
         &|r| r.set((2, 9)),
         &later_but_lower,
@@ -126,7 +126,7 @@ fn a_resolver_reads_the_same_everywhere_and_loses_no_sibling() {
         siblings.sort_unstable();
         (r.get().map(|text| text.into_owned()), siblings)
     };
-    let shown = at_once::<ResolvedRegister<String, Longest>, _>(
+    let shown = concurrently::<ResolvedRegister<String, Longest>, _>(
         &|r| r.set("old".to_owned()),
         &|r| r.set("a".to_owned()),
         &|r| r.set("bb".to_owned()),
@@ -137,9 +137,10 @@ fn a_resolver_reads_the_same_everywhere_and_loses_no_sibling() {
 
 #[test]
 fn a_maximum_is_the_largest_of_concurrent_values_and_ships_nothing_smaller() {
-    let largest = at_once::<Max<u8>, _>(&|m| _ = m.raise(3), &|m| _ = m.raise(9), &|m| _ = m.raise(7), |m| {
-        m.get().copied()
-    });
+    let largest =
+        concurrently::<Max<u8>, _>(&|m| _ = m.raise(3), &|m| _ = m.raise(9), &|m| _ = m.raise(7), |m| {
+            m.get().copied()
+        });
     assert_eq!(largest, Some(9));
     let mut me = replica(1);
     let mut doc = Doc::<Max<u8>>::default();
@@ -151,14 +152,14 @@ fn a_maximum_is_the_largest_of_concurrent_values_and_ships_nothing_smaller() {
 #[test]
 fn a_minimum_is_the_smallest_of_concurrent_values() {
     let least =
-        at_once::<Min<i8>, _>(&|_| (), &|m| _ = m.lower(-9), &|m| _ = m.lower(7), |m| m.get().copied());
+        concurrently::<Min<i8>, _>(&|_| (), &|m| _ = m.lower(-9), &|m| _ = m.lower(7), |m| m.get().copied());
     assert_eq!(least, Some(-9));
 }
 
 #[test]
 fn removing_a_maximum_keeps_unseen_values() {
     let read = |map: &OrMap<String, Max<u8>>| map.get("x").and_then(|max| max.get().copied());
-    let left = at_once::<OrMap<String, Max<u8>>, _>(
+    let left = concurrently::<OrMap<String, Max<u8>>, _>(
         &|map| _ = map.entry("x").raise(5),
         &|map| _ = map.remove("x"),
         &|map| _ = map.entry("x").raise(8),

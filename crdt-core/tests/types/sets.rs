@@ -2,7 +2,7 @@
 
 use crdt_core::{Doc, GSet, LwwMap, LwwMapEditor, OrMap, OrMapEditor, OrSet, PnCounter, RwSet, RwSetEditor};
 
-use super::{at_once, replica};
+use super::{concurrently, replica};
 
 fn elements(set: &RwSet<u8>) -> Vec<u8> {
     set.sorted().into_iter().copied().collect()
@@ -10,34 +10,37 @@ fn elements(set: &RwSet<u8>) -> Vec<u8> {
 
 #[test]
 fn a_removal_wins_in_a_remove_wins_set() {
-    let out = at_once::<RwSet<u8>, _>(&|s| s.insert(1), &|s| _ = s.remove(&1), &|s| s.insert(1), elements);
+    let out =
+        concurrently::<RwSet<u8>, _>(&|s| s.insert(1), &|s| _ = s.remove(&1), &|s| s.insert(1), elements);
     assert!(out.is_empty());
 }
 
 #[test]
 fn a_removal_wins_also_over_an_insertion_that_it_could_not_know_of() {
-    let out = at_once::<RwSet<u8>, _>(&|_| (), &|s| _ = s.remove(&1), &|s| s.insert(1), elements);
+    let out = concurrently::<RwSet<u8>, _>(&|_| (), &|s| _ = s.remove(&1), &|s| s.insert(1), elements);
     assert!(out.is_empty());
 }
 
 #[test]
-fn an_insertion_after_the_removal_is_in() {
-    let back = at_once::<RwSet<u8>, _>(&|s| _ = s.remove(&1), &|s| s.insert(1), &|s| s.insert(2), elements);
+fn an_insertion_after_a_removal_adds_the_element_again() {
+    let back =
+        concurrently::<RwSet<u8>, _>(&|s| _ = s.remove(&1), &|s| s.insert(1), &|s| s.insert(2), elements);
     assert_eq!(back, [1, 2]);
 }
 
 #[test]
-fn clearing_beside_an_insertion_of_something_else_leaves_that() {
-    let left = at_once::<RwSet<u8>, _>(&|s| s.insert(1), &|s| s.clear(), &|s| s.insert(2), elements);
+fn a_clear_keeps_a_concurrently_inserted_new_element() {
+    let left = concurrently::<RwSet<u8>, _>(&|s| s.insert(1), &|s| s.clear(), &|s| s.insert(2), elements);
     assert_eq!(left, [2]);
 }
 
 #[test]
 fn a_grow_only_set_has_both_of_two_concurrent_insertions() {
     let read = |s: &GSet<u8>| s.sorted().into_iter().copied().collect::<Vec<_>>();
-    let both = at_once::<GSet<u8>, _>(&|s| _ = s.insert(0), &|s| _ = s.insert(1), &|s| _ = s.insert(2), read);
+    let both =
+        concurrently::<GSet<u8>, _>(&|s| _ = s.insert(0), &|s| _ = s.insert(1), &|s| _ = s.insert(2), read);
     assert_eq!(both, [0, 1, 2]);
-    let once = at_once::<GSet<u8>, _>(&|_| (), &|s| _ = s.insert(5), &|s| _ = s.insert(5), |s| s.len());
+    let once = concurrently::<GSet<u8>, _>(&|_| (), &|s| _ = s.insert(5), &|s| _ = s.insert(5), |s| s.len());
     assert_eq!(once, 1);
 }
 
@@ -73,7 +76,7 @@ fn a_map_has_nothing_at_an_absent_key() {
 }
 
 #[test]
-fn collections_are_walked_by_for_and_filled_by_extend() {
+fn collections_support_for_loops_and_extend() {
     let mut me = replica(1);
     let mut prices = Doc::<LwwMap<String, u32>>::default();
     let _ = prices.update(&mut me, |prices| prices.extend([("tea".to_owned(), 3), ("rice".to_owned(), 5)]));
@@ -92,7 +95,7 @@ fn collections_are_walked_by_for_and_filled_by_extend() {
 #[test]
 fn retain_removes_entries_like_single_removals() {
     let even = |s: RwSetEditor<'_, u8>| s.retain(|n| n % 2 == 0);
-    let left = at_once::<RwSet<u8>, _>(&|s| s.extend(1..=4), &even, &|s| s.extend([1, 5]), elements);
+    let left = concurrently::<RwSet<u8>, _>(&|s| s.extend(1..=4), &even, &|s| s.extend([1, 5]), elements);
     assert_eq!(left, [2, 4, 5], "a removal wins over a concurrent insertion of what it saw");
 
     let read = |map: &LwwMap<u8, u8>| {
@@ -106,7 +109,7 @@ fn retain_removes_entries_like_single_removals() {
         });
     };
     let left =
-        at_once::<LwwMap<u8, u8>, _>(&|m| m.extend([(1, 1), (2, 2)]), &large, &|m| m.insert(3, 0), read);
+        concurrently::<LwwMap<u8, u8>, _>(&|m| m.extend([(1, 1), (2, 2)]), &large, &|m| m.insert(3, 0), read);
     assert_eq!(left, (vec![2, 3, 9], vec![true]), "a removal is a write");
 
     let read =
@@ -116,7 +119,8 @@ fn retain_removes_entries_like_single_removals() {
         map.entry(&2).extend([1, 2]);
     };
     let crowded = |map: OrMapEditor<'_, u8, OrSet<u8>>| map.retain(|_, set| set.len() > 1);
-    let left = at_once::<OrMap<u8, OrSet<u8>>, _>(&filled, &crowded, &|map| map.entry(&1).insert(7), read);
+    let left =
+        concurrently::<OrMap<u8, OrSet<u8>>, _>(&filled, &crowded, &|map| map.entry(&1).insert(7), read);
     assert_eq!(left, [(1, 1), (2, 2)], "what the removal had not seen is there");
 }
 

@@ -9,18 +9,18 @@ use crdt_core::{
     OrMap, OrSet, PnCounter, Ranked, RankedRegister, Replica, ReplicaId, RwSet,
 };
 
-struct Counted(Arc<AtomicU64>);
+struct CountingClock(Arc<AtomicU64>);
 
-impl Clock for Counted {
+impl Clock for CountingClock {
     fn now_millis(&mut self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
 }
 
 /// Returns the number of clock reads of an edit, and whether its entries have timestamps.
-fn asks<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> (u64, bool) {
+fn clock_usage<T: Crdt>(edit: impl FnOnce(T::Editor<'_>)) -> (u64, bool) {
     let readings = Arc::new(AtomicU64::new(0));
-    let mut me = Replica::with_clock(ReplicaId::from_u128(1), Counted(Arc::clone(&readings)));
+    let mut me = Replica::with_clock(ReplicaId::from_u128(1), CountingClock(Arc::clone(&readings)));
     let delta = Doc::<T>::default().update(&mut me, edit);
     assert!(!delta.is_empty());
     (readings.load(Ordering::Relaxed), delta.stamps().next().is_some())
@@ -52,19 +52,19 @@ struct Titled {
 #[test]
 fn types_without_stamps_read_no_clock() {
     let without = [
-        asks::<OrSet<u8>>(|set| set.insert(1)),
-        asks::<GSet<u8>>(|set| _ = set.insert(1)),
-        asks::<RwSet<u8>>(|set| set.insert(1)),
-        asks::<GCounter>(|count| count.add(1)),
-        asks::<PnCounter>(|count| count.sub(1)),
-        asks::<BoundedCounter>(|count| count.add(1)),
-        asks::<EwFlag>(|flag| flag.enable()),
-        asks::<DwFlag>(|flag| flag.enable()),
-        asks::<MvRegister<u8>>(|register| register.set(1)),
-        asks::<Max<u8>>(|most| _ = most.raise(1)),
-        asks::<Min<u8>>(|least| _ = least.lower(1)),
-        asks::<OrMap<u8, OrMap<u8, OrSet<u8>>>>(|map| map.entry(&1).entry(&2).insert(3)),
-        asks::<Poll>(|poll| poll.votes.entry(&1).add(1)),
+        clock_usage::<OrSet<u8>>(|set| set.insert(1)),
+        clock_usage::<GSet<u8>>(|set| _ = set.insert(1)),
+        clock_usage::<RwSet<u8>>(|set| set.insert(1)),
+        clock_usage::<GCounter>(|count| count.add(1)),
+        clock_usage::<PnCounter>(|count| count.sub(1)),
+        clock_usage::<BoundedCounter>(|count| count.add(1)),
+        clock_usage::<EwFlag>(|flag| flag.enable()),
+        clock_usage::<DwFlag>(|flag| flag.enable()),
+        clock_usage::<MvRegister<u8>>(|register| register.set(1)),
+        clock_usage::<Max<u8>>(|most| _ = most.raise(1)),
+        clock_usage::<Min<u8>>(|least| _ = least.lower(1)),
+        clock_usage::<OrMap<u8, OrMap<u8, OrSet<u8>>>>(|map| map.entry(&1).entry(&2).insert(3)),
+        clock_usage::<Poll>(|poll| poll.votes.entry(&1).add(1)),
     ];
     assert_eq!(without, [(0, false); 13]);
 }
@@ -72,19 +72,19 @@ fn types_without_stamps_read_no_clock() {
 #[test]
 fn types_with_stamps_read_the_clock_once_per_edit() {
     let with = [
-        asks::<LwwRegister<u8>>(|register| {
+        clock_usage::<LwwRegister<u8>>(|register| {
             register.set(1);
             register.set(2);
         }),
-        asks::<RankedRegister<Size>>(|register| register.set(Size(1))),
-        asks::<LwwMap<u8, u8>>(|map| {
+        clock_usage::<RankedRegister<Size>>(|register| register.set(Size(1))),
+        clock_usage::<LwwMap<u8, u8>>(|map| {
             map.insert(1, 1);
             map.remove(&2);
         }),
-        asks::<OrMap<u8, LwwRegister<u8>>>(|map| map.entry(&1).set(1)),
-        asks::<Titled>(|titled| titled.title.set(1)),
+        clock_usage::<OrMap<u8, LwwRegister<u8>>>(|map| map.entry(&1).set(1)),
+        clock_usage::<Titled>(|titled| titled.title.set(1)),
     ];
     assert_eq!(with, [(1, true); 5]);
-    let beside = asks::<Titled>(|titled| titled.poll.open.enable());
-    assert_eq!(beside, (1, false), "whether it will be asked is known of the type, not of the edit");
+    let other_field = clock_usage::<Titled>(|titled| titled.poll.open.enable());
+    assert_eq!(other_field, (1, false), "whether it will be asked is known of the type, not of the edit");
 }

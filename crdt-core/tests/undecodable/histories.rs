@@ -79,9 +79,9 @@ fn values(record: &Record<u16>, field: u8) -> BTreeSet<&u16> {
 }
 
 /// A clock that is an hour further ahead for each write, so that no earlier tombstone hides the write.
-struct Future(u64);
+struct FutureClock(u64);
 
-impl Clock for Future {
+impl Clock for FutureClock {
     fn now_millis(&mut self) -> u64 {
         (1 << 42) + self.0 * 3_600_000
     }
@@ -122,7 +122,7 @@ impl World {
 
     fn write(&mut self, nesting: u8, field: u8, value: u16) {
         let mut writer =
-            Replica::with_clock(ReplicaId::from_u128(value.into()), Future((value % WIDE).into()));
+            Replica::with_clock(ReplicaId::from_u128(value.into()), FutureClock((value % WIDE).into()));
         let staged = self.start.stage(&mut writer, |root| {
             let records = [root.top, root.by_key.entry(&0), root.items.entry(0)];
             write(&records[usize::from(nesting)], field, value);
@@ -145,13 +145,13 @@ impl World {
         }
     }
 
-    fn remove(&mut self, nesting: u8, field: u8, way: u8) {
-        if [MAP_KEYS, MAP_VALUES].contains(&field) && way == 0 {
+    fn remove(&mut self, nesting: u8, field: u8, mode: u8) {
+        if [MAP_KEYS, MAP_VALUES].contains(&field) && mode == 0 {
             // The tombstone from a stale view hides later values by its timestamp, which the oracle does not model.
             self.deliver(true);
         }
         let edit = |root: RootEditor<'_, u8>| remove(&root, nesting, field);
-        let delta: Delta<Root<u8>> = match way {
+        let delta: Delta<Root<u8>> = match mode {
             0 => self.old.update_observed(&mut self.remover, &self.observed, edit),
             1 => self.old.update(&mut self.remover, edit),
             _ => {
@@ -163,7 +163,7 @@ impl World {
         self.new.merge(pass(&delta));
         self.old.merge(delta);
         self.oracle.retain(|write| {
-            let is_seen = if way == 0 { write.is_observed } else { write.is_delivered };
+            let is_seen = if mode == 0 { write.is_observed } else { write.is_delivered };
             let is_named =
                 [write.field, ALL].contains(&field) || (field, write.field) == (MAP_KEYS, MAP_VALUES);
             !(is_seen && is_named && write.nesting == nesting)
@@ -192,14 +192,14 @@ impl World {
 
 #[test]
 fn each_removal_takes_the_seen_values_and_no_others() {
-    for (nesting, way) in (0..9).map(|case| (case / 3, case % 3)) {
+    for (nesting, mode) in (0..9).map(|case| (case / 3, case % 3)) {
         for removed in 0..=ALL {
             let mut world = World::new();
             for field in 0..FIELDS {
                 world.write(nesting, field, WIDE + u16::from(field));
             }
             world.deliver(true);
-            world.remove(nesting, removed, way);
+            world.remove(nesting, removed, mode);
             world.check();
         }
     }

@@ -53,7 +53,7 @@ fn convert<A: Wire, B: Wire>(doc: &Doc<A>) -> Doc<B> {
     pass(&doc.to_delta()).into()
 }
 
-fn written(writer: u128, write: impl FnOnce(RecordEditor<'_, u16>)) -> New {
+fn written_by(writer: u128, write: impl FnOnce(RecordEditor<'_, u16>)) -> New {
     let mut new = New::new();
     let _ = new.update(&mut replica(writer), |root| write(root.top));
     new
@@ -61,7 +61,7 @@ fn written(writer: u128, write: impl FnOnce(RecordEditor<'_, u16>)) -> New {
 
 #[test]
 fn retain_and_an_untouched_form_keep_undecodable_data() {
-    let mut old: Old = convert(&written(1, |top| {
+    let mut old: Old = convert(&written_by(1, |top| {
         for field in 0..histories::FIELDS {
             histories::write(&top, field, WIDE);
         }
@@ -82,7 +82,7 @@ fn retain_and_an_untouched_form_keep_undecodable_data() {
 
 #[test]
 fn retain_and_a_form_remove_the_undecodable_siblings_of_a_visible_value() {
-    let mut old: Old = convert(&written(1, |top| {
+    let mut old: Old = convert(&written_by(1, |top| {
         top.map.extend([(1, WIDE), (2, WIDE)]);
         top.lww.set(WIDE);
     }));
@@ -100,7 +100,7 @@ fn retain_and_a_form_remove_the_undecodable_siblings_of_a_visible_value() {
 
 #[test]
 fn clear_keeps_the_tombstones_of_undecodable_keys() {
-    let mut new = written(1, |top| top.counts.entry(&WIDE).add(5));
+    let mut new = written_by(1, |top| top.counts.entry(&WIDE).add(5));
     let _ = new.update(&mut replica(2), |root| {
         root.top.counts.remove(&WIDE);
         root.top.rw.remove(&WIDE);
@@ -118,14 +118,14 @@ fn clear_keeps_the_tombstones_of_undecodable_keys() {
 
 #[test]
 fn only_the_tombstone_of_an_affected_key_waits() {
-    let mut new = written(1, |top| top.map.insert(1, WIDE));
+    let mut new = written_by(1, |top| top.map.insert(1, WIDE));
     let _ = new.update(&mut replica(3), |root| {
         for field in 0..histories::FIELDS {
             histories::write(&root.by_key.entry(&0), field, WIDE);
             histories::write(&root.items.push(), field, WIDE);
         }
     });
-    new.merge_from(&written(2, |top| {
+    new.merge_from(&written_by(2, |top| {
         top.map.extend((0..100).map(|key| (key, 0)));
         top.map.clear();
     }));
@@ -140,7 +140,7 @@ fn only_the_tombstone_of_an_affected_key_waits() {
 fn a_set_that_grows_and_shrinks_remembers_its_undecodable_elements() {
     for count in [1, 200] {
         let mut me = replica(2);
-        let mut old: Old = convert(&written(1, |top| top.set.insert(WIDE)));
+        let mut old: Old = convert(&written_by(1, |top| top.set.insert(WIDE)));
         let _ = old.update(&mut me, |root| root.top.set.extend(0..count));
         let _ = old.update(&mut me, |root| root.top.set.retain(|_| false));
         assert_eq!(old.update(&mut me, |root| root.top.set.clear()).dead().len(), 1);

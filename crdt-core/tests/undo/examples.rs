@@ -189,7 +189,7 @@ fn a_counter_gets_the_opposite_and_keeps_the_changes_of_others() {
 }
 
 #[test]
-fn a_sale_comes_back_and_a_delivery_goes_as_far_as_there_is_stock() {
+fn the_undo_of_a_bounded_counter_edit_is_limited_by_the_local_rights() {
     let (mut me, mut other) = (replica(1), replica(2));
     let (mut stock, mut undo) = (Doc::<BoundedCounter>::default(), UndoLog::default());
     let _ = undo.update(&mut stock, &mut me, |stock| stock.add(100));
@@ -265,7 +265,7 @@ fn a_log_works_after_a_restart_with_a_new_replica_and_forgets_its_oldest_steps()
 }
 
 #[test]
-fn a_json_document_takes_back_changes_at_any_depth() {
+fn a_json_document_undoes_changes_at_any_depth() {
     let (mut me, mut other) = (replica(1), replica(2));
     let (mut board, mut undo) = (Doc::<Json>::default(), UndoLog::default());
     let value = |board: &Doc<Json>| format!("{:?}", board.value());
@@ -284,9 +284,9 @@ fn a_json_document_takes_back_changes_at_any_depth() {
 fn an_edit_that_fails_is_no_step() {
     let mut me = replica(1);
     let (mut tags, mut undo) = (Doc::<OrSet<u8>>::default(), UndoLog::default());
-    let refused = undo.try_update(&mut tags, &mut me, |tags| {
+    let rejected = undo.try_update(&mut tags, &mut me, |tags| {
         tags.insert(1);
         Err::<(), _>("no")
     });
-    assert!(refused.is_err() && tags.is_empty() && !undo.can_undo());
+    assert!(rejected.is_err() && tags.is_empty() && !undo.can_undo());
 }

@@ -7,7 +7,7 @@ use crdt_core::json::{Error, Value};
 use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, Text};
 use serde_json::json;
 
-use super::Dice;
+use super::Rng;
 use super::merged::{User, sync, users};
 
 /// Returns two users with the inserted items `[card, 1, 2]`, and empty logs.
@@ -44,21 +44,21 @@ fn a_restored_card_has_the_concurrent_edits_whenever_they_arrive() {
         ann.undo();
         sync(&mut ann, &mut bob);
         let card = json!({"title": "milk and tea", "likes": 3, "tasks": [{"done": false, "by": "Bob"}]});
-        assert_eq!(bob.shown(), json!([card, 1, 2]), "arrival {arrival}");
+        assert_eq!(bob.json(), json!([card, 1, 2]), "arrival {arrival}");
     }
 }
 
 #[test]
-fn a_host_accepts_the_undo_of_a_guest() {
-    let (mut host, mut guest) = board();
-    let before = (host.shown(), host.doc.id(0));
-    let removal = guest.log.update(&mut guest.doc, &mut guest.me, |list| list.remove_item(0));
-    for change in [removal, guest.log.undo(&mut guest.doc, &mut guest.me).unwrap()] {
-        let screened = host.doc.screen(change.clone(), &[guest.me.id()], Stamp::from_bits(u64::MAX), &mut 0);
+fn a_host_accepts_the_undo_of_a_client() {
+    let (mut host, mut client) = board();
+    let before = (host.json(), host.doc.id(0));
+    let removal = client.log.update(&mut client.doc, &mut client.me, |list| list.remove_item(0));
+    for change in [removal, client.log.undo(&mut client.doc, &mut client.me).unwrap()] {
+        let screened = host.doc.screen(change.clone(), &[client.me.id()], Stamp::from_bits(u64::MAX), &mut 0);
         assert!(screened.unwrap().is_whole());
         host.doc.merge(change);
     }
-    assert_eq!((host.shown(), host.doc.id(0)), before);
+    assert_eq!((host.json(), host.doc.id(0)), before);
 }
 
 #[test]
@@ -71,32 +71,32 @@ fn a_second_undo_leaves_a_card_that_was_restored_moved_and_edited() {
     ann.change(|list| list.move_item(0, 1));
     sync(&mut ann, &mut bob);
     assert!(!bob.undo());
-    assert_eq!(bob.shown(), json!([1, {"title": "milk", "likes": 2}, 2]));
+    assert_eq!(bob.json(), json!([1, {"title": "milk", "likes": 2}, 2]));
 }
 
 #[test]
 fn concurrent_undos_give_one_item() {
     let (mut ann, mut bob) = board();
-    let before = ann.shown();
+    let before = ann.json();
     for user in [&mut ann, &mut bob] {
         user.change(|list| list.remove_item(1));
         user.undo();
     }
     sync(&mut ann, &mut bob);
-    assert_eq!(ann.shown(), before);
+    assert_eq!(ann.json(), before);
 }
 
 #[test]
 fn a_later_concurrent_move_counts_and_can_be_undone() {
     let (mut ann, mut bob) = board();
-    let before = ann.shown();
+    let before = ann.json();
     bob.change(|list| list.remove_item(1));
     bob.undo();
     ann.change(|list| list.move_item(1, 0));
     sync(&mut ann, &mut bob);
-    assert_eq!(ann.shown(), json!([1, before[0], 2]));
+    assert_eq!(ann.json(), json!([1, before[0], 2]));
     ann.undo();
-    assert_eq!(ann.shown(), before);
+    assert_eq!(ann.json(), before);
 }
 
 #[test]
@@ -125,30 +125,30 @@ fn a_restored_item_stays_when_it_is_cleared() {
     ann.edit(|list| list.remove(0));
     ann.undo();
     ann.edit(|list| list.entry(0).clear());
-    assert_eq!(ann.shown(), json!([""]));
+    assert_eq!(ann.json(), json!([""]));
 
     let (mut ann, _) = board();
     ann.change(|list| list.remove_item(0));
     ann.undo();
     ann.change(|list| list.item(0).map(|card| card.clear()));
-    assert_eq!(ann.shown(), json!([null, 1, 2]));
+    assert_eq!(ann.json(), json!([null, 1, 2]));
 }
 
 /// Changes a list or one of its nested lists. With `has_blanks`, items can be without a value.
-fn edit(list: JsonEditor<'_>, dice: &mut Dice, has_blanks: bool) -> Result<(), Error> {
+fn edit(list: JsonEditor<'_>, rng: &mut Rng, has_blanks: bool) -> Result<(), Error> {
     let len = list.size();
-    let number = dice.below(1 << 30) as i64;
-    match dice.below(if len == 0 { 3 } else { 12 }) {
-        0 if has_blanks => list.insert(dice.below(len + 1)).map(drop),
-        0 | 1 => list.insert(dice.below(len + 1))?.set(number),
-        2 => list.insert(dice.below(len + 1))?.push()?.set(number),
-        3 | 4 => list.remove_item(dice.below(len)),
-        5..=7 => list.move_item(dice.below(len), dice.below(len)),
-        8 if has_blanks => list.item(dice.below(len)).map(|item| item.clear()),
+    let number = rng.below(1 << 30) as i64;
+    match rng.below(if len == 0 { 3 } else { 12 }) {
+        0 if has_blanks => list.insert(rng.below(len + 1)).map(drop),
+        0 | 1 => list.insert(rng.below(len + 1))?.set(number),
+        2 => list.insert(rng.below(len + 1))?.push()?.set(number),
+        3 | 4 => list.remove_item(rng.below(len)),
+        5..=7 => list.move_item(rng.below(len), rng.below(len)),
+        8 if has_blanks => list.item(rng.below(len)).map(|item| item.clear()),
         _ => {
-            let item = list.item(dice.below(len))?;
+            let item = list.item(rng.below(len))?;
             if matches!(item.value(), Value::List(_)) {
-                edit(item, dice, has_blanks)
+                edit(item, rng, has_blanks)
             } else {
                 item.set(number)
             }
@@ -160,22 +160,22 @@ fn edit(list: JsonEditor<'_>, dice: &mut Dice, has_blanks: bool) -> Result<(), E
 fn undo_and_redo_return_to_the_values_and_ids_of_snapshots() {
     for seed in 0..crate::size::scaled(200) {
         let (mut ann, _) = board();
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let has_blanks = seed % 2 == 0;
         let snapshot =
-            |ann: &User<Json>| (ann.shown(), (!has_blanks).then(|| ann.doc.ids().collect::<Vec<_>>()));
+            |ann: &User<Json>| (ann.json(), (!has_blanks).then(|| ann.doc.ids().collect::<Vec<_>>()));
         let mut snapshots = vec![snapshot(&ann)];
         let mut at = 0;
         for round in 0..6 {
-            for _ in 0..dice.below(7) {
-                let change = |list: JsonEditor<'_>| edit(list, &mut dice, has_blanks).unwrap();
+            for _ in 0..rng.below(7) {
+                let change = |list: JsonEditor<'_>| edit(list, &mut rng, has_blanks).unwrap();
                 if !ann.log.update(&mut ann.doc, &mut ann.me, change).is_empty() {
                     at += 1;
                     snapshots.truncate(at);
                     snapshots.push(snapshot(&ann));
                 }
             }
-            for target in [(); 2].map(|()| dice.below(snapshots.len())) {
+            for target in [(); 2].map(|()| rng.below(snapshots.len())) {
                 while at != target {
                     assert!(if target < at { ann.undo() } else { ann.redo() }, "seed {seed}");
                     at = if target < at { at - 1 } else { at + 1 };
@@ -194,22 +194,22 @@ fn two_users_never_see_a_card_twice_or_emptied() {
         ann.change(|list| list.set(Value::List(Vec::new())));
         ann.log.clear();
         sync(&mut ann, &mut bob);
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         for step in 0..40 {
-            let user = if dice.below(2) == 0 { &mut ann } else { &mut bob };
+            let user = if rng.below(2) == 0 { &mut ann } else { &mut bob };
             let len = user.doc.size();
-            match dice.below(10) {
+            match rng.below(10) {
                 0 | 1 if len < 2 => user.change(|list| list.push()?.set(json!({"id": step, "n": 0}))),
-                2 | 3 if len > 0 => user.change(|list| list.remove_item(dice.below(len))),
-                4 if len > 0 => user.change(|list| list.move_item(dice.below(len), 0)),
+                2 | 3 if len > 0 => user.change(|list| list.remove_item(rng.below(len))),
+                4 if len > 0 => user.change(|list| list.move_item(rng.below(len), 0)),
                 5 if len > 0 => user.change(|list| list.set_at("/0/n", step)),
                 6 => _ = user.redo(),
                 _ => _ = user.undo(),
             }
-            if seed % 2 == 0 || dice.below(2) == 0 {
+            if seed % 2 == 0 || rng.below(2) == 0 {
                 sync(&mut ann, &mut bob);
             }
-            let shown = ann.shown();
+            let shown = ann.json();
             let cards = shown.as_array().unwrap();
             // If a write is concurrent with a removal and both are undone, neither undo brings back the old value.
             let whole = cards.iter().filter(|card| seed % 2 == 1 || card["n"].is_number());

@@ -30,7 +30,7 @@ impl<T: Crdt> User<T> {
         self.log.redo(&mut self.doc, &mut self.me).is_some()
     }
 
-    pub(super) fn shown(&self) -> serde_json::Value
+    pub(super) fn json(&self) -> serde_json::Value
     where
         T: serde::Serialize,
     {
@@ -67,7 +67,7 @@ fn with_kept_items() -> (User<List<Text>>, User<List<Text>>) {
     ann.edit(|list| [0, 0].map(|at| list.remove(at)));
     bob.edit(|list| [(0, "X"), (1, "Y")].map(|(at, name)| list.entry(at).push_str(name)));
     sync(&mut ann, &mut bob);
-    assert_eq!(ann.shown(), json!(["c", "X", "Y"]));
+    assert_eq!(ann.json(), json!(["c", "X", "Y"]));
     (ann, bob)
 }
 
@@ -79,10 +79,10 @@ fn a_kept_item_comes_back_under_its_id() {
     ann.edit(|list| list.remove(1));
     for _ in 0..2 {
         assert!(ann.undo());
-        assert_eq!(ann.shown(), json!(["c essay", "X", "Y"]));
+        assert_eq!(ann.json(), json!(["c essay", "X", "Y"]));
         assert_eq!(ann.doc.ids().collect::<Vec<_>>(), ids);
         assert!(ann.redo());
-        assert_eq!(ann.shown(), json!(["c essay", "Y"]));
+        assert_eq!(ann.json(), json!(["c essay", "Y"]));
     }
 }
 
@@ -94,7 +94,7 @@ fn kept_items_go_back_through_all_their_places() {
     ann.edit(|list| list.remove(0));
     for before in [["Y", "X", "c"], ["Y", "c", "X"], ["c", "X", "Y"]] {
         assert!(ann.undo());
-        assert_eq!(ann.shown(), json!(before));
+        assert_eq!(ann.json(), json!(before));
     }
 }
 
@@ -109,7 +109,7 @@ fn an_edit_of_a_kept_item_is_undone_although_the_item_came_back_under_a_new_id_t
     sync(&mut ann, &mut bob);
     ann.edit(|list| list.entry(1).push_str("!"));
     assert!(ann.undo());
-    assert_eq!(ann.shown(), json!(["a", "X"]));
+    assert_eq!(ann.json(), json!(["a", "X"]));
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn the_undo_of_the_edit_that_kept_an_item_lets_it_go() {
     bob.edit(|list| list.entry(0).set('X'));
     sync(&mut ann, &mut bob);
     assert!(bob.undo());
-    assert_eq!(bob.shown(), json!([]));
+    assert_eq!(bob.json(), json!([]));
 }
 
 #[test]
@@ -140,11 +140,11 @@ fn named_items_go_back_through_their_creation_move_and_removal_under_their_ids()
     }
     for state in states.iter().rev().skip(1) {
         assert!(ann.undo());
-        assert_eq!(&(ann.shown(), ann.doc.ids().collect()), state);
+        assert_eq!(&(ann.json(), ann.doc.ids().collect()), state);
     }
     for state in &states[1..] {
         assert!(ann.redo());
-        assert_eq!(&(ann.shown(), ann.doc.ids().collect()), state);
+        assert_eq!(&(ann.json(), ann.doc.ids().collect()), state);
     }
 }
 
@@ -165,7 +165,7 @@ fn a_container_that_replaced_a_value_stays_for_the_content_of_others() {
     });
     sync(&mut ann, &mut bob);
     assert!(ann.undo());
-    assert_eq!(ann.shown(), json!({"text": " by Bob", "map": {"bob": 2}}));
+    assert_eq!(ann.json(), json!({"text": " by Bob", "map": {"bob": 2}}));
     assert!(ann.doc.get("map").unwrap().others().is_empty());
 }
 
@@ -182,7 +182,7 @@ fn undone_after_an_edit(
     sync(&mut ann, &mut bob);
     edit(&mut bob);
     sync(&mut ann, &mut bob);
-    ann.undo().then(|| ann.shown())
+    ann.undo().then(|| ann.json())
 }
 
 #[test]
@@ -190,8 +190,8 @@ fn a_new_record_stays_whole_for_the_edits_of_others_or_goes_whole() {
     let task = || Value::from([("title", Value::from("milk")), ("done", false.into())]);
     let push = |root: JsonEditor<'_>| root.at("/tasks/-")?.set(task());
     let empty = || json!({"tasks": []});
-    for place in ["/tasks/0/done", "/tasks/0/new"] {
-        assert_eq!(undone_after_an_edit(empty(), push, |bob| bob.set(place, json!(true))), None);
+    for path in ["/tasks/0/done", "/tasks/0/new"] {
+        assert_eq!(undone_after_an_edit(empty(), push, |bob| bob.set(path, json!(true))), None);
     }
     let toggle = |bob: &mut User<Json>| {
         [true, false].into_iter().for_each(|done| bob.set("/tasks/0/done", json!(done)))
@@ -229,10 +229,10 @@ fn a_map_that_two_created_goes_with_the_second_undo() {
     bob.set("/map/bob", json!(2));
     sync(&mut ann, &mut bob);
     assert!(ann.undo());
-    assert_eq!(ann.shown(), json!({"map": {"bob": 2}}));
+    assert_eq!(ann.json(), json!({"map": {"bob": 2}}));
     sync(&mut ann, &mut bob);
     assert!(bob.undo());
-    assert_eq!(bob.shown(), json!({}));
+    assert_eq!(bob.json(), json!({}));
 }
 
 #[test]
@@ -246,22 +246,22 @@ fn a_part_of_a_json_value_that_another_writer_removed_stays_away() {
         bob.change(|root| root.remove_at(removed));
         sync(&mut ann, &mut bob);
         assert!(!ann.undo());
-        assert_eq!(ann.shown(), left);
+        assert_eq!(ann.json(), left);
     }
 }
 
 #[test]
-fn a_part_of_a_key_comes_back_only_after_the_own_removal_of_the_key() {
-    for is_own in [true, false] {
+fn a_part_of_a_key_is_restored_only_after_a_local_removal_of_the_key() {
+    for is_local in [true, false] {
         let (mut ann, mut bob) = users::<OrMap<u8, Card>>();
         bob.edit(|cards| (cards.entry(&1).name.push_str("dig"), cards.entry(&1).votes.add(1)));
         sync(&mut ann, &mut bob);
         ann.edit(|cards| cards.entry(&1).name.remove(..));
         sync(&mut ann, &mut bob);
-        (if is_own { &mut ann } else { &mut bob }).edit(|cards| cards.remove(&1));
+        (if is_local { &mut ann } else { &mut bob }).edit(|cards| cards.remove(&1));
         sync(&mut ann, &mut bob);
         while ann.undo() {}
-        assert_eq!(ann.doc.get(&1).map(|card| card.name.to_string()), is_own.then(|| "dig".to_owned()));
+        assert_eq!(ann.doc.get(&1).map(|card| card.name.to_string()), is_local.then(|| "dig".to_owned()));
     }
 }
 
@@ -272,10 +272,10 @@ fn the_winner_goes_back_to_its_own_value_and_not_to_one_that_lost() {
     ann.edit(|title| title.set("first"));
     ann.edit(|title| title.set("second"));
     sync(&mut ann, &mut bob);
-    assert!(ann.undo() && ann.shown() == "first");
-    assert!(ann.undo() && ann.shown() == "oldest");
-    assert!(ann.redo() && ann.shown() == "first");
-    assert!(ann.redo() && ann.shown() == "second");
+    assert!(ann.undo() && ann.json() == "first");
+    assert!(ann.undo() && ann.json() == "oldest");
+    assert!(ann.redo() && ann.json() == "first");
+    assert!(ann.redo() && ann.json() == "second");
 
     let (mut ann, mut bob) = users::<LwwMap<u8, &str>>();
     bob.edit(|map| map.insert(1, "oldest"));
@@ -335,7 +335,7 @@ fn a_counter_that_two_removed_comes_back_once() {
     assert!(bob.undo());
     sync(&mut ann, &mut bob);
     assert!(!ann.undo());
-    assert_eq!(ann.shown(), json!({"n": 5}));
+    assert_eq!(ann.json(), json!({"n": 5}));
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn a_new_counter_goes_with_its_last_step() {
     sync(&mut ann, &mut bob);
     for before in [json!({"n": 3}), json!({"n": 1}), json!({})] {
         assert!(ann.undo());
-        assert_eq!(ann.shown(), before);
+        assert_eq!(ann.json(), before);
     }
 }
 
@@ -361,11 +361,11 @@ fn a_counter_that_was_replaced_by_an_equal_one_still_goes_with_its_first_step() 
     ann.edit(|counts| counts.entry(&1).add(3));
     ann.edit(|counts| (counts.remove(&1), counts.entry(&1).add(3), counts.entry(&2).add(1)));
     assert!(ann.undo() && ann.undo());
-    assert_eq!(ann.shown(), json!({}));
+    assert_eq!(ann.json(), json!({}));
 }
 
 #[test]
-fn a_log_tells_if_the_document_has_something_to_take_back() {
+fn a_log_predicts_whether_an_undo_has_an_effect() {
     let (mut ann, mut bob) = users::<LwwRegister<u8>>();
     let id = ReplicaId::from_u128(1);
     ann.edit(|title| title.set(1));
@@ -382,7 +382,7 @@ fn a_log_tells_if_the_document_has_something_to_take_back() {
 }
 
 #[test]
-fn a_saved_log_of_another_version_is_refused() {
+fn a_saved_log_of_another_version_is_rejected() {
     let mut saved = serde_json::to_value(UndoLog::<Text>::new()).unwrap();
     saved["version"] = json!(2);
     let error = serde_json::from_value::<UndoLog<Text>>(saved).unwrap_err();
@@ -400,18 +400,18 @@ fn an_undo_of_the_first_addition_or_key_press_keeps_the_plain_value() {
     };
     ann.set("", json!({ "n": 10, "t": "hi" }));
     ann.change(edit(5, "A"));
-    assert!(ann.undo() && ann.shown() == json!({ "n": 10, "t": "hi" }));
+    assert!(ann.undo() && ann.json() == json!({ "n": 10, "t": "hi" }));
     ann.change(edit(5, "A"));
     sync(&mut ann, &mut bob);
     bob.change(edit(1, "B"));
     sync(&mut ann, &mut bob);
     assert!(ann.undo());
-    assert_eq!(ann.shown(), json!({ "n": 11, "t": "hiB" }));
+    assert_eq!(ann.json(), json!({ "n": 11, "t": "hiB" }));
     assert!(ann.redo());
-    assert_eq!(ann.shown(), json!({ "n": 16, "t": "hiAB" }));
+    assert_eq!(ann.json(), json!({ "n": 16, "t": "hiAB" }));
     sync(&mut ann, &mut bob);
     assert!(bob.undo());
-    assert_eq!(bob.shown(), json!({ "n": 15, "t": "hiA" }));
+    assert_eq!(bob.json(), json!({ "n": 15, "t": "hiA" }));
 }
 
 #[test]

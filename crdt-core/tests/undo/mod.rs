@@ -58,21 +58,21 @@ struct Card {
 
 /// Returns a replica whose clock is fixed at this time.
 fn replica_at(id: u128, millis: u64) -> Replica {
-    struct Fixed(u64);
+    struct FixedClock(u64);
 
-    impl crdt_core::clock::Clock for Fixed {
+    impl crdt_core::clock::Clock for FixedClock {
         fn now_millis(&mut self) -> u64 {
             self.0
         }
     }
 
-    Replica::with_clock(ReplicaId::from_u128(id), Fixed(millis))
+    Replica::with_clock(ReplicaId::from_u128(id), FixedClock(millis))
 }
 
 /// A seeded linear congruential generator.
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 33) % end as u64) as usize
@@ -80,23 +80,23 @@ impl Dice {
 }
 
 /// Makes a random change. Writer 0 uses lowercase letters and even numbers, writer 1 uppercase letters and odd numbers.
-fn edit(dice: &mut Dice, desk: &DeskEditor<'_>, sign: u8) {
-    let value = 2 * dice.below(4) as u8 + sign;
-    match dice.below(17) {
-        0..=2 => write(dice, &desk.text, sign),
+fn edit(rng: &mut Rng, desk: &DeskEditor<'_>, writer: u8) {
+    let value = 2 * rng.below(4) as u8 + writer;
+    match rng.below(17) {
+        0..=2 => edit_text(rng, &desk.text, writer),
         3 => {
-            let card = desk.cards.insert(dice.below(desk.cards.len() + 1));
-            write(dice, &card.name, sign);
+            let card = desk.cards.insert(rng.below(desk.cards.len() + 1));
+            edit_text(rng, &card.name, writer);
         }
-        4 => _ = desk.cards.insert(dice.below(desk.cards.len() + 1)),
-        5 if !desk.cards.is_empty() => desk.cards.remove(dice.below(desk.cards.len())),
+        4 => _ = desk.cards.insert(rng.below(desk.cards.len() + 1)),
+        5 if !desk.cards.is_empty() => desk.cards.remove(rng.below(desk.cards.len())),
         6 | 7 if !desk.cards.is_empty() => {
-            desk.cards.move_to(dice.below(desk.cards.len()), dice.below(desk.cards.len()));
+            desk.cards.move_to(rng.below(desk.cards.len()), rng.below(desk.cards.len()));
         }
         8 if !desk.cards.is_empty() => {
-            let card = desk.cards.entry(dice.below(desk.cards.len()));
-            write(dice, &card.name, sign);
-            card.votes.add(dice.below(3) as u64);
+            let card = desk.cards.entry(rng.below(desk.cards.len()));
+            edit_text(rng, &card.name, writer);
+            card.votes.add(rng.below(3) as u64);
         }
         9 => desk.title.set(value),
         10 if value > 5 => desk.title.clear(),
@@ -107,9 +107,9 @@ fn edit(dice: &mut Dice, desk: &DeskEditor<'_>, sign: u8) {
         12 => desk.tags.insert(value),
         13 if value > 3 => _ = desk.bans.remove(&(value - 4)),
         13 => desk.bans.insert(value),
-        14 => desk.stock.entry(&(value / 4)).sub(dice.below(9) as u64),
+        14 => desk.stock.entry(&(value / 4)).sub(rng.below(9) as u64),
         15 if value > 3 => _ = desk.stock.remove(&(value / 4)),
-        15 => desk.stock.entry(&(value / 4)).add(dice.below(9) as u64),
+        15 => desk.stock.entry(&(value / 4)).add(rng.below(9) as u64),
         16 if value > 3 => desk.open.enable(),
         16 => desk.open.disable(),
         _ if value > 3 => desk.shared.enable(),
@@ -118,12 +118,12 @@ fn edit(dice: &mut Dice, desk: &DeskEditor<'_>, sign: u8) {
 }
 
 /// Inserts, replaces or removes a few letters, in lowercase for writer 0.
-fn write(dice: &mut Dice, text: &crdt_core::TextEditor<'_>, sign: u8) {
-    let at = dice.below(text.len() + 1);
-    let to = text.len().min(at + dice.below(4));
-    let letters = ["abcdefghij", "ABCDEFGHIJ"][usize::from(sign)];
-    let word = &letters[dice.below(5)..][..dice.below(5)];
-    match dice.below(3) {
+fn edit_text(rng: &mut Rng, text: &crdt_core::TextEditor<'_>, writer: u8) {
+    let at = rng.below(text.len() + 1);
+    let to = text.len().min(at + rng.below(4));
+    let letters = ["abcdefghij", "ABCDEFGHIJ"][usize::from(writer)];
+    let word = &letters[rng.below(5)..][..rng.below(5)];
+    match rng.below(3) {
         0 => text.remove(at..to),
         1 => text.replace(at..to, word),
         _ => text.insert(at, word),

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use crdt_core::json::{Error, Kind, Value};
 use crdt_core::{Delta, Doc, Json, JsonEditor, UndoLog};
 
-use super::histories::{check, dice};
-use super::{Dice, replica_at};
+use super::histories::{check, turn_rng};
+use super::{Rng, replica_at};
 
 /// Returns the numbers of other writers that show. The last digit is the writer.
 fn numbers_of_others(doc: &Json, writer: usize) -> BTreeSet<usize> {
@@ -17,33 +17,33 @@ fn numbers_of_others(doc: &Json, writer: usize) -> BTreeSet<usize> {
 }
 
 /// Writes or removes the value at a random path.
-fn edit(doc: JsonEditor<'_>, dice: &mut Dice, number: usize) -> Result<(), Error> {
+fn edit(doc: JsonEditor<'_>, rng: &mut Rng, number: usize) -> Result<(), Error> {
     let is_list = doc.get("q").is_some_and(|value| value.kind() == Some(Kind::List));
     let inner = if is_list { ["/q/0", "/q/-"] } else { ["/q/a", "/q/b"] };
-    let place = ["/q", "/q", "/q", inner[0], inner[1], "/p"][dice.below(6)];
-    match dice.below(8) {
-        0 | 1 => doc.remove_at(place),
-        2..5 => doc.at(place)?.set(number),
-        5 | 6 => doc.at(place)?.set([("a", number)]),
-        _ => doc.at(place)?.set(vec![number]),
+    let path = ["/q", "/q", "/q", inner[0], inner[1], "/p"][rng.below(6)];
+    match rng.below(8) {
+        0 | 1 => doc.remove_at(path),
+        2..5 => doc.at(path)?.set(number),
+        5 | 6 => doc.at(path)?.set([("a", number)]),
+        _ => doc.at(path)?.set(vec![number]),
     }
 }
 
 /// No undo hides a number of others, unless the writer's own edit has made it appear. Deltas arrive in any order.
-fn play(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Result<(), String> {
+fn play(seed: u64, turns: &[u64], trace: &mut Vec<String>) -> Result<(), String> {
     let mut docs: [Doc<Json>; 4] = Default::default();
     let mut logs: [UndoLog<Json>; 4] = Default::default();
     let mut sent: [Delta<Json>; 4] = Default::default();
     let mut revealed: [BTreeSet<usize>; 4] = Default::default();
     for &turn in turns {
-        let mut dice = dice(seed, turn);
-        let writer = [0, 0, 0, 0, 0, 1, 2, 3][dice.below(8)];
-        let from = (writer + 1 + dice.below(3)) % 4;
+        let mut rng = turn_rng(seed, turn);
+        let writer = [0, 0, 0, 0, 0, 1, 2, 3][rng.below(8)];
+        let from = (writer + 1 + rng.below(3)) % 4;
         let [doc, other] = docs.get_disjoint_mut([writer, from]).unwrap();
         let me = &mut replica_at(writer as u128 + 1, if seed.is_multiple_of(2) { 1000 + turn } else { 0 });
         let (log, before) = (&mut logs[writer], numbers_of_others(doc, writer));
         let actions = ["edit", "edit", "pull", "last", "undo", "undo", "redo", "redo"];
-        let action = actions[dice.below(if writer == 0 { 8 } else { 5 })];
+        let action = actions[rng.below(if writer == 0 { 8 } else { 5 })];
         let number = 10 * turn as usize + writer;
         let mut delta = None;
         match action {
@@ -51,12 +51,12 @@ fn play(seed: u64, turns: &[u64], story: &mut Vec<String>) -> Result<(), String>
             "last" => _ = doc.merge(sent[from].clone()),
             "undo" => delta = log.undo(doc, me),
             "redo" => delta = log.redo(doc, me),
-            _ => delta = log.try_update(doc, me, |doc| edit(doc, &mut dice, number)).ok().map(|made| made.1),
+            _ => delta = log.try_update(doc, me, |doc| edit(doc, &mut rng, number)).ok().map(|made| made.1),
         }
         if let Some(delta) = delta {
             sent[writer] = delta;
         }
-        story.push(format!("{writer} {action} ({from}): {}", doc.value()));
+        trace.push(format!("{writer} {action} ({from}): {}", doc.value()));
         if action == "edit" {
             revealed[writer].extend(&numbers_of_others(doc, writer) - &before);
         } else if action == "undo"

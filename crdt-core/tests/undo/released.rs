@@ -7,7 +7,7 @@ use crdt_core::json::Value;
 use crdt_core::{Doc, Json, JsonEditor, Replica, UndoLog, UndoStep};
 use serde_json::json;
 
-use super::{Dice, replica};
+use super::{Rng, replica};
 
 /// An engine that stages and merges its edits itself.
 struct Writer {
@@ -42,11 +42,13 @@ impl Writer {
     }
 }
 
-fn random(dice: &mut Dice, depth: usize) -> serde_json::Value {
-    match dice.below(if depth == 0 { 1 } else { 4 }) {
-        0 => json!(dice.below(4)),
-        1 => (0..dice.below(3)).map(|_| (["a", "b", "id"][dice.below(3)], random(dice, depth - 1))).collect(),
-        _ => (0..dice.below(4)).map(|_| random(dice, depth - 1)).collect(),
+fn random_value(rng: &mut Rng, depth: usize) -> serde_json::Value {
+    match rng.below(if depth == 0 { 1 } else { 4 }) {
+        0 => json!(rng.below(4)),
+        1 => (0..rng.below(3))
+            .map(|_| (["a", "b", "id"][rng.below(3)], random_value(rng, depth - 1)))
+            .collect(),
+        _ => (0..rng.below(4)).map(|_| random_value(rng, depth - 1)).collect(),
     }
 }
 
@@ -62,8 +64,8 @@ fn a_replaced_list_comes_back_with_its_items() {
 #[test]
 fn a_lone_writer_goes_back_and_forth_through_all_values() {
     for seed in 0..crate::size::scaled(120) {
-        let mut dice = Dice(seed);
-        let mut values: Vec<_> = (0..5).map(|_| json!({"r": random(&mut dice, 3)})).collect();
+        let mut rng = Rng(seed);
+        let mut values: Vec<_> = (0..5).map(|_| json!({"r": random_value(&mut rng, 3)})).collect();
         values.dedup();
         let (mut ann, mut log) = (Writer::new(&values[0]), UndoLog::default());
         for value in &values[1..] {

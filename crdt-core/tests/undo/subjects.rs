@@ -9,83 +9,83 @@ use crdt_core::{Crdt, Dot, Json, JsonEditor, List, LwwMap, LwwRegister, OrMap, P
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Desk, Dice, write};
+use super::{Desk, Rng, edit_text};
 
 /// Makes random edits.
-pub(super) struct Pen {
-    pub(super) dice: Dice,
+pub(super) struct EditGenerator {
+    pub(super) rng: Rng,
     /// The code point of the last written string, if each string must be unique. With `None`, a few values repeat.
     pub(super) mark: Option<u32>,
 }
 
 pub(super) trait Subject: Wire {
     /// Makes a random edit. `part` is constant within a history, so that its edits affect the same field.
-    fn change(pen: &mut Pen, editor: &Self::Editor<'_>, part: u64);
+    fn change(generator: &mut EditGenerator, editor: &Self::Editor<'_>, part: u64);
 
-    fn shown(&self) -> serde_json::Value;
+    fn to_json(&self) -> serde_json::Value;
 }
 
-impl Pen {
+impl EditGenerator {
     fn word(&mut self) -> String {
-        let Some(mark) = &mut self.mark else { return ["", "x", "y z"][self.dice.below(3)].to_owned() };
+        let Some(mark) = &mut self.mark else { return ["", "x", "y z"][self.rng.below(3)].to_owned() };
         *mark += 1;
         char::from_u32(*mark).unwrap().to_string()
     }
 
     fn key(&mut self) -> &'static str {
-        ["a", "b", "a", "b", "id"][self.dice.below(5)]
+        ["a", "b", "a", "b", "id"][self.rng.below(5)]
     }
 
     fn plain(&mut self, depth: usize) -> serde_json::Value {
-        match self.dice.below(if depth == 0 { 5 } else { 11 }) {
+        match self.rng.below(if depth == 0 { 5 } else { 11 }) {
             0 => json!(null),
-            1 | 2 => json!(self.dice.below(3)),
+            1 | 2 => json!(self.rng.below(3)),
             3 | 4 => json!(self.word()),
-            5 | 6 => (0..self.dice.below(3)).map(|_| (self.key(), self.plain(depth - 1))).collect(),
-            7 | 8 => (0..self.dice.below(4)).map(|_| self.plain(depth - 1)).collect(),
-            _ => (0..self.dice.below(4))
-                .map(|_| json!({"id": self.dice.below(4), "a": self.plain(depth - 1)}))
+            5 | 6 => (0..self.rng.below(3)).map(|_| (self.key(), self.plain(depth - 1))).collect(),
+            7 | 8 => (0..self.rng.below(4)).map(|_| self.plain(depth - 1)).collect(),
+            _ => (0..self.rng.below(4))
+                .map(|_| json!({"id": self.rng.below(4), "a": self.plain(depth - 1)}))
                 .collect(),
         }
     }
 
     fn value(&mut self) -> Value {
-        let depth = self.dice.below(3);
+        let depth = self.rng.below(3);
         serde_json::from_value(self.plain(depth)).unwrap()
     }
 
     fn json(&mut self, node: JsonEditor<'_>, depth: usize) -> Result<(), Error> {
-        match self.dice.below(if depth == 0 { 30 } else { 14 }) {
+        match self.rng.below(if depth == 0 { 30 } else { 14 }) {
             0 | 1 => return node.set(self.value()),
             2 => return node.merge_patch(&self.value()),
             3 => node.clear(),
             _ => {}
         }
         let kinds = [Kind::Map, Kind::List, Kind::Text, Kind::Counter, Kind::Value];
-        let fresh = kinds[[self.dice.below(4) / 3, self.dice.below(5), 2 + self.dice.below(3)][depth.min(2)]];
-        let (size, turn) = (node.size(), self.dice.below(6));
-        let (at, key) = (self.dice.below(size.max(1)), self.key());
+        let fresh = kinds[[self.rng.below(4) / 3, self.rng.below(5), 2 + self.rng.below(3)][depth.min(2)]];
+        let (size, turn) = (node.size(), self.rng.below(6));
+        let (at, key) = (self.rng.below(size.max(1)), self.key());
         match (node.kind().unwrap_or(fresh), node.value()) {
             (Kind::Map, _) if turn == 0 => _ = node.remove(key),
             (Kind::Map, _) => self.json(node.entry(key)?, depth + 1)?,
             (Kind::List, _) if turn == 0 || size == 0 => self.json(node.insert(at)?, depth + 1)?,
             (Kind::List, _) if turn == 1 => node.remove_item(at)?,
-            (Kind::List, _) if turn == 2 => node.move_item(at, self.dice.below(size))?,
+            (Kind::List, _) if turn == 2 => node.move_item(at, self.rng.below(size))?,
             // Any other difference could copy a character of another writer.
             (Kind::List, Value::List(items)) if turn == 3 && self.mark.is_some() => {
                 node.set([items, vec![self.word().into()]].concat())?;
             }
             (Kind::List, Value::List(mut items)) if turn == 3 => {
-                let item = if self.dice.below(2) == 0 { items.remove(at) } else { self.value() };
-                items.insert(self.dice.below(items.len() + 1), item);
+                let item = if self.rng.below(2) == 0 { items.remove(at) } else { self.value() };
+                items.insert(self.rng.below(items.len() + 1), item);
                 node.set(items)?;
             }
             (Kind::List, _) => self.json(node.item(at)?, depth + 1)?,
-            (Kind::Text | Kind::Counter, Value::Number(_)) if turn == 0 => node.set(self.dice.below(3))?,
+            (Kind::Text | Kind::Counter, Value::Number(_)) if turn == 0 => node.set(self.rng.below(3))?,
             (Kind::Text, _) | (_, Value::String(_)) if turn > 1 => {
                 let text = node.text()?;
-                let at = self.dice.below(text.len() + 1);
-                text.replace(at..text.len().min(at + self.dice.below(3)), &self.word());
+                let at = self.rng.below(text.len() + 1);
+                text.replace(at..text.len().min(at + self.rng.below(3)), &self.word());
             }
             (Kind::Counter, _) | (_, Value::Number(_)) if turn < 5 => node.add(turn as i64 - 2)?,
             _ if turn < 3 => node.set(self.word())?,
@@ -96,27 +96,27 @@ impl Pen {
 
     fn task(&mut self, task: &TaskEditor<'_>) {
         if task.author.get().is_none() {
-            task.author.set(self.dice.below(2) as u8);
+            task.author.set(self.rng.below(2) as u8);
         }
-        match self.dice.below(8) {
-            0 => task.author.set(self.dice.below(2) as u8),
-            1 => write(&mut self.dice, &task.title, 0),
-            2 => task.votes.add(self.dice.below(3) as u64),
-            3 => task.votes.sub(self.dice.below(3) as u64),
+        match self.rng.below(8) {
+            0 => task.author.set(self.rng.below(2) as u8),
+            1 => edit_text(&mut self.rng, &task.title, 0),
+            2 => task.votes.add(self.rng.below(3) as u64),
+            3 => task.votes.sub(self.rng.below(3) as u64),
             4 => task.votes.reset(),
-            5 => task.labels.insert(self.dice.below(2) as u8, self.dice.below(2) as u8),
-            6 => _ = task.labels.remove(&(self.dice.below(2) as u8)),
+            5 => task.labels.insert(self.rng.below(2) as u8, self.rng.below(2) as u8),
+            6 => _ = task.labels.remove(&(self.rng.below(2) as u8)),
             _ => {}
         }
     }
 }
 
 impl Subject for Json {
-    fn change(pen: &mut Pen, editor: &JsonEditor<'_>, _: u64) {
-        pen.json(*editor, 0).unwrap();
+    fn change(generator: &mut EditGenerator, editor: &JsonEditor<'_>, _: u64) {
+        generator.json(*editor, 0).unwrap();
     }
 
-    fn shown(&self) -> serde_json::Value {
+    fn to_json(&self) -> serde_json::Value {
         json!(self)
     }
 }
@@ -140,14 +140,14 @@ struct Task {
 }
 
 impl Subject for Office {
-    fn change(pen: &mut Pen, office: &OfficeEditor<'_>, part: u64) {
-        let (key, turn, len) = (pen.dice.below(4) as u8 / 3, pen.dice.below(6), office.queue.len());
-        let (desk, at) = (&office.desk, pen.dice.below(len.max(1)));
+    fn change(generator: &mut EditGenerator, office: &OfficeEditor<'_>, part: u64) {
+        let (key, turn, len) = (generator.rng.below(4) as u8 / 3, generator.rng.below(6), office.queue.len());
+        let (desk, at) = (&office.desk, generator.rng.below(len.max(1)));
         match (part % 6, turn) {
-            (0, _) => super::edit(&mut pen.dice, desk, 0),
+            (0, _) => super::edit(&mut generator.rng, desk, 0),
             (1, 0) => _ = desk.stock.remove(&key),
-            (1, 1 | 2) => desk.stock.entry(&key).sub(pen.dice.below(3) as u64),
-            (1, _) => desk.stock.entry(&key).add(pen.dice.below(3) as u64),
+            (1, 1 | 2) => desk.stock.entry(&key).sub(generator.rng.below(3) as u64),
+            (1, _) => desk.stock.entry(&key).add(generator.rng.below(3) as u64),
             (2, 0..3) if key == 1 => desk.shared.enable(),
             (2, _) if key == 1 => desk.shared.disable(),
             (2, 0) => desk.bans.insert(0),
@@ -155,18 +155,18 @@ impl Subject for Office {
             (2, 2 | 3) => desk.settings.insert(0, turn as u8),
             (2, _) => _ = desk.settings.remove(&0),
             (3, 0) => _ = office.tasks.remove(&key),
-            (3, _) => pen.task(&office.tasks.entry(&key)),
-            (4, _) if turn == 0 || len == 0 => pen.task(&office.queue.insert(at)),
+            (3, _) => generator.task(&office.tasks.entry(&key)),
+            (4, _) if turn == 0 || len == 0 => generator.task(&office.queue.insert(at)),
             (4, 1) => office.queue.remove(at),
-            (4, 2) => office.queue.move_to(at, pen.dice.below(len)),
-            (4, _) => pen.task(&office.queue.entry(at)),
+            (4, 2) => office.queue.move_to(at, generator.rng.below(len)),
+            (4, _) => generator.task(&office.queue.entry(at)),
             (_, 0) => _ = office.files.remove(&key),
-            _ => pen.json(office.files.entry(&key), 0).unwrap(),
+            _ => generator.json(office.files.entry(&key), 0).unwrap(),
         }
     }
 
-    fn shown(&self) -> serde_json::Value {
-        json!([super::alone::shown(&self.desk), self.tasks, self.queue, self.files])
+    fn to_json(&self) -> serde_json::Value {
+        json!([super::alone::visible_state(&self.desk), self.tasks, self.queue, self.files])
     }
 }
 
@@ -244,11 +244,11 @@ impl Wire for Wrapped {
 }
 
 impl Subject for Wrapped {
-    fn change(pen: &mut Pen, editor: &JsonEditor<'_>, part: u64) {
-        Json::change(pen, editor, part);
+    fn change(generator: &mut EditGenerator, editor: &JsonEditor<'_>, part: u64) {
+        Json::change(generator, editor, part);
     }
 
-    fn shown(&self) -> serde_json::Value {
-        self.0.shown()
+    fn to_json(&self) -> serde_json::Value {
+        self.0.to_json()
     }
 }

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use crdt_core::{Delta, Doc, UndoLog};
 
-use super::{Desk, Dice, edit, replica};
+use super::{Desk, Rng, edit, replica};
 
 /// The visible work of the other writer: upper-case letters and odd numbers.
 #[derive(Debug)]
-struct Theirs {
+struct RemoteEdits {
     text: String,
     /// How often each value shows, by its kind.
     values: BTreeMap<(&'static str, String), usize>,
 }
 
-impl Theirs {
-    fn of(desk: &Desk) -> Self {
-        let large = |text: &crdt_core::Text| {
+impl RemoteEdits {
+    fn visible_in(desk: &Desk) -> Self {
+        let uppercase = |text: &crdt_core::Text| {
             text.to_string().chars().filter(char::is_ascii_uppercase).collect::<String>()
         };
         let mut values = BTreeMap::new();
         let mut put = |kind, value: String| *values.entry((kind, value)).or_default() += 1;
-        for letter in desk.cards.iter().flat_map(|card| large(&card.name).chars().collect::<Vec<_>>()) {
+        for letter in desk.cards.iter().flat_map(|card| uppercase(&card.name).chars().collect::<Vec<_>>()) {
             put("card", letter.to_string());
         }
         let numbers = [
@@ -37,10 +37,10 @@ impl Theirs {
                 .filter(|number| **number % 2 == 1)
                 .for_each(|number| put(kind, number.to_string()));
         }
-        Self { text: large(&desk.text), values }
+        Self { text: uppercase(&desk.text), values }
     }
 
-    fn is_in(&self, after: &Self) -> bool {
+    fn is_contained_in(&self, after: &Self) -> bool {
         let mut rest = after.text.chars();
         self.text.chars().all(|letter| rest.any(|other| other == letter))
             && self
@@ -53,22 +53,22 @@ impl Theirs {
 #[test]
 fn an_undo_leaves_all_that_the_other_writer_shows() {
     for seed in 0..100 {
-        let (mut dice, mut me, mut other) =
-            (Dice(seed), replica(1 + u128::from(seed % 2)), replica(2 - u128::from(seed % 2)));
+        let (mut rng, mut me, mut other) =
+            (Rng(seed), replica(1 + u128::from(seed % 2)), replica(2 - u128::from(seed % 2)));
         let (mut here, mut there) = (Doc::<Desk>::default(), Doc::<Desk>::default());
         let (mut ours, mut theirs): (Vec<Delta<Desk>>, Vec<Delta<Desk>>) = Default::default();
         let mut undo = UndoLog::default();
         for _ in 0..60 {
-            match dice.below(8) {
-                0..=2 => ours.push(undo.update(&mut here, &mut me, |desk| edit(&mut dice, &desk, 0))),
-                3 | 4 => theirs.push(there.update(&mut other, |desk| edit(&mut dice, &desk, 1))),
+            match rng.below(8) {
+                0..=2 => ours.push(undo.update(&mut here, &mut me, |desk| edit(&mut rng, &desk, 0))),
+                3 | 4 => theirs.push(there.update(&mut other, |desk| edit(&mut rng, &desk, 1))),
                 5 => theirs.drain(..).for_each(|delta| _ = here.merge(delta)),
                 6 => ours.drain(..).for_each(|delta| _ = there.merge(delta)),
                 _ => {
-                    let before = Theirs::of(&here);
+                    let before = RemoteEdits::visible_in(&here);
                     ours.extend(undo.undo(&mut here, &mut me));
-                    let after = Theirs::of(&here);
-                    assert!(before.is_in(&after), "seed {seed}: {before:?}, then {after:?}");
+                    let after = RemoteEdits::visible_in(&here);
+                    assert!(before.is_contained_in(&after), "seed {seed}: {before:?}, then {after:?}");
                 }
             }
         }

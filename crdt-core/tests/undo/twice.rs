@@ -30,7 +30,7 @@ fn any_two_removed_ranges_of_a_text_come_back_once() {
             ann.undo();
             sync(&mut ann, &mut bob);
             bob.undo();
-            assert_eq!(bob.shown(), "abcdef", "{hers:?} and {his:?} in round {round}");
+            assert_eq!(bob.json(), "abcdef", "{hers:?} and {his:?} in round {round}");
         }
     }
 }
@@ -44,7 +44,7 @@ fn the_second_undo_leaves_the_edits_of_a_restored_text() {
     ann.edit(|text| text.replace(4..8, "tea"));
     sync(&mut ann, &mut bob);
     assert!(!bob.log.would_undo(&bob.doc, bob.me.id()) && !bob.undo());
-    assert_eq!(bob.shown(), "buy tea today");
+    assert_eq!(bob.json(), "buy tea today");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_text_comes_back_once_after_a_redo() {
     assert!(ann.undo() && ann.redo() && bob.undo());
     sync(&mut ann, &mut bob);
     ann.undo();
-    assert_eq!(ann.shown(), "milk");
+    assert_eq!(ann.json(), "milk");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn the_removal_of_one_of_two_concurrent_copies_can_be_undone() {
     ann.edit(|text| text.remove(..4));
     ann.edit(|text| text.clear());
     assert!(ann.undo() && ann.undo());
-    assert_eq!(ann.shown(), "milkmilk");
+    assert_eq!(ann.json(), "milkmilk");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn items_come_back_once_although_one_has_moved_since() {
         ann.edit(|list| list.move_to(0, 3));
         sync(&mut ann, &mut bob);
         bob.undo();
-        assert_eq!(bob.shown(), json!(expected));
+        assert_eq!(bob.json(), json!(expected));
     }
 }
 
@@ -99,7 +99,7 @@ fn a_key_comes_back_once_with_the_content_that_only_the_second_user_had() {
     ann.undo();
     sync(&mut ann, &mut bob);
     bob.undo();
-    assert_eq!(bob.shown(), json!({"a": "milk today"}));
+    assert_eq!(bob.json(), json!({"a": "milk today"}));
 }
 
 #[test]
@@ -113,5 +113,5 @@ fn a_json_text_that_was_restored_and_rewritten_stays() {
     ann.change(|root| root.entry("a")?.text().map(|text| text.replace(.., "tea")));
     sync(&mut ann, &mut bob);
     bob.undo();
-    assert_eq!(bob.shown(), json!({"a": "tea"}));
+    assert_eq!(bob.json(), json!({"a": "tea"}));
 }

@@ -6,7 +6,7 @@ use crdt_core::json::Value;
 use crdt_core::{Crdt, Doc, Json, List, LwwMap, LwwRegister, OrMap, PnCounter, Text, UndoLog};
 use serde_json::json;
 
-use super::ways::{User, WAYS, Way};
+use super::ways::{UNDO_APIS, UndoApi, User};
 use super::{Card, replica};
 
 fn set(user: &mut User<Json>, value: &serde_json::Value) {
@@ -19,86 +19,86 @@ fn sync<T: Wire>(ann: &mut User<T>, bob: &mut User<T>) {
 }
 
 #[test]
-fn a_removed_key_comes_back_after_its_tombstone_was_freed() {
-    for way in WAYS {
-        let mut ann = User::<LwwMap<u8, u8>>::new(1, way);
+fn a_removed_key_is_restored_after_garbage_collection() {
+    for api in UNDO_APIS {
+        let mut ann = User::<LwwMap<u8, u8>>::new(1, api);
         ann.edit(&|map| map.extend([(1, 10), (2, 20)]));
         ann.edit(&|map| _ = map.remove(&2));
-        ann.collect(false);
+        ann.collect_garbage(false);
         assert_eq!(ann.engine.doc.live_len(), 1);
-        assert!(ann.turn(true));
+        assert!(ann.undo_or_redo(true));
         assert_eq!(ann.engine.doc.sorted(), [(&1, &10), (&2, &20)]);
     }
 }
 
 #[test]
-fn a_later_value_of_another_user_stays_after_the_tombstone_was_freed() {
-    let mut ann = User::<LwwMap<u8, u8>>::new(1, Way::Update);
+fn a_later_value_of_another_user_stays_after_garbage_collection() {
+    let mut ann = User::<LwwMap<u8, u8>>::new(1, UndoApi::Update);
     let _ = ann.engine.doc.update(&mut replica(2), |map| map.insert(1, 10));
     ann.edit(&|map| _ = map.remove(&1));
-    ann.collect(false);
+    ann.collect_garbage(false);
     let _ = ann.engine.doc.update(&mut replica(3), |map| map.insert(1, 30));
-    assert!(!ann.turn(true));
+    assert!(!ann.undo_or_redo(true));
     assert_eq!(ann.engine.doc.get(&1), Some(&30));
 }
 
 #[test]
 fn a_record_that_joined_steps_have_replaced_comes_back() {
-    for way in WAYS {
-        let (mut ann, first) = (User::new(1, way), json!({"r": {"list": [1, 2]}}));
+    for api in UNDO_APIS {
+        let (mut ann, first) = (User::new(1, api), json!({"r": {"list": [1, 2]}}));
         set(&mut ann, &first);
         set(&mut ann, &json!({}));
         ann.log.join();
         set(&mut ann, &json!({"r": {"a": 2, "list": 3}}));
-        assert!(ann.turn(true));
+        assert!(ann.undo_or_redo(true));
         assert_eq!(json!(*ann.engine.doc), first);
     }
 }
 
 #[test]
 fn an_item_that_a_concurrent_edit_has_kept_comes_back_in_all_ways() {
-    for way in WAYS {
-        let (mut ann, mut bob) = (User::<List<Text>>::new(1, way), User::new(2, way));
+    for api in UNDO_APIS {
+        let (mut ann, mut bob) = (User::<List<Text>>::new(1, api), User::new(2, api));
         ann.edit(&|list| list.push().push_str("a"));
         sync(&mut ann, &mut bob);
         ann.edit(&|list| list.remove(0));
         bob.edit(&|list| list.entry(0).push_str("kept"));
         sync(&mut ann, &mut bob);
         ann.edit(&|list| list.remove(0));
-        assert!(ann.turn(true));
-        assert_eq!(json!(*ann.engine.doc), json!(["kept"]), "{way:?}");
+        assert!(ann.undo_or_redo(true));
+        assert_eq!(json!(*ann.engine.doc), json!(["kept"]), "{api:?}");
     }
 }
 
 #[test]
 fn a_json_that_comes_back_into_a_map_still_hides_fragments() {
-    let mut ann = User::<OrMap<u8, Json>>::new(1, Way::Update);
+    let mut ann = User::<OrMap<u8, Json>>::new(1, UndoApi::Update);
     ann.edit(&|files| files.entry(&1).set([("a", 1)]).unwrap());
     ann.edit(&|files| _ = files.remove(&1));
-    assert!(ann.turn(true) && ann.engine.doc[&1].hides_fragments());
+    assert!(ann.undo_or_redo(true) && ann.engine.doc[&1].hides_fragments());
 }
 
 #[test]
-fn a_counter_that_two_removed_comes_back_once_after_it_was_freed() {
+fn a_counter_that_two_users_removed_is_restored_once_after_garbage_collection() {
     for first_is_early in [false, true] {
         let (mut ann, mut bob) =
-            (User::<OrMap<u8, PnCounter>>::new(1, Way::Update), User::new(2, Way::Update));
+            (User::<OrMap<u8, PnCounter>>::new(1, UndoApi::Update), User::new(2, UndoApi::Update));
         let _ = ann.engine.doc.update(&mut replica(3), |counts| counts.entry(&1).add(5));
         sync(&mut ann, &mut bob);
         ann.edit(&|counts| _ = counts.remove(&1));
         bob.edit(&|counts| _ = counts.remove(&1));
         sync(&mut ann, &mut bob);
         if !first_is_early {
-            bob.collect(false);
+            bob.collect_garbage(false);
             assert_eq!(bob.engine.doc.live_len(), 0);
         }
-        assert!(bob.turn(true));
-        bob.collect(false);
+        assert!(bob.undo_or_redo(true));
+        bob.collect_garbage(false);
         sync(&mut ann, &mut bob);
-        assert!(!ann.turn(true));
+        assert!(!ann.undo_or_redo(true));
         assert_eq!(ann.engine.doc[&1].value(), 5);
         ann.edit(&|counts| _ = counts.remove(&1));
-        ann.collect(false);
+        ann.collect_garbage(false);
         assert_eq!(ann.engine.doc.live_len(), 0);
     }
 }
@@ -127,7 +127,7 @@ fn undone_by_the_newer_build<Old: Wire + crdt_core::view::Reset, New: Wire>(
 }
 
 #[test]
-fn an_older_build_tells_that_it_cannot_bring_back_an_unknown_field() {
+fn an_older_build_reports_that_it_cannot_restore_an_unknown_field() {
     let mut new = Doc::<OrMap<u8, Card>>::default();
     let _ = new.update(&mut replica(1), |cards| {
         [1, 2].iter().for_each(|key| cards.entry(key).name.push_str("dig"));
@@ -138,14 +138,14 @@ fn an_older_build_tells_that_it_cannot_bring_back_an_unknown_field() {
 }
 
 #[test]
-fn an_older_build_tells_that_it_cannot_bring_back_an_unreadable_value() {
+fn an_older_build_reports_that_it_cannot_restore_an_unreadable_value() {
     let mut new = Doc::<OrMap<u8, LwwRegister<u16>>>::default();
     let _ = new.update(&mut replica(1), |sizes| (sizes.entry(&1).set(1000), sizes.entry(&2).set(1)));
     assert_eq!(undone_by_the_newer_build::<LwwRegister<u8>, _>(new)[&1].get(), Some(&1000));
 }
 
 #[test]
-fn an_undo_shows_the_own_value_and_not_a_concurrent_one_with_the_same_stamp() {
+fn an_undo_prefers_the_local_value_to_a_concurrent_one_with_the_same_timestamp() {
     #[derive(Crdt)]
     struct Both {
         one: LwwRegister<u8>,

@@ -10,7 +10,7 @@ use super::replica_at;
 
 /// The pair of methods that undo and redo.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Calls {
+pub(super) enum UndoMethod {
     Undo,
     UndoIn,
     UndoBy,
@@ -18,23 +18,23 @@ pub(super) enum Calls {
 
 /// The API through which a program records and undoes its steps.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Way {
+pub(super) enum UndoApi {
     /// `UndoLog::update` and `UndoLog::undo`.
     Update,
     /// `UndoLog::record`, with `UndoStep::observe`.
-    Observed(Calls),
+    Observed(UndoMethod),
     /// `UndoLog::record` alone.
-    Unobserved(Calls),
+    Unobserved(UndoMethod),
 }
 
-pub(super) const WAYS: [Way; 7] = [
-    Way::Update,
-    Way::Observed(Calls::Undo),
-    Way::Observed(Calls::UndoIn),
-    Way::Observed(Calls::UndoBy),
-    Way::Unobserved(Calls::Undo),
-    Way::Unobserved(Calls::UndoIn),
-    Way::Unobserved(Calls::UndoBy),
+pub(super) const UNDO_APIS: [UndoApi; 7] = [
+    UndoApi::Update,
+    UndoApi::Observed(UndoMethod::Undo),
+    UndoApi::Observed(UndoMethod::UndoIn),
+    UndoApi::Observed(UndoMethod::UndoBy),
+    UndoApi::Unobserved(UndoMethod::Undo),
+    UndoApi::Unobserved(UndoMethod::UndoIn),
+    UndoApi::Unobserved(UndoMethod::UndoBy),
 ];
 
 /// A document whose edits are staged and merged outside the undo log.
@@ -43,7 +43,7 @@ pub(super) struct Engine<T: Wire> {
     pub(super) me: Replica,
     /// All updates so far.
     pub(super) sent: Vec<Delta<T>>,
-    way: Way,
+    api: UndoApi,
 }
 
 impl<T: Wire> Engine<T> {
@@ -54,7 +54,7 @@ impl<T: Wire> Engine<T> {
         })?;
         let mut step = UndoStep::new(&self.doc, &change);
         self.merge(change);
-        if matches!(self.way, Way::Observed(_)) {
+        if matches!(self.api, UndoApi::Observed(_)) {
             step.observe(&self.doc);
         }
         Ok(step)
@@ -73,8 +73,8 @@ pub(super) struct User<T: Wire> {
 }
 
 impl<T: Wire> User<T> {
-    pub(super) fn new(id: u128, way: Way) -> Self {
-        let engine = Engine { doc: Doc::default(), me: replica_at(id, 1000), sent: Vec::new(), way };
+    pub(super) fn new(id: u128, api: UndoApi) -> Self {
+        let engine = Engine { doc: Doc::default(), me: replica_at(id, 1000), sent: Vec::new(), api };
         Self { engine, log: UndoLog::new() }
     }
 
@@ -82,7 +82,7 @@ impl<T: Wire> User<T> {
     pub(super) fn edit(&mut self, edit: &dyn Fn(T::Editor<'_>)) -> bool {
         let Self { engine, log } = self;
         let live = engine.doc.live_len();
-        if engine.way == Way::Update {
+        if engine.api == UndoApi::Update {
             engine.sent.push(log.update(&mut engine.doc, &mut engine.me, edit));
         } else {
             log.record(engine.write(edit).unwrap());
@@ -91,26 +91,29 @@ impl<T: Wire> User<T> {
     }
 
     /// Undoes or redoes. Returns whether there was a step to apply.
-    pub(super) fn turn(&mut self, is_undo: bool) -> bool {
+    pub(super) fn undo_or_redo(&mut self, is_undo: bool) -> bool {
         let Self { engine, log } = self;
-        let calls =
-            if let Way::Observed(calls) | Way::Unobserved(calls) = engine.way { calls } else { Calls::Undo };
-        match (calls, is_undo) {
-            (Calls::Undo, _) => {
-                let turn = if is_undo { UndoLog::undo } else { UndoLog::redo };
-                turn(log, &mut engine.doc, &mut engine.me).map(|delta| engine.sent.push(delta)).is_some()
+        let method = if let UndoApi::Observed(calls) | UndoApi::Unobserved(calls) = engine.api {
+            calls
+        } else {
+            UndoMethod::Undo
+        };
+        match (method, is_undo) {
+            (UndoMethod::Undo, _) => {
+                let apply = if is_undo { UndoLog::undo } else { UndoLog::redo };
+                apply(log, &mut engine.doc, &mut engine.me).map(|delta| engine.sent.push(delta)).is_some()
             }
-            (Calls::UndoIn, true) => log.undo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
-            (Calls::UndoIn, false) => log.redo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
-            (Calls::UndoBy, true) => log.undo_by(|edit| engine.write(edit)).unwrap(),
-            (Calls::UndoBy, false) => log.redo_by(|edit| engine.write(edit)).unwrap(),
+            (UndoMethod::UndoIn, true) => log.undo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
+            (UndoMethod::UndoIn, false) => log.redo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
+            (UndoMethod::UndoBy, true) => log.undo_by(|edit| engine.write(edit)).unwrap(),
+            (UndoMethod::UndoBy, false) => log.redo_by(|edit| engine.write(edit)).unwrap(),
         }
     }
 
     /// Returns whether the log predicts that [`undo_or_redo`](Self::undo_or_redo) has an effect.
-    pub(super) fn would_turn(&self, is_undo: bool) -> bool {
-        let would = if is_undo { UndoLog::would_undo } else { UndoLog::would_redo };
-        would(&self.log, &self.engine.doc, self.engine.me.id())
+    pub(super) fn predicts_effect(&self, is_undo: bool) -> bool {
+        let predict = if is_undo { UndoLog::would_undo } else { UndoLog::would_redo };
+        predict(&self.log, &self.engine.doc, self.engine.me.id())
     }
 
     /// Loads the document and the log from bytes, and takes a new replica id.
@@ -121,13 +124,13 @@ impl<T: Wire> User<T> {
     }
 
     /// Garbage-collects tombstones: all of them, or only those that a node collects.
-    pub(super) fn collect(&mut self, is_all: bool) {
+    pub(super) fn collect_garbage(&mut self, is_all: bool) {
         let (doc, stable) = (&self.engine.doc, self.engine.doc.context());
-        let freed = if is_all {
+        let collected = if is_all {
             doc.collect_tombstones(&stable)
         } else {
             doc.collect_removed_keys(&stable, usize::MAX)
         };
-        self.engine.merge(freed);
+        self.engine.merge(collected);
     }
 }

@@ -13,7 +13,7 @@ struct Shop<V: Clone + 'static> {
 }
 
 #[test]
-fn each_is_named_by_its_path_and_the_reason() {
+fn each_unreadable_value_is_reported_with_its_path_and_reason() {
     let mut new = Doc::<Shop<New>>::default();
     let delta = new.update(&mut replica(1), |shop| {
         shop.orders.entry("ann").insert(4711, refunded());
@@ -48,7 +48,7 @@ fn keys_that_cannot_be_read_are_shown_as_their_bytes() {
 
 /// A value may be unknown, but the rest of its entry must be valid.
 #[test]
-fn damage_is_an_error_and_no_value_of_another_build() {
+fn corruption_is_an_error_and_not_an_unreadable_value() {
     let mut new = Doc::<LwwMap<String, New>>::default();
     let delta = new.update(&mut replica(1), |map| map.insert("a".to_owned(), refunded()));
     let bytes = delta.encode().unwrap();
@@ -59,12 +59,12 @@ fn damage_is_an_error_and_no_value_of_another_build() {
     }
     assert!(decode(&[&bytes[..], &[0]].concat()).is_err(), "a byte too many");
     let text = bytes.windows(3).position(|three| three == b"ann").unwrap();
-    let mut torn = bytes.clone();
-    torn[text] = 0xff;
-    assert_eq!(decode(&torn).err(), Some(DecodeError::Malformed { rule: "text is UTF-8" }));
+    let mut corrupted = bytes.clone();
+    corrupted[text] = 0xff;
+    assert_eq!(decode(&corrupted).err(), Some(DecodeError::Malformed { rule: "text is UTF-8" }));
     let value = bytes.windows(8).position(|eight| eight == b"Refunded").unwrap() - 3;
     assert_eq!(bytes[value], 1, "a value follows");
-    let mut torn = bytes;
-    torn[value] = 2;
-    assert!(matches!(decode(&torn), Err(DecodeError::Malformed { .. })));
+    let mut corrupted = bytes;
+    corrupted[value] = 2;
+    assert!(matches!(decode(&corrupted), Err(DecodeError::Malformed { .. })));
 }

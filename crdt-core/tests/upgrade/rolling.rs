@@ -13,14 +13,14 @@ use super::{New, Old, load, pass, refunded, replica};
 use crate::size::EXHAUSTIVE;
 
 /// Transfers a document to another build in all possible ways.
-fn ways<A: Wire, B: Wire>(from: &Doc<A>) -> Vec<(&'static str, Doc<B>)> {
+fn transfer_all_ways<A: Wire, B: Wire>(from: &Doc<A>) -> Vec<(&'static str, Doc<B>)> {
     let limits = Limits::default();
     let decode = |bytes: Vec<u8>| Doc::<B>::decode(&bytes, &limits).unwrap();
     let whole = from.to_delta();
-    let mut walked = Doc::<B>::default();
-    let mut walk = from.walk(&walked.context(), 0);
-    while let Some(chunk) = walk.next_chunk(from, 1, usize::MAX, |_| 0) {
-        walked.merge(pass(&chunk));
+    let mut transferred = Doc::<B>::default();
+    let mut transfer = from.walk(&transferred.context(), 0);
+    while let Some(chunk) = transfer.next_chunk(from, 1, usize::MAX, |_| 0) {
+        transferred.merge(pass(&chunk));
     }
     let mut copied = Doc::<B>::default();
     copied.merge_from(&load(from));
@@ -29,14 +29,14 @@ fn ways<A: Wire, B: Wire>(from: &Doc<A>) -> Vec<(&'static str, Doc<B>)> {
         ("a compact file", decode(from.encode_compact().unwrap())),
         ("a delta", pass::<A, B>(&whole).into()),
         ("a compact delta", decode(whole.encode_compact().unwrap())),
-        ("a walk", walked),
+        ("a walk", transferred),
         ("another document", copied),
     ]
 }
 
 /// `write` writes data that both builds can read, and `count` entries that only the newer build can read.
 /// `remove` removes these entries.
-fn upgrade<N: Wire + Debug, O: Wire + Debug>(
+fn check_upgrade<N: Wire + Debug, O: Wire + Debug>(
     count: usize,
     write: impl Fn(N::Editor<'_>),
     remove: impl Fn(N::Editor<'_>),
@@ -54,17 +54,25 @@ fn upgrade<N: Wire + Debug, O: Wire + Debug>(
     assert_eq!(old.context(), new.context());
     assert_eq!(old.to_delta().encode_old(), new.to_delta().encode_old(), "byte by byte");
     for bytes in [old.to_delta().encode(), old.to_delta().encode_compact()] {
-        let back = Delta::<N>::decode(&bytes.unwrap(), &Limits::default()).unwrap();
-        assert_eq!(back.encode_compact(), new.to_delta().encode_compact(), "byte by byte");
+        let decoded = Delta::<N>::decode(&bytes.unwrap(), &Limits::default()).unwrap();
+        assert_eq!(decoded.encode_compact(), new.to_delta().encode_compact(), "byte by byte");
     }
 
-    for (way, back) in ways::<N, O>(&new) {
-        assert_eq!((back.fingerprint(), back.unreadable_len()), (new.fingerprint(), count), "by {way}");
-        assert_eq!(back, old, "by {way}");
+    for (way, downgraded) in transfer_all_ways::<N, O>(&new) {
+        assert_eq!(
+            (downgraded.fingerprint(), downgraded.unreadable_len()),
+            (new.fingerprint(), count),
+            "by {way}"
+        );
+        assert_eq!(downgraded, old, "by {way}");
     }
-    for (way, upgraded) in ways::<O, N>(&old) {
+    for (way, upgraded) in transfer_all_ways::<O, N>(&old) {
         assert_eq!(upgraded, new, "by {way}");
-        assert_eq!((upgraded.unreadable_len(), shown(&upgraded)), (0, shown(&new)), "by {way}");
+        assert_eq!(
+            (upgraded.unreadable_len(), visible_value(&upgraded)),
+            (0, visible_value(&new)),
+            "by {way}"
+        );
     }
 
     // A build that can read the entries removes them, and they disappear everywhere.
@@ -76,7 +84,7 @@ fn upgrade<N: Wire + Debug, O: Wire + Debug>(
     let left = pass::<N, O>(&removal).unreadable_len();
     old.merge(pass(&removal));
     assert_eq!((old.unreadable_len(), old.fingerprint()), (left, new.fingerprint()));
-    assert_eq!(shown(&old), shown(&load::<N, O>(&new)));
+    assert_eq!(visible_value(&old), visible_value(&load::<N, O>(&new)));
     assert_eq!(old.to_delta().encode(), new.to_delta().encode());
 
     // The removal arrives first. Then the write and the removal arrive merged into one delta.
@@ -93,7 +101,7 @@ fn upgrade<N: Wire + Debug, O: Wire + Debug>(
 }
 
 /// Returns the visible value of a document, built in the order of dots.
-fn shown<T: Wire + Debug>(doc: &Doc<T>) -> String {
+fn visible_value<T: Wire + Debug>(doc: &Doc<T>) -> String {
     format!("{:?}", Doc::from(pass::<T, T>(&doc.to_delta())))
 }
 
@@ -123,17 +131,17 @@ impl<V: Clone + 'static> Resolve<V> for Last {
 
 #[test]
 fn registers() {
-    upgrade::<LwwRegister<New>, LwwRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
+    check_upgrade::<LwwRegister<New>, LwwRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
     if EXHAUSTIVE {
-        upgrade::<MvRegister<New>, MvRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
-        upgrade::<RankedRegister<New>, RankedRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
-        upgrade::<ResolvedRegister<New, Last>, ResolvedRegister<Old, Last>>(
+        check_upgrade::<MvRegister<New>, MvRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
+        check_upgrade::<RankedRegister<New>, RankedRegister<Old>>(1, |r| r.set(refunded()), |r| r.clear());
+        check_upgrade::<ResolvedRegister<New, Last>, ResolvedRegister<Old, Last>>(
             1,
             |r| r.set(refunded()),
             |r| r.clear(),
         );
-        upgrade::<Max<New>, Max<Old>>(1, |r| _ = r.raise(refunded()), |r| r.reset());
-        upgrade::<Min<New>, Min<Old>>(1, |r| _ = r.lower(refunded()), |r| r.reset());
+        check_upgrade::<Max<New>, Max<Old>>(1, |r| _ = r.raise(refunded()), |r| r.reset());
+        check_upgrade::<Min<New>, Min<Old>>(1, |r| _ = r.lower(refunded()), |r| r.reset());
     }
 }
 
@@ -143,24 +151,24 @@ fn lists() {
     let write = |list: <Orders<New> as Crdt>::Editor<'_>| {
         [New::Paid, refunded(), New::Sent(3)].into_iter().for_each(|order| list.push().set(order));
     };
-    upgrade::<Orders<New>, Orders<Old>>(1, write, |list| list.remove(1));
+    check_upgrade::<Orders<New>, Orders<Old>>(1, write, |list| list.remove(1));
 }
 
 #[test]
 fn sets() {
     let elements = || [New::Paid, refunded(), New::Sent(3)];
-    upgrade::<OrSet<New>, OrSet<Old>>(1, |s| s.extend(elements()), |s| _ = s.remove(&refunded()));
+    check_upgrade::<OrSet<New>, OrSet<Old>>(1, |s| s.extend(elements()), |s| _ = s.remove(&refunded()));
     if EXHAUSTIVE {
-        upgrade::<RwSet<New>, RwSet<Old>>(1, |s| s.extend(elements()), |s| s.clear());
+        check_upgrade::<RwSet<New>, RwSet<Old>>(1, |s| s.extend(elements()), |s| s.clear());
         type Sets<V> = OrMap<String, GSet<V>>;
-        upgrade::<Sets<New>, Sets<Old>>(1, |s| s.entry("a").extend(elements()), |s| _ = s.remove("a"));
+        check_upgrade::<Sets<New>, Sets<Old>>(1, |s| s.entry("a").extend(elements()), |s| _ = s.remove("a"));
     }
 }
 
 #[test]
 fn maps() {
     if EXHAUSTIVE {
-        upgrade::<LwwMap<String, New>, LwwMap<String, Old>>(
+        check_upgrade::<LwwMap<String, New>, LwwMap<String, Old>>(
             2,
             |map| {
                 map.insert("a".to_owned(), New::Paid);
@@ -169,13 +177,13 @@ fn maps() {
             |map| map.clear(),
         );
         // Here the key is unreadable, and both builds know the value.
-        upgrade::<OrMap<u8, LwwMap<New, u8>>, OrMap<u8, LwwMap<Old, u8>>>(
+        check_upgrade::<OrMap<u8, LwwMap<New, u8>>, OrMap<u8, LwwMap<Old, u8>>>(
             1,
             |map| map.entry(&1).extend([(refunded(), 1), (New::Paid, 2)]),
             |map| _ = map.remove(&1),
         );
     }
-    upgrade::<OrMap<New, PnCounter>, OrMap<Old, PnCounter>>(
+    check_upgrade::<OrMap<New, PnCounter>, OrMap<Old, PnCounter>>(
         1,
         |map| {
             map.entry(&New::Paid).add(1);
@@ -185,7 +193,7 @@ fn maps() {
     );
     if EXHAUSTIVE {
         type Deep<K, V> = OrMap<String, OrMap<K, MvRegister<V>>>;
-        upgrade::<Deep<New, New>, Deep<Old, Old>>(
+        check_upgrade::<Deep<New, New>, Deep<Old, Old>>(
             3,
             |map| {
                 for name in ["a", "b"] {
@@ -215,7 +223,7 @@ struct Ordered<V: std::hash::Hash + Eq + Clone + 'static> {
 
 #[test]
 fn structs() {
-    upgrade::<Shop<New>, Shop<Old>>(
+    check_upgrade::<Shop<New>, Shop<Old>>(
         5,
         |shop| {
             shop.sold.add(4);
@@ -255,11 +263,11 @@ impl<V: serde::Serialize + serde::de::DeserializeOwned + 'static> WireOrder<(u16
 }
 
 #[test]
-fn places_in_an_order_of_ones_own() {
+fn register_cells_with_a_custom_order() {
     type Sized<V> = Place<(u16, V), Largest>;
-    upgrade::<Sized<New>, Sized<Old>>(1, |place| place.write((300, refunded())), |place| place.clear());
+    check_upgrade::<Sized<New>, Sized<Old>>(1, |place| place.write((300, refunded())), |place| place.clear());
     if EXHAUSTIVE {
-        upgrade::<OrMap<u8, Sized<New>>, OrMap<u8, Sized<Old>>>(
+        check_upgrade::<OrMap<u8, Sized<New>>, OrMap<u8, Sized<Old>>>(
             2,
             |map| {
                 (0..3).for_each(|key| {

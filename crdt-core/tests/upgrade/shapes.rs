@@ -94,10 +94,10 @@ fn fields_can_be_added_renamed_removed_and_replaced() {
 }
 
 #[test]
-fn a_damaged_shape_is_refused_or_harmless() {
+fn a_corrupted_shape_is_rejected_or_harmless() {
     let (file, limits) = (file(), Limits::default());
-    let head = 2 + usize::from(file[1]);
-    for at in 0..head {
+    let header_len = 2 + usize::from(file[1]);
+    for at in 0..header_len {
         assert!(Doc::<Note>::decode(&file[..at], &limits).is_err());
         for byte in [0, 1, 5, 0x7f, 0xff] {
             let changed = [&file[..at], &[byte], &file[at + 1..]].concat();
@@ -106,13 +106,13 @@ fn a_damaged_shape_is_refused_or_harmless() {
             }
         }
     }
-    let twice = [&file[..head], &file].concat();
+    let twice = [&file[..header_len], &file].concat();
     assert!(matches!(Doc::<Note>::decode(&twice, &limits), Err(DecodeError::Malformed { .. })));
 }
 
 #[test]
 fn the_bytes_of_a_shape_stay_as_they_are() {
-    let head =
+    let header =
         b"\x05\x45\x06struct\x03\x01\x14\x01\x05title\x0bLwwRegister\x00\x02\x0e\x01\x05stars\x05OrSet\x00";
-    assert_eq!(file()[..head.len()], *head);
+    assert_eq!(file()[..header.len()], *header);
 }

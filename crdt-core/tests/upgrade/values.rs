@@ -18,7 +18,7 @@ struct Split {
 
 /// The newer build has removed a field that the older one requires, and has changed a number to a text.
 #[test]
-fn values_of_another_form_are_kept() {
+fn values_with_another_schema_are_kept() {
     let mut a = replica(1);
     let mut new = Doc::<OrMap<u8, LwwRegister<Split>>>::default();
     let split = Split { street: "Main".to_owned(), town: "Oslo".to_owned() };
@@ -72,30 +72,30 @@ mod one_way {
     #[derive(Clone, Debug, Serialize, Deserialize)]
     struct Tree(Vec<Tree>);
 
-    fn refused<T: crdt_core::codec::Wire>(edit: impl FnOnce(T::Editor<'_>), why: &str) {
+    fn assert_rejected<T: crdt_core::codec::Wire>(edit: impl FnOnce(T::Editor<'_>), reason: &str) {
         let mut doc = Doc::<T>::default();
         let delta: Delta<T> = doc.update(&mut replica(1), edit);
         for bytes in [delta.encode(), delta.encode_compact(), doc.encode(), doc.encode_compact()] {
-            let error = bytes.expect_err(why).to_string();
-            assert!(error.contains("cannot be read back") && error.contains(why), "{error}");
+            let error = bytes.expect_err(reason).to_string();
+            assert!(error.contains("cannot be read back") && error.contains(reason), "{error}");
         }
     }
 
     #[test]
-    fn a_value_that_does_not_come_back_is_refused_where_it_is_encoded() {
+    fn a_value_that_does_not_round_trip_is_rejected_when_encoded() {
         let skips = || Skips { note: None };
-        refused::<LwwRegister<Skips>>(|r| r.set(skips()), "missing field");
+        assert_rejected::<LwwRegister<Skips>>(|r| r.set(skips()), "missing field");
         if crate::size::EXHAUSTIVE {
-            refused::<MvRegister<Skips>>(|r| r.set(skips()), "missing field");
-            refused::<OrSet<Skips>>(|s| s.insert(skips()), "missing field");
-            refused::<LwwMap<u8, Skips>>(|m| m.insert(1, skips()), "missing field");
-            refused::<LwwMap<Skips, u8>>(|m| m.insert(skips(), 1), "missing field");
-            refused::<OrMap<Skips, OrSet<u8>>>(|m| m.entry(&skips()).extend([1, 2]), "missing field");
+            assert_rejected::<MvRegister<Skips>>(|r| r.set(skips()), "missing field");
+            assert_rejected::<OrSet<Skips>>(|s| s.insert(skips()), "missing field");
+            assert_rejected::<LwwMap<u8, Skips>>(|m| m.insert(1, skips()), "missing field");
+            assert_rejected::<LwwMap<Skips, u8>>(|m| m.insert(skips(), 1), "missing field");
+            assert_rejected::<OrMap<Skips, OrSet<u8>>>(|m| m.entry(&skips()).extend([1, 2]), "missing field");
         }
         let flat = Flat { rest: HashMap::from([("wide".to_owned(), u128::MAX)]) };
-        refused::<LwwRegister<Flat>>(|r| r.set(flat), "");
+        assert_rejected::<LwwRegister<Flat>>(|r| r.set(flat), "");
         let tree = (0..70).fold(Tree(Vec::new()), |tree, _| Tree(vec![tree]));
-        refused::<LwwRegister<Tree>>(|r| r.set(tree), "nests deeper than 64 levels");
+        assert_rejected::<LwwRegister<Tree>>(|r| r.set(tree), "nests deeper than 64 levels");
         let tree = (0..60).fold(Tree(Vec::new()), |tree, _| Tree(vec![tree]));
         assert!(
             Doc::<LwwRegister<Tree>>::default().update(&mut replica(1), |r| r.set(tree)).encode().is_ok()
@@ -112,7 +112,7 @@ mod another_type {
 
     use super::super::replica;
 
-    fn refused<A: Wire, B: Wire>(edit: impl FnOnce(A::Editor<'_>)) {
+    fn assert_rejected<A: Wire, B: Wire>(edit: impl FnOnce(A::Editor<'_>)) {
         let mut doc = Doc::<A>::default();
         let _ = doc.update(&mut replica(1), edit);
         for bytes in [doc.encode().unwrap(), doc.encode_compact().unwrap()] {
@@ -127,14 +127,14 @@ mod another_type {
     }
 
     #[test]
-    fn a_document_of_another_type_is_refused_by_name() {
-        refused::<PnCounter, GCounter>(|sum| sum.sub(5));
-        refused::<OrSet<u64>, OrSet<String>>(|set| set.extend([1, 2]));
-        refused::<OrSet<String>, LwwMap<String, u8>>(|set| set.insert("a".to_owned()));
-        refused::<LwwRegister<String>, LwwRegister<u64>>(|title| title.set("a".to_owned()));
-        refused::<EwFlag, OrSet<u8>>(|flag| flag.enable());
-        refused::<BoundedCounter, PnCounter>(|stock| stock.add(7));
-        refused::<OrMap<u8, PnCounter>, PnCounter>(|map| map.entry(&9).add(1));
+    fn a_document_of_another_type_is_rejected_as_a_type_mismatch() {
+        assert_rejected::<PnCounter, GCounter>(|sum| sum.sub(5));
+        assert_rejected::<OrSet<u64>, OrSet<String>>(|set| set.extend([1, 2]));
+        assert_rejected::<OrSet<String>, LwwMap<String, u8>>(|set| set.insert("a".to_owned()));
+        assert_rejected::<LwwRegister<String>, LwwRegister<u64>>(|title| title.set("a".to_owned()));
+        assert_rejected::<EwFlag, OrSet<u8>>(|flag| flag.enable());
+        assert_rejected::<BoundedCounter, PnCounter>(|stock| stock.add(7));
+        assert_rejected::<OrMap<u8, PnCounter>, PnCounter>(|map| map.entry(&9).add(1));
     }
 
     #[derive(Crdt)]
@@ -167,9 +167,9 @@ mod another_type {
     }
 
     #[test]
-    fn a_struct_whose_fields_moved_is_told_how_to_keep_them() {
-        refused::<First, Moved>(|shop| shop.sold.add(1));
-        refused::<First, Moved>(|shop| shop.stars.set(5));
+    fn the_error_for_moved_fields_suggests_tags() {
+        assert_rejected::<First, Moved>(|shop| shop.sold.add(1));
+        assert_rejected::<First, Moved>(|shop| shop.stars.set(5));
         let mut first = Doc::<First>::default();
         let _ = first.update(&mut replica(1), |shop| {
             shop.sold.add(1);

@@ -4,15 +4,15 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use super::messages::Place;
+use super::messages::RegionId;
 
 /// The reason for an early end of the demo.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The process of a region did not start, exited, or sent an unexpected response.
-    Process { place: Place, what: String },
+    Process { place: RegionId, what: String },
     /// A region could not execute a command.
-    Refused { place: Place, reason: String },
+    Refused { place: RegionId, reason: String },
     /// A wait timed out.
     Late { waited: Duration, what: String },
     /// A region shows a wrong state.

@@ -19,7 +19,7 @@ use crdt_examples::cli;
 
 fn main() -> ExitCode {
     match args::parse(std::env::args_os().skip(1)) {
-        Ok(Task::Demo { updates }) => match report::tell_all(&mut stdout().lock(), updates) {
+        Ok(Task::Demo { updates }) => match report::run_stories(&mut stdout().lock(), updates) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => cli::fail("gossip-demo", error, cli::FAILED),
         },

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 /// A region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum RegionId {
     Tokyo,
     London,
     SaoPaulo,
 }
 
-impl Place {
+impl RegionId {
     /// All regions, in the order in which they start and are printed.
     pub(crate) const ALL: [Self; 3] = [Self::Tokyo, Self::London, Self::SaoPaulo];
 
@@ -36,7 +36,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for RegionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
     }
@@ -143,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    fn there_and_back<T: Serialize + DeserializeOwned>(message: &T) -> T {
+    fn round_trip<T: Serialize + DeserializeOwned>(message: &T) -> T {
         let mut line = Vec::new();
         write_message(&mut line, message).unwrap();
         assert_eq!(line.iter().filter(|&&byte| byte == b'\n').count(), 1);
@@ -154,7 +154,7 @@ mod tests {
     fn messages_with_any_content_pass_unchanged() {
         let changes = vec![Change::set("motto", "two\nlines, \"quoted\""), Change::Open(u64::MAX)];
         let order = Order::Write { changes, copies: 2 };
-        assert_eq!(there_and_back(&order), order);
+        assert_eq!(round_trip(&order), order);
 
         let mut applied = CausalContext::default();
         applied.insert(Dot::new(ReplicaId::from_u128(u128::MAX - 1), 7));
@@ -164,8 +164,8 @@ mod tests {
             linked: BTreeSet::from(["london".to_owned()]),
             sent: Sent { bytes: u64::MAX, frame_bytes: 2, frames: 1 },
         };
-        assert_eq!(there_and_back(&pulse), pulse);
+        assert_eq!(round_trip(&pulse), pulse);
         let view = Answer::View(View { likes: i128::from(i64::MIN), ..View::default() });
-        assert_eq!(there_and_back(&view), view);
+        assert_eq!(round_trip(&view), view);
     }
 }

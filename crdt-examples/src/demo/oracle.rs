@@ -13,7 +13,7 @@ pub(crate) struct Oracle {
     /// The writes by subject and number.
     writes: BTreeMap<Subject, BTreeMap<u64, Change>>,
     /// Writes that a removal, or a later value of the same field, has replaced.
-    undone: BTreeSet<u64>,
+    superseded: BTreeSet<u64>,
 }
 
 /// The subject of a write. Writes with different subjects do not affect each other.
@@ -31,7 +31,7 @@ impl Oracle {
         let subject = Subject::of(change);
         if matches!(change, Change::Set { .. } | Change::Remove { .. } | Change::Close(_)) {
             let seen = self.writes.get(&subject).into_iter().flat_map(BTreeMap::keys);
-            self.undone.extend(seen);
+            self.superseded.extend(seen);
         }
         if !matches!(change, Change::Remove { .. } | Change::Close(_)) {
             self.writes.entry(subject).or_default().insert(number, change.clone());
@@ -39,12 +39,12 @@ impl Oracle {
     }
 
     /// Merges the writes of another region.
-    pub(crate) fn hear(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         for (subject, writes) in &other.writes {
             let known = self.writes.entry(subject.clone()).or_default();
             known.extend(writes.iter().map(|(number, change)| (*number, change.clone())));
         }
-        self.undone.extend(&other.undone);
+        self.superseded.extend(&other.superseded);
     }
 
     /// Returns the expected state.
@@ -52,14 +52,14 @@ impl Oracle {
         let mut view = View::default();
         for (subject, writes) in &self.writes {
             // If several values of a field are concurrent, the latest one shows.
-            let standing: Vec<&Change> = writes
+            let live: Vec<&Change> = writes
                 .iter()
                 .rev()
-                .filter(|(number, _)| !self.undone.contains(number))
+                .filter(|(number, _)| !self.superseded.contains(number))
                 .map(|(_, change)| change)
                 .collect();
-            if !standing.is_empty() {
-                show(subject, &standing, &mut view);
+            if !live.is_empty() {
+                add_to_view(subject, &live, &mut view);
             }
         }
         view
@@ -79,14 +79,14 @@ impl Subject {
     }
 }
 
-fn show(subject: &Subject, standing: &[&Change], view: &mut View) {
+fn add_to_view(subject: &Subject, live: &[&Change], view: &mut View) {
     match subject {
-        Subject::Likes => view.likes = standing.iter().copied().map(amount).sum(),
+        Subject::Likes => view.likes = live.iter().copied().map(amount).sum(),
         Subject::Item(cart, item) => {
             view.carts.entry(cart.clone()).or_default().insert(item.clone());
         }
         Subject::Field(field) => {
-            view.profile.insert(field.clone(), standing.iter().copied().filter_map(value).collect());
+            view.profile.insert(field.clone(), live.iter().copied().filter_map(value).collect());
         }
         Subject::Order(order) => {
             view.orders.insert(*order);
@@ -117,20 +117,20 @@ pub(crate) fn mismatch(expected: &View, seen: &View) -> Option<String> {
     }
     let expected = expected.facts();
     let seen = seen.facts();
-    let lacks = some_of("lacks", expected.difference(&seen));
-    let extra = some_of("shows but must not", seen.difference(&expected));
+    let lacks = summarize("lacks", expected.difference(&seen));
+    let extra = summarize("shows but must not", seen.difference(&expected));
     Some([lacks, extra].into_iter().flatten().collect::<Vec<_>>().join("; "))
 }
 
 /// Lists the first three facts and their number.
-fn some_of<'a>(what: &str, facts: impl Iterator<Item = &'a String>) -> Option<String> {
+fn summarize<'a>(label: &str, facts: impl Iterator<Item = &'a String>) -> Option<String> {
     let facts: Vec<&str> = facts.map(String::as_str).collect();
     if facts.is_empty() {
         return None;
     }
     let more = if facts.len() > 3 { ", …" } else { "" };
     let first = facts.iter().take(3).copied().collect::<Vec<_>>().join(", ");
-    Some(format!("{what} {} ({first}{more})", facts.len()))
+    Some(format!("{label} {} ({first}{more})", facts.len()))
 }
 
 #[cfg(test)]
@@ -145,21 +145,21 @@ mod tests {
     }
 
     /// Merges both regions in both directions, and returns their common view.
-    fn met(mut a: Oracle, mut b: Oracle) -> View {
+    fn merged_view(mut a: Oracle, mut b: Oracle) -> View {
         let before = a.clone();
-        a.hear(&b);
-        b.hear(&before);
+        a.merge(&b);
+        b.merge(&before);
         assert_eq!(a, b);
         a.view()
     }
 
     #[test]
-    fn concurrent_increments_add_up_and_meeting_twice_changes_nothing() {
+    fn concurrent_increments_add_up_and_merging_is_idempotent() {
         let tokyo = region(0, &[Change::Count(10)]);
         let mut london = region(1, &[Change::Count(7), Change::Count(-2)]);
-        assert_eq!(met(tokyo.clone(), london.clone()).likes, 15);
-        london.hear(&tokyo);
-        assert_eq!(met(london, tokyo).likes, 15);
+        assert_eq!(merged_view(tokyo.clone(), london.clone()).likes, 15);
+        london.merge(&tokyo);
+        assert_eq!(merged_view(london, tokyo).likes, 15);
     }
 
     #[test]
@@ -171,18 +171,18 @@ mod tests {
         london.write(12, &Change::add("alice", "book"));
         assert!(tokyo.view().carts.is_empty());
         let items = BTreeSet::from(["book".to_owned()]);
-        assert_eq!(met(tokyo, london).carts, BTreeMap::from([("alice".to_owned(), items)]));
+        assert_eq!(merged_view(tokyo, london).carts, BTreeMap::from([("alice".to_owned(), items)]));
     }
 
     #[test]
     fn of_concurrent_values_the_latest_comes_first_and_the_next_write_settles_it() {
         let tokyo = region(0, &[Change::set("email", "old"), Change::set("email", "a")]);
         let mut london = region(10, &[Change::set("email", "b")]);
-        let both = met(tokyo.clone(), london.clone());
+        let both = merged_view(tokyo.clone(), london.clone());
         assert_eq!(both.profile["email"], ["b", "a"]);
-        london.hear(&tokyo);
+        london.merge(&tokyo);
         london.write(20, &Change::set("email", "c"));
-        assert_eq!(met(tokyo, london).profile["email"], ["c"]);
+        assert_eq!(merged_view(tokyo, london).profile["email"], ["c"]);
     }
 
     #[test]
@@ -196,7 +196,7 @@ mod tests {
         change(&mut there, 2_000, (40..100).map(Change::Close).collect());
         change(&mut there, 3_000, opened(0..10));
         change(&mut here, 4_000, opened(500..510));
-        assert_eq!(met(here, there).orders, (0..10).chain(500..510).collect());
+        assert_eq!(merged_view(here, there).orders, (0..10).chain(500..510).collect());
     }
 
     #[test]

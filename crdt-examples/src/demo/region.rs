@@ -15,7 +15,7 @@ use tokio::runtime::{self, Runtime};
 use super::messages::{Answer, Order, Pulse, Sent, Start};
 
 /// The timeout for replicating a write to other processes.
-const COPY_LIMIT: Duration = Duration::from_secs(20);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Executes commands until the input ends.
 pub(crate) fn serve() -> ExitCode {
@@ -27,7 +27,7 @@ pub(crate) fn serve() -> ExitCode {
 
 fn execute_all() -> io::Result<()> {
     let (sender, orders) = sync_channel(1);
-    thread::spawn(move || pass_on(&sender));
+    thread::spawn(move || forward_commands(&sender));
     let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let mut region = Region { runtime, node: None };
     for order in orders {
@@ -38,7 +38,7 @@ fn execute_all() -> io::Result<()> {
 }
 
 /// Forwards commands from standard input. If the input ends, the demo is gone, and the process exits at once.
-fn pass_on(orders: &SyncSender<Order>) {
+fn forward_commands(orders: &SyncSender<Order>) {
     let mut stdin = stdin().lock();
     loop {
         match read_message(&mut stdin) {
@@ -86,24 +86,26 @@ impl Region {
                 Ok(Answer::Done)
             }
             Order::Pulse => pulse(node).map(Answer::Pulse),
-            Order::Show => node.read(|shop| View::from(&**shop)).map(Answer::View).map_err(text),
+            Order::Show => node.read(|shop| View::from(&**shop)).map(Answer::View).map_err(error_text),
         }
     }
 
     fn write(&self, node: &Node<Shop>, changes: &[Change], copies: usize) -> Result<Answer, String> {
-        let mut token = node.token().map_err(text)?;
+        let mut token = node.token().map_err(error_text)?;
         for change in changes {
-            token = node.update(|shop| change.apply(&shop)).map_err(text)?.token;
+            token = node.update(|shop| change.apply(&shop)).map_err(error_text)?.token;
         }
         if copies > 0 {
-            self.runtime.block_on(node.replicated(&token, copies, COPY_LIMIT)).map_err(text)?;
+            self.runtime
+                .block_on(node.replicated(&token, copies, REPLICATION_TIMEOUT))
+                .map_err(error_text)?;
         }
         Ok(Answer::Written(token))
     }
 }
 
 async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
-    let identity = Identity::from_secret("gossip-demo", &start.name, &start.secret).map_err(text)?;
+    let identity = Identity::from_secret("gossip-demo", &start.name, &start.secret).map_err(error_text)?;
     // The demo's links are local and are toggled every second, so backoffs and timeouts are short.
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);
@@ -111,7 +113,7 @@ async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
     net.idle_timeout = Duration::from_secs(2);
     net.keep_alive = Duration::from_millis(500);
     let builder = Node::builder().listen(start.listen).identity(identity).peers(&start.peers).net(net);
-    let node = builder.reuse_replica_ids().start().await.map_err(text)?;
+    let node = builder.reuse_replica_ids().start().await.map_err(error_text)?;
     if start.apart {
         node.cut(None);
     }
@@ -119,11 +121,11 @@ async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
 }
 
 fn pulse(node: &Node<Shop>) -> Result<Pulse, String> {
-    let status = node.status().map_err(text)?;
+    let status = node.status().map_err(error_text)?;
     let greeted = status.engine.peers.into_iter().filter(|peer| peer.state != PeerState::Greeting);
     Ok(Pulse {
-        fingerprint: node.fingerprint().map_err(text)?,
-        applied: node.token().map_err(text)?,
+        fingerprint: node.fingerprint().map_err(error_text)?,
+        applied: node.token().map_err(error_text)?,
         linked: greeted.map(|peer| peer.name).collect(),
         sent: Sent {
             bytes: status.traffic.bytes_sent,
@@ -133,6 +135,6 @@ fn pulse(node: &Node<Shop>) -> Result<Pulse, String> {
     })
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

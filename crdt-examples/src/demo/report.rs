@@ -7,26 +7,26 @@ use crdt_examples::shop::View;
 
 use super::cluster::Cluster;
 use super::error::Failure;
-use super::messages::Place;
-use super::stories::{Ending, STORIES, Story};
+use super::messages::RegionId;
+use super::stories::{Outcome, STORIES, Story};
 
 /// Plays every story and prints it.
 ///
 /// # Errors
 /// Returns the first failure, with the name of its story.
-pub(crate) fn tell_all(out: &mut impl Write, updates: usize) -> Result<(), String> {
-    let begun = Instant::now();
-    let mut cluster = introduce(out).map_err(|error| format!("at the start: {error}"))?;
+pub(crate) fn run_stories(out: &mut impl Write, updates: usize) -> Result<(), String> {
+    let started_at = Instant::now();
+    let mut cluster = start_cluster(out).map_err(|error| format!("at the start: {error}"))?;
     for (number, story) in STORIES.iter().enumerate() {
-        let told = tell(out, &mut cluster, (number, story), updates);
-        told.map_err(|error| format!("story {number}, {}, failed: {error}", story.title))?;
+        let result = run_story(out, &mut cluster, (number, story), updates);
+        result.map_err(|error| format!("story {number}, {}, failed: {error}", story.title))?;
     }
-    conclude(out, &mut cluster, begun).map_err(|error| format!("at the end: {error}"))
+    print_summary(out, &mut cluster, started_at).map_err(|error| format!("at the end: {error}"))
 }
 
-fn introduce(out: &mut impl Write) -> Result<Cluster, Failure> {
+fn start_cluster(out: &mut impl Write) -> Result<Cluster, Failure> {
     writeln!(out, "Three processes on loopback, mutual TLS, a secret made for this run.\n")?;
-    let progress = Progress { shown: stderr().is_terminal() };
+    let progress = Progress { is_enabled: stderr().is_terminal() };
     let cluster = Cluster::start(progress)?;
     let mut rows = Vec::new();
     for (place, id, address) in cluster.processes() {
@@ -36,7 +36,7 @@ fn introduce(out: &mut impl Write) -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
-fn tell(
+fn run_story(
     out: &mut impl Write,
     cluster: &mut Cluster,
     (number, story): (usize, &Story),
@@ -46,9 +46,9 @@ fn tell(
     writeln!(out, "{number}. {}: {}\n", story.title, story.plot.replace('\n', "\n   "))?;
     out.flush()?;
     let ending = (story.play)(cluster, updates)?;
-    Progress { shown: stderr().is_terminal() }.clear();
+    Progress { is_enabled: stderr().is_terminal() }.clear();
     writeln!(out, "{}", table(["region", "shows", "before", "after"], &rows(story, &ending)))?;
-    let took = ending.convergence.took;
+    let took = ending.convergence.duration;
     let sent = ending.convergence.sent;
     let millis = grouped(took.as_millis().max(1));
     let bytes = grouped(sent.frame_bytes);
@@ -58,29 +58,29 @@ fn tell(
     writeln!(out, "   equal after {millis} ms")?;
     writeln!(out, "   replication: {bytes} bytes in {frames} frames")?;
     writeln!(out, "   other traffic: {rest} bytes, such as TLS handshakes and QUIC overhead")?;
-    writeln!(out, "   holds: {}\n", ending.holds.replace('\n', "\n   "))?;
+    writeln!(out, "   holds: {}\n", ending.invariant.replace('\n', "\n   "))?;
     out.flush()?;
     Ok(())
 }
 
-fn conclude(out: &mut impl Write, cluster: &mut Cluster, begun: Instant) -> Result<(), Failure> {
-    let prints = cluster.fingerprints()?;
+fn print_summary(out: &mut impl Write, cluster: &mut Cluster, started_at: Instant) -> Result<(), Failure> {
+    let fingerprints = cluster.fingerprints()?;
     let rows: Vec<_> =
-        prints.iter().map(|(place, print)| [place.to_string(), format!("{print:032x}")]).collect();
+        fingerprints.iter().map(|(place, print)| [place.to_string(), format!("{print:032x}")]).collect();
     writeln!(out, "{}", table(["region", "fingerprint"], &rows))?;
-    let first = prints.values().next();
-    if prints.values().any(|print| Some(print) != first) {
+    let first = fingerprints.values().next();
+    if fingerprints.values().any(|print| Some(print) != first) {
         return Err(Failure::Wrong("the fingerprints differ".to_owned()));
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started_at.elapsed().as_secs_f64();
     writeln!(out, "All {} stories hold, and three processes are equal. ({seconds:.1} s)", STORIES.len())?;
     Ok(())
 }
 
 /// Returns one row for each region and part of its state.
-fn rows(story: &Story, ending: &Ending) -> Vec<[String; 4]> {
+fn rows(story: &Story, ending: &Outcome) -> Vec<[String; 4]> {
     let mut rows = Vec::new();
-    for place in Place::ALL {
+    for place in RegionId::ALL {
         for (at, (name, show)) in story.aspects.iter().enumerate() {
             let region = if at == 0 { place.to_string() } else { String::new() };
             let cell =
@@ -101,12 +101,12 @@ fn or_none(text: String) -> String {
 }
 
 /// Formats columns. Each is as wide as its longest cell.
-fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> String {
+fn table<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> String {
     let widths: [usize; N] = std::array::from_fn(|column| {
-        let cells = rows.iter().map(|row| row[column].as_str()).chain([head[column]]);
+        let cells = rows.iter().map(|row| row[column].as_str()).chain([header[column]]);
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     });
-    let mut table = table_line(&head, &widths);
+    let mut table = table_line(&header, &widths);
     for row in rows {
         table += &table_line(row, &widths);
     }
@@ -135,19 +135,19 @@ pub(crate) fn grouped(number: impl ToString) -> String {
 /// The last line of a terminal. It names the current wait.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    shown: bool,
+    is_enabled: bool,
 }
 
 impl Progress {
     /// Replaces the line.
     pub(crate) fn show(self, text: &str) {
-        if self.shown {
+        if self.is_enabled {
             eprint!("\r\x1b[K   … {text}");
         }
     }
 
     fn clear(self) {
-        if self.shown {
+        if self.is_enabled {
             eprint!("\r\x1b[K");
         }
     }

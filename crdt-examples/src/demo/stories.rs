@@ -9,7 +9,7 @@ use crdt_examples::shop::{Change, View};
 
 use super::cluster::{Cluster, Convergence, Views};
 use super::error::Failure;
-use super::messages::Place::{self, London, SaoPaulo, Tokyo};
+use super::messages::RegionId::{self, London, SaoPaulo, Tokyo};
 use super::report::grouped;
 
 /// One story.
@@ -19,19 +19,19 @@ pub(crate) struct Story {
     /// The parts of each region's state that are printed.
     pub(crate) aspects: &'static [Aspect],
     /// Runs the story. The second argument is the number of updates on each side of a partition.
-    pub(crate) play: fn(&mut Cluster, usize) -> Result<Ending, Failure>,
+    pub(crate) play: fn(&mut Cluster, usize) -> Result<Outcome, Failure>,
 }
 
 /// The name of a part of the state, and a function that prints it.
 type Aspect = (&'static str, fn(&View) -> String);
 
 /// The outcome of a story. Before and after convergence, every region showed its expected state.
-pub(crate) struct Ending {
+pub(crate) struct Outcome {
     pub(crate) before: Views,
     pub(crate) after: Views,
     pub(crate) convergence: Convergence,
     /// The invariant, in words.
-    pub(crate) holds: String,
+    pub(crate) invariant: String,
 }
 
 /// All stories. Each one starts with the state at the end of the previous one.
@@ -85,81 +85,82 @@ pub(crate) const STORIES: [Story; 7] = [
     },
 ];
 
-fn first_writes(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
+fn first_writes(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failure> {
     let shared = shared_orders(updates);
     let third = shared.end / 3;
     let opened = |from: u64| (from..from + third).map(Change::Open).collect();
     cluster.write(&[(Tokyo, opened(0)), (London, opened(third)), (SaoPaulo, opened(2 * third))])?;
-    let ending = reunite(cluster)?;
+    let ending = heal_and_check(cluster)?;
     ensure(&ending.after, |view| view.orders.iter().copied().eq(shared.clone()))?;
-    Ok(ending.because(format!("the {} orders of three regions are open in each", grouped(shared.end))))
+    Ok(ending.with_invariant(format!("the {} orders of three regions are open in each", grouped(shared.end))))
 }
 
-fn counting(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
-    cluster.cut(&Place::ALL)?;
+fn counting(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
+    cluster.partition(&RegionId::ALL)?;
     cluster.write(&[(Tokyo, vec![Change::Count(10)]), (London, vec![Change::Count(5)])])?;
-    let ending = reunite(cluster)?;
+    let ending = heal_and_check(cluster)?;
     ensure(&ending.after, |view| view.likes == 15)?;
-    Ok(ending.because("10 + 5 = 15 in every region"))
+    Ok(ending.with_invariant("10 + 5 = 15 in every region"))
 }
 
-fn shared_cart(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
+fn shared_cart(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
     let book = Change::add("alice", "book");
     cluster.write(&[(Tokyo, vec![book.clone(), Change::add("alice", "pen")])])?;
-    cluster.converge(&Place::ALL)?;
-    cluster.cut(&Place::ALL)?;
+    cluster.converge(&RegionId::ALL)?;
+    cluster.partition(&RegionId::ALL)?;
     let in_tokyo = vec![Change::remove("alice", "book"), Change::add("alice", "ink")];
     cluster.write(&[(Tokyo, in_tokyo), (London, vec![book, Change::remove("alice", "pen")])])?;
-    let ending = reunite(cluster)?;
+    let ending = heal_and_check(cluster)?;
     ensure(&ending.after, |view| view.carts["alice"].iter().eq(["book", "ink"]))?;
-    Ok(ending.because("the new book is no part of what tokyo took out; the pen stays out"))
+    Ok(ending.with_invariant("the new book is no part of what tokyo took out; the pen stays out"))
 }
 
-fn profile(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
+fn profile(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
     cluster.write(&[(SaoPaulo, vec![Change::set("email", "alice@example.org")])])?;
-    cluster.converge(&Place::ALL)?;
-    cluster.cut(&Place::ALL)?;
+    cluster.converge(&RegionId::ALL)?;
+    cluster.partition(&RegionId::ALL)?;
     cluster.write(&[(Tokyo, profile_edits("phone", "555-0100", Tokyo))])?;
     // The clocks count milliseconds. The pause makes this write the later one.
     sleep(Duration::from_millis(20));
     cluster.write(&[(London, profile_edits("city", "London", London))])?;
-    let ending = reunite(cluster)?;
+    let ending = heal_and_check(cluster)?;
     let emails = ["alice@london.example.org", "alice@tokyo.example.org"];
     ensure(&ending.after, |view| {
         view.profile["phone"] == ["555-0100"]
             && view.profile["city"] == ["London"]
             && view.profile["email"] == emails
     })?;
-    Ok(ending.because("both fields stay; the later email shows, the other is readable in every region"))
+    Ok(ending
+        .with_invariant("both fields stay; the later email shows, the other is readable in every region"))
 }
 
 /// Sets `field`, and an email that names the region.
-fn profile_edits(field: &str, value: &str, region: Place) -> Vec<Change> {
+fn profile_edits(field: &str, value: &str, region: RegionId) -> Vec<Change> {
     vec![Change::set(field, value), Change::set("email", &format!("alice@{region}.example.org"))]
 }
 
-fn partition(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
-    cluster.cut(&[SaoPaulo])?;
+fn partition(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failure> {
+    cluster.partition(&[SaoPaulo])?;
     let plan = Plan::new(updates);
     cluster.write(&plan.work)?;
-    let ending = reunite(cluster)?;
-    let open = plan.open_at_last();
+    let ending = heal_and_check(cluster)?;
+    let open = plan.expected_open();
     ensure(&ending.after, |view| view.orders == open)?;
     let written = grouped(plan.changes().count());
     let closed = grouped(plan.closed().count());
-    Ok(ending.because(format!(
+    Ok(ending.with_invariant(format!(
         "of {written} updates, {closed} of them removals, none is lost and nothing removed is back;\n\
          {} orders closed in tokyo and opened again in sao-paulo stay open",
         grouped(plan.reopened.end)
     )))
 }
 
-fn crash(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
+fn crash(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failure> {
     let count = updates as u64 / 5;
-    let in_london = 4 * FRESH..4 * FRESH + count;
+    let in_london = 4 * ID_STRIDE..4 * ID_STRIDE + count;
     let closed = in_london.start..in_london.start + count / 2;
-    let in_sao_paulo = 5 * FRESH..5 * FRESH + count;
-    cluster.write_copied(London, &in_london.clone().map(Change::Open).collect::<Vec<_>>())?;
+    let in_sao_paulo = 5 * ID_STRIDE..5 * ID_STRIDE + count;
+    cluster.write_replicated(London, &in_london.clone().map(Change::Open).collect::<Vec<_>>())?;
     cluster.kill(London)?;
     cluster.write(&[
         (Tokyo, closed.clone().map(Change::Close).collect()),
@@ -169,9 +170,9 @@ fn crash(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
     let before = cluster.views(&[Tokyo, SaoPaulo])?;
     let mark = cluster.restart(London)?;
     cluster.write(&[(London, vec![Change::Count(1)])])?;
-    cluster.converge(&Place::ALL)?;
+    cluster.converge(&RegionId::ALL)?;
     let convergence = cluster.since(&mark)?;
-    let after = cluster.views(&Place::ALL)?;
+    let after = cluster.views(&RegionId::ALL)?;
     ensure(&after, |view| {
         let are_open = |mut orders: Range<u64>| orders.all(|order| view.orders.contains(&order));
         let nothing_is_lost = are_open(closed.end..in_london.end) && are_open(in_sao_paulo.clone());
@@ -182,40 +183,40 @@ fn crash(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
         grouped(count),
         grouped(closed.end - closed.start)
     );
-    Ok(Ending { before, after, convergence, holds })
+    Ok(Outcome { before, after, convergence, invariant: holds })
 }
 
-fn cause_and_effect(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
+fn cause_and_effect(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
     cluster.cut_link(Tokyo, SaoPaulo)?;
-    let before = cluster.views(&Place::ALL)?;
-    let mark = cluster.mark(&Place::ALL)?;
+    let before = cluster.views(&RegionId::ALL)?;
+    let mark = cluster.mark(&RegionId::ALL)?;
     cluster.write_for(Tokyo, Change::set("address", "7 Mill Lane"), London)?;
     // London sends its own update at once, but waits for a moment before it forwards that of Tokyo.
     cluster.write_for(London, Change::set("parcel", "sent"), SaoPaulo)?;
     let first_sight = cluster.views(&[SaoPaulo])?;
     ensure(&first_sight, |view| field(view, "parcel") == "sent" && field(view, "address") == "7 Mill Lane")?;
-    cluster.converge(&Place::ALL)?;
+    cluster.converge(&RegionId::ALL)?;
     let convergence = cluster.since(&mark)?;
     cluster.heal()?;
-    let after = cluster.views(&Place::ALL)?;
+    let after = cluster.views(&RegionId::ALL)?;
     let holds = "sao-paulo has the address as soon as it shows the parcel".to_owned();
-    Ok(Ending { before, after, convergence, holds })
+    Ok(Outcome { before, after, convergence, invariant: holds })
 }
 
 /// Checks the partitioned regions, heals every partition, and checks them again.
-fn reunite(cluster: &mut Cluster) -> Result<Ending, Failure> {
+fn heal_and_check(cluster: &mut Cluster) -> Result<Outcome, Failure> {
     for group in cluster.groups() {
         cluster.converge(&group)?;
     }
-    let before = cluster.views(&Place::ALL)?;
+    let before = cluster.views(&RegionId::ALL)?;
     let convergence = cluster.heal()?;
-    let after = cluster.views(&Place::ALL)?;
-    Ok(Ending { before, after, convergence, holds: String::new() })
+    let after = cluster.views(&RegionId::ALL)?;
+    Ok(Outcome { before, after, convergence, invariant: String::new() })
 }
 
-impl Ending {
-    fn because(self, holds: impl Into<String>) -> Self {
-        Self { holds: holds.into(), ..self }
+impl Outcome {
+    fn with_invariant(self, holds: impl Into<String>) -> Self {
+        Self { invariant: holds.into(), ..self }
     }
 }
 
@@ -229,7 +230,7 @@ fn ensure(views: &Views, holds: impl Fn(&View) -> bool) -> Result<(), Failure> {
 
 /// Each region opens orders with numbers from its own multiple of this. The numbers show which region opened
 /// an order.
-const FRESH: u64 = 1_000_000;
+const ID_STRIDE: u64 = 1_000_000;
 
 /// Returns the orders that all regions know before the partition.
 fn shared_orders(updates: usize) -> Range<u64> {
@@ -238,7 +239,7 @@ fn shared_orders(updates: usize) -> Range<u64> {
 
 /// The writes during the partition.
 struct Plan {
-    work: [(Place, Vec<Change>); 3],
+    work: [(RegionId, Vec<Change>); 3],
     /// Orders from before the partition.
     shared: Range<u64>,
     /// Orders that tokyo closes. Sao-paulo opens them again without knowing this.
@@ -253,9 +254,9 @@ impl Plan {
         let third = shared_orders(updates).end / 3;
         let reopened = 0..third / 2;
         let work = [
-            (Tokyo, busy(FRESH, updates / 2, 0..third, 0..0)),
-            (London, busy(2 * FRESH, updates / 2, third..2 * third, 0..0)),
-            (SaoPaulo, busy(3 * FRESH, updates, third..3 * third, reopened.clone())),
+            (Tokyo, workload(ID_STRIDE, updates / 2, 0..third, 0..0)),
+            (London, workload(2 * ID_STRIDE, updates / 2, third..2 * third, 0..0)),
+            (SaoPaulo, workload(3 * ID_STRIDE, updates, third..3 * third, reopened.clone())),
         ];
         Self { work, shared, reopened }
     }
@@ -271,7 +272,7 @@ impl Plan {
 
     /// Returns the orders that must be open at the end. It uses plain sets, and the order of arrival has no
     /// effect.
-    fn open_at_last(&self) -> BTreeSet<u64> {
+    fn expected_open(&self) -> BTreeSet<u64> {
         let opened = self
             .changes()
             .filter_map(|change| if let Change::Open(order) = change { Some(*order) } else { None });
@@ -286,10 +287,10 @@ impl Plan {
 
 /// Creates `count` updates of one region. Of five updates, two open an order and one counts a like. One
 /// closes a shared order, and one closes an order that the region has just opened.
-fn busy(fresh: u64, count: usize, mut close: Range<u64>, mut reopen: Range<u64>) -> Vec<Change> {
-    let mut opened = fresh..;
-    let mut closed = fresh..;
-    let mut open = |known: Option<u64>| Change::Open(known.or_else(|| opened.next()).unwrap_or(fresh));
+fn workload(first_id: u64, count: usize, mut close: Range<u64>, mut reopen: Range<u64>) -> Vec<Change> {
+    let mut opened = first_id..;
+    let mut closed = first_id..;
+    let mut open = |known: Option<u64>| Change::Open(known.or_else(|| opened.next()).unwrap_or(first_id));
     let mut changes = Vec::with_capacity(count);
     for n in 0..count {
         changes.push(match n % 5 {

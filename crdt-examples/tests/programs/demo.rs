@@ -38,14 +38,14 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
 
     let last = out.iter().rposition(|line| line.ends_with("fingerprint")).expect("the last table");
     let print = |line: &String| line.split_whitespace().nth(1).map(str::to_owned);
-    let prints: Vec<_> = out[last + 1..last + 4].iter().map(print).collect();
-    assert_eq!(prints[0].as_ref().map(String::len), Some(32));
-    assert!(prints.iter().all(|print| *print == prints[0]), "{prints:?}");
+    let fingerprints: Vec<_> = out[last + 1..last + 4].iter().map(print).collect();
+    assert_eq!(fingerprints[0].as_ref().map(String::len), Some(32));
+    assert!(fingerprints.iter().all(|print| *print == fingerprints[0]), "{fingerprints:?}");
     assert!(out.last().is_some_and(|line| line.starts_with("All 7 stories hold")));
 }
 
 #[test]
-fn arguments_that_make_no_sense_get_one_line_and_status_2() {
+fn invalid_arguments_give_one_error_line_and_status_2() {
     for args in [&["--fast"][..], &["tokyo"], &["--updates", "7"], &["--updates"], &["--a\nb"]] {
         let Output { status, stdout, stderr } = demo().args(args).output().expect("the demo runs");
         assert_eq!(status.code(), Some(2), "{args:?}");
@@ -72,16 +72,16 @@ fn no_process_outlives_a_demo_that_is_killed() {
     let mut table = BufReader::new(demo.stdout.take().expect("its output is piped")).lines();
     let number = |line: String| line.split_whitespace().nth(1)?.parse::<u32>().ok();
     let regions: Vec<u32> = table.by_ref().map_while(Result::ok).filter_map(number).take(3).collect();
-    let lives = |id: &u32| {
+    let is_alive = |id: &u32| {
         let state = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
         state.contains("gossip-demo") && !state.contains(") Z ")
     };
-    assert!(regions.len() == 3 && regions.iter().all(lives), "{regions:?}");
+    assert!(regions.len() == 3 && regions.iter().all(is_alive), "{regions:?}");
     demo.kill().expect("it runs");
     demo.wait().expect("it ran");
-    let begun = Instant::now();
-    while regions.iter().any(lives) {
-        assert!(begun.elapsed() < Duration::from_secs(10), "{regions:?}");
+    let started_at = Instant::now();
+    while regions.iter().any(is_alive) {
+        assert!(started_at.elapsed() < Duration::from_secs(10), "{regions:?}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -11,8 +11,8 @@ fn network_test(args: &[&str]) -> Output {
 }
 
 /// Returns the number that follows `label` in a report.
-fn count(report: &str, what: &str) -> u64 {
-    let line = report.lines().find_map(|line| line.trim_start().strip_prefix(what)).expect("it is reported");
+fn count(report: &str, label: &str) -> u64 {
+    let line = report.lines().find_map(|line| line.trim_start().strip_prefix(label)).expect("it is reported");
     line.trim().parse().expect("a number")
 }
 
@@ -32,16 +32,16 @@ fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
 /// The internal option must not change the network of the machine if a user gives it.
 #[cfg(target_os = "linux")]
 #[test]
-fn the_network_of_the_machine_is_not_played_with() {
-    let own = std::fs::read_link("/proc/self/ns/net").expect("Linux says so");
-    let args = ["--left", own.to_str().expect("it is ASCII"), "cut"];
+fn the_network_test_rejects_the_original_namespace() {
+    let namespace = std::fs::read_link("/proc/self/ns/net").expect("Linux says so");
+    let args = ["--left", namespace.to_str().expect("it is ASCII"), "cut"];
     let Output { status, stdout, stderr } = network_test(&args);
     assert!(status.code() == Some(1) && stdout.is_empty());
     assert_eq!(String::from_utf8_lossy(&stderr), "network-test: this is the network of the machine\n");
 }
 
 #[test]
-fn arguments_that_make_no_sense_get_one_line_and_status_2() {
+fn invalid_arguments_give_one_error_line_and_status_2() {
     let crash = [&["--fast"][..], &["--kills", "0"], &["--kills", "3", "--restores", "4"], &["--seed", "x"]];
     let network = [&["--fast"][..], &["tokyo"], &["cut", "--left"]];
     let crash = crash.iter().map(|args| (args, crash_test(args)));

@@ -41,7 +41,7 @@ fn copy(name: &str) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_store_file_opens_whole() {
+fn a_store_file_loads_completely() {
     let mut store = RedbStore::open(copy("whole.redb")).expect("a file of the release");
     let stored = store.load().expect("its content");
     let config = Config::new("gossip-node");

@@ -37,6 +37,6 @@ impl Names {
     /// Returns whether a pattern matches this name.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
-        self.0.to(name) == Right::Read
+        self.0.access_to(name) == Right::Read
     }
 }

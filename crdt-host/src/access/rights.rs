@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use crate::prefix;
 
-pub(super) const FORMS: &str = "a right is `operator`, `admin`, `unlimited`, `role:NAME`, or a pattern with `=read`, \
+pub(super) const SYNTAX_ERROR: &str = "a right is `operator`, `admin`, `unlimited`, `role:NAME`, or a pattern with `=read`, \
                                 `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
-pub(super) const OPEN_END: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
+pub(super) const OPEN_END_ERROR: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
                                    `exact:NAME`; otherwise `al` would get the documents of `alice`";
-const USER: &str = "{user}";
+const USER_PLACEHOLDER: &str = "{user}";
 
 /// The access level for a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub enum Right {
 
 /// The privilege level for operations on the host itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
+pub(super) enum Privilege {
     #[default]
     User,
     Operator,
@@ -35,7 +35,7 @@ pub(super) enum Rank {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rights {
     patterns: Vec<(Pattern, Right)>,
-    pub(super) rank: Rank,
+    pub(super) rank: Privilege,
     pub(super) roles: Vec<String>,
     pub(super) is_unlimited: bool,
 }
@@ -51,72 +51,72 @@ impl Rights {
     /// Returns admin privileges with write access to all documents.
     pub(super) fn all() -> Self {
         let patterns = vec![(Pattern::Prefix(String::new()), Right::Write)];
-        Self { patterns, rank: Rank::Admin, ..Self::default() }
+        Self { patterns, rank: Privilege::Admin, ..Self::default() }
     }
 
     /// Parses and adds one permission.
     pub(crate) fn add(&mut self, word: &str) -> Result<(), &'static str> {
-        self.add_any(word)?;
-        if self.has_open_end() { Err(OPEN_END) } else { Ok(()) }
+        self.add_lenient(word)?;
+        if self.has_open_end() { Err(OPEN_END_ERROR) } else { Ok(()) }
     }
 
     /// Adds the permissions of a claim that may also hold the identity provider's scopes, such as `offline_access`.
     ///
     /// Such scopes are skipped. If there are any, `admin`, `operator` and `unlimited` are treated as the provider's
     /// scopes too, and grant nothing. An error includes the invalid word.
-    pub(crate) fn add_shared<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, &'static str)> {
+    pub(crate) fn add_from_claim<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, &'static str)> {
         let before = (self.rank, self.is_unlimited);
-        let mut has_foreign = false;
+        let mut has_other_scopes = false;
         for word in words {
             match self.add(word) {
                 Ok(()) => {}
                 // Skipping a misspelled `=none` would grant access.
                 Err(error) if resembles_pattern(word) => return Err((word, error)),
-                Err(_) => has_foreign = true,
+                Err(_) => has_other_scopes = true,
             }
         }
-        if has_foreign {
+        if has_other_scopes {
             (self.rank, self.is_unlimited) = before;
         }
         Ok(())
     }
 
     /// Logs a warning for each pattern that is probably a mistake.
-    pub(crate) fn check_patterns(&self, place: &str) {
+    pub(crate) fn check_patterns(&self, source: &str) {
         for (pattern, _) in &self.patterns {
             if let Pattern::Prefix(start) = pattern {
-                prefix::check_pattern(place, start);
+                prefix::check_pattern(source, start);
             }
         }
     }
 
     /// Like [`add`](Self::add), but accepts a pattern with an [open end](Self::has_open_end).
-    pub(super) fn add_any(&mut self, word: &str) -> Result<(), &'static str> {
+    pub(super) fn add_lenient(&mut self, word: &str) -> Result<(), &'static str> {
         match (word, word.strip_prefix("role:")) {
-            ("operator", _) => self.rank = self.rank.max(Rank::Operator),
-            ("admin", _) => self.rank = Rank::Admin,
+            ("operator", _) => self.rank = self.rank.max(Privilege::Operator),
+            ("admin", _) => self.rank = Privilege::Admin,
             ("unlimited", _) => self.is_unlimited = true,
             (_, Some(role)) if !role.is_empty() && !role.contains('=') => self.roles.push(role.to_owned()),
-            _ => self.patterns.push(parse(word).ok_or(FORMS)?),
+            _ => self.patterns.push(parse(word).ok_or(SYNTAX_ERROR)?),
         }
         Ok(())
     }
 
     /// Substitutes `name` for `{user}`. The patterns are already parsed, so the name cannot inject pattern syntax.
     pub(super) fn for_user(mut self, name: &str) -> Self {
-        let segment = segment(name);
+        let segment = escape_segment(name);
         // The later of two equal patterns wins. Sort fixed patterns last, so that a chosen user name cannot override
         // them.
-        self.patterns.sort_by_key(|(pattern, _)| !pattern.is_personal());
-        for (pattern, _) in self.patterns.iter_mut().filter(|(pattern, _)| pattern.is_personal()) {
+        self.patterns.sort_by_key(|(pattern, _)| !pattern.is_per_user());
+        for (pattern, _) in self.patterns.iter_mut().filter(|(pattern, _)| pattern.is_per_user()) {
             let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
-            *text = text.replace(USER, &segment);
+            *text = text.replace(USER_PLACEHOLDER, &segment);
         }
         self
     }
 
     /// Returns a string that changes whenever the read permissions change.
-    pub(super) fn reading(&self) -> String {
+    pub(super) fn read_scope(&self) -> String {
         let mut lines = String::new();
         for (pattern, right) in &self.patterns {
             let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
@@ -128,29 +128,29 @@ impl Rights {
     }
 
     /// Returns the access level for a document. An exact match wins, then the longest prefix.
-    pub(super) fn to(&self, document: &str) -> Right {
+    pub(super) fn access_to(&self, document: &str) -> Right {
         let matching = self.patterns.iter().filter_map(|(pattern, right)| match pattern {
             Pattern::Prefix(start) => document.starts_with(start).then_some((start.len(), *right)),
             Pattern::Exact(name) => (document == name).then_some((usize::MAX, *right)),
         });
-        matching.max_by_key(|(rank, _)| *rank).map_or(Right::None, |(_, right)| right)
+        matching.max_by_key(|(specificity, _)| *specificity).map_or(Right::None, |(_, right)| right)
     }
 
-    pub(super) fn reads_below(&self, prefix: &str) -> bool {
+    pub(super) fn can_read_under(&self, prefix: &str) -> bool {
         let grants = |(pattern, right): &(Pattern, Right)| {
             let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
             *right >= Right::Read && text.starts_with(prefix)
         };
-        self.to(prefix) >= Right::Read || self.patterns.iter().any(grants)
+        self.access_to(prefix) >= Right::Read || self.patterns.iter().any(grants)
     }
 
     pub(super) fn reads_all(&self) -> bool {
-        self.to("") >= Right::Read && self.patterns.iter().all(|(_, right)| *right >= Right::Read)
+        self.access_to("") >= Right::Read && self.patterns.iter().all(|(_, right)| *right >= Right::Read)
     }
 
     /// Returns whether the permissions include `operator`, `admin` or `unlimited`.
     pub(crate) fn is_privileged(&self) -> bool {
-        self.rank > Rank::User || self.is_unlimited
+        self.rank > Privilege::User || self.is_unlimited
     }
 
     /// Returns whether one pattern has two different access levels.
@@ -168,13 +168,13 @@ impl Rights {
 }
 
 impl Pattern {
-    fn is_personal(&self) -> bool {
+    fn is_per_user(&self) -> bool {
         let (Self::Prefix(text) | Self::Exact(text)) = self;
-        text.contains(USER) && !self.has_open_end()
+        text.contains(USER_PLACEHOLDER) && !self.has_open_end()
     }
 
     fn has_open_end(&self) -> bool {
-        matches!(self, Self::Prefix(text) if text.rsplit_once(USER).is_some_and(|(_, rest)| !rest.contains('/')))
+        matches!(self, Self::Prefix(text) if text.rsplit_once(USER_PLACEHOLDER).is_some_and(|(_, rest)| !rest.contains('/')))
     }
 }
 
@@ -201,7 +201,7 @@ fn resembles_pattern(word: &str) -> bool {
 }
 
 /// Escapes a user name as one segment of a document name. Different names give different segments.
-pub(crate) fn segment(name: &str) -> String {
+pub(crate) fn escape_segment(name: &str) -> String {
     match name {
         // HTTP clients remove dot segments when they normalize a URL.
         "." | ".." => name.replace('.', "%2E"),
@@ -244,8 +244,8 @@ mod tests {
         for (name, own) in users {
             let rights = rights("users/{user}/=write exact:inbox-{user}=read", name);
             for (_, other) in users {
-                let found =
-                    [format!("users/{other}/x/y"), format!("inbox-{other}")].map(|name| rights.to(&name));
+                let found = [format!("users/{other}/x/y"), format!("inbox-{other}")]
+                    .map(|name| rights.access_to(&name));
                 let expected = if other == own { [Right::Write, Right::Read] } else { [Right::None; 2] };
                 assert_eq!(found, expected, "{name} at {other}");
             }
@@ -255,14 +255,14 @@ mod tests {
     #[test]
     fn a_name_does_not_override_a_fixed_pattern() {
         for words in ["public/=read {user}/=write", "{user}/=write public/=read"] {
-            assert_eq!(rights(words, "public").to("public/news"), Right::Read);
+            assert_eq!(rights(words, "public").access_to("public/news"), Right::Read);
         }
     }
 
     #[test]
     fn a_pattern_cannot_end_inside_the_segment_of_the_name() {
         for word in ["users/{user}=write", "users/{user}*=write", "{user}-=read", "{user}/{user}=read"] {
-            assert_eq!(Rights::default().add(word), Err(OPEN_END), "{word}");
+            assert_eq!(Rights::default().add(word), Err(OPEN_END_ERROR), "{word}");
         }
     }
 }

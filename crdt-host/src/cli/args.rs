@@ -11,7 +11,7 @@ use super::options::{self, Opt};
 use super::settings::Settings;
 
 /// The options of version 0.1.1. Its commands accepted all of them, so an inapplicable one only causes a warning.
-const OLD: [&str; 16] = [
+const LEGACY_OPTIONS: [&str; 16] = [
     "data",
     "http",
     "pages",
@@ -42,23 +42,23 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     let mut parser = Parser::from_args(args);
     let mut given: Vec<(&Opt, OsString)> = Vec::new();
     let mut words: Vec<String> = Vec::new();
-    let plain = |task| Ok(Invocation { task, settings: Settings::default(), warnings: Vec::new() });
+    let with_defaults = |task| Ok(Invocation { task, settings: Settings::default(), warnings: Vec::new() });
     let text = |error: lexopt::Error| error.to_string();
     while let Some(arg) = parser.next().map_err(text)? {
         match arg {
             Long("help" | "help-all") | Short('h') => {
-                let has_rare = arg == Long("help-all");
+                let show_rare = arg == Long("help-all");
                 let next = parser.try_raw_args().and_then(|mut rest| rest.next()?.into_string().ok());
-                return plain(Task::Help(help::text(
+                return with_defaults(Task::Help(help::text(
                     words.into_iter().chain(next).next().as_deref(),
-                    has_rare,
+                    show_rare,
                 )?));
             }
-            Long("version") | Short('V') => return plain(Task::Version),
+            Long("version") | Short('V') => return with_defaults(Task::Version),
             Long(name) => {
-                let known = if name == "dir" { "certs" } else { name };
+                let canonical = if name == "dir" { "certs" } else { name };
                 let option = options::all()
-                    .find(|option| option.name == known)
+                    .find(|option| option.name == canonical)
                     .ok_or_else(|| text(arg.unexpected()))?;
                 let value = match option.is_flag() {
                     true => parser.optional_value().unwrap_or_else(|| "true".into()),
@@ -71,14 +71,14 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         }
     }
     if words.first().is_some_and(|word| word == "help") {
-        return plain(Task::Help(help::text(words.get(1).map(String::as_str), false)?));
+        return with_defaults(Task::Help(help::text(words.get(1).map(String::as_str), false)?));
     }
     let is_given = |name: &str| given.iter().any(|(option, _)| option.name == name);
-    let has_url = is_given("url") || !is_given("data") && variable("CRDT_HOST_URL").is_some();
+    let has_url = is_given("url") || !is_given("data") && env_var("CRDT_HOST_URL").is_some();
     let name = words.first().map_or("a host", String::as_str);
     let command = commands::find(name, has_url).unwrap_or(&commands::HOST);
     let mut invocation = Invocation {
-        task: commands::task(&words, has_url)?,
+        task: commands::parse_task(&words, has_url)?,
         settings: Settings::default(),
         warnings: Vec::new(),
     };
@@ -87,17 +87,17 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     invocation.read_environment(command, |name| {
         is_given(name) || has_token && matches!(name, "token" | "token-file")
     })?;
-    for (at, (option, value)) in given.iter().enumerate() {
+    for (index, (option, value)) in given.iter().enumerate() {
         invocation.read_option(command, name, option, value)?;
         if !option.is_list()
-            && given[..at].iter().any(|(other, old)| other.name == option.name && old != value)
+            && given[..index].iter().any(|(other, old)| other.name == option.name && old != value)
         {
             invocation
                 .warnings
                 .push(format!("--{} is given twice, and only the last value counts", option.name));
         }
     }
-    let has_data = is_given("data") || variable("CRDT_HOST_DATA").is_some();
+    let has_data = is_given("data") || env_var("CRDT_HOST_DATA").is_some();
     if matches!(invocation.task, Task::Backup { .. }) && !has_data {
         let text =
             "this copies the store in crdt-data; name it with --data DIR, or a running host with --url URL";
@@ -119,8 +119,8 @@ impl Invocation {
             if command.names.contains(&"recover") && matches!(option.name, "prefix" | "kinds") {
                 continue;
             }
-            let name = option.variable();
-            let Some(value) = variable(&name) else { continue };
+            let name = option.env_name();
+            let Some(value) = env_var(&name) else { continue };
             let mut set = |value: &OsStr| {
                 (option.set)(&mut self.settings, value).map_err(|error| format!("{name}={value:?}: {error}"))
             };
@@ -141,7 +141,7 @@ impl Invocation {
             let Some(rest) = name.strip_prefix("CRDT_HOST_") else { continue };
             // Kubernetes sets these for a service with the name of the program.
             let is_foreign = rest.starts_with("PORT") || rest.starts_with("SERVICE_");
-            if !is_foreign && options::all().all(|option| option.variable() != name) {
+            if !is_foreign && options::all().all(|option| option.env_name() != name) {
                 self.warnings.push(format!("no option has the variable {name}"));
             }
         }
@@ -151,21 +151,21 @@ impl Invocation {
     fn read_option(
         &mut self,
         command: &Command,
-        called: &str,
+        command_name: &str,
         option: &Opt,
         value: &OsStr,
     ) -> Result<(), String> {
         let name = option.name;
         if !command.uses(option) {
             let other_form = match command.kind {
-                _ if !commands::named(called).any(|form| form.uses(option)) => "",
+                _ if !commands::named(command_name).any(|form| form.uses(option)) => "",
                 Kind::Running => " with --url",
                 _ => " without --url",
             };
-            let text = format!("--{name} has no effect on {called}{other_form}");
-            let is_old =
+            let text = format!("--{name} has no effect on {command_name}{other_form}");
+            let is_legacy_command =
                 matches!(self.task, Task::Certificates { .. } | Task::Token { .. } | Task::Backup { .. });
-            if !is_old || !OLD.contains(&name) {
+            if !is_legacy_command || !LEGACY_OPTIONS.contains(&name) {
                 return Err(text);
             }
             self.warnings.push(text);
@@ -179,6 +179,6 @@ impl Invocation {
 }
 
 /// Returns an environment variable. An empty one counts as unset.
-fn variable(name: &str) -> Option<OsString> {
+fn env_var(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }

@@ -11,16 +11,17 @@ use tokio::time::timeout;
 
 use super::progress::Progress;
 use super::settings::Settings;
-use super::{block_on, counted, megabytes, print, remote, text};
+use super::{block_on, error_text, megabytes, pluralize, print, remote};
 
 /// Backs up a stopped host. Never modifies its store or overwrites a file.
 pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
-    let running = "get a copy from it with `crdt-host backup --url URL FILE`, or from URL/backup";
-    let backup =
-        StoreFile::open(existing_store(settings)?).map_err(|error| explain(&error, running))?.into_backup();
-    let mut progress = Progress::new("copied", backup.size().map_err(text)?);
-    backup.save(to, move |done| progress.show(done)).map_err(text)?;
-    print(&format!("{}: {}\n", to.display(), describe(to)?))
+    let in_use_hint = "get a copy from it with `crdt-host backup --url URL FILE`, or from URL/backup";
+    let backup = StoreFile::open(existing_store(settings)?)
+        .map_err(|error| explain(&error, in_use_hint))?
+        .into_backup();
+    let mut progress = Progress::new("copied", backup.size().map_err(error_text)?);
+    backup.save(to, move |done| progress.show(done)).map_err(error_text)?;
+    print(&format!("{}: {}\n", to.display(), verify(to)?))
 }
 
 /// Backs up a running host. The file appears only after it is complete and verified. Returns the names of any
@@ -31,39 +32,39 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>,
     }
     let part = PartFile::create(to).map_err(|error| format!("cannot write {}: {error}", to.display()))?;
     let failed = |error| format!("there is no backup: {error}");
-    let silent = block_on(receive(settings, &part.file)).map_err(failed)?;
-    let content = describe(&part.path).map_err(failed)?;
-    part.finish().map_err(text).map_err(failed)?;
+    let unresponsive = block_on(receive(settings, &part.file)).map_err(failed)?;
+    let content = verify(&part.path).map_err(failed)?;
+    part.finish().map_err(error_text).map_err(failed)?;
     if settings.is_forced {
         eprintln!("crdt-host: warning: a forced backup can lack documents, changes and deletions");
     }
-    print(&format!("{}: {content}\n", to.display())).map(|()| silent)
+    print(&format!("{}: {content}\n", to.display())).map(|()| unresponsive)
 }
 
 /// Streams the backup into `file`. Returns the members that did not respond to the host.
 async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>, String> {
     let path = if settings.is_forced { "/backup?force=true" } else { "/backup" };
     let response = remote::request(settings, Method::GET, path).await?;
-    let silent = response
+    let unresponsive = response
         .headers()
         .get("crdt-silent")
         .map(|names| String::from_utf8_lossy(names.as_bytes()).into_owned());
     let size =
         response.headers().get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
     let mut progress = size.map(|size| Progress::new("received", size));
-    let mut parts = response.into_body().into_data_stream();
-    let mut done = 0;
+    let mut chunks = response.into_body().into_data_stream();
+    let mut received_bytes = 0;
     while let Some(part) =
-        timeout(remote::PATIENCE, parts.next()).await.map_err(|_| "the host stopped sending")?
+        timeout(remote::IDLE_TIMEOUT, chunks.next()).await.map_err(|_| "the host stopped sending")?
     {
         let part = part.map_err(|error| format!("the transfer broke off: {error}"))?;
-        file.write_all(&part).map_err(text)?;
-        done += part.len() as u64;
+        file.write_all(&part).map_err(error_text)?;
+        received_bytes += part.len() as u64;
         if let Some(progress) = &mut progress {
-            progress.show(done);
+            progress.show(received_bytes);
         }
     }
-    Ok(silent)
+    Ok(unresponsive)
 }
 
 /// Creates the store of a data directory from a backup. Never replaces an existing store.
@@ -80,14 +81,14 @@ pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> 
         let prefixes: Vec<&str> = prefixes.iter().map(String::as_str).collect();
         StoreFile::open(from)
             .and_then(|file| file.into_backup().restore_as_new(&store, &prefixes))
-            .map_err(text)?;
+            .map_err(error_text)?;
         eprintln!(
             "crdt-host: warning: documents that were deleted after this backup can return on all hosts"
         );
     } else {
-        RedbStore::restore(file, &store, move |done| progress.show(done)).map_err(text)?;
+        RedbStore::restore(file, &store, move |done| progress.show(done)).map_err(error_text)?;
     }
-    print(&format!("{}: {}\n", store.display(), describe(&store)?))
+    print(&format!("{}: {}\n", store.display(), verify(&store)?))
 }
 
 /// Compacts the store of a stopped host, and removes the SQLite copy that serves queries.
@@ -105,26 +106,26 @@ pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
 }
 
 /// Verifies all documents of a store or a backup, read-only. Returns a summary with their count.
-pub(crate) fn describe(file: &Path) -> Result<String, String> {
-    let mut opened = StoreFile::open(file).map_err(text)?;
+pub(crate) fn verify(file: &Path) -> Result<String, String> {
+    let mut opened = StoreFile::open(file).map_err(error_text)?;
     if opened.lacks_writes() {
         return Err(format!(
             "the journal of {} is empty or cut short, so the last writes before a crash may be lost",
             file.display()
         ));
     }
-    let documents = opened.check().map_err(text)?;
+    let documents = opened.check().map_err(error_text)?;
     let mut damaged =
         documents.iter().filter_map(|document| Some((&document.name, document.damage.as_ref()?)));
     if let Some((name, damage)) = damaged.next() {
         return Err(format!(
             "{} has {}, such as {name:?}: {damage}",
             file.display(),
-            counted(1 + damaged.count(), "damaged document")
+            pluralize(1 + damaged.count(), "damaged document")
         ));
     }
     let named = documents.iter().filter(|document| !document.name.is_empty()).count();
-    Ok(format!("{}, all readable", counted(named, "document")))
+    Ok(format!("{}, all readable", pluralize(named, "document")))
 }
 
 fn existing_store(settings: &Settings) -> Result<PathBuf, String> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use crdt_host::certificates;
 
 use super::print;
-use super::settings::{CLUSTER, Settings};
+use super::settings::{DEFAULT_CLUSTER, Settings};
 
 /// Creates or renews certificates, and prints a line for each name.
 pub(crate) fn make(settings: &Settings, dir: &Path, names: &[String]) -> Result<(), String> {
@@ -32,7 +32,7 @@ pub(crate) fn cluster(settings: &Settings, dir: &Path) -> Result<String, String>
             dir.display()
         ));
     }
-    Ok(found.into_iter().next().unwrap_or_else(|| CLUSTER.to_owned()))
+    Ok(found.into_iter().next().unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()))
 }
 
 /// Describes the outcome for one host's certificate. Call this before the files are written.

@@ -50,11 +50,11 @@ pub(crate) const ALL: &[Command] = &[
     .details("Copy ca.pem, NAME.pem and NAME.key to each host. --dir is another name of --certs.\n")
     .options(&["certs", "cluster", "renew"]),
     Command::new(Kind::Setup, &["token"], "--tokens FILE NAME RIGHT...", "add a user, and print the token")
-        .details(RIGHTS)
+        .details(TOKEN_HELP)
         .options(&["tokens"]),
     Command::new(Kind::Stopped, &["backup"], "FILE", "copy all documents to a new file"),
     Command::new(Kind::Stopped, &["restore"], "FILE", "fill an empty data directory from a backup")
-        .details(AS_NEW)
+        .details(RESTORE_HELP)
         .options(&["as-new"]),
     Command::new(Kind::Stopped, &["compact"], "", "give unused space of the store back"),
     Command::new(
@@ -69,16 +69,16 @@ pub(crate) const ALL: &[Command] = &[
         "--url URL FILE",
         "copy all documents of a running host to a new file",
     )
-    .details(GAPS)
+    .details(BACKUP_HELP)
     .options(&["force"]),
     Command::new(Kind::Running, &["recover"], "FILE PATTERN...", "bring single documents back from a backup")
-        .details(RECOVER)
+        .details(RECOVER_HELP)
         .options(&["write", "kinds", "prefix"]),
     Command::new(Kind::Running, &["export"], "", "print the documents as JSON Lines")
-        .details(EXPORT)
+        .details(EXPORT_HELP)
         .options(&["prefix", "plain", "force"]),
     Command::new(Kind::Running, &["import"], "FILE", "create documents from an export, JSON or CSV")
-        .details(IMPORT)
+        .details(IMPORT_HELP)
         .options(&["prefix", "id", "kinds", "numbers", "null", "format"]),
     Command::new(
         Kind::Running,
@@ -117,36 +117,36 @@ pub(crate) const ALL: &[Command] = &[
     Command::new(Kind::Running, &["heal"], "", "end all cuts"),
 ];
 
-const AS_NEW: &str = "\
+const RESTORE_HELP: &str = "\
 `restore --as-new [PREFIX...] FILE` is for a backup that peers refuse: it is too old, or from a retired member. It takes
 all documents, or those with one of the prefixes. Documents that were deleted after the backup can return.
 ";
 
-const RECOVER: &str = "\
+const RECOVER_HELP: &str = "\
 A PATTERN is a name, or a prefix such as 'orders/*'. The command lists the missing and the different documents, and
 changes them only with --write. A stock keeps its present number, and a deleted one returns with 0.
 --kinds names the id field of list items with stock, such as {\"/items\": {\"id\": \"sku\"}}.
 --prefix goes before each name, as in an import, so the documents return under a new name.
 ";
 
-const IMPORT: &str = "\
+const IMPORT_HELP: &str = "\
 FILE is an export, JSON Lines, a JSON array, GeoJSON, CSV, or the JSON of mongoexport, CouchDB or phpMyAdmin. - is the
 standard input. The output of `mysql --batch` needs --format mysql, and the text of COPY --format postgresql.
 The name of a document is --prefix and the id of its record. Existing documents stay, so a repeat continues an import.
 ";
 
-const GAPS: &str = "\
+const BACKUP_HELP: &str = "\
 Without --url or its variable, the command copies the store in --data, whatever --http says.
 A running host gives no backup while it lacks the documents of its peers, or while its store fails. If only a member
 does not answer, the command writes the file, names the member, and exits with 3.
 ";
 
-const EXPORT: &str = "\
+const EXPORT_HELP: &str = "\
 The output has all changes that the linked hosts had at the start. If a member does not answer, the command writes the
 output, names the member, and exits with 3.
 ";
 
-const RIGHTS: &str = "\
+const TOKEN_HELP: &str = "\
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
 and so does START alone. exact:NAME matches one name.
 The right `operator` permits status and metrics, and `admin` also the other commands.
@@ -239,7 +239,7 @@ pub(crate) enum Task {
 }
 
 /// Parses the positional arguments.
-pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
+pub(crate) fn parse_task(words: &[String], has_url: bool) -> Result<Task, String> {
     let Some((command, rest)) = words.split_first() else { return Ok(Task::Serve) };
     Ok(match (command.as_str(), rest) {
         ("doctor" | "check", []) => Task::Doctor,

@@ -9,15 +9,15 @@ use crdt_host::http::Users;
 use crdt_host::jwt::Verifier;
 use crdt_sync::certs::Ca;
 
-use super::settings::{CLUSTER, Settings};
-use super::{backup, block_on, counted, log, open_files, options, print, text};
+use super::settings::{DEFAULT_CLUSTER, Settings};
+use super::{backup, block_on, error_text, log, open_files, options, pluralize, print};
 
 /// The maximum number of probe packets per peer address.
 const PROBES: u32 = 3;
 /// The response timeout of each probe.
-const PROBE_WAIT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A certificate that expires within this time fails the check.
-const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const MIN_VALIDITY: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The outcome of one check.
 struct Check {
@@ -28,9 +28,9 @@ struct Check {
 }
 
 /// Prints a line for each check or warning. Modifies no file and opens no link to another host.
-pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
+pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let mut failed = 0;
-    for Check { topic, result, warnings } in checks(settings) {
+    for Check { topic, result, warnings } in run_checks(settings) {
         failed += usize::from(result.is_err());
         let lines = match result {
             Ok(text) if warnings.is_empty() => vec![("ok  ", text)],
@@ -48,17 +48,17 @@ pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
     }
 }
 
-fn checks(settings: &Settings) -> Vec<Check> {
+fn run_checks(settings: &Settings) -> Vec<Check> {
     let mut checks = vec![
-        check("certificate", || certificate(settings)),
-        check("users", || settings.users().map(|users| describe(&users, settings.has_jwt()))),
+        check("certificate", || check_certificate(settings)),
+        check("users", || settings.users().map(|users| describe_users(&users, settings.has_jwt()))),
         check("https", || {
             settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())
         }),
-        check("options", || options(settings)),
-        check("data", || data(settings)),
-        check("http", || port(TcpListener::bind(settings.http).map(drop), settings.http)),
-        check("links", || port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
+        check("options", || check_options(settings)),
+        check("data", || check_data_dir(settings)),
+        check("http", || check_port(TcpListener::bind(settings.http).map(drop), settings.http)),
+        check("links", || check_port(UdpSocket::bind(settings.listen).map(drop), settings.listen)),
     ];
     checks.extend(settings.guests().err().map(|error| check("guests", || Err(error))));
     checks.extend(settings.yjs().err().map(|error| check("yjs", || Err(error))));
@@ -71,7 +71,7 @@ fn checks(settings: &Settings) -> Vec<Check> {
         }));
     }
     if settings.has_jwt() {
-        checks.push(check("jwt", || jwt(settings)));
+        checks.push(check("jwt", || check_jwt(settings)));
     }
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
@@ -88,7 +88,7 @@ fn check(topic: &'static str, task: impl FnOnce() -> Result<String, String>) -> 
     Check { topic, result, warnings }
 }
 
-fn describe(users: &Users, has_jwt: bool) -> String {
+fn describe_users(users: &Users, has_jwt: bool) -> String {
     match users {
         Users::Local(_) => "without tokens, only programs on this machine may connect".to_owned(),
         Users::File { path, .. } if path.as_os_str().is_empty() => {
@@ -101,23 +101,28 @@ fn describe(users: &Users, has_jwt: bool) -> String {
     }
 }
 
-fn jwt(settings: &Settings) -> Result<String, String> {
+fn check_jwt(settings: &Settings) -> Result<String, String> {
     let jwt = Verifier::load(&settings.jwt)?;
-    block_on(jwt.refresh()).map(|keys| counted(keys, "usable key"))
+    block_on(jwt.refresh()).map(|keys| pluralize(keys, "usable key"))
 }
 
-fn certificate(settings: &Settings) -> Result<String, String> {
+fn check_certificate(settings: &Settings) -> Result<String, String> {
     if settings.lacks_certificate() {
         return Ok("the first start makes one".to_owned());
     }
     let identity = settings.identity()?;
-    let Some(end) = identity.ends() else { return Ok("valid".to_owned()) };
-    let left = end.duration_since(SystemTime::now()).map_err(|_| "the certificate has ended".to_owned())?;
-    let days = left.as_secs() / (24 * 60 * 60);
-    if left > SOON { Ok(format!("valid for {days} days")) } else { Err(format!("ends in {days} days")) }
+    let Some(expiry) = identity.ends() else { return Ok("valid".to_owned()) };
+    let remaining =
+        expiry.duration_since(SystemTime::now()).map_err(|_| "the certificate has ended".to_owned())?;
+    let days = remaining.as_secs() / (24 * 60 * 60);
+    if remaining > MIN_VALIDITY {
+        Ok(format!("valid for {days} days"))
+    } else {
+        Err(format!("ends in {days} days"))
+    }
 }
 
-fn data(settings: &Settings) -> Result<String, String> {
+fn check_data_dir(settings: &Settings) -> Result<String, String> {
     settings.check_store_file()?;
     settings.quotas()?;
     let file = settings.store_file();
@@ -125,7 +130,7 @@ fn data(settings: &Settings) -> Result<String, String> {
         check_writable(&settings.data)?;
         return Ok(format!("{} will be made", file.display()));
     }
-    Ok(format!("{} has {}", file.display(), backup::describe(&file)?))
+    Ok(format!("{} has {}", file.display(), backup::verify(&file)?))
 }
 
 /// Checks that a host can create this directory, or files in it.
@@ -141,33 +146,36 @@ fn check_writable(folder: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, String> {
+fn check_port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, String> {
     bound.map(|()| format!("{address} is free")).map_err(|error| format!("{address}: {error}"))
 }
 
 /// Starts a host without peers or a store on a free loopback port. Startup validates the limits, the networks and the
 /// signature of the certificate.
-fn options(settings: &Settings) -> Result<String, String> {
+fn check_options(settings: &Settings) -> Result<String, String> {
     options::check_limits(settings)?;
-    open_files::fit(settings.limits);
-    let stand_in = || Ca::generate(settings.cluster.as_deref().unwrap_or(CLUSTER))?.issue(&settings.name);
-    let identity = settings.identity().or_else(|_| stand_in()).map_err(text)?;
+    open_files::adjust_limits(settings.limits);
+    let fallback =
+        || Ca::generate(settings.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER))?.issue(&settings.name);
+    let identity = settings.identity().or_else(|_| fallback()).map_err(error_text)?;
     let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());
-    block_on(async { builder.start().await.map(|_| "a host can start with them".to_owned()).map_err(text) })
+    block_on(async {
+        builder.start().await.map(|_| "a host can start with them".to_owned()).map_err(error_text)
+    })
 }
 
 fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     let addresses: Vec<SocketAddr> =
         peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.map(unmapped).collect();
     // All hosts may share one peer list, so it can include this host.
-    if addresses.iter().any(|address| is_own(settings.listen, *address)) {
+    if addresses.iter().any(|address| is_this_host(settings.listen, *address)) {
         return Ok(format!("{peer} is this host"));
     }
     let listen = settings.listen.ip();
-    match addresses.iter().find(|address| is_answering(listen, **address)) {
+    match addresses.iter().find(|address| is_responding(listen, **address)) {
         Some(address) => Ok(format!("{peer} answers at {address}")),
         None if addresses.is_empty() => Err(format!("{peer} has no address")),
-        None if addresses.iter().all(|address| is_out_of_reach(listen, *address)) => Err(format!(
+        None if addresses.iter().all(|address| is_unroutable(listen, *address)) => Err(format!(
             "a host that listens on {listen} cannot reach {peer}; use --listen with [::], or for IPv4 with 0.0.0.0"
         )),
         None => {
@@ -186,12 +194,12 @@ fn unmapped(address: SocketAddr) -> SocketAddr {
 }
 
 /// Returns whether `ip` belongs to this machine. Only such an address can be bound.
-fn is_of_this_machine(ip: IpAddr) -> bool {
+fn is_local_ip(ip: IpAddr) -> bool {
     ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// Returns the source address for packets to a peer, or `None` if the host lacks the peer's IP version.
-fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
+fn source_ip(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
     if listen.is_ipv4() == peer.is_ipv4() {
         Some(listen)
     } else if listen == Ipv6Addr::UNSPECIFIED {
@@ -203,19 +211,19 @@ fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
 
 /// Returns whether a QUIC server listens at `address`. A packet with a reserved version triggers a stateless Version
 /// Negotiation response (RFC 9000, sections 6.1 and 15).
-fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
+fn probe_quic(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
     let socket = UdpSocket::bind((source, 0))?;
     socket.connect(address)?;
-    socket.set_read_timeout(Some(PROBE_WAIT))?;
+    socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
     // A long header, the version, and two connection ids of eight bytes. Servers ignore less than 1,200 bytes.
     let mut packet = b"\xc0\x1a\x2a\x3a\x4a\x08crdthost\x08doctor00".to_vec();
     packet.resize(1200, 0);
-    let mut answer = [0; 1500];
+    let mut response = [0; 1500];
     for _ in 0..PROBES {
         socket.send(&packet)?;
         if socket
-            .recv(&mut answer)
-            .is_ok_and(|len| len > 5 && answer[0] & 0x80 != 0 && answer[1..5] == [0; 4])
+            .recv(&mut response)
+            .is_ok_and(|len| len > 5 && response[0] & 0x80 != 0 && response[1..5] == [0; 4])
         {
             return Ok(true);
         }
@@ -224,16 +232,16 @@ fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
 }
 
 /// Returns whether an address leads to the host that listens on `listen`.
-fn is_own(listen: SocketAddr, address: SocketAddr) -> bool {
+fn is_this_host(listen: SocketAddr, address: SocketAddr) -> bool {
     let is_any = listen.ip().is_unspecified() && address.port() == listen.port();
-    address == listen || (is_any && is_of_this_machine(address.ip()))
+    address == listen || (is_any && is_local_ip(address.ip()))
 }
 
 /// Returns whether a host that listens on `listen` cannot send to an address.
-fn is_out_of_reach(listen: IpAddr, address: SocketAddr) -> bool {
-    source(listen, address).is_none() || (listen.is_loopback() && !is_of_this_machine(address.ip()))
+fn is_unroutable(listen: IpAddr, address: SocketAddr) -> bool {
+    source_ip(listen, address).is_none() || (listen.is_loopback() && !is_local_ip(address.ip()))
 }
 
-fn is_answering(listen: IpAddr, address: SocketAddr) -> bool {
-    source(listen, address).is_some_and(|source| answers(source, address).unwrap_or(false))
+fn is_responding(listen: IpAddr, address: SocketAddr) -> bool {
+    source_ip(listen, address).is_some_and(|source| probe_quic(source, address).unwrap_or(false))
 }

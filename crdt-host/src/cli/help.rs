@@ -8,14 +8,14 @@ use super::options::{self, Opt};
 const TITLE: &str =
     "crdt-host: holds JSON documents, keeps them equal on all hosts, and serves them over HTTP\n";
 
-const CLOSING: &str = "
+const FOOTER: &str = "
 Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
 can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
 The exit code is 2 for an unknown command or option, or an invalid number, and 1 for all other failures.
 ";
 
 /// Returns the help of a command, or that of the program.
-pub(crate) fn text(name: Option<&str>, has_rare: bool) -> Result<String, String> {
+pub(crate) fn text(name: Option<&str>, show_rare: bool) -> Result<String, String> {
     let named: Vec<_> = commands::named(name.unwrap_or_default()).collect();
     if let Some(name) = name.filter(|name| named.is_empty() && !name.starts_with('-')) {
         return Err(format!("there is no command {name:?}"));
@@ -32,22 +32,22 @@ pub(crate) fn text(name: Option<&str>, has_rare: bool) -> Result<String, String>
         options::HOST.map(|(topic, options)| (topic, options.iter().collect())).to_vec()
     } else {
         // The options of the command itself come first.
-        let of_host = options::HOST.into_iter().flat_map(|(_, options)| options);
-        vec![("Options", options::COMMANDS.iter().chain(of_host).filter(is_used).collect::<Vec<_>>())]
+        let host_options = options::HOST.into_iter().flat_map(|(_, options)| options);
+        vec![("Options", options::COMMANDS.iter().chain(host_options).filter(is_used).collect::<Vec<_>>())]
     };
     for (topic, options) in topics {
         let rows: String =
-            options.into_iter().filter(|option| has_rare || !option.is_rare).map(row).collect();
+            options.into_iter().filter(|option| show_rare || !option.is_rare).map(row).collect();
         if !rows.is_empty() {
             text += &format!("\n{topic}:\n{rows}");
         }
     }
     let rare = options::all().filter(is_used).filter(|option| option.is_rare).count();
-    if rare > 0 && !has_rare {
+    if rare > 0 && !show_rare {
         text +=
             &format!("\n--help-all also shows {rare} rare options, such as the limits for replication.\n");
     }
-    Ok(text + CLOSING)
+    Ok(text + FOOTER)
 }
 
 /// Returns the command line that shows the help for these arguments.

@@ -11,8 +11,8 @@ use tracing_subscriber::prelude::*;
 
 /// Writes the log to the standard error, with the levels of `RUST_LOG`.
 pub(crate) fn start(is_json: bool) {
-    let wanted = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
-    let parsed = wanted.as_deref().unwrap_or("info").parse::<Targets>();
+    let filter = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let parsed = filter.as_deref().unwrap_or("info").parse::<Targets>();
     let levels = match &parsed {
         // A misspelled level parses as a module name, and must not hide all warnings.
         Ok(levels) if levels.default_level().is_none() => levels.clone().with_default(Level::WARN),
@@ -33,16 +33,16 @@ pub(crate) fn with_warnings<T>(task: impl FnOnce() -> T) -> (T, Vec<String>) {
     let (sender, warnings) = channel();
     let levels = Targets::new().with_target("crdt_host", Level::WARN);
     let result = tracing::subscriber::with_default(
-        tracing_subscriber::registry().with(Texts(sender)).with(levels),
+        tracing_subscriber::registry().with(CaptureLayer(sender)).with(levels),
         task,
     );
     (result, warnings.try_iter().collect())
 }
 
 /// A layer that sends the text of each event to a channel.
-struct Texts(Sender<String>);
+struct CaptureLayer(Sender<String>);
 
-impl<S: Subscriber> Layer<S> for Texts {
+impl<S: Subscriber> Layer<S> for CaptureLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut parts = Vec::new();
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {

@@ -41,16 +41,16 @@ use std::io::{Write, stdout};
 
 /// Writes to standard output. Unlike `print!`, returns an error if the pipe is closed.
 pub(crate) fn print(text: &str) -> Result<(), String> {
-    stdout().write_all(text.as_bytes()).map_err(self::text)
+    stdout().write_all(text.as_bytes()).map_err(error_text)
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }
 
 /// Runs the asynchronous part of a short command.
 fn block_on<T>(task: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(text)?.block_on(task)
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(error_text)?.block_on(task)
 }
 
 /// Formats a size for display.
@@ -59,6 +59,6 @@ fn megabytes(bytes: u64) -> String {
 }
 
 /// Returns a number with its noun, such as `1 page` or `2 pages`.
-fn counted<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+fn pluralize<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
     format!("{number} {noun}{}", if number == N::from(1) { "" } else { "s" })
 }

@@ -3,13 +3,13 @@
 use crdt_host::http::Limits;
 
 /// File descriptors reserved for the store, the SQLite query copy, the sockets and the runtime.
-const RESERVE: usize = 64;
+const RESERVED_FILES: usize = 64;
 
 /// Raises the limit as far as the system allows. If that is too low, lowers the limits of the host, because its store would
 /// otherwise compete with connections for files.
-pub(super) fn fit(limits: Limits) -> Limits {
+pub(super) fn adjust_limits(limits: Limits) -> Limits {
     let Some(files) = raise() else { return limits };
-    let connections = files.saturating_sub(RESERVE).max(2);
+    let connections = files.saturating_sub(RESERVED_FILES).max(2);
     if connections >= limits.connections {
         return limits;
     }

@@ -23,7 +23,7 @@ pub(crate) struct Opt {
 }
 
 impl Opt {
-    pub(crate) fn variable(&self) -> String {
+    pub(crate) fn env_name(&self) -> String {
         format!("CRDT_HOST_{}", self.name.to_ascii_uppercase().replace('-', "_"))
     }
 
@@ -120,7 +120,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         options! {
             "max-request" "BYTES", limits.request_bytes = positive, "the largest request; default 1048576";
             "max-rate" "NUMBER", rate = rate, "requests per second and user; default 200, and no limit for `unlimited` and `admin`";
-            "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
+            "max-connections" "NUMBER", limits.connections = connection_limit, "connections, with event streams and pages; default 2048";
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             #[rare] "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
             "max-documents" "NUMBER", documents = positive, "documents with a value; default 500000";
@@ -191,8 +191,8 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {
 
 /// Checks the limits for replication against their ranges and each other.
 pub(crate) fn check_limits(settings: &Settings) -> Result<(), String> {
-    let checked = settings.config.validate().and_then(|()| settings.net.validate());
-    checked.map_err(|error| explain(error, settings))
+    let validated = settings.config.validate().and_then(|()| settings.net.validate());
+    validated.map_err(|error| explain(error, settings))
 }
 
 /// Formats a configuration error of the library, with option names in place of field names.
@@ -235,20 +235,20 @@ fn path(value: &OsStr) -> Result<std::path::PathBuf, String> {
     if value.is_empty() { Err("the path is empty".to_owned()) } else { Ok(value.into()) }
 }
 
-fn parsed<T: FromStr<Err: Display>>(value: &OsStr) -> Result<T, String> {
+fn parse_value<T: FromStr<Err: Display>>(value: &OsStr) -> Result<T, String> {
     value.to_str().ok_or("the value is not UTF-8")?.parse().map_err(|error: T::Err| error.to_string())
 }
 
 fn text(value: &OsStr) -> Result<String, String> {
-    parsed(value)
+    parse_value(value)
 }
 
 fn address(value: &OsStr) -> Result<std::net::SocketAddr, String> {
-    parsed(value)
+    parse_value(value)
 }
 
 fn count(value: &OsStr) -> Result<usize, String> {
-    parsed(value).map_err(|_| "use a whole number without a unit".to_owned())
+    parse_value(value).map_err(|_| "use a whole number without a unit".to_owned())
 }
 
 fn positive(value: &OsStr) -> Result<usize, String> {
@@ -260,13 +260,13 @@ fn rate(value: &OsStr) -> Result<u32, String> {
     u32::try_from(positive(value)?).map_err(|_| format!("use at most {}", u32::MAX))
 }
 
-fn places(value: &OsStr) -> Result<usize, String> {
-    let places = count(value)?;
-    if (1..=100_000_000).contains(&places) { Ok(places) } else { Err("use 1 to 100000000".to_owned()) }
+fn connection_limit(value: &OsStr) -> Result<usize, String> {
+    let limit = count(value)?;
+    if (1..=100_000_000).contains(&limit) { Ok(limit) } else { Err("use 1 to 100000000".to_owned()) }
 }
 
 fn seconds(value: &OsStr) -> Result<Duration, String> {
-    let seconds: f64 = parsed(value)?;
+    let seconds: f64 = parse_value(value)?;
     if (0.0..=86_400.0).contains(&seconds) {
         Ok(Duration::from_secs_f64(seconds))
     } else {
@@ -276,7 +276,7 @@ fn seconds(value: &OsStr) -> Result<Duration, String> {
 
 /// Parses whole seconds. Unlike `seconds`, it accepts more than one day.
 fn period(value: &OsStr) -> Result<Duration, String> {
-    parsed::<u32>(value).map(|seconds| Duration::from_secs(seconds.into()))
+    parse_value::<u32>(value).map(|seconds| Duration::from_secs(seconds.into()))
 }
 
 fn origin(value: &OsStr) -> Result<String, String> {
@@ -326,8 +326,8 @@ fn format(value: &OsStr) -> Result<Format, String> {
 
 fn kinds(value: &OsStr) -> Result<BTreeMap<String, serde_json::Value>, String> {
     let json = text(value)?;
-    let checked = serde_json::from_str::<crdt_core::json::Kinds>(&json);
-    checked.and_then(|_| serde_json::from_str(&json)).map_err(|error| error.to_string())
+    let validated = serde_json::from_str::<crdt_core::json::Kinds>(&json);
+    validated.and_then(|_| serde_json::from_str(&json)).map_err(|error| error.to_string())
 }
 
 fn is_json(value: &OsStr) -> Result<bool, String> {

@@ -12,23 +12,23 @@ pub(crate) struct Progress {
     total: u64,
     is_terminal: bool,
     /// The time and the bytes of the last line.
-    shown: Option<(Instant, u64)>,
+    last_shown: Option<(Instant, u64)>,
 }
 
 impl Progress {
     pub(crate) fn new(verb: &'static str, total: u64) -> Self {
-        Self { verb, total, is_terminal: stderr().is_terminal(), shown: None }
+        Self { verb, total, is_terminal: stderr().is_terminal(), last_shown: None }
     }
 
     pub(crate) fn show(&mut self, done: u64) {
-        let pause = Duration::from_millis(if self.is_terminal { 100 } else { 2_000 });
-        if let Some((at, shown)) = self.shown {
-            let is_too_early = done != self.total && at.elapsed() < pause;
+        let interval = Duration::from_millis(if self.is_terminal { 100 } else { 2_000 });
+        if let Some((at, shown)) = self.last_shown {
+            let is_too_early = done != self.total && at.elapsed() < interval;
             if shown == done || is_too_early {
                 return;
             }
         }
-        self.shown = Some((Instant::now(), done));
+        self.last_shown = Some((Instant::now(), done));
         let (start, end) = if self.is_terminal { ("\r", "") } else { ("", "\n") };
         let percent = done.saturating_mul(100).checked_div(self.total);
         let share =
@@ -39,14 +39,14 @@ impl Progress {
 
     /// Prints a message on a line of its own.
     pub(crate) fn note(&mut self, message: &str) {
-        let start = if self.is_terminal && self.shown.take().is_some() { "\n" } else { "" };
+        let start = if self.is_terminal && self.last_shown.take().is_some() { "\n" } else { "" };
         let _ = writeln!(stderr(), "{start}{message}");
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.is_terminal && self.shown.is_some() {
+        if self.is_terminal && self.last_shown.is_some() {
             let _ = writeln!(stderr());
         }
     }

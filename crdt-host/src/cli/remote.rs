@@ -14,14 +14,14 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::settings::Settings;
-use super::{block_on, print, text};
+use super::{block_on, error_text, print};
 
 /// The idle timeout for responses. It is long because the host reads all documents before it sends a backup.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum size of a JSON response.
-const MAX_ANSWER: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
-pub(crate) const FOREIGN_ANSWER: &str = "the answer is not from crdt-host";
+pub(crate) const INVALID_RESPONSE: &str = "the answer is not from crdt-host";
 pub(crate) const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 /// Makes a listing or the feed wait for the changes of the linked hosts. On these routes, any value except `all` does
 /// so.
@@ -33,9 +33,9 @@ pub(crate) struct Connection(Option<SendRequest<Body>>);
 
 impl Connection {
     /// The timeout for the response headers, including a long poll. A host that has lost power sends no error.
-    const HEAD: Duration = Duration::from_secs(60);
+    const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
     /// The maximum size of a response: a full page plus the largest value.
-    const MAX_PAGE: usize = 72 << 20;
+    const MAX_PAGE_BYTES: usize = 72 << 20;
 
     pub(crate) async fn send(
         &mut self,
@@ -43,18 +43,18 @@ impl Connection {
         uri: &Uri,
         request: Request<Body>,
     ) -> Result<Response<Bytes>, String> {
-        let patience = Self::HEAD + pace::time_for(request.body().size_hint().lower() as usize);
+        let time_limit = Self::HEADER_TIMEOUT + pace::time_for(request.body().size_hint().lower() as usize);
         let mut connection = self.0.take();
-        let answer = async {
+        let response = async {
             let sender = match &mut connection {
                 Some(sender) if !sender.is_closed() => sender,
                 closed => closed.insert(connect(uri, &settings.url_ca, "--url-ca").await?),
             };
-            sender.ready().await.map_err(text)?;
-            sender.send_request(request).await.map_err(text)
+            sender.ready().await.map_err(error_text)?;
+            sender.send_request(request).await.map_err(error_text)
         };
-        let (head, body) = timeout(patience, answer).await.map_err(|_| "timed out")??.into_parts();
-        let body = pace::read_answer(Body::new(body), Self::MAX_PAGE, PATIENCE).await?;
+        let (head, body) = timeout(time_limit, response).await.map_err(|_| "timed out")??.into_parts();
+        let body = pace::read_answer(Body::new(body), Self::MAX_PAGE_BYTES, IDLE_TIMEOUT).await?;
         // Reconnect after a server error, so that a load balancer can choose another host. After 413, the host closes
         // the connection.
         if !head.status.is_server_error() && head.status != 413 {
@@ -66,14 +66,14 @@ impl Connection {
 
 /// Runs a command below `/admin`, and prints its result.
 pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>) -> Result<(), String> {
-    let argument = argument.map(|argument| format!("/{}", encoded(argument))).unwrap_or_default();
-    let answer = ask(settings, Method::POST, &format!("/admin/{command}{argument}"))?;
-    print(&format!("{}\n", one_line(answer["result"].as_str().ok_or(FOREIGN_ANSWER)?)))
+    let argument = argument.map(|argument| format!("/{}", percent_encode(argument))).unwrap_or_default();
+    let response = request_json(settings, Method::POST, &format!("/admin/{command}{argument}"))?;
+    print(&format!("{}\n", one_line(response["result"].as_str().ok_or(INVALID_RESPONSE)?)))
 }
 
 /// Sends a blocking request, and returns the JSON body of a successful response.
-pub(crate) fn ask(settings: &Settings, method: Method, path: &str) -> Result<Value, String> {
-    block_on(async { json(request(settings, method, path).await?.into_body()).await })
+pub(crate) fn request_json(settings: &Settings, method: Method, path: &str) -> Result<Value, String> {
+    block_on(async { read_json(request(settings, method, path).await?.into_body()).await })
 }
 
 /// Sends a request. Any status other than 2xx is an error.
@@ -84,20 +84,20 @@ pub(crate) async fn request(
 ) -> Result<Response<Body>, String> {
     let base = url(settings);
     let (uri, request) = prepare(settings, &base, method, path, &[], Body::empty())?;
-    let response = timeout(PATIENCE, exchange(&uri, request, &settings.url_ca, "--url-ca"))
+    let response = timeout(IDLE_TIMEOUT, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
-    let options = if base.starts_with("https") { ", and --url-ca its authority" } else { "" };
+    let ca_hint = if base.starts_with("https") { ", and --url-ca its authority" } else { "" };
     let response =
-        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host{options}"))?;
+        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host{ca_hint}"))?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
-    let answer = json(response.into_body()).await.unwrap_or_default();
+    let body = read_json(response.into_body()).await.unwrap_or_default();
     let reason = match status.as_u16() {
         401 => NEEDS_TOKEN,
-        _ => answer["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
+        _ => body["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
     };
     Err(format!("{base} answers {status}: {reason}"))
 }
@@ -126,9 +126,9 @@ pub(crate) fn prepare(
     Ok((uri, request.body(body).map_err(|_| "the token has invalid characters")?))
 }
 
-async fn json(body: Body) -> Result<Value, String> {
-    let bytes = pace::read_answer(body, MAX_ANSWER, PATIENCE).await?;
-    serde_json::from_slice(&bytes).map_err(|_| FOREIGN_ANSWER.to_owned())
+async fn read_json(body: Body) -> Result<Value, String> {
+    let bytes = pace::read_answer(body, MAX_RESPONSE_BYTES, IDLE_TIMEOUT).await?;
+    serde_json::from_slice(&bytes).map_err(|_| INVALID_RESPONSE.to_owned())
 }
 
 /// Returns `--url`, or else the local URL of a host with these settings.
@@ -158,7 +158,7 @@ fn token(settings: &Settings) -> Result<Option<String>, String> {
 }
 
 /// Percent-encodes a path segment or query value.
-pub(crate) fn encoded(text: &str) -> String {
+pub(crate) fn percent_encode(text: &str) -> String {
     text.bytes().map(encoded_byte).collect()
 }
 

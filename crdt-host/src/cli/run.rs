@@ -21,18 +21,18 @@ use crdt_sync::{Host, Identity, OpenError};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 
-use super::settings::{DOCUMENTS, Settings};
-use super::{certs, counted, open_files, print, text};
+use super::settings::{DEFAULT_MAX_DOCUMENTS, Settings};
+use super::{certs, error_text, open_files, pluralize, print};
 
 /// The grace period for in-flight requests after the port closes. The host then drains, and rejects later writes.
-const LAST_REQUESTS: Duration = Duration::from_secs(1);
+const REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The listen backlog. `TcpListener::bind` would queue only 128 connections.
 const BACKLOG: u32 = 1024;
 
 /// Runs a host until a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
-    let settings = &Settings { limits: open_files::fit(settings.limits), ..settings.clone() };
+    let settings = &Settings { limits: open_files::adjust_limits(settings.limits), ..settings.clone() };
     let users = settings.users()?;
     let rules = settings.rules()?;
     settings.guests()?;
@@ -47,11 +47,11 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         certificates::make(&certs::cluster(settings, &dir)?, &dir, std::slice::from_ref(&settings.name))?;
     }
     let identity = settings.identity()?;
-    let runtime = tokio::runtime::Runtime::new().map_err(text)?;
-    let done = runtime.block_on(serve(settings, users, jwt, rules, yjs, identity, tls));
+    let runtime = tokio::runtime::Runtime::new().map_err(error_text)?;
+    let result = runtime.block_on(serve(settings, users, jwt, rules, yjs, identity, tls));
     // Do not wait for blocking threads, because one that is stuck on a hung disk never ends.
     runtime.shutdown_background();
-    done
+    result
 }
 
 async fn serve(
@@ -64,25 +64,26 @@ async fn serve(
     tls: Option<Arc<Tls>>,
 ) -> Result<(), String> {
     // From here on, a signal triggers a graceful shutdown.
-    let mut signals = Signals::new().map_err(text)?;
+    let mut signals = Signals::new().map_err(error_text)?;
     let listener = bind(settings.http);
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
     let metrics = Figures::default();
-    metrics::set_global_recorder(metrics.clone()).map_err(text)?;
+    metrics::set_global_recorder(metrics.clone()).map_err(error_text)?;
     let placement = settings.placement()?;
     let host = start(settings, identity, placement.as_ref()).await?;
     if settings.config.store_format == StoreFormat::Old {
-        convert(&host).await?;
+        convert_to_old_format(&host).await?;
     }
     // The store has locked the data directory, so no previous process is still writing `usage.json`.
-    let app = app(settings, &host, users, yjs, metrics).with_rules(rules).with_quotas(settings.quotas()?);
+    let app =
+        build_app(settings, &host, users, yjs, metrics).with_rules(rules).with_quotas(settings.quotas()?);
     let app = app.with_placement(placement);
     let app = Arc::new(match jwt {
         Some(jwt) => app.with_jwt(jwt),
         None => app,
     });
-    warn(settings);
-    let http = listener.local_addr().map_err(text)?;
+    warn_about_settings(settings);
+    let http = listener.local_addr().map_err(error_text)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     if let Err(error) =
         print(&format!("{} serves {scheme}://{http} and links on {}\n", host.name(), host.local_addr()))
@@ -90,7 +91,7 @@ async fn serve(
         tracing::warn!(error, "cannot write to the standard output");
     }
     // Scripts parse the standard output, so this goes to the log.
-    tracing::info!(url = %format_args!("{scheme}://{}/console/", browsable(http)), "serving the console");
+    tracing::info!(url = %format_args!("{scheme}://{}/console/", browser_address(http)), "serving the console");
 
     let stop = async {
         while signals.next().await == Signal::HangUp {
@@ -103,11 +104,11 @@ async fn serve(
             timeout(settings.stop_notice, async { while signals.next().await == Signal::HangUp {} }).await;
     };
     http::serve(listener, app.clone(), tls.clone(), stop).await;
-    hand_over(&host).await
+    drain(&host).await
 }
 
 /// Returns the address for a local browser. Browsers reject `0.0.0.0`.
-fn browsable(address: SocketAddr) -> String {
+fn browser_address(address: SocketAddr) -> String {
     if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() }
 }
 
@@ -129,20 +130,20 @@ async fn start(
     // Version 0.1.1 must be able to open the old format after a crash too.
     let options = RedbStore::options().journal(settings.config.store_format != StoreFormat::Old);
     let store = options.longest_wait(settings.commit_interval).open(settings.store_file());
-    builder.store(store.map_err(text)?).start().await.map_err(text)
+    builder.store(store.map_err(error_text)?).start().await.map_err(error_text)
 }
 
 /// Loads each document, and waits until the store has it in the old format.
-async fn convert(host: &Host) -> Result<(), String> {
-    const LIMIT: Duration = Duration::from_secs(600);
+async fn convert_to_old_format(host: &Host) -> Result<(), String> {
+    const TIMEOUT: Duration = Duration::from_secs(600);
     for name in host.all_documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
         let converted = async {
             let node = match host.open::<Json>(&name).await {
                 // The document has moved to another host in the meantime.
                 Err(OpenError::Elsewhere { .. }) => return Ok(()),
-                opened => opened.map_err(text)?,
+                opened => opened.map_err(error_text)?,
             };
-            node.durable(&node.token().map_err(text)?, LIMIT).await.map_err(text)
+            node.durable(&node.token().map_err(error_text)?, TIMEOUT).await.map_err(error_text)
         };
         converted.await.map_err(|error| format!("cannot convert {name:?}: {error}"))?;
     }
@@ -150,11 +151,11 @@ async fn convert(host: &Host) -> Result<(), String> {
     Ok(())
 }
 
-fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics: Figures) -> App {
+fn build_app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics: Figures) -> App {
     let mut options = Options::default();
     options.commit = settings.commit;
     options.trusts_proxy = settings.trusts_proxy;
-    options.last_requests = LAST_REQUESTS;
+    options.last_requests = REQUEST_GRACE_PERIOD;
     options.guests = settings.guests().unwrap_or(Guests::Checked);
     options.keep_keys =
         settings.keep_keys.map_or(options.keep_keys, |seconds| Duration::from_secs(seconds as u64));
@@ -166,14 +167,14 @@ fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics:
     options.limits_all_rates = settings.rate.is_some();
     let mut limits = settings.limits;
     limits.rate = settings.rate.unwrap_or(limits.rate);
-    let documents = Documents::new(host.clone(), settings.documents.unwrap_or(DOCUMENTS));
+    let documents = Documents::new(host.clone(), settings.documents.unwrap_or(DEFAULT_MAX_DOCUMENTS));
     let backups = Backups::new(&settings.data);
     App::new(documents, users, settings.origins.clone(), settings.pages.clone(), backups, limits, metrics)
         .with_options(options)
 }
 
 /// Warns about settings that are valid, but often a mistake.
-fn warn(settings: &Settings) {
+fn warn_about_settings(settings: &Settings) {
     if settings.tokens.is_none() && !settings.has_jwt() {
         tracing::warn!(
             "no tokens: every program on this machine has all rights, also a proxy or a forwarded port"
@@ -191,7 +192,7 @@ fn warn(settings: &Settings) {
 }
 
 /// Stops the host after its peers have all documents, or after `--stop-timeout`.
-async fn hand_over(host: &Host) -> Result<(), String> {
+async fn drain(host: &Host) -> Result<(), String> {
     let report = host.drain().await;
     if report.only_here > 0 {
         tracing::warn!(documents = report.only_here - report.unsaved, "documents are only on this disk");
@@ -204,14 +205,14 @@ async fn hand_over(host: &Host) -> Result<(), String> {
         0 => Ok(()),
         lost => Err(format!(
             "accepted writes to {} are lost: neither the disk nor a peer has them",
-            counted(lost, "document")
+            pluralize(lost, "document")
         )),
     }
 }
 
 /// Reloads tokens, rules, placement and certificates. If a file is invalid, its previous content stays in effect.
 fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
-    let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
+    let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(error_text));
     for (files, reloaded) in [
         ("tokens", app.reload_users()),
         ("secret for signed tokens", app.reload_jwt()),

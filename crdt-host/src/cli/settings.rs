@@ -19,11 +19,11 @@ use crdt_sync::certs::CertError;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
 /// The default cluster name in new certificates.
-pub(crate) const CLUSTER: &str = "crdt-host";
+pub(crate) const DEFAULT_CLUSTER: &str = "crdt-host";
 /// The default of `--max-documents`: half the number that a peer accepts.
-pub(crate) const DOCUMENTS: usize = 500_000;
+pub(crate) const DEFAULT_MAX_DOCUMENTS: usize = 500_000;
 /// The default of `--max-user-documents`, unless `--max-documents` is set.
-const USER_DOCUMENTS: usize = 1000;
+const DEFAULT_USER_DOCUMENTS: usize = 1000;
 
 /// The values of all options. `options.rs` describes them.
 #[derive(Clone, Debug)]
@@ -159,7 +159,7 @@ impl Default for Settings {
             rate: None,
             limits: Limits::default(),
             user_limits: UserLimits::default(),
-            config: Config::new(CLUSTER),
+            config: Config::new(DEFAULT_CLUSTER),
             net,
             url: None,
             url_ca: JwtOptions::default().ca,
@@ -185,8 +185,8 @@ impl Settings {
     pub(crate) fn check_store_file(&self) -> Result<(), String> {
         let file = self.store_file();
         // An interrupted first start leaves both files.
-        let is_being_made = self.data.join("documents.redb.making").exists();
-        if !is_being_made && file.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
+        let is_being_created = self.data.join("documents.redb.making").exists();
+        if !is_being_created && file.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
             let file = file.display();
             return Err(format!(
                 "{file} has 0 bytes; delete it, and then restore a backup or start without documents"
@@ -238,7 +238,7 @@ impl Settings {
 
     fn identity_from_secret(&self, file: &Path) -> Result<Identity, String> {
         /// Rejects low-entropy secrets. Of 32 random bytes, about 30 are distinct.
-        const LEAST_DIFFERENT: usize = 18;
+        const MIN_DISTINCT_BYTES: usize = 18;
         if self.certs.is_some() {
             return Err("--secret-file and --certs exclude each other".to_owned());
         }
@@ -250,9 +250,9 @@ impl Settings {
             "{} needs 64 random hexadecimal digits; make them with `crdt-host secret`",
             file.display()
         );
-        match Identity::from_secret(self.cluster.as_deref().unwrap_or(CLUSTER), &self.name, &secret) {
+        match Identity::from_secret(self.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER), &self.name, &secret) {
             Err(CertError::Secret) => Err(weak),
-            _ if secret.trim().as_bytes().chunks(2).collect::<HashSet<_>>().len() < LEAST_DIFFERENT => {
+            _ if secret.trim().as_bytes().chunks(2).collect::<HashSet<_>>().len() < MIN_DISTINCT_BYTES => {
                 Err(weak)
             }
             identity => identity.map_err(|error| error.to_string()),
@@ -286,9 +286,13 @@ impl Settings {
         let default = Self::default().config;
         let config = &mut self.config;
         let request = self.limits.request_bytes.saturating_mul(GROWTH).min(1 << 30);
-        raise(&mut config.max_update_bytes, default.max_update_bytes, request);
-        raise(&mut config.max_frame, default.max_frame, config.max_update_bytes.saturating_add(1 << 20));
-        raise(
+        raise_default(&mut config.max_update_bytes, default.max_update_bytes, request);
+        raise_default(
+            &mut config.max_frame,
+            default.max_frame,
+            config.max_update_bytes.saturating_add(1 << 20),
+        );
+        raise_default(
             &mut config.max_chunk_bytes,
             default.max_chunk_bytes,
             config.max_update_bytes.saturating_mul(4),
@@ -339,14 +343,14 @@ impl Settings {
 
     /// Returns whether browser clients are validated. `--rules` and `--guest-quota` require validation.
     pub(crate) fn guests(&self) -> Result<Guests, String> {
-        let needs_checks = self.rules.is_some() || self.guest_quota.is_some();
+        let needs_validation = self.rules.is_some() || self.guest_quota.is_some();
         match self.guests {
-            Some(Guests::Open) if needs_checks => {
+            Some(Guests::Open) if needs_validation => {
                 Err("--rules and --guest-quota need --guests checked: an open page could ignore them"
                     .to_owned())
             }
             Some(guests) => Ok(guests),
-            None => Ok(if needs_checks || self.has_jwt() { Guests::Checked } else { Guests::Open }),
+            None => Ok(if needs_validation || self.has_jwt() { Guests::Checked } else { Guests::Open }),
         }
     }
 
@@ -365,7 +369,7 @@ impl Settings {
     /// Returns the limits for each user, with the usage of the last run.
     pub(crate) fn quotas(&self) -> Result<Quotas, String> {
         let quotas = Quotas::load(self.user_limits, &self.data.join("usage.json"))?;
-        Ok(if self.documents.is_some() { quotas } else { quotas.default_documents(USER_DOCUMENTS) })
+        Ok(if self.documents.is_some() { quotas } else { quotas.default_documents(DEFAULT_USER_DOCUMENTS) })
     }
 
     /// Returns the users. Without tokens, only this machine may connect.
@@ -390,7 +394,7 @@ impl Settings {
     /// Rejects a `--pages` directory that would publish data, keys or tokens.
     pub(crate) fn check_pages(&self) -> Result<(), String> {
         let Some(pages) = &self.pages else { return Ok(()) };
-        let folder = resolved(pages);
+        let folder = resolve_path(pages);
         let private =
             [Some(self.data.clone()), Some(self.certs_dir()), self.tokens.clone(), self.tls_key.clone()];
         let keys = self.jwt.keys.as_ref().map(PathBuf::from).filter(|file| has_secret(file));
@@ -400,7 +404,7 @@ impl Settings {
             .flatten()
         {
             let is_visible = |rest: &Path| rest.iter().all(|part| !part.as_encoded_bytes().starts_with(b"."));
-            if resolved(&path).strip_prefix(&folder).is_ok_and(is_visible) {
+            if resolve_path(&path).strip_prefix(&folder).is_ok_and(is_visible) {
                 return Err(format!(
                     "--pages {} would publish {}; move the pages into a folder of their own. If others could reach \
                      such a host before, replace its certificates and tokens",
@@ -421,7 +425,7 @@ fn has_secret(file: &Path) -> bool {
 }
 
 /// Returns an absolute path with symlinks resolved. Its last components need not exist yet.
-fn resolved(path: &Path) -> PathBuf {
+fn resolve_path(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let found = path
         .ancestors()
@@ -430,8 +434,8 @@ fn resolved(path: &Path) -> PathBuf {
 }
 
 /// Raises a limit to `min`, unless it differs from its default.
-fn raise(limit: &mut usize, default: usize, least: usize) {
+fn raise_default(limit: &mut usize, default: usize, min: usize) {
     if *limit == default {
-        *limit = least.max(default);
+        *limit = min.max(default);
     }
 }

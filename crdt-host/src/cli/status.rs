@@ -5,14 +5,14 @@ use crdt_host::health::one_line;
 use serde_json::Value;
 
 use super::settings::Settings;
-use super::{counted, megabytes, print, remote};
+use super::{megabytes, pluralize, print, remote};
 
 /// Prints the state of the host. Fails if the host is not ready.
 pub(crate) fn show(settings: &Settings) -> Result<(), String> {
-    let status = remote::ask(settings, Method::GET, "/status")?;
+    let status = remote::request_json(settings, Method::GET, "/status")?;
     let is_ready = status["ready"].as_bool().ok_or("the answer is not from crdt-host")?;
     let field = |name: &str| cell(&status[name]);
-    let count = |name: &str, noun| counted(status[name].as_u64().unwrap_or(0), noun);
+    let count = |name: &str, noun| pluralize(status[name].as_u64().unwrap_or(0), noun);
     let file = status["store_file_bytes"].as_u64().map_or("-".to_owned(), megabytes);
     let summary = [
         [
@@ -35,7 +35,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
             ),
         ],
     ];
-    let members = members(&status);
+    let members = member_rows(&status);
     let mut problems: Vec<String> = list(&status["reasons"]).iter().map(reason).collect();
     problems.extend(
         members
@@ -43,9 +43,10 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
             .filter(|row| row[1] == "missing")
             .map(|row| format!("warning: no host reaches {}", row[0])),
     );
-    let strangers = members.iter().filter(|row| row[0] == "-" && row[5] != "-");
-    problems
-        .extend(strangers.map(|row| format!("warning: the peer at {} is not linked: {}", row[2], row[5])));
+    let unnamed_peers = members.iter().filter(|row| row[0] == "-" && row[5] != "-");
+    problems.extend(
+        unnamed_peers.map(|row| format!("warning: the peer at {} is not linked: {}", row[2], row[5])),
+    );
     problems.extend(list(&status["blocking_members"]).iter().map(blocking_member));
     if problems.is_empty() {
         problems.push("no problems".to_owned());
@@ -58,7 +59,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
 fn progress(status: &Value) -> String {
     match (status["documents_missing"].as_u64(), status["documents_expected"].as_u64()) {
         (Some(missing @ 1..), Some(expected)) => {
-            format!(", received {} of {}", expected.saturating_sub(missing), counted(expected, "document"))
+            format!(", received {} of {}", expected.saturating_sub(missing), pluralize(expected, "document"))
         }
         _ => String::new(),
     }
@@ -76,13 +77,13 @@ fn blocking_member(member: &Value) -> String {
 }
 
 /// Returns the header row, a row for each member, and one for each linked or configured peer that is not a member.
-fn members(status: &Value) -> Vec<[String; 6]> {
+fn member_rows(status: &Value) -> Vec<[String; 6]> {
     let peers = list(&status["peers"]);
     let members = list(&status["members"]);
     let mut rows =
         vec![["MEMBER", "STATE", "ADDRESS", "DOCUMENTS BEHIND", "LAG", "LAST ERROR"].map(str::to_owned)];
     for member in members {
-        let peer = peers.iter().filter(|peer| is_same(member, peer));
+        let peer = peers.iter().filter(|peer| is_same_host(member, peer));
         let peer = peer.max_by_key(|peer| (peer["linked"] == true, peer["name"].is_string()));
         let peer = peer.unwrap_or(&Value::Null);
         let states = [
@@ -98,7 +99,7 @@ fn members(status: &Value) -> Vec<[String; 6]> {
     }
     for peer in peers {
         let is_wanted = peer["linked"] == true || peer["configured"].is_string() && peer["state"] != "own";
-        if is_wanted && !members.iter().any(|member| is_same(member, peer)) {
+        if is_wanted && !members.iter().any(|member| is_same_host(member, peer)) {
             let state = if peer["linked"] == true { "linked" } else { "no link" };
             rows.push(row(&peer["name"], state, &peer["configured"], peer));
         }
@@ -107,7 +108,7 @@ fn members(status: &Value) -> Vec<[String; 6]> {
 }
 
 /// Matches a member to a peer by name. A configured peer has no name until it responds, so it matches by address.
-fn is_same(member: &Value, peer: &Value) -> bool {
+fn is_same_host(member: &Value, peer: &Value) -> bool {
     if member["name"] == peer["name"] {
         return true;
     }
@@ -134,7 +135,7 @@ fn cell(value: &Value) -> String {
 
 fn table<const N: usize>(rows: &[[String; N]]) -> String {
     let widths: [usize; N] =
-        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
+        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
     let mut text = String::new();
     for row in rows {
         let cells: Vec<String> =

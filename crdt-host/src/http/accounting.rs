@@ -8,27 +8,27 @@ use tokio::time::sleep;
 
 use super::app::App;
 use super::limits::heavy;
-use super::limits::quotas::{Exceeded, Growth, UserLimits, lock};
+use super::limits::quotas::{Growth, QuotaExceeded, UserLimits, lock};
 use super::message::conditions::json_at;
 use crate::access::User;
 
 /// The fixed cost of measuring a document, in bytes of the user's work budget.
-const MEASUREMENT: u64 = 128 << 10;
+const MEASUREMENT_COST: u64 = 128 << 10;
 /// The cost of looking up a document name, in the same unit.
-const LOOK: f64 = 128.0;
+const LOOKUP_COST: f64 = 128.0;
 /// The minimum interval between two writes of the usage file.
 const TICK: Duration = Duration::from_secs(1);
 /// The ticks between two searches for documents that have expired, or that other hosts have deleted.
-const SWEEP: u64 = 30;
+const SWEEP_TICKS: u64 = 30;
 
 /// Keeps a document's usage from being released while a request or a browser client can change the document.
-pub(crate) struct Hold {
+pub(crate) struct UsageGuard {
     app: Arc<App>,
     name: Arc<str>,
-    pending: u64,
+    pending_bytes: u64,
 }
 
-impl Hold {
+impl UsageGuard {
     /// Pins the usage of a document. Returns `None` if no user of the host has a limit.
     pub(crate) fn new(app: &Arc<App>, name: &str) -> Option<Self> {
         if app.jwt.is_none() && app.quotas.limits == UserLimits::default() {
@@ -36,22 +36,22 @@ impl Hold {
         }
         let name = Arc::from(name);
         // The row can belong to a deleted document of the same name.
-        app.settle(&name);
-        lock(&app.quotas.usage).hold(&name);
-        Some(Self { app: app.clone(), name, pending: 0 })
+        app.release_if_absent(&name);
+        lock(&app.quotas.usage).pin(&name);
+        Some(Self { app: app.clone(), name, pending_bytes: 0 })
     }
 
     /// Charges a new document to `user`. The charge is released if the document is still absent when its last guard
     /// drops.
-    pub(crate) fn admit_document(&self, user: &User) -> Result<(), Exceeded> {
+    pub(crate) fn admit_document(&self, user: &User) -> Result<(), QuotaExceeded> {
         let Self { app, name, .. } = self;
-        let Some(most) = app.quotas.documents(user, app.documents.limit()) else { return Ok(()) };
-        let create = || lock(&app.quotas.usage).create(name, &user.name, most);
+        let Some(limit) = app.quotas.document_limit(user, app.documents.limit()) else { return Ok(()) };
+        let create = || lock(&app.quotas.usage).create(name, &user.name, limit);
         if app.documents.host().is_listed(name) || create() {
             return Ok(());
         }
-        app.settle_all_of(&user.name);
-        if create() { Ok(()) } else { Err(Exceeded::Documents(most)) }
+        app.release_all_absent(&user.name);
+        if create() { Ok(()) } else { Err(QuotaExceeded::Documents(limit)) }
     }
 
     /// Charges a request, like [`admit_change`](super::Quotas::admit_change), but recounts the user's bytes before
@@ -61,21 +61,21 @@ impl Hold {
         user: &User,
         growth: Growth,
         replaced: Option<&str>,
-    ) -> Result<(), Exceeded> {
+    ) -> Result<(), QuotaExceeded> {
         let Self { app, name, .. } = &*self;
         let admit = |replaces| app.quotas.admit(user, name, growth, replaces, true);
         let mut admitted = admit(0);
-        if let Err(Exceeded::Bytes(most)) = admitted
-            && growth.bytes <= most
+        if let Err(QuotaExceeded::Bytes(limit)) = admitted
+            && growth.bytes <= limit
         {
-            app.recount(&user.name, (most - growth.bytes) as u64).await;
+            app.recount(&user.name, (limit - growth.bytes) as u64).await;
             admitted = admit(0);
-            if let (Err(Exceeded::Bytes(_)), Some(at)) = (admitted, replaced) {
+            if let (Err(QuotaExceeded::Bytes(_)), Some(at)) = (admitted, replaced) {
                 let size = |doc: &Doc<Json>| json_at(doc, at).map_or(0, |json| json.len() as u64);
-                admitted = admit(app.inspect(&user.name, name, size).await.unwrap_or(0));
+                admitted = admit(app.measure_document(&user.name, name, size).await.unwrap_or(0));
             }
         }
-        self.pending += admitted?;
+        self.pending_bytes += admitted?;
         Ok(())
     }
 
@@ -87,41 +87,41 @@ impl Hold {
         user: &User,
         growth: Growth,
         freed: usize,
-    ) -> Result<(), Exceeded> {
-        self.pending += self.app.quotas.admit(user, &self.name, growth, freed as u64, true)?;
+    ) -> Result<(), QuotaExceeded> {
+        self.pending_bytes += self.app.quotas.admit(user, &self.name, growth, freed as u64, true)?;
         Ok(())
     }
 }
 
-impl Drop for Hold {
+impl Drop for UsageGuard {
     fn drop(&mut self) {
-        lock(&self.app.quotas.usage).unhold(&self.name, self.pending);
-        self.app.settle(&self.name);
+        lock(&self.app.quotas.usage).unpin(&self.name, self.pending_bytes);
+        self.app.release_if_absent(&self.name);
     }
 }
 
 impl App {
     /// Periodically recounts the usage of users with a blocked browser client, and saves the usage file. Never returns.
     pub(crate) async fn maintain_quotas(self: &Arc<Self>) {
-        let mut pause = TICK;
+        let mut interval = TICK;
         for tick in 1_u64.. {
-            sleep(pause).await;
+            sleep(interval).await;
             let waiting = std::mem::take(&mut *lock(&self.quotas.waiting));
             for (user, target) in waiting {
                 self.recount(&user, target).await;
             }
-            if tick % SWEEP == 0 {
+            if tick % SWEEP_TICKS == 0 {
                 let names = lock(&self.quotas.usage).names();
                 heavy::run(names.len() > heavy::ENTRIES / 4, || {
                     for name in &names {
-                        self.settle(name);
+                        self.release_if_absent(name);
                     }
                 });
             }
-            let begun = Instant::now();
+            let save_start = Instant::now();
             self.save_quotas().await;
             // Spend at most about a tenth of the time on saving, however large the file is.
-            pause = TICK.max(begun.elapsed() * 10);
+            interval = TICK.max(save_start.elapsed() * 10);
         }
     }
 
@@ -132,30 +132,30 @@ impl App {
     }
 
     /// Releases the usage of a document that is deleted or has no value.
-    fn settle(&self, name: &Arc<str>) {
-        let Some(turn) = lock(&self.quotas.usage).idle_turn(name) else { return };
+    fn release_if_absent(&self, name: &Arc<str>) {
+        let Some(generation) = lock(&self.quotas.usage).idle_generation(name) else { return };
         let host = self.documents.host();
         let is_listed = host.is_listed(name);
         let exists = is_listed || host.contains(name);
-        lock(&self.quotas.usage).release(name, turn, is_listed, exists);
+        lock(&self.quotas.usage).release(name, generation, is_listed, exists);
     }
 
     /// Releases the usage of the user's absent documents. Returns false if the user's work budget is exhausted.
-    fn settle_all_of(&self, user: &Arc<str>) -> bool {
-        if !self.quotas.effort.admits_share(user, LOOK, Instant::now()) {
+    fn release_all_absent(&self, user: &Arc<str>) -> bool {
+        if !self.quotas.effort.admits_cost(user, LOOKUP_COST, Instant::now()) {
             return false;
         }
         let names = lock(&self.quotas.usage).names_of(user);
-        self.quotas.effort.spend(user, LOOK * names.len() as f64, Instant::now());
+        self.quotas.effort.spend(user, LOOKUP_COST * names.len() as f64, Instant::now());
         for name in &names {
-            self.settle(name);
+            self.release_if_absent(name);
         }
         true
     }
 
     /// Measures the documents of a user until the user has at most `target` bytes.
     async fn recount(&self, user: &Arc<str>, target: u64) {
-        if !self.settle_all_of(user) {
+        if !self.release_all_absent(user) {
             return;
         }
         let names = lock(&self.quotas.usage).unmeasured(user, Instant::now());
@@ -164,7 +164,7 @@ impl App {
                 return;
             }
             // The lock of the document keeps changes from adding bytes between the measurement and its use.
-            self.inspect(user, &name, |doc| {
+            self.measure_document(user, &name, |doc| {
                 let size = size_of_document(doc);
                 lock(&self.quotas.usage).measure(&name, size, Instant::now());
                 size
@@ -175,13 +175,13 @@ impl App {
 
     /// Applies `size` to a document. Returns `None` if the user's work budget is exhausted or the document is
     /// unavailable.
-    async fn inspect(
+    async fn measure_document(
         &self,
         user: &Arc<str>,
         name: &str,
         size: impl FnOnce(&Doc<Json>) -> u64,
     ) -> Option<u64> {
-        if !self.quotas.effort.admits_share(user, MEASUREMENT as f64, Instant::now()) {
+        if !self.quotas.effort.admits_cost(user, MEASUREMENT_COST as f64, Instant::now()) {
             return None;
         }
         let node = self.documents.find(name).await.ok()??;

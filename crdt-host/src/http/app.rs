@@ -15,19 +15,19 @@ use super::limits::followers::Followers;
 use super::limits::heavy;
 use super::limits::memory::Budget;
 use super::limits::quotas::Quotas;
-use super::limits::rate::Rates;
+use super::limits::rate::RateLimiter;
 use super::message::conditions::json_at;
-use super::message::packed_files::PackedFiles;
+use super::message::packed_files::GzipCache;
 use super::options::{Limits, Options};
 use super::request_metrics::RequestMetrics;
-use super::sketch::Sketches;
+use super::sketch::SketchCache;
 use super::users::Users;
 use crate::access::User;
 use crate::documents::Documents;
 use crate::figures::Figures;
 use crate::jwt::Verifier;
 use crate::placement::PlacementFile;
-use crate::query::Queries;
+use crate::query::QueryService;
 use crate::rules::Rules;
 
 /// The state that all routes share.
@@ -52,10 +52,10 @@ pub struct App {
     pub(crate) limits: Limits,
     pub(crate) metrics: Figures,
     pub(crate) requests: RequestMetrics,
-    rates: Rates,
+    rates: RateLimiter,
     pub(crate) memory: Arc<Budget>,
     /// Rate-limits the warnings about rejected origins, because any web site can trigger them.
-    pub(crate) refused_sites: Rates,
+    pub(crate) refused_sites: RateLimiter,
     pub(crate) options: Options,
     pub(crate) followers: Arc<Followers>,
     /// Each open connection has a clone, so the count of references gives their number.
@@ -64,12 +64,12 @@ pub struct App {
     pub(crate) commands: tokio::sync::Mutex<()>,
     /// The errors of the last reload, by the kind of file.
     pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
-    pub(crate) packed_files: PackedFiles,
+    pub(crate) packed_files: GzipCache,
     pub(crate) feeds: Feeds,
     pub(crate) floors: Floors,
-    pub(crate) sketches: Sketches,
+    pub(crate) sketches: SketchCache,
     /// `None` without [`Options::store_file`].
-    pub(crate) queries: Option<Queries>,
+    pub(crate) queries: Option<QueryService>,
     /// The placement generation, which each reload of the placement increments.
     pub(crate) placements: AtomicU64,
     /// The latest placement generation for which the store is known to contain the documents from other hosts.
@@ -109,18 +109,18 @@ impl App {
             limits,
             metrics,
             requests,
-            rates: Rates::new(limits.rate),
+            rates: RateLimiter::new(limits.rate),
             memory: Arc::default(),
-            refused_sites: Rates::new(1),
+            refused_sites: RateLimiter::new(1),
             options: Options::default(),
             followers: Arc::new(followers),
             connections: Arc::new(()),
             commands: tokio::sync::Mutex::new(()),
             reload_errors: Mutex::default(),
-            packed_files: PackedFiles::new(),
+            packed_files: GzipCache::new(),
             feeds: Feeds::default(),
             floors: Floors::default(),
-            sketches: Sketches::default(),
+            sketches: SketchCache::default(),
             queries: None,
             placements: AtomicU64::new(1),
             stored_placement: AtomicU64::new(0),
@@ -136,14 +136,14 @@ impl App {
         let queries = options
             .store_file
             .as_ref()
-            .map(|file| Queries::new(self.documents.host().clone(), file, json_of_document));
+            .map(|file| QueryService::new(self.documents.host().clone(), file, json_of_document));
         Self { options, queries, ..self }
     }
 
     /// Charges `cost` requests, possibly a fraction, to the user's rate limit. Returns whether the limit allows them.
-    pub(crate) fn admits_request(&self, user: &User, share: f64) -> bool {
+    pub(crate) fn admits_request(&self, user: &User, cost: f64) -> bool {
         user.is_unlimited() && !self.options.limits_all_rates
-            || self.rates.admits_share(&user.name, share, std::time::Instant::now())
+            || self.rates.admits_cost(&user.name, cost, std::time::Instant::now())
     }
 
     /// Charges completed work to the user's rate limit, as a number of requests.

@@ -33,17 +33,17 @@ pub(crate) fn identifies_requests_by_value(host: &Host) -> bool {
 
 /// Returns whether a bounded counter change counts once if two hosts run it with the same idempotency key (since
 /// version 0.1.3).
-pub(crate) fn counts_repeated_stock_once(host: &Host) -> bool {
+pub(crate) fn dedups_escrow_retries(host: &Host) -> bool {
     host.all_keep_promises()
 }
 
 /// Returns whether a retry waits for the session of its first attempt, instead of all members (since version 0.1.3).
-pub(crate) fn repeats_in_first_session(host: &Host) -> bool {
+pub(crate) fn retries_in_first_session(host: &Host) -> bool {
     host.all_keep_promises()
 }
 
 /// Returns whether a bounded counter increment with an idempotency key is split among the replica hosts (since version
 /// 0.1.4). Requests with the same key then count as attempts of one request, even if their contents differ.
-pub(crate) fn divides_deliveries(host: &Host) -> bool {
+pub(crate) fn splits_increments(host: &Host) -> bool {
     host.all_take_shares()
 }

@@ -25,7 +25,7 @@ const HASHED_BYTES: usize = 16 << 10;
 /// How long a feed outlives a disconnected follower of changes, so that the follower can resume.
 const LINGER: Duration = Duration::from_secs(60);
 /// The maximum number of disconnected followers whose feeds linger. Each can retain a copy of a document.
-const LINGERING: usize = 256;
+const MAX_LINGERING: usize = 256;
 
 /// The feeds of all documents with followers.
 #[derive(Debug)]
@@ -39,12 +39,12 @@ struct Feed {
     /// `None` until the host has the document.
     copy: Option<Doc<Json>>,
     /// The followed values, by JSON Pointer.
-    places: HashMap<String, Place>,
+    topics: HashMap<String, Topic>,
 }
 
 /// The change history of the value at one JSON Pointer.
 #[derive(Debug)]
-struct Place {
+struct Topic {
     /// A random id that distinguishes this topic's versions from those of other topics and processes.
     id: u64,
     followers: Weak<()>,
@@ -63,7 +63,7 @@ struct Place {
 pub(crate) struct Cursor {
     feed: Arc<tokio::sync::Mutex<Feed>>,
     lingering: Arc<Semaphore>,
-    at: String,
+    pointer: String,
     wants_changes: bool,
     /// The last event that the client got on an earlier connection.
     last_id: Option<String>,
@@ -75,7 +75,7 @@ pub(crate) struct Cursor {
 }
 
 /// One server-sent event.
-pub(crate) struct News {
+pub(crate) struct FeedEvent {
     pub(crate) id: String,
     pub(crate) name: &'static str,
     pub(crate) data: Arc<str>,
@@ -83,7 +83,7 @@ pub(crate) struct News {
 
 impl Default for Feeds {
     fn default() -> Self {
-        Self { by_name: Mutex::default(), lingering: Arc::new(Semaphore::new(LINGERING)) }
+        Self { by_name: Mutex::default(), lingering: Arc::new(Semaphore::new(MAX_LINGERING)) }
     }
 }
 
@@ -91,7 +91,7 @@ impl Feeds {
     pub(crate) fn follow(
         &self,
         name: &str,
-        at: String,
+        pointer: String,
         wants_changes: bool,
         last_id: Option<String>,
     ) -> Cursor {
@@ -103,7 +103,7 @@ impl Feeds {
             feed
         });
         let lingering = self.lingering.clone();
-        Cursor { feed, lingering, at, wants_changes, last_id, follower: None, version: None, hash: None }
+        Cursor { feed, lingering, pointer, wants_changes, last_id, follower: None, version: None, hash: None }
     }
 }
 
@@ -112,50 +112,52 @@ impl Cursor {
     ///
     /// # Errors
     /// If the node has stopped.
-    pub(crate) async fn next(&mut self, node: Option<&Node<Json>>) -> Result<Option<News>, NodeError> {
+    pub(crate) async fn next(&mut self, node: Option<&Node<Json>>) -> Result<Option<FeedEvent>, NodeError> {
         let feed = self.feed.clone();
         let mut feed = feed.lock().await;
         match node {
             Some(node) => feed.refresh(node)?,
             None => feed.replace(None),
         }
-        let Feed { copy, places } = &mut *feed;
+        let Feed { copy, topics } = &mut *feed;
         if self.follower.is_none() {
-            places.retain(|_, place| place.followers.strong_count() > 0);
+            topics.retain(|_, topic| topic.followers.strong_count() > 0);
         }
-        let place = places.entry(self.at.clone()).or_insert_with(Place::new);
-        place.followers = Arc::downgrade(self.follower.insert(place.followers.upgrade().unwrap_or_default()));
+        let topic = topics.entry(self.pointer.clone()).or_insert_with(Topic::new);
+        topic.followers = Arc::downgrade(self.follower.insert(topic.followers.upgrade().unwrap_or_default()));
         if let Some(id) = self.last_id.take() {
-            self.resume(&id, place, copy.as_ref());
+            self.resume(&id, topic, copy.as_ref());
         }
-        Ok(self.advance(place, copy.as_ref()))
+        Ok(self.advance(topic, copy.as_ref()))
     }
 
     /// Continues after the event with this id. After an unknown id, the follower begins with the whole value.
-    fn resume(&mut self, id: &str, place: &mut Place, doc: Option<&Doc<Json>>) {
+    fn resume(&mut self, id: &str, topic: &mut Topic, doc: Option<&Doc<Json>>) {
         let (hash, position) = id.split_once('.').unwrap_or((id, ""));
-        let version = position.strip_prefix(&format!("{:x}.", place.id)).and_then(|rest| rest.parse().ok());
+        let version = position.strip_prefix(&format!("{:x}.", topic.id)).and_then(|rest| rest.parse().ok());
         self.hash = u128::from_str_radix(hash, 16).ok();
-        if self.hash.is_some_and(|hash| hash == place.value(doc, &self.at).1) {
-            self.version = Some(place.version);
+        if self.hash.is_some_and(|hash| hash == topic.value(doc, &self.pointer).1) {
+            self.version = Some(topic.version);
         } else {
-            self.version = version.filter(|version| self.wants_changes && *version <= place.version);
+            self.version = version.filter(|version| self.wants_changes && *version <= topic.version);
         }
     }
 
-    fn advance(&mut self, place: &mut Place, doc: Option<&Doc<Json>>) -> Option<News> {
-        let behind = self.version.replace(place.version).map(|last| (place.version - last) as usize);
+    fn advance(&mut self, topic: &mut Topic, doc: Option<&Doc<Json>>) -> Option<FeedEvent> {
+        let behind = self.version.replace(topic.version).map(|last| (topic.version - last) as usize);
         let (name, data) = match behind {
             Some(0) => return None,
             Some(behind) if self.wants_changes => {
-                let patches = match place.recent.len().checked_sub(behind) {
-                    Some(from) => place.recent.make_contiguous()[from..].join(","),
-                    None => format!(r#"{{"op":"set","at":"","value":{}}}"#, place.value(doc, &self.at).0),
+                let patches = match topic.recent.len().checked_sub(behind) {
+                    Some(from) => topic.recent.make_contiguous()[from..].join(","),
+                    None => {
+                        format!(r#"{{"op":"set","at":"","value":{}}}"#, topic.value(doc, &self.pointer).0)
+                    }
                 };
                 ("changes", format!("[{patches}]").into())
             }
             _ => {
-                let (value, hash) = place.value(doc, &self.at);
+                let (value, hash) = topic.value(doc, &self.pointer);
                 if self.hash.replace(hash) == Some(hash) {
                     return None;
                 }
@@ -163,13 +165,13 @@ impl Cursor {
             }
         };
         let mut id = String::new();
-        if place.value.is_some() || place.value_bytes <= HASHED_BYTES {
-            id = format!("{:032x}", place.value(doc, &self.at).1);
+        if topic.value.is_some() || topic.value_bytes <= HASHED_BYTES {
+            id = format!("{:032x}", topic.value(doc, &self.pointer).1);
         }
         if self.wants_changes {
-            id = format!("{id}.{:x}.{}", place.id, place.version);
+            id = format!("{id}.{:x}.{}", topic.id, topic.version);
         }
-        Some(News { id, name, data })
+        Some(FeedEvent { id, name, data })
     }
 }
 
@@ -179,9 +181,9 @@ impl Drop for Cursor {
             && let Ok(permit) = self.lingering.clone().try_acquire_owned()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let kept = (permit, self.feed.clone(), self.follower.take());
+            let guards = (permit, self.feed.clone(), self.follower.take());
             runtime.spawn(async move {
-                let _kept = kept;
+                let _guards = guards;
                 tokio::time::sleep(LINGER).await;
             });
         }
@@ -202,13 +204,13 @@ impl Feed {
         if delta.is_empty() {
             return Ok(());
         }
-        self.places.retain(|_, place| place.followers.strong_count() > 0);
-        let (pointers, places): (Vec<_>, Vec<_>) =
-            self.places.iter_mut().map(|(at, place)| (at.as_str(), place)).unzip();
+        self.topics.retain(|_, topic| topic.followers.strong_count() > 0);
+        let (pointers, topics): (Vec<_>, Vec<_>) =
+            self.topics.iter_mut().map(|(at, topic)| (at.as_str(), topic)).unzip();
         heavy::run(delta.context().len() > heavy::ENTRIES as u64 / 16, || {
-            for (patches, place) in copy.merge_with_patches(delta, &pointers).into_iter().zip(places) {
+            for (patches, topic) in copy.merge_with_patches(delta, &pointers).into_iter().zip(topics) {
                 if !patches.is_empty() {
-                    place.push(&one_line(&patches));
+                    topic.push(&to_json_line(&patches));
                 }
             }
         });
@@ -220,14 +222,14 @@ impl Feed {
         let old = std::mem::replace(&mut self.copy, new);
         // A draft has no value yet.
         if old.iter().chain(&self.copy).any(|doc| doc.kind().is_some()) {
-            for place in self.places.values_mut() {
-                place.replace();
+            for topic in self.topics.values_mut() {
+                topic.reset();
             }
         }
     }
 }
 
-impl Place {
+impl Topic {
     fn new() -> Self {
         Self {
             id: RandomState::new().hash_one(()),
@@ -241,7 +243,7 @@ impl Place {
     }
 
     /// Records a change that has no patches, which invalidates the history.
-    fn replace(&mut self) {
+    fn reset(&mut self) {
         *self =
             Self { id: self.id, followers: self.followers.clone(), version: self.version + 1, ..Self::new() };
     }
@@ -267,7 +269,7 @@ impl Place {
     }
 }
 
-fn one_line(value: &impl serde::Serialize) -> String {
+fn to_json_line(value: &impl serde::Serialize) -> String {
     without_line_breaks(
         &serde_json::to_string(value).expect("JSON values have string keys and finite numbers"),
     )
@@ -290,8 +292,8 @@ fn changes_since(copy: &Doc<Json>, doc: &Doc<Json>) -> Option<Delta<Json>> {
 /// Returns the value at a pointer as one line of JSON, with the hash of that line.
 fn json_and_hash(doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
     let json = match doc.and_then(|doc| doc.pointer(at)) {
-        Some(json) => one_line(json),
-        None => one_line(&doc.and_then(|doc| doc.value_at(at))),
+        Some(json) => to_json_line(json),
+        None => to_json_line(&doc.and_then(|doc| doc.value_at(at))),
     };
     let hash = *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
     (json.into(), u128::from_be_bytes(hash))

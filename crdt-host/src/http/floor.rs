@@ -16,25 +16,25 @@ const MAX_WRITERS: usize = 5;
 /// The maximum number of writers in one raise.
 const MAX_RAISE: usize = 4096;
 /// The maximum total length of the cached vectors, about 10 MB. An evicted token costs one more raise.
-const MAX_KEPT: usize = 1 << 17;
+const MAX_CACHED_ENTRIES: usize = 1 << 17;
 
 /// A version vector: the sequence number of each writer's last update.
 pub(crate) type Vector = BTreeMap<ReplicaId, u64>;
 
 /// The last tokens of the documents whose floor this host has raised.
 #[derive(Debug, Default)]
-pub(crate) struct Floors(Mutex<Kept>);
+pub(crate) struct Floors(Mutex<TokenCache>);
 
 #[derive(Debug, Default)]
-struct Kept {
-    by_name: HashMap<String, Arc<Issued>>,
+struct TokenCache {
+    by_name: HashMap<String, Arc<IssuedToken>>,
     /// The total length of the cached vectors.
     len: usize,
 }
 
 /// Invariant: a host with the updates of `writers` and of its floor has every update of `vector`, except raises.
 #[derive(Debug)]
-struct Issued {
+struct IssuedToken {
     deletions: Option<DeletionMark>,
     writers: Vector,
     vector: Vector,
@@ -48,14 +48,14 @@ impl Floors {
         node: &Node<Json>,
         deletions: Option<DeletionMark>,
     ) -> Result<Vector, NodeError> {
-        let kept = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut writers, mut vector) = above_floor(node)?;
         if writers.len() <= MAX_WRITERS {
             return Ok(writers);
         }
-        let last = kept().by_name.get(node.document()).filter(|last| last.deletions == deletions).cloned();
-        if let Some(continued) = last.and_then(|last| last.continued(node, &vector)) {
-            writers = continued;
+        let last = cache().by_name.get(node.document()).filter(|last| last.deletions == deletions).cloned();
+        if let Some(extended) = last.and_then(|last| last.extend_to(node, &vector)) {
+            writers = extended;
         }
         while writers.len() > MAX_WRITERS {
             node.update(|json| {
@@ -65,14 +65,14 @@ impl Floors {
             })?;
             (writers, vector) = above_floor(node)?;
         }
-        kept().insert(node.document(), Issued { deletions, writers: writers.clone(), vector });
+        cache().insert(node.document(), IssuedToken { deletions, writers: writers.clone(), vector });
         Ok(writers)
     }
 }
 
-impl Kept {
-    fn insert(&mut self, name: &str, issued: Issued) {
-        if self.len > MAX_KEPT {
+impl TokenCache {
+    fn insert(&mut self, name: &str, issued: IssuedToken) {
+        if self.len > MAX_CACHED_ENTRIES {
             *self = Self::default();
         }
         self.len += issued.vector.len();
@@ -80,9 +80,9 @@ impl Kept {
     }
 }
 
-impl Issued {
+impl IssuedToken {
     /// Returns the writers of a token for a later vector, unless there are too many.
-    fn continued(&self, node: &Node<Json>, vector: &Vector) -> Option<Vector> {
+    fn extend_to(&self, node: &Node<Json>, vector: &Vector) -> Option<Vector> {
         let mut writers = self.writers.clone();
         for (id, last) in vector {
             let known = self.vector.get(id).copied().unwrap_or(0);
@@ -102,18 +102,18 @@ impl Issued {
 
 /// Returns the writers of a token for a stored copy, unless the floor needs a raise.
 pub(crate) fn writers_of_copy(doc: &Doc<Json>, token: &Token) -> Option<Vector> {
-    let (writers, _) = split(doc.floor(), token);
+    let (writers, _) = split_at_floor(doc.floor(), token);
     (writers.len() <= MAX_WRITERS).then_some(writers)
 }
 
 fn above_floor(node: &Node<Json>) -> Result<(Vector, Vector), NodeError> {
     // The vector is read second, so it has the updates that wrote this floor.
     let floor = node.read(|doc| doc.floor())?;
-    Ok(split(floor, &node.token()?))
+    Ok(split_at_floor(floor, &node.token()?))
 }
 
 /// Returns the writers above the floor, and all writers.
-fn split(floor: Vec<(ReplicaId, u64)>, token: &Token) -> (Vector, Vector) {
+fn split_at_floor(floor: Vec<(ReplicaId, u64)>, token: &Token) -> (Vector, Vector) {
     let floor: HashMap<ReplicaId, u64> = floor.into_iter().collect();
     // Updates behind a gap are left out, because the missing one may never arrive.
     let without_gaps = token.updates().iter().filter_map(|(id, numbers)| match numbers.iter().next()? {
@@ -129,6 +129,6 @@ fn split(floor: Vec<(ReplicaId, u64)>, token: &Token) -> (Vector, Vector) {
 fn is_raise(node: &Node<Json>, update: Dot) -> bool {
     let Ok(Some(delta)) = node.delta_of(update) else { return false };
     let entries = delta.entries().len();
-    let mut alone = Doc::<Json>::new();
-    (1..=MAX_RAISE).contains(&entries) && alone.merge(delta) && alone.floor().len() == entries
+    let mut scratch = Doc::<Json>::new();
+    (1..=MAX_RAISE).contains(&entries) && scratch.merge(delta) && scratch.floor().len() == entries
 }

@@ -72,19 +72,19 @@ impl RequestMetrics {
         &self,
         method: &Method,
         uri: &Uri,
-        answer: impl Future<Output = Response>,
+        handler: impl Future<Output = Response>,
     ) -> Response {
-        let begun = Instant::now();
-        let response = answer.await;
-        let seconds = begun.elapsed().as_secs_f64();
+        let start = Instant::now();
+        let response = handler.await;
+        let seconds = start.elapsed().as_secs_f64();
         let status = response.status().as_u16();
         tracing::debug!(%method, path = uri.path(), status, seconds, "request answered");
-        let first = uri.path().split('/').nth(1);
-        let route = ROUTES.into_iter().find(|route| Some(*route) == first).unwrap_or("files");
+        let first_segment = uri.path().split('/').nth(1);
+        let route = ROUTES.into_iter().find(|route| Some(*route) == first_segment).unwrap_or("files");
         let mut handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
-        let (answers, durations) =
+        let (responses, durations) =
             handles.entry((status, route)).or_insert_with(|| self.register(route, status));
-        answers.increment(1);
+        responses.increment(1);
         durations.record(seconds);
         response
     }
@@ -93,9 +93,9 @@ impl RequestMetrics {
     fn register(&self, route: &'static str, status: u16) -> (Counter, Histogram) {
         let node = &self.node;
         with_local_recorder(&self.recorder, || {
-            let answers = counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string());
+            let responses = counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string());
             let durations = histogram!(DURATION, "node" => node.to_owned(), "route" => route);
-            (answers, durations)
+            (responses, durations)
         })
     }
 }

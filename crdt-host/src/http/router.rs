@@ -38,7 +38,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/admin/cut/{name}", post(admin::cut))
         .route("/admin/heal", post(admin::heal))
         .route("/changes/absent", post(feed::absent))
-        .route("/query", post(query::ask))
+        .route("/query", post(query::run))
         // Each layer applies to the routes above it.
         .route_layer(from_fn(description::without_parameters))
         .route("/backup", get(backup::send))
@@ -58,15 +58,15 @@ pub fn router(app: Arc<App>) -> Router {
     let routes = routes.merge(super::yjs::routes::router(&app));
     routes
         .method_not_allowed_fallback(description::no_method)
-        .layer(from_fn_with_state(app.clone(), attend))
+        .layer(from_fn_with_state(app.clone(), check_and_observe))
         .with_state(app)
 }
 
 /// Checks the origin and records metrics. One layer does both, because each layer costs several allocations per
 /// request.
-async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+async fn check_and_observe(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let uri = request.uri().clone();
-    let answer = pin!(origin::check(&app, request, next));
-    download::count(app.requests.observe(&method, &uri, answer).await).await
+    let handler = pin!(origin::check(&app, request, next));
+    download::hold_reservation(app.requests.observe(&method, &uri, handler).await).await
 }

@@ -27,13 +27,13 @@ pub(super) struct Sketch(Vec<u64>);
 /// Caches the latest sketch of each document with many writers, and its size in runs. A sketch can be updated to any
 /// set of dots, so deletions and reloads need no invalidation.
 #[derive(Debug, Default)]
-pub(crate) struct Sketches(Mutex<HashMap<String, (Shared, usize)>>);
+pub(crate) struct SketchCache(Mutex<HashMap<String, (CacheEntry, usize)>>);
 
-type Shared = Arc<Mutex<Sketched>>;
+type CacheEntry = Arc<Mutex<SketchedDots>>;
 
 /// A set of dots with its sketch.
 #[derive(Debug, Default)]
-pub(super) struct Sketched {
+pub(super) struct SketchedDots {
     pub(super) dots: CausalContext,
     pub(super) sketch: Sketch,
     /// The writers that lack a dot below their last one.
@@ -46,9 +46,9 @@ pub(super) struct Sketched {
     recent: VecDeque<ReplicaId>,
 }
 
-impl Sketches {
+impl SketchCache {
     /// Calls `read` with the sketch of the document's current dots.
-    pub(super) fn read<R>(&self, name: &str, doc: &Doc<Json>, read: impl FnOnce(&Sketched) -> R) -> R {
+    pub(super) fn read<R>(&self, name: &str, doc: &Doc<Json>, read: impl FnOnce(&SketchedDots) -> R) -> R {
         let cached = lock(&self.0).get(name).cloned();
         if let Some((shared, _)) = cached {
             let sketched = lock(&shared);
@@ -58,14 +58,14 @@ impl Sketches {
         }
         let dots = doc.context();
         let is_cached = dots.replicas() >= MIN_CACHED_WRITERS;
-        let shared = if is_cached { self.entry(name, dots.runs()) } else { Shared::default() };
+        let shared = if is_cached { self.entry(name, dots.runs()) } else { CacheEntry::default() };
         let mut sketched = lock(&shared);
         sketched.update(dots);
         sketched.fingerprint = is_cached.then(|| doc.fingerprint());
         read(&sketched)
     }
 
-    fn entry(&self, name: &str, runs: usize) -> Shared {
+    fn entry(&self, name: &str, runs: usize) -> CacheEntry {
         let mut all = lock(&self.0);
         let (shared, size) = all.entry(name.to_owned()).or_default();
         let shared = shared.clone();
@@ -83,7 +83,7 @@ impl Sketches {
     }
 }
 
-impl Sketched {
+impl SketchedDots {
     /// Updates the sketch to `dots`. Contexts of the same document share most of their memory, so the comparison is
     /// cheap.
     fn update(&mut self, dots: CausalContext) {
@@ -154,14 +154,14 @@ impl Sketch {
 
     /// Returns the sketched last dot of each writer whose last dot in `current` differs. Returns `None` if too many
     /// differ, or if `current` lacks a writer.
-    pub(super) fn differences(&self, present: &Sketched) -> Option<BTreeMap<ReplicaId, u64>> {
+    pub(super) fn differences(&self, current: &SketchedDots) -> Option<BTreeMap<ReplicaId, u64>> {
         let sums: Vec<_> =
-            present.sketch.0.iter().zip(&self.0).map(|(new, old)| subtract(*new, *old)).collect();
+            current.sketch.0.iter().zip(&self.0).map(|(new, old)| subtract(*new, *old)).collect();
         let locator = locator(&sums);
         if locator.len() - 1 > MAX_DIFFERENCES {
             return None;
         }
-        let changed = present.roots(&locator);
+        let changed = current.roots(&locator);
         if changed.len() != locator.len() - 1 {
             return None;
         }
@@ -177,7 +177,7 @@ impl Sketch {
             if scale == 0 {
                 return None;
             }
-            earlier.insert(id, subtract(present.dots.max(id) % PRIME, divide(sums[0], scale)));
+            earlier.insert(id, subtract(current.dots.max(id) % PRIME, divide(sums[0], scale)));
         }
         Some(earlier)
     }
@@ -245,7 +245,7 @@ mod tests {
 
     impl Sketch {
         /// Computes the sums by their definition.
-        fn of(dots: &CausalContext) -> Self {
+        fn from_dots(dots: &CausalContext) -> Self {
             let mut sums = vec![0; SUMS];
             for (id, _) in dots.iter() {
                 let mut term = dots.max(id) % PRIME;
@@ -258,8 +258,8 @@ mod tests {
         }
     }
 
-    fn sketched(dots: &CausalContext) -> Sketched {
-        let mut sketched = Sketched::default();
+    fn sketched(dots: &CausalContext) -> SketchedDots {
+        let mut sketched = SketchedDots::default();
         sketched.update(dots.clone());
         sketched
     }
@@ -280,7 +280,7 @@ mod tests {
     fn twenty_differences_are_restored_and_more_are_noticed() {
         for writers in [0, 21, 300, 2000] {
             let read = vector(writers);
-            let sketch = Sketch::parse(&Sketch::of(&read).encode()).unwrap();
+            let sketch = Sketch::parse(&Sketch::from_dots(&read).encode()).unwrap();
             let mut present = read.clone();
             let mut expected = BTreeMap::new();
             for count in 0..50 {
@@ -301,8 +301,11 @@ mod tests {
         // The first sum is equal.
         read.insert_range(id(0), 1, 2);
         present.insert_range(id(1), 1, 3);
-        assert_eq!(Sketch::of(&read).differences(&sketched(&present)), Some([(id(0), 2), (id(1), 2)].into()));
-        assert_eq!(Sketch::of(&read).differences(&sketched(&vector(29))), None);
+        assert_eq!(
+            Sketch::from_dots(&read).differences(&sketched(&present)),
+            Some([(id(0), 2), (id(1), 2)].into())
+        );
+        assert_eq!(Sketch::from_dots(&read).differences(&sketched(&vector(29))), None);
     }
 
     #[test]
@@ -312,7 +315,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (state >> 33) % end
         };
-        let mut present = Sketched::default();
+        let mut present = SketchedDots::default();
         let mut dots = vector(150);
         for _ in 0..300 {
             let before = dots.clone();
@@ -330,9 +333,9 @@ mod tests {
             let changed: BTreeMap<_, _> = ids.filter(|(id, last)| dots.max(*id) != *last).collect();
             let is_known = changed.len() <= 20 && changed.keys().all(|id| dots.max(*id) > 0);
             present.update(dots.clone());
-            assert_eq!(present.sketch.encode(), Sketch::of(&dots).encode());
+            assert_eq!(present.sketch.encode(), Sketch::from_dots(&dots).encode());
             assert_eq!(present.with_gaps, gaps.collect());
-            assert_eq!(Sketch::of(&before).differences(&present), is_known.then_some(changed));
+            assert_eq!(Sketch::from_dots(&before).differences(&present), is_known.then_some(changed));
         }
     }
 
@@ -342,28 +345,28 @@ mod tests {
         let twin = ReplicaId::from_u128(u128::MAX - 1);
         dots.insert_range(twin, 1, 5);
         dots.insert_range(ReplicaId::from_u128(u128::from(point(twin) - 1)), 1, 5);
-        let read = Sketch::of(&dots);
+        let read = Sketch::from_dots(&dots);
         dots.insert_range(twin, 1, 6);
         assert_eq!(read.differences(&sketched(&dots)), None);
     }
 
     #[test]
     fn the_cache_follows_a_document_and_its_replacement() {
-        let sketches = Sketches::default();
+        let sketches = SketchCache::default();
         for writers in [0..150, 100..240] {
             let mut doc = Doc::<Json>::new();
             for writer in writers {
                 let mut replica = crdt_core::Replica::new(id(writer));
                 _ = doc.try_update(&mut replica, |json| json.set_at(&format!("/{writer}"), "tea")).unwrap();
                 let read = || sketches.read("list", &doc, |present| present.sketch.encode());
-                assert_eq!(vec![Sketch::of(&doc.context()).encode(); 2], [read(), read()]);
+                assert_eq!(vec![Sketch::from_dots(&doc.context()).encode(); 2], [read(), read()]);
             }
         }
     }
 
     #[test]
     fn the_cache_is_limited_and_keeps_the_last_document() {
-        let sketches = Sketches::default();
+        let sketches = SketchCache::default();
         for name in (0..20).map(|number| number.to_string()) {
             let entry = || sketches.entry(&name, MAX_CACHED_RUNS / 4);
             assert!(Arc::ptr_eq(&entry(), &entry()));

@@ -50,8 +50,8 @@ impl Users {
     pub(crate) fn right(&self, user: &User, document: &str) -> Right {
         match self {
             Self::Local(user) => user.right(document),
-            Self::File { .. } if user.is_signed_in() && self.has_name(&user.name) => Right::None,
-            Self::File { .. } if user.is_signed_in() => user.right(document),
+            Self::File { .. } if user.has_jwt() && self.has_name(&user.name) => Right::None,
+            Self::File { .. } if user.has_jwt() => user.right(document),
             Self::File { tokens, .. } => {
                 read(tokens).renewed(user).map_or(Right::None, |user| user.right(document))
             }
@@ -59,12 +59,12 @@ impl Users {
     }
 
     /// Returns whether a user may still read the same documents.
-    pub(crate) fn reads_the_same(&self, user: &User) -> bool {
+    pub(crate) fn has_same_read_access(&self, user: &User) -> bool {
         match self {
             Self::Local(_) => true,
-            Self::File { .. } if user.is_signed_in() => !self.has_name(&user.name),
+            Self::File { .. } if user.has_jwt() => !self.has_name(&user.name),
             Self::File { tokens, .. } => {
-                read(tokens).renewed(user).is_some_and(|now| now.reading() == user.reading())
+                read(tokens).renewed(user).is_some_and(|now| now.read_scope() == user.read_scope())
             }
         }
     }

@@ -35,15 +35,15 @@ impl App {
     ///
     /// Every open document is notified of a rejected store, but subscriptions cost memory. Therefore only one caller
     /// subscribes to its `node`, and the others queue on a lock.
-    pub(crate) async fn writing_ends(&self, node: &Node<Json>) -> Unwritable {
-        let turn = self.write_watch.lock().await;
+    pub(crate) async fn until_unwritable(&self, node: &Node<Json>) -> Unwritable {
+        let guard = self.write_watch.lock().await;
         let mut notices = node.subscribe();
         loop {
-            if let Err(end) = self.admit_write() {
-                return end;
+            if let Err(reason) = self.admit_write() {
+                return reason;
             }
             if notices.next().await.is_none() {
-                drop(turn);
+                drop(guard);
                 return pending().await;
             }
         }

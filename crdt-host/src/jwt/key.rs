@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::file;
 
 /// The shortest secret in bytes (RFC 7518, section 3.2).
-const MIN_SECRET: usize = 32;
+const MIN_SECRET_BYTES: usize = 32;
 const NO_JWKS: &str = "this is no JWKS, which is a JSON object with a list `keys`";
 
 /// A key that checks signatures.
@@ -25,17 +25,17 @@ pub(super) struct Key {
 
 /// Parses shared secrets and key sets.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(super) struct KeyParser {
     /// The algorithm for keys of the same family that have no `alg`.
     pub(super) algorithm: Option<Algorithm>,
     /// Whether the source is publicly readable, and therefore must not contain shared secrets.
     pub(super) is_public: bool,
 }
 
-impl Reading {
+impl KeyParser {
     /// Parses a secret file. An identity provider may sign with its raw bytes or with its decoded text, so each variant
     /// yields a key. A byte order mark and trailing line breaks are always stripped.
-    pub(super) fn secrets(self, content: &[u8]) -> Result<Vec<Key>, String> {
+    pub(super) fn parse_secret_file(self, content: &[u8]) -> Result<Vec<Key>, String> {
         let mut bytes = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
         while let [rest @ .., b'\r' | b'\n'] = bytes {
             bytes = rest;
@@ -61,11 +61,11 @@ impl Reading {
                 "this is a key and no shared secret; give public keys to --jwt-keys as a JWKS".to_owned()
             );
         }
-        self.key(None, None, Algorithm::HS256, shared(secret)?)
+        self.build_key(None, None, Algorithm::HS256, hmac_key(secret)?)
     }
 
     /// Parses a JWKS. Skips unusable keys, and also returns the reason for the first skipped one.
-    pub(super) fn set(self, json: &[u8]) -> Result<(Vec<Key>, Option<String>), String> {
+    pub(super) fn parse_jwks(self, json: &[u8]) -> Result<(Vec<Key>, Option<String>), String> {
         let json = file::text(json).map_err(|error| format!("{NO_JWKS}: {error}"))?;
         let set: Value = serde_json::from_str(&json).map_err(|error| format!("{NO_JWKS}: {error}"))?;
         let entries = set["keys"].as_array().ok_or(NO_JWKS)?;
@@ -85,33 +85,34 @@ impl Reading {
         if !verifies || jwk["use"].as_str().is_some_and(|usage| usage != "sig") {
             return Err("the key is not for signatures".to_owned());
         }
-        let (usual, material) = match (jwk["kty"].as_str(), jwk["crv"].as_str()) {
-            (Some("RSA"), _) => (Algorithm::RS256, rsa(jwk)?),
-            (Some("EC"), Some("P-256")) => (Algorithm::ES256, point(jwk, 32)?),
-            (Some("EC"), Some("P-384")) => (Algorithm::ES384, point(jwk, 48)?),
-            (Some("OKP"), Some("Ed25519")) => (Algorithm::EdDSA, edwards(jwk)?),
+        let (default_alg, material) = match (jwk["kty"].as_str(), jwk["crv"].as_str()) {
+            (Some("RSA"), _) => (Algorithm::RS256, rsa_key(jwk)?),
+            (Some("EC"), Some("P-256")) => (Algorithm::ES256, ec_key(jwk, 32)?),
+            (Some("EC"), Some("P-384")) => (Algorithm::ES384, ec_key(jwk, 48)?),
+            (Some("OKP"), Some("Ed25519")) => (Algorithm::EdDSA, ed25519_key(jwk)?),
             (Some("oct"), _) if self.is_public => {
                 return Err("a secret cannot come from an address".to_owned());
             }
-            (Some("oct"), _) => (Algorithm::HS256, shared(&field(jwk, "k")?)?),
+            (Some("oct"), _) => (Algorithm::HS256, hmac_key(&base64_field(jwk, "k")?)?),
             _ => return Err("the usable types are RSA, P-256, P-384, Ed25519 and oct".to_owned()),
         };
-        let named = jwk["alg"].as_str().map(str::parse).transpose().map_err(|_| "`alg` is not supported")?;
-        self.key(jwk["kid"].as_str(), named, usual, material)
+        let declared_alg =
+            jwk["alg"].as_str().map(str::parse).transpose().map_err(|_| "`alg` is not supported")?;
+        self.build_key(jwk["kid"].as_str(), declared_alg, default_alg, material)
     }
 
-    fn key(
+    fn build_key(
         self,
         id: Option<&str>,
-        named: Option<Algorithm>,
-        usual: Algorithm,
+        declared_alg: Option<Algorithm>,
+        default_alg: Algorithm,
         material: DecodingKey,
     ) -> Result<Key, String> {
-        let has_choice = matches!(usual.family(), AlgorithmFamily::Hmac | AlgorithmFamily::Rsa);
+        let has_choice = matches!(default_alg.family(), AlgorithmFamily::Hmac | AlgorithmFamily::Rsa);
         let fits = |algorithm: &Algorithm| {
-            *algorithm == usual || (has_choice && algorithm.family() == usual.family())
+            *algorithm == default_alg || (has_choice && algorithm.family() == default_alg.family())
         };
-        let algorithm = named.or(self.algorithm.filter(fits)).unwrap_or(usual);
+        let algorithm = declared_alg.or(self.algorithm.filter(fits)).unwrap_or(default_alg);
         if !fits(&algorithm) {
             return Err("`alg` does not fit the type of the key".to_owned());
         }
@@ -125,36 +126,36 @@ impl Reading {
     }
 }
 
-fn shared(secret: &[u8]) -> Result<DecodingKey, String> {
-    if secret.len() < MIN_SECRET {
+fn hmac_key(secret: &[u8]) -> Result<DecodingKey, String> {
+    if secret.len() < MIN_SECRET_BYTES {
         return Err(format!(
-            "a secret needs at least {MIN_SECRET} bytes; make one with `openssl rand -hex 32`"
+            "a secret needs at least {MIN_SECRET_BYTES} bytes; make one with `openssl rand -hex 32`"
         ));
     }
     DecodingKey::from_secret(secret).map_err(|error| error.to_string())
 }
 
-fn rsa(jwk: &Value) -> Result<DecodingKey, String> {
-    let modulus = number(jwk, "n")?;
+fn rsa_key(jwk: &Value) -> Result<DecodingKey, String> {
+    let modulus = integer_field(jwk, "n")?;
     if !(256..=1024).contains(&modulus.len()) {
         return Err("an RSA key needs 2048 to 8192 bits".to_owned());
     }
-    Ok(DecodingKey::from_rsa_raw_components(&modulus, &number(jwk, "e")?))
+    Ok(DecodingKey::from_rsa_raw_components(&modulus, &integer_field(jwk, "e")?))
 }
 
 /// Returns the uncompressed point of an EC key (SEC 1, section 2.3.3).
-fn point(jwk: &Value, width: usize) -> Result<DecodingKey, String> {
+fn ec_key(jwk: &Value, width: usize) -> Result<DecodingKey, String> {
     let mut point = vec![4];
     for name in ["x", "y"] {
-        let coordinate = number(jwk, name)?;
+        let coordinate = integer_field(jwk, name)?;
         let zeros = width.checked_sub(coordinate.len()).ok_or_else(|| format!("`{name}` is too long"))?;
         point.extend(std::iter::repeat_n(0, zeros).chain(coordinate));
     }
     Ok(DecodingKey::from_ec_der(&point))
 }
 
-fn edwards(jwk: &Value) -> Result<DecodingKey, String> {
-    let point = field(jwk, "x")?;
+fn ed25519_key(jwk: &Value) -> Result<DecodingKey, String> {
+    let point = base64_field(jwk, "x")?;
     if point.len() == 32 {
         Ok(DecodingKey::from_ed_der(&point))
     } else {
@@ -163,11 +164,11 @@ fn edwards(jwk: &Value) -> Result<DecodingKey, String> {
 }
 
 /// Returns a number without leading zeros. Some libraries add one, and others drop those that RFC 7518 requires.
-fn number(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
-    Ok(field(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+fn integer_field(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+    Ok(base64_field(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-fn field(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+fn base64_field(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
     let bytes =
         jwk[name].as_str().and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok());
     bytes.ok_or_else(|| format!("`{name}` must be a string in base64url"))

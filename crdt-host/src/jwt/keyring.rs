@@ -8,16 +8,16 @@ use jsonwebtoken::Algorithm;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use super::key::{Key, Reading};
+use super::key::{Key, KeyParser};
 use super::source::{Source, read_file};
 
 /// A token without `kid` is tried with each key, so their number has a limit.
 const MAX_KEYS: usize = 100;
 /// The interval between two fetches of the JWKS. A revoked key stays valid for up to this long.
-const REFRESH: Duration = Duration::from_secs(300);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 /// The backoff after a failed fetch, and after one that a token has triggered. Anybody can send a token with an unknown
 /// key, so without this rate limit a client could make the host flood the identity provider.
-const PAUSE: Duration = Duration::from_secs(5);
+const FETCH_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The keys of the secret's file and of the JWKS.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) struct Keys {
     /// The variants of the shared secret: raw bytes and decoded text.
     secret: Vec<Key>,
     /// `None` until the first successful fetch.
-    set: Option<Vec<Key>>,
+    jwks: Option<Vec<Key>>,
     /// Whether the last fetch gave a JWKS.
     is_current: bool,
     /// The error of the last fetch of the JWKS.
@@ -47,16 +47,16 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Key> {
-        self.secret.iter().chain(self.set.iter().flatten())
+        self.secret.iter().chain(self.jwks.iter().flatten())
     }
 
     pub(super) fn count(&self) -> usize {
-        self.secret.len().min(1) + self.set.as_ref().map_or(0, Vec::len)
+        self.secret.len().min(1) + self.jwks.as_ref().map_or(0, Vec::len)
     }
 
     /// Returns the reason why the host may reject valid tokens.
     pub(super) fn error(&self) -> Option<String> {
-        let has_none = self.set.is_some() && self.count() == 0;
+        let has_none = self.jwks.is_some() && self.count() == 0;
         if self.error.is_none() && has_none {
             return Some("the JWKS has no key".to_owned());
         }
@@ -64,17 +64,17 @@ impl Keys {
     }
 
     /// Replaces the keys from the JWKS. `skipped` is the reason why the first unusable entry was left out of `set`.
-    fn replace_set(&mut self, set: Vec<Key>, skipped: Option<String>) -> Result<(), String> {
+    fn replace_jwks(&mut self, set: Vec<Key>, skipped: Option<String>) -> Result<(), String> {
         if set.len() > MAX_KEYS {
             // Accept no new keys from an oversized JWKS, but still apply its revocations.
-            if let Some(old) = &mut self.set {
+            if let Some(old) = &mut self.jwks {
                 old.retain(|old| set.iter().any(|key| key.hash == old.hash));
             }
             self.is_current = false;
             return Err(format!("the JWKS has {} keys, and the limit is {MAX_KEYS}", set.len()));
         }
         let is_empty = set.is_empty();
-        let was_empty = self.set.replace(set).is_some_and(|old| old.is_empty());
+        let was_empty = self.jwks.replace(set).is_some_and(|old| old.is_empty());
         match skipped {
             Some(reason) if is_empty => return Err(format!("the JWKS has no usable key; {reason}")),
             None if is_empty && !was_empty => tracing::warn!("the JWKS of --jwt-keys has no key"),
@@ -102,7 +102,7 @@ impl Keyring {
         };
         keyring.read_secret()?;
         if let Some(Source::File(path)) = &keyring.source {
-            keyring.accept(read_file(path)).map_err(|error| format!("--jwt-keys {error}"))?;
+            keyring.install_jwks(read_file(path)).map_err(|error| format!("--jwt-keys {error}"))?;
         }
         Ok(keyring)
     }
@@ -116,36 +116,36 @@ impl Keyring {
     /// Fetches the JWKS periodically and on each reload. Never returns.
     pub(super) async fn maintain(&self) {
         loop {
-            let pause = if self.refresh().await.is_ok() { REFRESH } else { PAUSE };
+            let delay = if self.refresh().await.is_ok() { REFRESH_INTERVAL } else { FETCH_BACKOFF };
             // Both results lead to the next fetch.
-            let _ = timeout(pause, self.reload.notified()).await;
+            let _ = timeout(delay, self.reload.notified()).await;
         }
     }
 
     /// Fetches the JWKS now. Keeps the old keys if the source gives no JWKS.
     pub(super) async fn refresh(&self) -> Result<(), String> {
-        let mut next = self.fetch_lock.lock().await;
+        let mut next_allowed = self.fetch_lock.lock().await;
         let result = self.fetch_jwks().await;
         if result.is_err() {
-            *next = Instant::now() + PAUSE;
+            *next_allowed = Instant::now() + FETCH_BACKOFF;
         }
         result
     }
 
     /// Fetches the JWKS for a token with an unknown key, at most once per `FETCH_BACKOFF`. Waits for any fetch in
     /// progress.
-    pub(super) async fn search(self: &Arc<Self>) {
+    pub(super) async fn refresh_for_unknown_key(self: &Arc<Self>) {
         // Subscribe before locking, to notice if the fetch in progress brings new keys.
         let keys = self.keys.subscribe();
-        let mut next = self.fetch_lock.clone().lock_owned().await;
-        if self.source.is_none() || keys.has_changed().unwrap_or(false) || Instant::now() < *next {
+        let mut next_allowed = self.fetch_lock.clone().lock_owned().await;
+        if self.source.is_none() || keys.has_changed().unwrap_or(false) || Instant::now() < *next_allowed {
             return;
         }
         let keyring = self.clone();
         // Spawn a task, so that a disconnecting client does not cancel the fetch for all others.
         let fetch_task = tokio::spawn(async move {
             let result = keyring.fetch_jwks().await;
-            *next = Instant::now() + PAUSE;
+            *next_allowed = Instant::now() + FETCH_BACKOFF;
             result
         });
         // `fetch_jwks` has already recorded and logged any error.
@@ -153,26 +153,26 @@ impl Keyring {
     }
 
     /// Returns whether the JWKS may contain keys that the host has failed to fetch.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn is_stale(&self) -> bool {
         self.source.is_some() && !self.keys.borrow().is_current
     }
 
     fn read_secret(&self) -> Result<(), String> {
         let Some(path) = &self.secret_file else { return Ok(()) };
-        let parser = Reading { algorithm: self.algorithm, is_public: false };
+        let parser = KeyParser { algorithm: self.algorithm, is_public: false };
         // Keep the path out of this error, because the operator may have passed the secret itself by mistake.
         let file =
             read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
-        let forms = parser
-            .secrets(&file)
+        let variants = parser
+            .parse_secret_file(&file)
             .map_err(|error| format!("--jwt-secret-file {}: {error}", path.display()))?;
-        self.keys.send_modify(|keys| keys.secret = forms);
+        self.keys.send_modify(|keys| keys.secret = variants);
         Ok(())
     }
 
     async fn fetch_jwks(&self) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
-        let result = self.accept(source.read().await);
+        let result = self.install_jwks(source.fetch().await);
         let error = result.clone().err();
         self.keys.send_if_modified(|keys| {
             match &error {
@@ -187,17 +187,16 @@ impl Keyring {
     }
 
     /// Installs the keys of a fetched JWKS. A key that it no longer lists is revoked, even if the result is an error.
-    fn accept(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
+    fn install_jwks(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
-        let parser =
-            Reading { algorithm: self.algorithm, is_public: matches!(source, Source::Address { .. }) };
-        let read = content.and_then(|json| parser.set(&json));
+        let parser = KeyParser { algorithm: self.algorithm, is_public: matches!(source, Source::Url { .. }) };
+        let parsed = content.and_then(|json| parser.parse_jwks(&json));
         let mut result = Ok(());
         self.keys.send_if_modified(|keys| {
-            keys.is_current = read.is_ok();
+            keys.is_current = parsed.is_ok();
             let hashes = |keys: &Keys| keys.iter().map(|key| key.hash).collect::<Vec<_>>();
             let before = hashes(keys);
-            result = read.and_then(|(set, skipped)| keys.replace_set(set, skipped));
+            result = parsed.and_then(|(set, skipped)| keys.replace_jwks(set, skipped));
             hashes(keys) != before
         });
         result.map_err(|error| format!("{source}: {error}"))

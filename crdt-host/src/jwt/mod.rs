@@ -22,17 +22,17 @@ use keyring::Keyring;
 use source::Source;
 
 /// The maximum token size. A token must fit into the first message of a browser client.
-const MAX_TOKEN: usize = 15 << 10;
+const MAX_TOKEN_BYTES: usize = 15 << 10;
 /// The longest name of a user in bytes, as in OpenID Connect.
-const MAX_NAME: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 /// How often a wait for a token's expiry rechecks the wall clock, which can jump.
-const GLANCE: Duration = Duration::from_secs(60);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The default claim for permissions. Identity providers put no values of their own into it, so it is parsed strictly.
-const OWN_CLAIM: &str = "rights";
+const DEFAULT_RIGHTS_CLAIM: &str = "rights";
 
 const EXPIRED: &str = "the token has expired";
-const SIGNATURE: &str = "the token has an invalid signature";
+const INVALID_SIGNATURE: &str = "the token has an invalid signature";
 
 /// The settings for signed tokens. Each field has the meaning of the option `--jwt-…` with its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Default for JwtOptions {
             audiences: Vec::new(),
             rights: Vec::new(),
             user_claim: "sub".to_owned(),
-            rights_claim: OWN_CLAIM.to_owned(),
+            rights_claim: DEFAULT_RIGHTS_CLAIM.to_owned(),
             leeway: Duration::from_secs(5),
         }
     }
@@ -179,33 +179,33 @@ impl Verifier {
     }
 
     /// Verifies a token, and returns its user. An unknown key can trigger a fetch of the JWKS.
-    pub(crate) async fn user(&self, token: &str) -> Result<User, Rejection> {
-        if token.len() > MAX_TOKEN {
-            return Err(invalid(format!("the token has more than {MAX_TOKEN} bytes")));
+    pub(crate) async fn authenticate(&self, token: &str) -> Result<User, Rejection> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(invalid(format!("the token has more than {MAX_TOKEN_BYTES} bytes")));
         }
         let header = jsonwebtoken::decode_header(token)
             .map_err(|_| invalid("the token is malformed, or its algorithm is not supported"))?;
         let mut verified = self.verify(token, &header);
         if matches!(verified, Err(Rejection::UnknownKey(_))) {
-            self.keyring.search().await;
+            self.keyring.refresh_for_unknown_key().await;
             verified = self.verify(token, &header);
         }
         match verified {
             Ok((claims, key)) => self.read_claims(&claims, key),
-            Err(Rejection::UnknownKey(_)) if self.keyring.is_behind() => Err(Rejection::NoKeys),
+            Err(Rejection::UnknownKey(_)) if self.keyring.is_stale() => Err(Rejection::NoKeys),
             Err(rejection) => Err(rejection),
         }
     }
 
     /// Waits until a token expires or its key is revoked. Returns the reason.
-    pub(crate) async fn ended(&self, key: [u8; 32], ends: Duration) -> &'static str {
+    pub(crate) async fn until_invalid(&self, key: [u8; 32], expires_at: Duration) -> &'static str {
         let mut keys = self.keyring.keys.subscribe();
-        while let Some(left) = ends.checked_sub(now()) {
-            if !keys.borrow_and_update().iter().any(|present| present.hash == key) {
+        while let Some(remaining) = expires_at.checked_sub(now()) {
+            if !keys.borrow_and_update().iter().any(|current| current.hash == key) {
                 return "the key of the token was withdrawn";
             }
             // Both results lead to the next check.
-            let _ = timeout(left.min(GLANCE), keys.changed()).await;
+            let _ = timeout(remaining.min(CLOCK_CHECK_INTERVAL), keys.changed()).await;
         }
         EXPIRED
     }
@@ -213,27 +213,27 @@ impl Verifier {
     /// Returns the claims of a valid token, and the hash of its key.
     fn verify(&self, token: &str, header: &Header) -> Result<(Value, [u8; 32]), Rejection> {
         let keys = self.keyring.keys.borrow();
-        let is_named = |key: &&Key| key.id.is_some() && key.id == header.kid;
-        let named = keys.iter().find(is_named);
-        let is_possible = |key: &&Key| match named {
-            Some(_) => is_named(key),
+        let matches_kid = |key: &&Key| key.id.is_some() && key.id == header.kid;
+        let named = keys.iter().find(matches_kid);
+        let is_candidate = |key: &&Key| match named {
+            Some(_) => matches_kid(key),
             None => key.id.is_none() || header.kid.is_none(),
         };
         let mut reason = match header.kid {
             Some(_) => "the token has an unknown key (`kid`)",
             None => "this host has no key for the algorithm of the token",
         };
-        for key in keys.iter().filter(is_possible).filter(|key| key.algorithm == header.alg) {
+        for key in keys.iter().filter(is_candidate).filter(|key| key.algorithm == header.alg) {
             let mut validation = self.validation.clone();
             validation.algorithms = vec![key.algorithm];
             match jsonwebtoken::decode(token, &key.material, &validation) {
                 Ok(data) => return Ok((data.claims, key.hash)),
-                Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = SIGNATURE,
-                Err(error) => return Err(explain(error.kind())),
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = INVALID_SIGNATURE,
+                Err(error) => return Err(to_rejection(error.kind())),
             }
         }
         Err(match named {
-            Some(_) if reason == SIGNATURE => invalid(SIGNATURE),
+            Some(_) if reason == INVALID_SIGNATURE => invalid(INVALID_SIGNATURE),
             Some(key) => {
                 invalid(format!("the token has the wrong algorithm; its key is for {:?}", key.algorithm))
             }
@@ -259,9 +259,10 @@ impl Verifier {
                 )));
             }
         };
-        if name.is_empty() || name.len() > MAX_NAME || name.contains(char::is_control) {
-            let text =
-                format!("the claim `{user_claim}` needs 1 to {MAX_NAME} bytes without control characters");
+        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
+            let text = format!(
+                "the claim `{user_claim}` needs 1 to {MAX_NAME_BYTES} bytes without control characters"
+            );
             return Err(invalid(text));
         }
         Ok(User::new(&name, Credential::Signed { key, ends }, self.read_rights(claims)?))
@@ -291,10 +292,10 @@ impl Verifier {
         let words =
             words.ok_or_else(|| invalid(format!("the claim `{rights_claim}` must be a list of strings")))?;
         let mut rights = self.rights.clone();
-        let added = if rights_claim == OWN_CLAIM {
+        let added = if rights_claim == DEFAULT_RIGHTS_CLAIM {
             words.iter().try_for_each(|word| rights.add(word).map_err(|error| (*word, error)))
         } else {
-            rights.add_shared(&words)
+            rights.add_from_claim(&words)
         };
         added.map_err(|(word, error)| {
             invalid(format!("the claim `{rights_claim}` has the invalid right {word:?}: {error}"))
@@ -339,7 +340,7 @@ fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
     if name.starts_with('/') { claims.pointer(name).unwrap_or(&Value::Null) } else { &claims[name] }
 }
 
-fn explain(error: &ErrorKind) -> Rejection {
+fn to_rejection(error: &ErrorKind) -> Rejection {
     match error {
         ErrorKind::ExpiredSignature => Rejection::Expired,
         ErrorKind::ImmatureSignature => invalid("the token is not valid yet (`nbf`); compare the clocks"),

@@ -9,7 +9,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(Error::from(ErrorKind::UnsupportedAlgorithm)),
-    verifier_factory: |algorithm, key| Ok(Box::new(Check { algorithm: *algorithm, key: key.clone() })),
+    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
     key_utils: KeyUtils::new_unimplemented(),
 };
 
@@ -21,30 +21,30 @@ pub(super) fn install() {
     }
 }
 
-struct Check {
+struct RingVerifier {
     algorithm: Algorithm,
     key: DecodingKey,
 }
 
-impl JwtVerifier for Check {
+impl JwtVerifier for RingVerifier {
     fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 }
 
-impl Verifier<Vec<u8>> for Check {
+impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), Mismatch> {
-        let checked = match self.key.kind() {
+        let verified = match self.key.kind() {
             _ if self.key.family() != self.algorithm.family() => None,
-            DecodingKeyKind::RsaModulusExponent { n, e } => rsa(self.algorithm)
+            DecodingKeyKind::RsaModulusExponent { n, e } => rsa_parameters(self.algorithm)
                 .and_then(|scheme| RsaPublicKeyComponents { n, e }.verify(scheme, message, signature).ok()),
             DecodingKeyKind::SecretOrDer(key) => verify(self.algorithm, key, message, signature),
         };
-        checked.ok_or_else(Mismatch::new)
+        verified.ok_or_else(Mismatch::new)
     }
 }
 
-fn rsa(algorithm: Algorithm) -> Option<&'static signature::RsaParameters> {
+fn rsa_parameters(algorithm: Algorithm) -> Option<&'static signature::RsaParameters> {
     Some(match algorithm {
         Algorithm::RS256 => &signature::RSA_PKCS1_2048_8192_SHA256,
         Algorithm::RS384 => &signature::RSA_PKCS1_2048_8192_SHA384,
@@ -58,17 +58,17 @@ fn rsa(algorithm: Algorithm) -> Option<&'static signature::RsaParameters> {
 
 /// Verifies an HMAC or elliptic curve signature.
 fn verify(algorithm: Algorithm, key: &[u8], message: &[u8], signed: &[u8]) -> Option<()> {
-    let secret = |hash| hmac::verify(&hmac::Key::new(hash, key), message, signed).ok();
-    let point = |curve: &'static dyn signature::VerificationAlgorithm| {
+    let verify_hmac = |hash| hmac::verify(&hmac::Key::new(hash, key), message, signed).ok();
+    let verify_curve = |curve: &'static dyn signature::VerificationAlgorithm| {
         UnparsedPublicKey::new(curve, key).verify(message, signed).ok()
     };
     match algorithm {
-        Algorithm::HS256 => secret(hmac::HMAC_SHA256),
-        Algorithm::HS384 => secret(hmac::HMAC_SHA384),
-        Algorithm::HS512 => secret(hmac::HMAC_SHA512),
-        Algorithm::ES256 => point(&signature::ECDSA_P256_SHA256_FIXED),
-        Algorithm::ES384 => point(&signature::ECDSA_P384_SHA384_FIXED),
-        Algorithm::EdDSA => point(&signature::ED25519),
+        Algorithm::HS256 => verify_hmac(hmac::HMAC_SHA256),
+        Algorithm::HS384 => verify_hmac(hmac::HMAC_SHA384),
+        Algorithm::HS512 => verify_hmac(hmac::HMAC_SHA512),
+        Algorithm::ES256 => verify_curve(&signature::ECDSA_P256_SHA256_FIXED),
+        Algorithm::ES384 => verify_curve(&signature::ECDSA_P384_SHA384_FIXED),
+        Algorithm::EdDSA => verify_curve(&signature::ED25519),
         _ => None,
     }
 }

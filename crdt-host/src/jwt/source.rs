@@ -16,13 +16,13 @@ use crate::client;
 /// The maximum size of a file or response.
 const MAX_BYTES: usize = 1 << 20;
 /// The timeout for a whole fetch.
-const DOWNLOAD: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The location of the JWKS.
 #[derive(Clone, Debug)]
 pub(super) enum Source {
     File(PathBuf),
-    Address { uri: Uri, authorities: PathBuf },
+    Url { uri: Uri, authorities: PathBuf },
 }
 
 impl Source {
@@ -41,12 +41,12 @@ impl Source {
             Some("http") if is_loopback => {}
             _ => return Err("--jwt-keys needs https, except for an address of this machine".to_owned()),
         }
-        Ok(Self::Address { uri, authorities: authorities.to_owned() })
+        Ok(Self::Url { uri, authorities: authorities.to_owned() })
     }
 
     /// Returns the current content.
-    pub(super) async fn read(&self) -> Result<Vec<u8>, String> {
-        let read = async {
+    pub(super) async fn fetch(&self) -> Result<Vec<u8>, String> {
+        let fetch = async {
             match self {
                 Self::File(path) => {
                     let path = path.clone();
@@ -54,10 +54,12 @@ impl Source {
                         .await
                         .map_err(|error| error.to_string())?
                 }
-                Self::Address { uri, authorities } => download(uri, authorities).await,
+                Self::Url { uri, authorities } => download(uri, authorities).await,
             }
         };
-        timeout(DOWNLOAD, read).await.unwrap_or_else(|_| Err(format!("timed out after {DOWNLOAD:?}")))
+        timeout(FETCH_TIMEOUT, fetch)
+            .await
+            .unwrap_or_else(|_| Err(format!("timed out after {FETCH_TIMEOUT:?}")))
     }
 }
 
@@ -65,7 +67,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => path.display().fmt(f),
-            Self::Address { uri, .. } => f.write_str(uri.to_string().split('?').next().unwrap_or_default()),
+            Self::Url { uri, .. } => f.write_str(uri.to_string().split('?').next().unwrap_or_default()),
         }
     }
 }
@@ -89,15 +91,15 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
         .header(header::ACCEPT_ENCODING, "gzip")
         .header(header::USER_AGENT, concat!("crdt-host/", env!("CARGO_PKG_VERSION")));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
-    let answer = client::exchange(uri, request, authorities, "--jwt-ca").await?;
-    match answer.status() {
+    let response = client::exchange(uri, request, authorities, "--jwt-ca").await?;
+    match response.status() {
         StatusCode::OK => {}
         status if status.is_redirection() => {
             return Err(format!("the answer is {status}; give --jwt-keys the final address"));
         }
         status => return Err(format!("the answer is {status}")),
     }
-    let body = to_bytes(answer.into_body(), MAX_BYTES).await;
+    let body = to_bytes(response.into_body(), MAX_BYTES).await;
     let body = body.map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))?;
     // The gzip magic number, which cannot begin a text.
     if body.starts_with(&[0x1f, 0x8b]) {

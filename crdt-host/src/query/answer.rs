@@ -16,7 +16,7 @@ const PAGE_BYTES: usize = 4 << 20;
 
 /// The serialized result of a query.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct QueryResult {
     pub(crate) json: String,
     /// The earliest expiry time of a match. The result can change then, without a change in the feed.
     pub(crate) expires: Option<SystemTime>,
@@ -45,10 +45,10 @@ struct Sum {
     doubles: Option<(f64, f64)>,
 }
 
-impl Answer {
+impl QueryResult {
     /// Returns the result of a query without matches.
     pub(crate) fn empty(query: &Query) -> Result<Self, QueryError> {
-        Matches::new(query).into_answer(&[], |_| Ok(String::new()))
+        Matches::new(query).into_result(&[], |_| Ok(String::new()))
     }
 
     /// Adds the field `incomplete`, which indicates that the host lacks documents of its peers.
@@ -66,7 +66,7 @@ impl<'a> Matches<'a> {
     }
 
     /// Adds a match to the count and the sums.
-    pub(super) fn total(&mut self, document: Document<'_>) {
+    pub(super) fn aggregate(&mut self, document: Document<'_>) {
         self.count += 1;
         for (sum, (_, field)) in self.sums.iter_mut().zip(self.query.sums.iter().flatten()) {
             sum.add(field.find(document.json).unwrap_or_default());
@@ -75,7 +75,7 @@ impl<'a> Matches<'a> {
 
     /// Adds a match to the page, if it is among the first ones.
     pub(super) fn offer(&mut self, keys: &[u8], name: &str) {
-        if self.end().is_some_and(|end| keys > end) {
+        if self.cutoff().is_some_and(|end| keys > end) {
             return;
         }
         self.key_bytes += keys.len();
@@ -87,7 +87,7 @@ impl<'a> Matches<'a> {
     }
 
     /// Returns the last sort key of the page, if the page is full.
-    pub(super) fn end(&self) -> Option<&[u8]> {
+    pub(super) fn cutoff(&self) -> Option<&[u8]> {
         if !self.has_more {
             return None;
         }
@@ -95,11 +95,11 @@ impl<'a> Matches<'a> {
     }
 
     /// Serializes the result. `load` returns the JSON of a document.
-    pub(super) fn into_answer(
+    pub(super) fn into_result(
         self,
         other_parts: &[String],
         mut load: impl FnMut(&str) -> Result<String, QueryError>,
-    ) -> Result<Answer, QueryError> {
+    ) -> Result<QueryResult, QueryError> {
         let Self { query, mut has_more, .. } = self;
         let mut json = r#"{"docs":["#.to_owned();
         let mut last = None;
@@ -127,13 +127,13 @@ impl<'a> Matches<'a> {
         }
         if let Some(fields) = &query.sums {
             let sums = self.sums.iter().map(|sum| sum.json()).collect::<Result<Vec<_>, _>>()?;
-            json += &format!(r#","sum":{}"#, object(fields.keys().cloned().zip(sums)));
+            json += &format!(r#","sum":{}"#, json_object(fields.keys().cloned().zip(sums)));
         }
         if query.is_part {
             json += &format!(r#","parts":{}"#, json!(other_parts));
         }
         json.push('}');
-        Ok(Answer { json, expires: self.expires, duration: Duration::ZERO, is_incomplete: false })
+        Ok(QueryResult { json, expires: self.expires, duration: Duration::ZERO, is_incomplete: false })
     }
 }
 
@@ -176,13 +176,13 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
     if paths.iter().any(|path| path.is_empty()) {
         return Some(json.to_owned());
     }
-    let below =
+    let subpaths =
         |key: &str| paths.iter().filter(|path| path[0] == key).map(|path| &path[1..]).collect::<Vec<_>>();
     let found: BTreeMap<String, String> = match json.as_bytes().first()? {
         b'{' => {
             let entries = key::entries(json)?.into_iter();
             entries
-                .filter_map(|(key, json)| pick(json, &below(&key)).map(|json| (key.into_owned(), json)))
+                .filter_map(|(key, json)| pick(json, &subpaths(&key)).map(|json| (key.into_owned(), json)))
                 .collect()
         }
         b'[' => {
@@ -190,9 +190,10 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
             let shared: Vec<_> =
                 paths.iter().copied().filter(|path| step_index(&path[0]).is_none()).collect();
             let items = key::items(json)?.into_iter().enumerate();
-            let items = items.map(|(at, json)| pick(json, &[&below(&at.to_string())[..], &shared].concat()));
+            let items =
+                items.map(|(at, json)| pick(json, &[&subpaths(&at.to_string())[..], &shared].concat()));
             if !shared.is_empty() {
-                return list(&items.collect::<Vec<_>>());
+                return json_list(&items.collect::<Vec<_>>());
             }
             // As in Mango, the index of an item becomes a key.
             items.enumerate().filter_map(|(at, json)| json.map(|json| (at.to_string(), json))).collect()
@@ -202,11 +203,11 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
     if found.is_empty() {
         return None;
     }
-    Some(object(found.into_iter()))
+    Some(json_object(found.into_iter()))
 }
 
 /// Joins projected items into a list. An item without the fields becomes `{}`, so that the others keep their indexes.
-fn list(items: &[Option<String>]) -> Option<String> {
+fn json_list(items: &[Option<String>]) -> Option<String> {
     if !items.is_empty() && items.iter().all(Option::is_none) {
         return None;
     }
@@ -214,7 +215,7 @@ fn list(items: &[Option<String>]) -> Option<String> {
     Some(format!("[{}]", texts.join(",")))
 }
 
-fn object(entries: impl Iterator<Item = (String, String)>) -> String {
+fn json_object(entries: impl Iterator<Item = (String, String)>) -> String {
     let entries: Vec<_> = entries.map(|(key, json)| format!("{}:{json}", json!(key))).collect();
     format!("{{{}}}", entries.join(","))
 }

@@ -7,8 +7,8 @@ use ring::digest::{Context, SHA256};
 use super::key::Column;
 
 /// A bookmark has at most this many bytes of keys, so that it fits into a query.
-const KEY_BYTES: usize = 1024;
-const CHECK_BYTES: usize = 6;
+const MAX_KEY_BYTES: usize = 1024;
+const CHECKSUM_BYTES: usize = 6;
 
 /// The last document of a page.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Bookmark {
 
     /// Returns `None` if the bytes are damaged, or belong to another order.
     fn from_bytes(bytes: &[u8], order: &[Column]) -> Option<Self> {
-        let (check, content) = bytes.split_at_checked(CHECK_BYTES)?;
+        let (check, content) = bytes.split_at_checked(CHECKSUM_BYTES)?;
         let (len, rest) = content.split_first_chunk()?;
         let (name, keys) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
         let name = String::from_utf8(name.to_vec()).ok()?;
@@ -38,13 +38,13 @@ impl Bookmark {
 
     pub(super) fn encode(name: &str, keys: &[u8], order: &[Column]) -> String {
         let len = (name.len() as u16).to_be_bytes();
-        let content = [&len, name.as_bytes(), &keys[..keys.len().min(KEY_BYTES)]].concat();
+        let content = [&len, name.as_bytes(), &keys[..keys.len().min(MAX_KEY_BYTES)]].concat();
         BASE64.encode([checksum(&content, order), content].concat())
     }
 
     /// Returns whether the sort key may have been truncated.
-    pub(super) fn is_cut(&self) -> bool {
-        self.keys.len() == KEY_BYTES
+    pub(super) fn is_truncated(&self) -> bool {
+        self.keys.len() == MAX_KEY_BYTES
     }
 }
 
@@ -52,5 +52,5 @@ fn checksum(content: &[u8], order: &[Column]) -> Vec<u8> {
     let mut hash = Context::new(&SHA256);
     hash.update(&serde_json::to_vec(order).expect("columns are plain data"));
     hash.update(content);
-    hash.finish().as_ref()[..CHECK_BYTES].to_vec()
+    hash.finish().as_ref()[..CHECKSUM_BYTES].to_vec()
 }

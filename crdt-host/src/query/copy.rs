@@ -12,7 +12,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, ffi};
 
 use super::error::QueryError;
 use super::key::{self, Column, Document};
-use super::plan::{Index, indexed};
+use super::plan::{Index, truncate_key};
 
 /// Format 1 lacks only the table `stale`. A file with another number is replaced.
 const FORMAT: i64 = 2;
@@ -20,16 +20,16 @@ const FORMAT: i64 = 2;
 pub(super) const FILE_NAME: &str = "queries.sqlite";
 const MAX_INDEXES: usize = 32;
 /// The maximum number of indexes that users with quotas can create.
-const MAX_LIMITED: usize = 8;
+const MAX_LIMITED_INDEXES: usize = 8;
 /// An index is protected from eviction for this long after a use. Building one costs more than a scan, and blocks all
 /// queries.
-const GRACE: Duration = Duration::from_secs(60);
+const EVICTION_GRACE: Duration = Duration::from_secs(60);
 /// An index name is one of these prefixes, followed by the index id.
 const LIMITED: &str = "limited_";
 const UNLIMITED: &str = "unlimited_";
 
 /// The time of the last use of each index, by its name.
-pub(super) type Uses = HashMap<String, Instant>;
+pub(super) type LastUsed = HashMap<String, Instant>;
 
 /// Document names with their JSON. `None` deletes the row.
 pub(super) type Values = Vec<(String, Option<Vec<u8>>)>;
@@ -88,7 +88,7 @@ impl CopyFile {
     }
 
     /// Returns the names whose values the copy lacks.
-    pub(super) fn stale(&mut self) -> Result<Vec<String>, QueryError> {
+    pub(super) fn stale_names(&mut self) -> Result<Vec<String>, QueryError> {
         let mut select = self.connection.prepare("SELECT name FROM stale")?;
         Ok(select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
     }
@@ -131,7 +131,7 @@ impl CopyFile {
 
     /// Truncates the write-ahead log, which still holds old versions of pages. Returns `false` if a query is reading
     /// it.
-    pub(super) fn erase(&mut self) -> Result<bool, QueryError> {
+    pub(super) fn truncate_wal(&mut self) -> Result<bool, QueryError> {
         let is_busy: bool =
             self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
         Ok(!is_busy)
@@ -143,7 +143,7 @@ impl CopyFile {
         &mut self,
         index: &Index,
         priority: Priority,
-        uses: &Uses,
+        uses: &LastUsed,
     ) -> Result<Option<String>, QueryError> {
         if index_name(&self.connection, index)?.is_some() {
             return Ok(None);
@@ -154,19 +154,20 @@ impl CopyFile {
         names.sort_by_key(|name| uses.get(name));
         let is_limited = priority == Priority::Limited;
         let limited: Vec<_> = names.iter().filter(|name| name.starts_with(LIMITED)).collect();
-        let oldest = match is_limited && limited.len() >= MAX_LIMITED {
+        let oldest = match is_limited && limited.len() >= MAX_LIMITED_INDEXES {
             true => limited.first().copied(),
             false if names.len() >= MAX_INDEXES => names.first(),
             false => None,
         };
-        let is_in_use = oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < GRACE);
+        let is_in_use =
+            oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < EVICTION_GRACE);
         if is_in_use && priority != Priority::Urgent {
             return Ok(None);
         }
         if let Some(name) = oldest {
             self.connection.execute_batch(&format!("DROP INDEX {name}"))?;
         }
-        let Index { id, expression, rows } = index;
+        let Index { id, expression, predicate: rows } = index;
         let owner = if is_limited { LIMITED } else { UNLIMITED };
         self.connection
             .execute_batch(&format!("CREATE INDEX {owner}{id} ON documents ({expression}) WHERE {rows}"))?;
@@ -254,5 +255,5 @@ fn index_entry(call: &Context<'_>) -> Option<Vec<u8>> {
     let columns: Vec<Column> = serde_json::from_str(text(3)?).ok()?;
     let document = Document { name: text(0)?, json: text(2)? };
     let is_intact = call.get(1).ok() == Some(checksum(document.name.as_bytes(), document.json.as_bytes()));
-    is_intact.then(|| indexed(&key::joined(&columns, document), 0).to_vec())
+    is_intact.then(|| truncate_key(&key::composite(&columns, document), 0).to_vec())
 }

@@ -8,13 +8,13 @@ use rusqlite::ErrorCode;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QueryError {
     /// The query has exceeded its time limit.
-    TooSlow,
+    TimedOut,
     /// A sum is beyond the range of a double.
     Overflow,
     /// The user has exceeded the rate limit.
-    TooFast,
+    RateLimited,
     /// A later attempt can succeed.
-    Later(String),
+    Transient(String),
     /// The file needs to be replaced.
     Damaged(String),
     /// The file cannot be read or written, for example because the disk is full.
@@ -22,23 +22,23 @@ pub(crate) enum QueryError {
 }
 
 impl QueryError {
-    pub(super) fn later(cause: impl ToString) -> Self {
-        Self::Later(cause.to_string())
+    pub(super) fn transient(cause: impl ToString) -> Self {
+        Self::Transient(cause.to_string())
     }
 }
 
 impl fmt::Display for QueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooSlow => f.write_str(
+            Self::TimedOut => f.write_str(
                 "the query needs more than 2 s; use a longer prefix, compare a field for equality, or leave out \
                  `count` and `sum`",
             ),
             Self::Overflow => f.write_str("a sum is too large for a JSON number"),
-            Self::TooFast => {
+            Self::RateLimited => {
                 f.write_str("each 5 ms of your queries count as one request for --max-rate; try again later")
             }
-            Self::Later(cause) => write!(f, "{cause}; try again"),
+            Self::Transient(cause) => write!(f, "{cause}; try again"),
             Self::Damaged(cause) => write!(f, "the copy for queries is damaged ({cause}); try again"),
             Self::Disk(cause) => write!(f, "the host cannot keep its copy for queries ({cause}); try again later"),
         }
@@ -53,7 +53,7 @@ impl From<rusqlite::Error> for QueryError {
             | Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::ConstraintViolation) => {
                 Self::Damaged(error.to_string())
             }
-            Some(ErrorCode::DatabaseBusy) => Self::later("the copy for queries is busy"),
+            Some(ErrorCode::DatabaseBusy) => Self::transient("the copy for queries is busy"),
             // SQLite's message would reveal the path of the file.
             Some(ErrorCode::CannotOpen) => Self::Disk("cannot open the file".to_owned()),
             Some(_) => Self::Disk(error.to_string()),
@@ -71,5 +71,5 @@ impl From<std::io::Error> for QueryError {
 pub(super) async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, QueryError> + Send + 'static,
 ) -> Result<R, QueryError> {
-    tokio::task::spawn_blocking(work).await.map_err(QueryError::later)?
+    tokio::task::spawn_blocking(work).await.map_err(QueryError::transient)?
 }

@@ -85,8 +85,8 @@ impl Field {
 
     pub(super) fn key(&self, document: Document<'_>) -> Vec<u8> {
         match self {
-            Self::Name => of_string(document.name),
-            Self::Path(_) => self.find(document.json).map_or_else(|| vec![MISSING], of_json),
+            Self::Name => encode_string(document.name),
+            Self::Path(_) => self.find(document.json).map_or_else(|| vec![MISSING], encode_json),
         }
     }
 }
@@ -98,7 +98,7 @@ impl Column {
 }
 
 /// Returns the composite key of a document: the concatenated keys of `columns`.
-pub(super) fn joined(columns: &[Column], document: Document<'_>) -> Vec<u8> {
+pub(super) fn composite(columns: &[Column], document: Document<'_>) -> Vec<u8> {
     let mut joined = Vec::new();
     for column in columns {
         let key = column.field.key(document);
@@ -112,13 +112,13 @@ pub(super) fn inverted(key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the key of a value.
-pub(super) fn of_json(json: &str) -> Vec<u8> {
+pub(super) fn encode_json(json: &str) -> Vec<u8> {
     match json.as_bytes().first() {
         Some(b'n') => vec![NULL],
         Some(b'f') => vec![BOOLEAN, 0],
         Some(b't') => vec![BOOLEAN, 1],
-        Some(b'"') => text(json).map_or_else(|| vec![OTHER], |text| of_string(&text)),
-        _ => json.parse().map_or_else(|_| vec![OTHER], |double| of_number(double, integer(json))),
+        Some(b'"') => text(json).map_or_else(|| vec![OTHER], |text| encode_string(&text)),
+        _ => json.parse().map_or_else(|_| vec![OTHER], |double| encode_number(double, integer(json))),
     }
 }
 
@@ -128,14 +128,14 @@ pub(super) fn integer(json: &str) -> Option<i128> {
 }
 
 /// Encodes the nearest double, followed by the distance from it, which distinguishes integers above 2^53.
-fn of_number(double: f64, integer: Option<i128>) -> Vec<u8> {
+fn encode_number(double: f64, integer: Option<i128>) -> Vec<u8> {
     const SIGN: u64 = 1 << 63;
     let bits = if double < 0.0 { !double.to_bits() } else { double.to_bits() | SIGN };
     let distance = integer.map_or(0, |integer| integer - double as i128);
     [&[NUMBER][..], &bits.to_be_bytes(), &((distance + 0x8000) as u16).to_be_bytes()].concat()
 }
 
-fn of_string(text: &str) -> Vec<u8> {
+fn encode_string(text: &str) -> Vec<u8> {
     [&[STRING], text.replace('\0', "\0\u{1}").as_bytes(), &STRING_END].concat()
 }
 
@@ -152,12 +152,12 @@ pub(super) fn items(json: &str) -> Option<Vec<&str>> {
 
 /// Returns the keys of an object, with their values as JSON text. Duplicate keys are kept.
 pub(super) fn entries(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
-    serde_json::Deserializer::from_str(json).deserialize_map(Entries).ok()
+    serde_json::Deserializer::from_str(json).deserialize_map(EntriesVisitor).ok()
 }
 
-struct Entries;
+struct EntriesVisitor;
 
-impl<'a> Visitor<'a> for Entries {
+impl<'a> Visitor<'a> for EntriesVisitor {
     type Value = Vec<(Cow<'a, str>, &'a str)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -32,9 +32,9 @@ mod stale;
 mod syntax;
 mod writer;
 
-pub(crate) use answer::Answer;
+pub(crate) use answer::QueryResult;
 pub use copy::remove_query_copy;
 pub(crate) use error::QueryError;
-pub(crate) use service::{Asker, Queries};
+pub(crate) use service::{QueryService, Requester};
 pub(crate) use syntax::Query;
 pub(crate) use writer::Change;

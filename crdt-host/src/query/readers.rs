@@ -7,23 +7,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use rusqlite::Connection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::copy::{self, Uses};
+use super::copy::{self, LastUsed};
 use super::error::{QueryError, blocking};
 use super::syntax::Query;
 
 /// The connection pool, with the state that queries share with the writer.
 #[derive(Debug)]
-pub(super) struct Readers {
+pub(super) struct ReaderPool {
     pub(super) file: PathBuf,
-    pub(super) uses: Mutex<Uses>,
+    pub(super) last_used: Mutex<LastUsed>,
     /// Corruption that a query has found. The writer then rebuilds the copy.
-    pub(super) damage: Mutex<Option<String>>,
+    pub(super) corruption: Mutex<Option<String>>,
     /// A query lives as long as its request or its stream.
     running: Mutex<Vec<Weak<Query>>>,
     idle: Mutex<Vec<Connection>>,
     /// The maximum number of concurrent queries.
-    count: u32,
-    turns: Arc<Semaphore>,
+    concurrency: u32,
+    permits: Arc<Semaphore>,
     /// Per-user semaphores. At most `concurrency` queries of one user compete for `permits`, so that one user cannot
     /// starve others.
     queues: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
@@ -31,23 +31,23 @@ pub(super) struct Readers {
 
 /// A permit to run one query.
 #[derive(Debug)]
-pub(super) struct Turn {
-    readers: Arc<Readers>,
+pub(super) struct ReadPermit {
+    readers: Arc<ReaderPool>,
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-impl Readers {
+impl ReaderPool {
     pub(super) fn new(file: PathBuf) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let count = (cores / 2).max(1);
         Self {
             file,
-            uses: Mutex::default(),
-            damage: Mutex::default(),
+            last_used: Mutex::default(),
+            corruption: Mutex::default(),
             running: Mutex::default(),
             idle: Mutex::default(),
-            count: count as u32,
-            turns: Arc::new(Semaphore::new(count)),
+            concurrency: count as u32,
+            permits: Arc::new(Semaphore::new(count)),
             queues: Mutex::default(),
         }
     }
@@ -64,22 +64,22 @@ impl Readers {
         lock(&self.running).iter().filter_map(|query| Some(query.upgrade()?.prefix.clone())).collect()
     }
 
-    pub(super) async fn turn(self: &Arc<Self>, user: &Arc<str>) -> Result<Turn, QueryError> {
-        let own = self.queue(user).acquire_owned().await.map_err(QueryError::later)?;
-        let shared = self.turns.clone().acquire_owned().await.map_err(QueryError::later)?;
-        Ok(Turn { readers: self.clone(), _permits: [own, shared] })
+    pub(super) async fn acquire(self: &Arc<Self>, user: &Arc<str>) -> Result<ReadPermit, QueryError> {
+        let per_user = self.queue(user).acquire_owned().await.map_err(QueryError::transient)?;
+        let shared = self.permits.clone().acquire_owned().await.map_err(QueryError::transient)?;
+        Ok(ReadPermit { readers: self.clone(), _permits: [per_user, shared] })
     }
 
     /// Waits for running queries, closes all read connections, and runs `work` with exclusive access to the file.
-    pub(super) async fn alone<R: Send + 'static>(
+    pub(super) async fn exclusively<R: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<R, QueryError> + Send + 'static,
     ) -> Result<R, QueryError> {
-        let _all = self.turns.acquire_many(self.count).await.map_err(QueryError::later)?;
+        let _all = self.permits.acquire_many(self.concurrency).await.map_err(QueryError::transient)?;
         let this = self.clone();
         blocking(move || {
             lock(&this.idle).clear();
-            lock(&this.damage).take();
+            lock(&this.corruption).take();
             work(&this)
         })
         .await
@@ -88,7 +88,7 @@ impl Readers {
     fn queue(&self, user: &Arc<str>) -> Arc<Semaphore> {
         let mut queues = lock(&self.queues);
         queues.get(user).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let queue = Arc::new(Semaphore::new(self.count as usize));
+            let queue = Arc::new(Semaphore::new(self.concurrency as usize));
             queues.retain(|_, queue| queue.strong_count() > 0);
             queues.insert(user.clone(), Arc::downgrade(&queue));
             queue
@@ -96,7 +96,7 @@ impl Readers {
     }
 }
 
-impl Turn {
+impl ReadPermit {
     /// Runs `work` with a pooled connection. Blocks on disk I/O.
     pub(super) fn read<R>(
         &self,
@@ -110,7 +110,7 @@ impl Turn {
             result
         });
         if let Err(QueryError::Damaged(cause)) = &result {
-            *lock(&readers.damage) = Some(cause.clone());
+            *lock(&readers.corruption) = Some(cause.clone());
         }
         result
     }

@@ -5,23 +5,23 @@ use std::time::{Duration, Instant};
 use crdt_sync::Host;
 use rusqlite::{Connection, Rows, Statement};
 
-use super::answer::{Answer, Matches};
+use super::answer::{Matches, QueryResult};
 use super::copy;
 use super::error::QueryError;
 use super::key::{self, Document};
-use super::plan::{Index, Plan, indexed};
+use super::plan::{Index, Plan, truncate_key};
 use super::syntax::Query;
 use crate::access::{Right, User};
 
-const TIME: Duration = Duration::from_secs(2);
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// A query that visits more rows gets an index.
-pub(super) const FEW_ROWS: usize = 1000;
+pub(super) const INDEX_THRESHOLD: usize = 1000;
 
 /// The result of a search.
 #[derive(Debug)]
-pub(super) enum Found {
-    Answer(Answer),
-    Needs(Index),
+pub(super) enum SearchOutcome {
+    Answer(QueryResult),
+    NeedsIndex(Index),
 }
 
 /// One query of one user.
@@ -29,10 +29,10 @@ pub(super) struct Search<'a> {
     connection: &'a Connection,
     query: &'a Query,
     /// The excluded prefixes. They are sorted, and none contains another.
-    other_parts: &'a [String],
+    excluded: &'a [String],
     host: &'a Host,
     user: &'a User,
-    begun: Instant,
+    start: Instant,
     /// The page begins after this sort key, which is empty for the first page.
     after: Vec<u8>,
 }
@@ -47,24 +47,28 @@ impl<'a> Search<'a> {
     pub(super) fn new(
         connection: &'a Connection,
         query: &'a Query,
-        other_parts: &'a [String],
+        excluded: &'a [String],
         host: &'a Host,
         user: &'a User,
     ) -> Self {
-        Self { connection, query, other_parts, host, user, begun: Instant::now(), after: Vec::new() }
+        Self { connection, query, excluded, host, user, start: Instant::now(), after: Vec::new() }
     }
 
     /// Runs the query. A scan without an index requests one after `max_rows` rows, or at the time limit. If the index
     /// exists, `note_use` receives its name.
-    pub(super) fn run(mut self, rows: usize, note_use: impl FnOnce(&str)) -> Result<Found, QueryError> {
-        let _state = self.connection.unchecked_transaction()?;
+    pub(super) fn run(
+        mut self,
+        max_rows: usize,
+        note_use: impl FnOnce(&str),
+    ) -> Result<SearchOutcome, QueryError> {
+        let _snapshot = self.connection.unchecked_transaction()?;
         if !copy::is_complete(self.connection)? {
-            return Err(QueryError::later("the host makes a new copy for queries"));
+            return Err(QueryError::transient("the host makes a new copy for queries"));
         }
         let mut by_name =
             self.connection.prepare("SELECT name, checksum, value FROM documents WHERE name = ?")?;
-        self.after = self.bookmark(&mut by_name)?;
-        let plan = Plan::of(self.query);
+        self.after = self.bookmark_key(&mut by_name)?;
+        let plan = Plan::for_query(self.query);
         let name =
             plan.as_ref().map(|plan| copy::index_name(self.connection, &plan.index)).transpose()?.flatten();
         let matches = match (&plan, &name) {
@@ -72,55 +76,62 @@ impl<'a> Search<'a> {
                 note_use(name);
                 self.with_index(plan, name)?
             }
-            (Some(plan), None) => match self.in_names(rows) {
-                Ok(None) | Err(QueryError::TooSlow) => return Ok(Found::Needs(plan.index.clone())),
+            (Some(plan), None) => match self.scan_by_name(max_rows) {
+                Ok(None) | Err(QueryError::TimedOut) => {
+                    return Ok(SearchOutcome::NeedsIndex(plan.index.clone()));
+                }
                 matches => matches?,
             },
-            (None, _) => self.in_names(usize::MAX)?,
+            (None, _) => self.scan_by_name(usize::MAX)?,
         };
-        let answer = matches.ok_or(QueryError::TooSlow)?.into_answer(self.other_parts, |name| {
+        let result = matches.ok_or(QueryError::TimedOut)?.into_result(self.excluded, |name| {
             self.check_time()?;
             let json = load(&mut by_name, name)?;
             json.ok_or_else(|| QueryError::Damaged("an index has a name without a row".to_owned()))
         })?;
-        Ok(Found::Answer(Answer { duration: self.begun.elapsed(), ..answer }))
+        Ok(SearchOutcome::Answer(QueryResult { duration: self.start.elapsed(), ..result }))
     }
 
     /// Returns the sort key of the bookmark. A truncated key is completed from its document, if that still matches.
-    fn bookmark(&self, by_name: &mut Statement<'_>) -> Result<Vec<u8>, QueryError> {
+    fn bookmark_key(&self, by_name: &mut Statement<'_>) -> Result<Vec<u8>, QueryError> {
         let Some(bookmark) = &self.query.bookmark else { return Ok(Vec::new()) };
         let name = &bookmark.name;
-        let is_needed = bookmark.is_cut() && self.user.right(name) >= Right::Read;
+        let is_needed = bookmark.is_truncated() && self.user.right(name) >= Right::Read;
         let json = if is_needed { load(by_name, name)? } else { None };
-        let whole = json.map(|json| key::joined(&self.query.order, Document { name, json: &json }));
+        let whole = json.map(|json| key::composite(&self.query.order, Document { name, json: &json }));
         Ok(whole.filter(|keys| keys.starts_with(&bookmark.keys)).unwrap_or_else(|| bookmark.keys.clone()))
     }
 
     fn with_index(&self, plan: &Plan<'_>, name: &str) -> Result<Option<Matches<'a>>, QueryError> {
         // If an unordered range has many rows, a scan by name fills a page sooner.
         if !plan.is_ordered && !self.query.has_totals() {
-            if let Some(matches) = self.in_index(plan, name, FEW_ROWS)? {
+            if let Some(matches) = self.scan_index(plan, name, INDEX_THRESHOLD)? {
                 return Ok(Some(matches));
             }
-            if let Some(matches) = self.in_names(FEW_ROWS + 10 * self.query.limit)? {
+            if let Some(matches) = self.scan_by_name(INDEX_THRESHOLD + 10 * self.query.limit)? {
                 return Ok(Some(matches));
             }
         }
-        self.in_index(plan, name, usize::MAX)
+        self.scan_index(plan, name, usize::MAX)
     }
 
     /// Scans the ranges of an index. Returns `None` if that takes more than `max_rows` rows.
-    fn in_index(&self, plan: &Plan<'_>, name: &str, rows: usize) -> Result<Option<Matches<'a>>, QueryError> {
-        let Index { expression, rows: names, .. } = &plan.index;
+    fn scan_index(
+        &self,
+        plan: &Plan<'_>,
+        name: &str,
+        max_rows: usize,
+    ) -> Result<Option<Matches<'a>>, QueryError> {
+        let Index { expression, predicate: names, .. } = &plan.index;
         let mut select = self.connection.prepare(&format!(
             "SELECT name, checksum, value FROM documents INDEXED BY {name}
              WHERE {names} AND {expression} >= ? AND {expression} <= ? ORDER BY {expression}"
         ))?;
         let from = if self.query.has_totals() { &[] } else { &self.after[..] };
-        let mut pass = Pass { matches: Matches::new(self.query), rows_left: rows };
-        for head in &plan.heads {
-            let rows = select.query(plan.range(head, from))?;
-            if !self.visit(rows, &mut pass, plan.is_ordered.then_some(head.len()))? {
+        let mut pass = Pass { matches: Matches::new(self.query), rows_left: max_rows };
+        for prefix in &plan.key_prefixes {
+            let rows = select.query(plan.range(prefix, from))?;
+            if !self.visit(rows, &mut pass, plan.is_ordered.then_some(prefix.len()))? {
                 return Ok(None);
             }
         }
@@ -128,7 +139,7 @@ impl<'a> Search<'a> {
     }
 
     /// Scans the documents by name. Returns `None` if that takes more than `max_rows` rows.
-    fn in_names(&self, rows: usize) -> Result<Option<Matches<'a>>, QueryError> {
+    fn scan_by_name(&self, max_rows: usize) -> Result<Option<Matches<'a>>, QueryError> {
         let query = self.query;
         let needs_values = !query.selector.is_empty() || query.sums.is_some() || query.order.len() > 1;
         let columns = if needs_values { "name, checksum, value" } else { "name" };
@@ -141,7 +152,7 @@ impl<'a> Search<'a> {
             _ => &query.prefix,
         };
         let found = select.query((first.as_bytes(), [query.prefix.as_bytes(), &[u8::MAX]].concat()))?;
-        let mut pass = Pass { matches: Matches::new(query), rows_left: rows };
+        let mut pass = Pass { matches: Matches::new(query), rows_left: max_rows };
         let is_complete = self.visit(found, &mut pass, query.is_by_name().then_some(0))?;
         Ok(is_complete.then_some(pass.matches))
     }
@@ -154,7 +165,7 @@ impl<'a> Search<'a> {
         &self,
         mut rows: Rows<'_>,
         pass: &mut Pass<'_>,
-        head_bytes: Option<usize>,
+        prefix_len: Option<usize>,
     ) -> Result<bool, QueryError> {
         let Self { query, host, user, .. } = self;
         let Pass { matches, rows_left } = pass;
@@ -163,7 +174,7 @@ impl<'a> Search<'a> {
             let Some(left) = rows_left.checked_sub(1) else { return Ok(false) };
             *rows_left = left;
             let document = copy::document(row)?;
-            if self.is_left_out(document.name) {
+            if self.is_excluded(document.name) {
                 continue;
             }
             // An expired document stays in the copy until all members have agreed on its deletion.
@@ -172,21 +183,21 @@ impl<'a> Search<'a> {
                 continue;
             }
             matches.expires = matches.expires.into_iter().chain(host.expires_at(name)).min();
-            matches.total(document);
+            matches.aggregate(document);
             if query.limit == 0 {
                 if query.has_totals() {
                     continue;
                 }
                 break;
             }
-            let keys = key::joined(&query.order, document);
+            let keys = key::composite(&query.order, document);
             if keys > self.after {
                 matches.offer(&keys, name);
             }
-            if let Some(head) = head_bytes
-                && let Some(end) = matches.end()
+            if let Some(len) = prefix_len
+                && let Some(end) = matches.cutoff()
                 && !query.has_totals()
-                && indexed(&keys, head) > indexed(end, head)
+                && truncate_key(&keys, len) > truncate_key(end, len)
             {
                 break;
             }
@@ -194,13 +205,13 @@ impl<'a> Search<'a> {
         Ok(true)
     }
 
-    fn is_left_out(&self, name: &str) -> bool {
-        let before = self.other_parts.partition_point(|part| part.as_str() <= name);
-        self.other_parts[..before].last().is_some_and(|part| name.starts_with(part))
+    fn is_excluded(&self, name: &str) -> bool {
+        let before = self.excluded.partition_point(|part| part.as_str() <= name);
+        self.excluded[..before].last().is_some_and(|part| name.starts_with(part))
     }
 
     fn check_time(&self) -> Result<(), QueryError> {
-        if self.begun.elapsed() > TIME { Err(QueryError::TooSlow) } else { Ok(()) }
+        if self.start.elapsed() > TIME_LIMIT { Err(QueryError::TimedOut) } else { Ok(()) }
     }
 }
 

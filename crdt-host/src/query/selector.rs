@@ -13,18 +13,18 @@ const MAX_DEPTH: usize = 64;
 pub(super) enum Selector {
     And(Vec<Selector>),
     Or(Vec<Selector>),
-    Field(Field, Test),
+    Field(Field, Predicate),
 }
 
 /// A condition for the key of a field.
 #[derive(Debug)]
-pub(super) enum Test {
+pub(super) enum Predicate {
     Equal(Vec<u8>),
     /// The field, or one of its items, has one of these keys.
     In(BTreeSet<Vec<u8>>),
     NotIn(BTreeSet<Vec<u8>>),
     Not(Vec<u8>),
-    Between(Edge, Edge),
+    Between(KeyBound, KeyBound),
     /// The field is a list with all these items.
     All(BTreeSet<Vec<u8>>),
     /// The field is a list, and one item meets all these conditions.
@@ -35,7 +35,7 @@ pub(super) enum Test {
 
 /// A range bound: before or after all keys with this prefix.
 #[derive(Clone, Debug)]
-pub(super) enum Edge {
+pub(super) enum KeyBound {
     Before(Vec<u8>),
     After(Vec<u8>),
 }
@@ -58,7 +58,7 @@ impl Selector {
     }
 
     /// Returns the predicates that every match must satisfy, for the planner.
-    pub(super) fn required(&self) -> Vec<(&Field, &Test)> {
+    pub(super) fn required(&self) -> Vec<(&Field, &Predicate)> {
         match self {
             Self::And(all) => all.iter().flat_map(Self::required).collect(),
             Self::Or(_) => Vec::new(),
@@ -67,46 +67,48 @@ impl Selector {
     }
 }
 
-impl Test {
+impl Predicate {
     fn parse(operator: &str, operand: &str) -> Result<Self, String> {
-        let wrong = |kind: &str| format!("`{operator}` needs {kind}");
-        let plain = |json| {
-            let key = Some(key::of_json(json)).filter(|key| key[0] != OTHER);
+        let wrong_type = |kind: &str| format!("`{operator}` needs {kind}");
+        let scalar_key = |json| {
+            let key = Some(key::encode_json(json)).filter(|key| key[0] != OTHER);
             key.ok_or_else(|| format!("`{operator}` compares only strings, numbers, booleans and null"))
         };
         let list = || -> Result<_, String> {
-            key::items(operand).ok_or_else(|| wrong("a list"))?.into_iter().map(plain).collect()
+            key::items(operand).ok_or_else(|| wrong_type("a list"))?.into_iter().map(scalar_key).collect()
         };
         // A comparison matches only values of its operand's type.
         let from =
-            |edge: fn(_) -> _, key: Vec<u8>| Self::Between(edge(key.clone()), Edge::After(vec![key[0]]));
-        let to = |edge: fn(_) -> _, key: Vec<u8>| Self::Between(Edge::Before(vec![key[0]]), edge(key));
+            |edge: fn(_) -> _, key: Vec<u8>| Self::Between(edge(key.clone()), KeyBound::After(vec![key[0]]));
+        let to = |edge: fn(_) -> _, key: Vec<u8>| Self::Between(KeyBound::Before(vec![key[0]]), edge(key));
         match (operator, operand) {
-            ("$eq", _) => Ok(Self::Equal(plain(operand)?)),
-            ("$ne", _) => Ok(Self::Not(plain(operand)?)),
+            ("$eq", _) => Ok(Self::Equal(scalar_key(operand)?)),
+            ("$ne", _) => Ok(Self::Not(scalar_key(operand)?)),
             // As in Mango, each other value is greater than null.
-            ("$gt", "null") => Ok(Self::Between(Edge::After(vec![NULL]), Edge::After(vec![OTHER]))),
+            ("$gt", "null") => Ok(Self::Between(KeyBound::After(vec![NULL]), KeyBound::After(vec![OTHER]))),
             ("$gte", "null") => Self::parse("$exists", "true"),
-            ("$gt", _) => Ok(from(Edge::After, plain(operand)?)),
-            ("$gte", _) => Ok(from(Edge::Before, plain(operand)?)),
-            ("$lt", _) => Ok(to(Edge::Before, plain(operand)?)),
-            ("$lte", _) => Ok(to(Edge::After, plain(operand)?)),
+            ("$gt", _) => Ok(from(KeyBound::After, scalar_key(operand)?)),
+            ("$gte", _) => Ok(from(KeyBound::Before, scalar_key(operand)?)),
+            ("$lt", _) => Ok(to(KeyBound::Before, scalar_key(operand)?)),
+            ("$lte", _) => Ok(to(KeyBound::After, scalar_key(operand)?)),
             ("$in", _) => list().map(Self::In),
             ("$nin", _) => list().map(Self::NotIn),
             ("$contains", _) => {
-                Ok(Self::Contains(fold_case(&key::text(operand).ok_or_else(|| wrong("a string"))?)))
+                Ok(Self::Contains(fold_case(&key::text(operand).ok_or_else(|| wrong_type("a string"))?)))
             }
             ("$all", _) => list().map(Self::All),
-            ("$exists", "true") => Ok(Self::Between(Edge::After(vec![MISSING]), Edge::After(vec![OTHER]))),
+            ("$exists", "true") => {
+                Ok(Self::Between(KeyBound::After(vec![MISSING]), KeyBound::After(vec![OTHER])))
+            }
             ("$exists", "false") => Ok(Self::Equal(vec![MISSING])),
-            ("$exists", _) => Err(wrong("true or false")),
+            ("$exists", _) => Err(wrong_type("true or false")),
             ("$beginsWith", _) => {
-                let key = key::of_json(operand);
+                let key = key::encode_json(operand);
                 let start = match key.strip_suffix(&STRING_END) {
                     Some(start) if key[0] == STRING => start,
-                    _ => return Err(wrong("a string")),
+                    _ => return Err(wrong_type("a string")),
                 };
-                Ok(Self::Between(Edge::Before(start.to_vec()), Edge::After(start.to_vec())))
+                Ok(Self::Between(KeyBound::Before(start.to_vec()), KeyBound::After(start.to_vec())))
             }
             _ => Err(format!(
                 "unknown operator `{operator:.40}`; a field takes $eq, $ne, $gt, $gte, $lt, $lte, $in, $nin, \
@@ -120,7 +122,7 @@ impl Test {
         // A missing field gives `None`.
         let is_in = |keys: &BTreeSet<Vec<u8>>| match field.key(document).as_slice() {
             [MISSING] => None,
-            [OTHER] => Some(items().any(|item| keys.contains(&key::of_json(item)))),
+            [OTHER] => Some(items().any(|item| keys.contains(&key::encode_json(item)))),
             key => Some(keys.contains(key)),
         };
         match self {
@@ -135,7 +137,9 @@ impl Test {
                 let key = field.key(document);
                 low.precedes(&key) && !high.precedes(&key)
             }
-            Self::All(wanted) => !wanted.is_empty() && wanted.is_subset(&items().map(key::of_json).collect()),
+            Self::All(wanted) => {
+                !wanted.is_empty() && wanted.is_subset(&items().map(key::encode_json).collect())
+            }
             Self::AnyItem(all) => {
                 items().any(|json| all.iter().all(|selector| selector.matches(Document { json, ..document })))
             }
@@ -156,7 +160,7 @@ fn fold_case(text: &str) -> String {
     text.replace('İ', "i").to_lowercase().to_uppercase()
 }
 
-impl Edge {
+impl KeyBound {
     /// Returns the equivalent bound for inverted (descending) keys.
     pub(super) fn inverted(&self) -> Self {
         match self {
@@ -166,12 +170,12 @@ impl Edge {
     }
 
     /// Returns the smallest byte string above this bound, among the composite keys that begin with `prefix`.
-    pub(super) fn bytes(&self, head: &[u8]) -> Vec<u8> {
+    pub(super) fn bytes(&self, prefix: &[u8]) -> Vec<u8> {
         match self {
-            Self::Before(start) => [head, start].concat(),
+            Self::Before(start) => [prefix, start].concat(),
             Self::After(start) => {
                 let last = start.iter().rposition(|byte| *byte < u8::MAX).expect("no key begins with FF");
-                [head, &start[..last], &[start[last] + 1]].concat()
+                [prefix, &start[..last], &[start[last] + 1]].concat()
             }
         }
     }
@@ -212,7 +216,7 @@ impl Parser {
             }
         }
         if self.is_in_item && all.is_empty() {
-            self.count()?;
+            self.count_condition()?;
         }
         Ok(all)
     }
@@ -224,7 +228,7 @@ impl Parser {
         }
         // The search checks its time only between documents, so the work for each item needs a limit.
         if self.is_in_item {
-            self.count()?;
+            self.count_condition()?;
         }
         items.into_iter().map(|item| self.selector(item, depth + 1).map(Selector::And)).collect()
     }
@@ -243,10 +247,10 @@ impl Parser {
         Ok(all)
     }
 
-    fn test(&mut self, operator: &str, operand: &str, depth: usize) -> Result<Test, String> {
-        self.count()?;
+    fn test(&mut self, operator: &str, operand: &str, depth: usize) -> Result<Predicate, String> {
+        self.count_condition()?;
         if operator != "$elemMatch" {
-            return Test::parse(operator, operand);
+            return Predicate::parse(operator, operand);
         }
         if !operand.starts_with('{') {
             return Err(r#"`$elemMatch` needs an object, such as {"id": 7} or {"$gt": 1}"#.to_owned());
@@ -254,10 +258,10 @@ impl Parser {
         let outer = std::mem::replace(&mut self.is_in_item, true);
         let all = self.selector(operand, depth);
         self.is_in_item = outer;
-        all.map(Test::AnyItem)
+        all.map(Predicate::AnyItem)
     }
 
-    fn count(&mut self) -> Result<(), String> {
+    fn count_condition(&mut self) -> Result<(), String> {
         self.conditions += 1;
         if self.conditions > MAX_CONDITIONS {
             return Err(format!("a selector has up to {MAX_CONDITIONS} conditions; `$in` counts as one"));

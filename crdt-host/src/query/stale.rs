@@ -11,7 +11,7 @@ use crdt_sync::FeedPosition;
 const LARGE_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Stale {
+pub(super) struct StaleTracker {
     /// The prefixes of the running queries and streams.
     wanted: Vec<String>,
     /// The large values in the copy that no query has covered.
@@ -19,15 +19,15 @@ pub(super) struct Stale {
     /// For each stale name, a sequence number and a feed position before its last change. The numbers order the
     /// positions.
     names: BTreeMap<String, (u64, Option<FeedPosition>)>,
-    marks: u64,
+    last_sequence: u64,
 }
 
-impl Stale {
+impl StaleTracker {
     pub(super) fn new(names: Vec<String>) -> Self {
         Self { names: names.into_iter().map(|name| (name, (0, None))).collect(), ..Self::default() }
     }
 
-    pub(super) fn want(&mut self, prefixes: Vec<String>) {
+    pub(super) fn set_wanted(&mut self, prefixes: Vec<String>) {
         for prefix in &prefixes {
             while let Some(name) =
                 self.unread.range(prefix.clone()..).next().filter(|name| name.starts_with(prefix)).cloned()
@@ -45,8 +45,8 @@ impl Stale {
 
     pub(super) fn note_skipped(&mut self, name: &str, before: Option<FeedPosition>) {
         self.unread.remove(name);
-        self.marks += 1;
-        self.names.insert(name.to_owned(), (self.marks, before));
+        self.last_sequence += 1;
+        self.names.insert(name.to_owned(), (self.last_sequence, before));
     }
 
     pub(super) fn note_copied(&mut self, name: &str, bytes: usize) {
@@ -63,7 +63,7 @@ impl Stale {
         let needed = self.wanted.iter().flat_map(|prefix| {
             self.names.range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(prefix))
         });
-        let (_, (_, first)) = needed.clone().min_by_key(|(_, (mark, _))| mark)?;
+        let (_, (_, first)) = needed.clone().min_by_key(|(_, (sequence, _))| sequence)?;
         Some((needed.map(|(name, _)| name.clone()).collect(), *first))
     }
 

@@ -56,7 +56,7 @@ struct Body<'a> {
 impl Query {
     /// Parses a query from JSON. The error is a message for the user.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
-        at_most(json.len(), MAX_BYTES, "bytes")?;
+        check_limit(json.len(), MAX_BYTES, "bytes")?;
         if !json.trim_ascii_start().starts_with(b"{") {
             return Err("a query is a JSON object, such as {\"prefix\": \"posts/\"}".to_owned());
         }
@@ -67,11 +67,11 @@ impl Query {
         }
         let limit = body.limit.unwrap_or(DEFAULT_ROWS);
         let after = body.after.unwrap_or_default();
-        at_most(limit, MAX_ROWS, "documents in `limit`")?;
-        at_most(after.len(), MAX_TOKENS, "names in `after`")?;
-        let order = order(&body.sort.unwrap_or_default())?;
+        check_limit(limit, MAX_ROWS, "documents in `limit`")?;
+        check_limit(after.len(), MAX_TOKENS, "names in `after`")?;
+        let order = parse_sort(&body.sort.unwrap_or_default())?;
         let named = |texts: Vec<String>| {
-            let fields = fields(&texts, "entries in `sum`")?;
+            let fields = parse_fields(&texts, "entries in `sum`")?;
             Ok::<_, String>(texts.into_iter().zip(fields).collect())
         };
         Ok(Self {
@@ -79,7 +79,7 @@ impl Query {
             is_part: body.part.unwrap_or(false),
             after,
             selector: Selector::parse(body.selector.map_or("{}", RawValue::get))?,
-            fields: body.fields.map(|texts| fields(&texts, "entries in `fields`")).transpose()?,
+            fields: body.fields.map(|texts| parse_fields(&texts, "entries in `fields`")).transpose()?,
             limit,
             bookmark: body.bookmark.map(|text| Bookmark::parse(&text, &order)).transpose()?,
             order,
@@ -98,9 +98,9 @@ impl Query {
     }
 }
 
-fn order(sort: &[&RawValue]) -> Result<Vec<Column>, String> {
-    at_most(sort.len(), MAX_SORT, "fields in `sort`")?;
-    let mut order = sort.iter().map(|entry| column(entry.get())).collect::<Result<Vec<_>, _>>()?;
+fn parse_sort(sort: &[&RawValue]) -> Result<Vec<Column>, String> {
+    check_limit(sort.len(), MAX_SORT, "fields in `sort`")?;
+    let mut order = sort.iter().map(|entry| parse_column(entry.get())).collect::<Result<Vec<_>, _>>()?;
     let is_descending = order.last().is_some_and(|last| last.is_descending);
     order.push(Column { field: Field::Name, is_descending });
     // Names are unique, so later columns have no effect.
@@ -108,7 +108,7 @@ fn order(sort: &[&RawValue]) -> Result<Vec<Column>, String> {
     Ok(order)
 }
 
-fn column(json: &str) -> Result<Column, String> {
+fn parse_column(json: &str) -> Result<Column, String> {
     if let Ok(name) = serde_json::from_str::<String>(json) {
         return Field::parse(&name).map(Column::ascending);
     }
@@ -120,14 +120,14 @@ fn column(json: &str) -> Result<Column, String> {
     }
 }
 
-fn fields(texts: &[String], unit: &str) -> Result<Vec<Field>, String> {
-    at_most(texts.len(), MAX_FIELDS, unit)?;
+fn parse_fields(texts: &[String], unit: &str) -> Result<Vec<Field>, String> {
+    check_limit(texts.len(), MAX_FIELDS, unit)?;
     texts.iter().map(|text| Field::parse(text)).collect()
 }
 
-fn at_most(count: usize, most: usize, unit: &str) -> Result<(), String> {
-    if count > most {
-        Err(format!("a query has up to {most} {unit}, and this one has {count}"))
+fn check_limit(count: usize, max: usize, unit: &str) -> Result<(), String> {
+    if count > max {
+        Err(format!("a query has up to {max} {unit}, and this one has {count}"))
     } else {
         Ok(())
     }

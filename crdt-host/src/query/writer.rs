@@ -14,22 +14,22 @@ use tokio::time::sleep;
 use super::copy::{self, CopyFile, Priority, Values};
 use super::error::{QueryError, blocking};
 use super::plan::Index;
-use super::readers::{Readers, lock};
-use super::stale::Stale;
+use super::readers::{ReaderPool, lock};
+use super::stale::StaleTracker;
 
 /// How often the writer polls the feed between queries.
-const TICK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between two polls while a live query is open.
-const PACE: Duration = Duration::from_millis(100);
+const LIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Deleted and replaced values stay in the write-ahead log for this time.
-const ERASE: Duration = Duration::from_secs(3);
+const WAL_RETENTION: Duration = Duration::from_secs(3);
 /// The bounds of the backoff after a disk failure. Each retry can fill the disk again.
-const MIN_PAUSE: Duration = Duration::from_secs(2);
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A page of the feed ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
 /// The largest value in the copy. SQLite rejects a row of 1 GB.
-const MAX_VALUE: usize = 512 << 20;
+const MAX_VALUE_BYTES: usize = 512 << 20;
 
 /// Returns the JSON of a document, if it has a value.
 pub(super) type Encode = fn(&Doc<Json>) -> Option<Vec<u8>>;
@@ -40,25 +40,25 @@ pub(crate) type Change = Option<Arc<[String]>>;
 
 /// Work for the writer, which always catches up with the feed first.
 pub(super) enum Job {
-    Follow,
+    CatchUp,
     Index { index: Index, priority: Priority, charge: Charge },
-    Erase,
+    TruncateWal,
 }
 
-pub(super) type Order = (Job, oneshot::Sender<Result<(), QueryError>>);
+pub(super) type JobRequest = (Job, oneshot::Sender<Result<(), QueryError>>);
 
 pub(super) struct Writer {
     host: Host,
     encode: Encode,
-    readers: Arc<Readers>,
+    readers: Arc<ReaderPool>,
     changes: broadcast::Sender<Change>,
     /// `None` before the first round, and after a failure of the disk.
     copy: Option<CopyFile>,
-    stale: Stale,
+    stale: StaleTracker,
     /// Whether this task has written the end of the feed to `copy`.
     is_complete: bool,
     /// The time of the first write that the write-ahead log still has.
-    written: Option<Instant>,
+    wal_dirty_since: Option<Instant>,
     /// The last disk failure, and the end of its backoff.
     failure: Option<(QueryError, Instant)>,
 }
@@ -67,7 +67,7 @@ impl Writer {
     pub(super) fn new(
         host: Host,
         encode: Encode,
-        readers: Arc<Readers>,
+        readers: Arc<ReaderPool>,
         changes: broadcast::Sender<Change>,
     ) -> Self {
         Self {
@@ -76,50 +76,50 @@ impl Writer {
             readers,
             changes,
             copy: None,
-            stale: Stale::default(),
+            stale: StaleTracker::default(),
             is_complete: false,
-            written: None,
+            wal_dirty_since: None,
             failure: None,
         }
     }
 
     /// Runs until the job sender is dropped. Jobs that are queued together share one pass over the feed.
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+    pub(super) async fn run(mut self, mut jobs: mpsc::Receiver<JobRequest>) {
         let mut waiting = Vec::new();
         loop {
-            let result = self.attempt(Job::Follow).await;
-            let (plain, further): (Vec<Order>, _) =
-                waiting.drain(..).partition(|(job, _)| matches!(job, Job::Follow));
-            for (_, reply) in plain {
+            let result = self.attempt(Job::CatchUp).await;
+            let (catch_ups, others): (Vec<JobRequest>, _) =
+                waiting.drain(..).partition(|(job, _)| matches!(job, Job::CatchUp));
+            for (_, reply) in catch_ups {
                 // The query may have been cancelled.
                 let _ = reply.send(result.clone());
             }
-            for (job, reply) in further.into_iter().filter(|(_, reply)| !reply.is_closed()) {
+            for (job, reply) in others.into_iter().filter(|(_, reply)| !reply.is_closed()) {
                 let _ = reply.send(self.attempt(job).await);
             }
-            if self.written.is_some_and(|first| first.elapsed() >= ERASE) {
+            if self.wal_dirty_since.is_some_and(|first| first.elapsed() >= WAL_RETENTION) {
                 // The next round tries again.
-                let _ = self.attempt(Job::Erase).await;
+                let _ = self.attempt(Job::TruncateWal).await;
             }
             tokio::select! {
-                count = orders.recv_many(&mut waiting, usize::MAX) => if count == 0 { return },
-                () = self.pause(), if self.copy.is_some() => {}
+                count = jobs.recv_many(&mut waiting, usize::MAX) => if count == 0 { return },
+                () = self.next_round(), if self.copy.is_some() => {}
             }
         }
     }
 
     /// Waits until the next round is due.
-    fn pause(&self) -> impl Future<Output = ()> + use<> {
+    fn next_round(&self) -> impl Future<Output = ()> + use<> {
         let host = self.host.clone();
         let changes = self.changes.clone();
         let position = self.copy.as_ref().and_then(|copy| copy.position);
         async move {
             if changes.receiver_count() == 0 {
-                return sleep(TICK).await;
+                return sleep(POLL_INTERVAL).await;
             }
-            sleep(PACE).await;
+            sleep(LIVE_POLL_INTERVAL).await;
             // An error will recur in the round, which handles it.
-            let _ = host.feed("").after(position).limit(1).wait(TICK).names().await;
+            let _ = host.feed("").after(position).limit(1).wait(POLL_INTERVAL).names().await;
         }
     }
 
@@ -129,12 +129,12 @@ impl Writer {
         if let Some((error, _)) = self.failure.as_ref().filter(|(_, end)| Instant::now() < *end) {
             return Err(error.clone());
         }
-        let begun = Instant::now();
+        let start = Instant::now();
         let mut result = self.perform(job).await;
         if let Err(QueryError::Damaged(reason)) = &result {
             tracing::warn!(reason, "making a new copy for queries");
             result = match self.discard().await {
-                Ok(()) => self.follow().await,
+                Ok(()) => self.catch_up().await,
                 failed => failed,
             };
         }
@@ -142,43 +142,43 @@ impl Writer {
             tracing::warn!(reason, file = %self.readers.file.display(), "cannot keep the copy for queries");
             // The cause is already logged.
             let _ = self.discard().await;
-            let pause = (10 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
-            self.failure = Some((error.clone(), Instant::now() + pause));
+            let backoff = (10 * start.elapsed()).clamp(MIN_BACKOFF, MAX_BACKOFF);
+            self.failure = Some((error.clone(), Instant::now() + backoff));
         }
         result
     }
 
     async fn perform(&mut self, job: Job) -> Result<(), QueryError> {
         match job {
-            Job::Follow => self.follow().await,
-            Job::Erase => {
-                if self.with_copy(CopyFile::erase).await? {
-                    self.written = None;
+            Job::CatchUp => self.catch_up().await,
+            Job::TruncateWal => {
+                if self.with_copy(CopyFile::truncate_wal).await? {
+                    self.wal_dirty_since = None;
                 }
                 Ok(())
             }
             Job::Index { index, priority, charge } => {
-                let begun = Instant::now();
-                let uses = lock(&self.readers.uses).clone();
-                self.written.get_or_insert(begun);
+                let start = Instant::now();
+                let uses = lock(&self.readers.last_used).clone();
+                self.wal_dirty_since.get_or_insert(start);
                 let dropped = self.with_copy(move |copy| copy.add_index(&index, priority, &uses)).await?;
-                lock(&self.readers.uses).retain(|name, _| Some(name) != dropped.as_ref());
-                charge(begun.elapsed());
+                lock(&self.readers.last_used).retain(|name, _| Some(name) != dropped.as_ref());
+                charge(start.elapsed());
                 Ok(())
             }
         }
     }
 
     /// Reads the feed to its end, and copies the stale documents that a query needs.
-    async fn follow(&mut self) -> Result<(), QueryError> {
-        let damage = lock(&self.readers.damage).clone();
-        match (self.copy.is_some(), damage) {
+    async fn catch_up(&mut self) -> Result<(), QueryError> {
+        let corruption = lock(&self.readers.corruption).clone();
+        match (self.copy.is_some(), corruption) {
             (false, _) => {
-                self.copy = Some(self.readers.alone(|readers| CopyFile::open(&readers.file)).await?);
-                self.stale = Stale::new(self.with_copy(CopyFile::stale).await?);
+                self.copy = Some(self.readers.exclusively(|readers| CopyFile::open(&readers.file)).await?);
+                self.stale = StaleTracker::new(self.with_copy(CopyFile::stale_names).await?);
                 // A crash can have left a write-ahead log.
                 self.is_complete = false;
-                self.written = Some(Instant::now());
+                self.wal_dirty_since = Some(Instant::now());
             }
             (_, Some(cause)) => return Err(QueryError::Damaged(cause)),
             _ if !self.readers.file.exists() => {
@@ -186,7 +186,7 @@ impl Writer {
             }
             _ => {}
         }
-        self.stale.want(self.readers.wanted_prefixes());
+        self.stale.set_wanted(self.readers.wanted_prefixes());
         while self.next_page().await? {}
         while let Some((names, before)) = self.stale.needed() {
             self.refresh(&names, before).await?;
@@ -212,7 +212,7 @@ impl Writer {
             FeedError::Restart => {
                 QueryError::Damaged("the copy is from another store, or is too old".to_owned())
             }
-            error => QueryError::later(error),
+            error => QueryError::transient(error),
         })?;
         if self.is_complete && values.is_empty() && after == Some(position) {
             return Ok(!is_last);
@@ -241,7 +241,7 @@ impl Writer {
                         after = None;
                         continue;
                     }
-                    page => page.map_err(QueryError::later)?,
+                    page => page.map_err(QueryError::transient)?,
                 };
             self.write(values, BTreeSet::new(), None).await?;
             if is_last {
@@ -260,7 +260,7 @@ impl Writer {
         end: Option<(FeedPosition, bool)>,
     ) -> Result<(), QueryError> {
         let before = self.copy.as_ref().and_then(|copy| copy.position);
-        self.written.get_or_insert_with(Instant::now);
+        self.wal_dirty_since.get_or_insert_with(Instant::now);
         let write = move |copy: &mut CopyFile| copy.write(&values, &skipped, end).map(|()| (values, skipped));
         let (values, skipped) = self.with_copy(write).await?;
         for (name, json) in &values {
@@ -274,15 +274,15 @@ impl Writer {
 
     async fn discard(&mut self) -> Result<(), QueryError> {
         let copy = self.copy.take();
-        self.written = None;
-        lock(&self.readers.uses).clear();
+        self.wal_dirty_since = None;
+        lock(&self.readers.last_used).clear();
         // Fails only if no live query is subscribed.
         let _ = self.changes.send(None);
-        let remove = move |readers: &Readers| {
+        let remove = move |readers: &ReaderPool| {
             drop(copy);
             Ok(copy::remove(&readers.file)?)
         };
-        self.readers.alone(remove).await
+        self.readers.exclusively(remove).await
     }
 
     async fn with_copy<R: Send + 'static>(
@@ -290,7 +290,7 @@ impl Writer {
         work: impl FnOnce(&mut CopyFile) -> Result<R, QueryError> + Send + 'static,
     ) -> Result<R, QueryError> {
         let mut copy =
-            self.copy.take().ok_or_else(|| QueryError::later("the host has no copy for queries"))?;
+            self.copy.take().ok_or_else(|| QueryError::transient("the host has no copy for queries"))?;
         let (result, copy) = blocking(move || Ok((work(&mut copy), copy))).await?;
         self.copy = Some(copy);
         result
@@ -311,7 +311,7 @@ async fn read_page(feed: Feed<'_>, encode: Encode) -> Result<(Values, FeedPositi
 }
 
 fn row(name: String, value: Option<Vec<u8>>) -> (String, Option<Vec<u8>>) {
-    if value.as_ref().is_some_and(|json| json.len() > MAX_VALUE) {
+    if value.as_ref().is_some_and(|json| json.len() > MAX_VALUE_BYTES) {
         tracing::warn!(document = name, "document too large for queries");
         return (name, None);
     }

@@ -8,21 +8,21 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::document::{DocumentRules, Writers};
-use super::names::Names;
+use super::names::NamePattern;
 use super::schema::{Schema, count};
 use crate::file::lossy_text;
 use crate::prefix;
 
 /// Parses a rules file. An error names the location and the reason.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
-    let file = json(bytes)?;
+    let file = parse_json(bytes)?;
     let fields = object(&file, &["documents", "$schema", "$comment"])?;
     let Some(Value::Map(documents)) = fields.get("documents") else {
         return Err(r#"the file needs the form {"documents": {"boards/": {…}}}"#.to_owned());
     };
     let mut all: Vec<DocumentRules> = Vec::new();
     for (names, rules) in documents {
-        let rules = document(names, rules).map_err(|error| format!("documents {names:?}: {error}"))?;
+        let rules = parse_document(names, rules).map_err(|error| format!("documents {names:?}: {error}"))?;
         if all.iter().any(|other| other.names == rules.names) {
             return Err(format!("documents {names:?}: another pattern has the same meaning; join them"));
         }
@@ -32,7 +32,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
     Ok(all)
 }
 
-fn json(bytes: &[u8]) -> Result<Value, String> {
+fn parse_json(bytes: &[u8]) -> Result<Value, String> {
     let text = lossy_text(bytes);
     if let Some(line) = text.lines().position(|line| line.contains([char::REPLACEMENT_CHARACTER, '\0'])) {
         return Err(format!("line {} has an invalid character; save the file as UTF-8", line + 1));
@@ -60,24 +60,24 @@ fn object<'a>(value: &'a Value, keys: &[&str]) -> Result<&'a BTreeMap<String, Va
     }
 }
 
-fn document(names: &str, rules: &Value) -> Result<DocumentRules, String> {
-    let names = Names::parse(names)?;
+fn parse_document(names: &str, rules: &Value) -> Result<DocumentRules, String> {
+    let names = NamePattern::parse(names)?;
     let fields = object(rules, &["kinds", "schema", "write", "maxBytes", "$comment"])?;
     let kinds = fields.get("kinds").map(|kinds| serde_json::to_value(kinds).and_then(Kinds::deserialize));
     let kinds = kinds.transpose().map_err(|error| format!("kinds: {error}"))?.unwrap_or_default();
     let schema = Schema::read(fields.get("schema").unwrap_or(&Value::Bool(true)), &kinds)?;
     let max_bytes =
-        fields.get("maxBytes").map(|most| count(most).ok_or("maxBytes: use a whole number without a unit"));
-    let max_bytes = max_bytes.transpose()?.map(|most| most as u64);
+        fields.get("maxBytes").map(|limit| count(limit).ok_or("maxBytes: use a whole number without a unit"));
+    let max_bytes = max_bytes.transpose()?.map(|limit| limit as u64);
     let mut rules = DocumentRules { names, kinds, schema, write: Vec::new(), max_bytes };
     let everything = Value::List(vec![Value::from("")]);
-    rules.write = write(fields.get("write").unwrap_or(&everything), &rules)
+    rules.write = parse_write_rule(fields.get("write").unwrap_or(&everything), &rules)
         .map_err(|error| format!("write: {error}"))?;
     Ok(rules)
 }
 
-fn write(value: &Value, rules: &DocumentRules) -> Result<Vec<(Writers, PathPattern)>, String> {
-    const FORM: &str =
+fn parse_write_rule(value: &Value, rules: &DocumentRules) -> Result<Vec<(Writers, PathPattern)>, String> {
+    const USAGE: &str =
         r#"use a list of JSON Pointers, or an object with such lists: {"everyone": ["/cards/{user}"]}"#;
     let groups = match value {
         Value::Map(groups) => groups.iter().map(|(writers, paths)| (writers.as_str(), paths)).collect(),
@@ -85,20 +85,20 @@ fn write(value: &Value, rules: &DocumentRules) -> Result<Vec<(Writers, PathPatte
     };
     let mut all = Vec::new();
     for (name, paths) in groups {
-        let writers = writers(name, &rules.names).map_err(|error| format!("{name:?}: {error}"))?;
-        let Value::List(paths) = paths else { return Err(FORM.to_owned()) };
+        let writers = parse_writers(name, &rules.names).map_err(|error| format!("{name:?}: {error}"))?;
+        let Value::List(paths) = paths else { return Err(USAGE.to_owned()) };
         for pointer in paths {
-            let Value::String(pointer) = pointer else { return Err(FORM.to_owned()) };
+            let Value::String(pointer) = pointer else { return Err(USAGE.to_owned()) };
             all.push((
                 writers.clone(),
-                path(pointer, rules).map_err(|error| format!("{pointer:?}: {error}"))?,
+                parse_path(pointer, rules).map_err(|error| format!("{pointer:?}: {error}"))?,
             ));
         }
     }
     Ok(all)
 }
 
-fn writers(name: &str, names: &Names) -> Result<Writers, &'static str> {
+fn parse_writers(name: &str, names: &NamePattern) -> Result<Writers, &'static str> {
     match name.split_once(':') {
         None if name == "everyone" => Ok(Writers::Everyone),
         None if name == "owner" && names.has_owner() => Ok(Writers::Owner),
@@ -112,12 +112,12 @@ fn writers(name: &str, names: &Names) -> Result<Writers, &'static str> {
 }
 
 /// Parses a writable path, and rejects one that would permit nothing.
-fn path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, String> {
-    const INSIDE: &str = "a path includes everything below it, and the whole document is \"\"";
-    let path = pointer.parse::<PathPattern>().map_err(|error| format!("{error}; {INSIDE}"))?;
+fn parse_path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, String> {
+    const HINT: &str = "a path includes everything below it, and the whole document is \"\"";
+    let path = pointer.parse::<PathPattern>().map_err(|error| format!("{error}; {HINT}"))?;
     let steps = path.steps();
     if steps.last().is_some_and(String::is_empty) {
-        return Err(format!("remove the last `/`; {INSIDE}"));
+        return Err(format!("remove the last `/`; {HINT}"));
     }
     if steps.iter().any(|step| step != "*" && step.replace("{user}", "").contains(['*', '{'])) {
         return Err("a step is `*`, or a key that can have `{user}` but no other `*` or `{`".to_owned());
@@ -132,7 +132,7 @@ fn path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, String> {
         kinds = kinds.below(Some(step));
     }
     let keys = steps.iter().take_while(|step| !step.contains(['*', '{'])).map(|key| Step::Key(key));
-    match rules.place(&keys.collect::<Vec<_>>()) {
+    match rules.rules_at(&keys.collect::<Vec<_>>()) {
         Ok(_) => Ok(path),
         Err((_, fault)) => {
             Err(format!("the rule `{}` permits no such key; the step for list items is `*`", fault.rule))

@@ -14,11 +14,11 @@ use crdt_core::json::{Kinds, SizeMeter};
 use crdt_core::{Doc, Json, Objection, Offered};
 
 use self::document::DocumentRules;
-pub(crate) use self::violation::{Violation, misfit};
+pub(crate) use self::violation::{Violation, find_kind_mismatch};
 use crate::access::User;
 
 /// The number of documents whose size is cached. Any other document is measured again on its next change.
-const METERS: usize = 10_000;
+const MAX_METERS: usize = 10_000;
 
 /// The rules for changes of documents. The default has no file, and accepts every change.
 #[derive(Debug, Default)]
@@ -75,27 +75,29 @@ impl Rules {
         change: &Offered<'_, Json>,
         doc: &Doc<Json>,
     ) -> Result<(), Violation> {
-        let Some(rules) = self.of(document) else { return Ok(()) };
-        rules.check(document, user, change, doc, |most| self.is_within(document, doc, most))
+        let Some(rules) = self.rules_for(document) else { return Ok(()) };
+        rules.check(document, user, change, doc, |limit| self.is_within(document, doc, limit))
     }
 
     /// Checks that a user may delete a document, now or by an expiry.
     pub(crate) fn check_deletion(&self, document: &str, user: &User) -> Result<(), Violation> {
-        self.of(document).map_or(Ok(()), |rules| rules.check_deletion(document, user))
+        self.rules_for(document).map_or(Ok(()), |rules| rules.check_deletion(document, user))
     }
 
     /// Returns the declared kinds of a document, or `None` if it has no rules.
     pub(crate) fn kinds(&self, document: &str) -> Option<Kinds> {
-        Some(self.of(document)?.kinds.clone())
+        Some(self.rules_for(document)?.kinds.clone())
     }
 
     /// Returns the `maxBytes` of a document, or `usize::MAX` if it has none.
     #[cfg(feature = "yjs")]
     pub(crate) fn max_bytes(&self, document: &str) -> usize {
-        self.of(document).and_then(|rules| usize::try_from(rules.max_bytes?).ok()).unwrap_or(usize::MAX)
+        self.rules_for(document)
+            .and_then(|rules| usize::try_from(rules.max_bytes?).ok())
+            .unwrap_or(usize::MAX)
     }
 
-    fn of(&self, document: &str) -> Option<Arc<DocumentRules>> {
+    fn rules_for(&self, document: &str) -> Option<Arc<DocumentRules>> {
         let all = self.documents.read().unwrap_or_else(PoisonError::into_inner);
         let matching = all.iter().filter_map(|rules| Some((rules.names.rank(document)?, rules)));
         matching.max_by_key(|(rank, _)| *rank).map(|(_, rules)| rules.clone())
@@ -103,13 +105,13 @@ impl Rules {
 
     /// Returns whether a document has at most `limit` bytes. Measuring can be slow, so it runs without the lock on
     /// `meters`.
-    fn is_within(&self, document: &str, doc: &Doc<Json>, most: u64) -> bool {
+    fn is_within(&self, document: &str, doc: &Doc<Json>, limit: u64) -> bool {
         let meters = || self.meters.lock().unwrap_or_else(PoisonError::into_inner);
         let known = meters().remove_entry(document);
         let (name, mut meter) = known.unwrap_or_else(|| (document.to_owned(), SizeMeter::default()));
-        let is_within = meter.is_within(doc, most);
+        let is_within = meter.is_within(doc, limit);
         let mut meters = meters();
-        if meters.len() >= METERS {
+        if meters.len() >= MAX_METERS {
             meters.clear();
         }
         meters.insert(name, meter);

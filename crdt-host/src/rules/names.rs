@@ -5,14 +5,14 @@ const USER: &str = "{user}";
 /// A pattern for names, as in the permissions of a token. `{user}` matches any one segment of a name, regardless of the
 /// writer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Names {
-    start: String,
+pub(super) struct NamePattern {
+    prefix: String,
     /// The text after `{user}`, or `None` if the pattern has no `{user}`.
-    rest: Option<String>,
+    suffix: Option<String>,
     is_exact: bool,
 }
 
-impl Names {
+impl NamePattern {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let exact = text.strip_prefix("exact:");
         let pattern = exact.unwrap_or_else(|| text.strip_suffix('*').unwrap_or(text));
@@ -28,30 +28,30 @@ impl Names {
         if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
             return Err("`{user}` must be at the end, or before a `/`");
         }
-        Ok(Self { start: start.to_owned(), rest: rest.map(str::to_owned), is_exact: exact.is_some() })
+        Ok(Self { prefix: start.to_owned(), suffix: rest.map(str::to_owned), is_exact: exact.is_some() })
     }
 
     pub(super) fn has_owner(&self) -> bool {
-        self.rest.is_some()
+        self.suffix.is_some()
     }
 
     /// Returns the segment of a name that `{user}` matches.
     pub(super) fn owner<'a>(&self, document: &'a str) -> Option<&'a str> {
-        self.rest.as_ref()?;
-        document.strip_prefix(&self.start)?.split('/').next().filter(|owner| !owner.is_empty())
+        self.suffix.as_ref()?;
+        document.strip_prefix(&self.prefix)?.split('/').next().filter(|owner| !owner.is_empty())
     }
 
     /// Returns the precedence of this pattern for a name, or `None` if it does not match. The highest rank wins: an
     /// exact name, then the longest match, then the rightmost `{user}`.
     pub(super) fn rank(&self, document: &str) -> Option<(bool, usize, usize)> {
-        let mut after = document.strip_prefix(&self.start)?;
-        if let Some(rest) = &self.rest {
+        let mut after = document.strip_prefix(&self.prefix)?;
+        if let Some(rest) = &self.suffix {
             after = after[self.owner(document)?.len()..].strip_prefix(rest)?;
         }
         (!self.is_exact || after.is_empty()).then_some((
             self.is_exact,
             document.len() - after.len(),
-            self.start.len(),
+            self.prefix.len(),
         ))
     }
 }

@@ -6,8 +6,8 @@ use crdt_core::json::{Content, Kind, Kinds, Step, Value, escape_key};
 use crdt_core::{Json, Offered};
 
 /// The maximum lengths of a key and of a pointer in a message.
-const SHOWN_KEY: usize = 40;
-const SHOWN_POINTER: usize = 160;
+const MAX_KEY_CHARS: usize = 40;
+const MAX_POINTER_CHARS: usize = 160;
 
 /// The reason why the rules reject a change.
 #[derive(Debug)]
@@ -19,11 +19,11 @@ pub(crate) struct Violation {
 
 /// A rule that a value breaks, before the value's path is attached.
 #[derive(Debug)]
-pub(super) struct Fault {
+pub(super) struct RuleError {
     pub(super) rule: String,
     pub(super) detail: String,
     /// The steps into a whole value, from the last to the first.
-    pub(super) inside: Vec<String>,
+    pub(super) inner_steps: Vec<String>,
 }
 
 impl Violation {
@@ -32,13 +32,13 @@ impl Violation {
     }
 }
 
-impl Fault {
+impl RuleError {
     pub(super) fn new(rule: &str, detail: impl Into<String>) -> Self {
-        Self { rule: rule.to_owned(), detail: detail.into(), inside: Vec::new() }
+        Self { rule: rule.to_owned(), detail: detail.into(), inner_steps: Vec::new() }
     }
 
     /// Returns the error for a value that lacks the declared `kind`.
-    pub(super) fn declared(kind: Kind) -> Self {
+    pub(super) fn expected_kind(kind: Kind) -> Self {
         let name = match kind {
             Kind::List => return Self::new("kinds", "it must be a list that is not `whole`"),
             Kind::Value => "whole".to_owned(),
@@ -50,14 +50,14 @@ impl Fault {
         )
     }
 
-    pub(super) fn below(mut self, step: impl Display) -> Self {
-        self.inside.push(step.to_string());
+    pub(super) fn prepend_step(mut self, step: impl Display) -> Self {
+        self.inner_steps.push(step.to_string());
         self
     }
 
     pub(super) fn at(self, steps: &[Step<'_>], doc: &Json) -> Violation {
-        let inside = self.inside.iter().rev().map(|step| Step::Key(step));
-        let place = place(&steps.iter().copied().chain(inside).collect::<Vec<_>>(), doc);
+        let inside = self.inner_steps.iter().rev().map(|step| Step::Key(step));
+        let place = format_path(&steps.iter().copied().chain(inside).collect::<Vec<_>>(), doc);
         Violation {
             is_forbidden: false,
             reason: format!("{place} breaks the rule `{}`: {}", self.rule, self.detail),
@@ -67,34 +67,36 @@ impl Fault {
 
 /// Formats a path as a quoted JSON Pointer. A list item appears as its local index, or as `-` if it is not visible on
 /// this host.
-pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
+pub(super) fn format_path(steps: &[Step<'_>], doc: &Json) -> String {
     if steps.is_empty() {
         return "the document".to_owned();
     }
     let mut pointer = String::new();
     let mut json = Some(doc);
     for step in steps {
-        let (text, below) = match *step {
-            Step::Key(key) => (escape_key(&short(key, SHOWN_KEY)), json.and_then(|json| json.get(key))),
+        let (text, child) = match *step {
+            Step::Key(key) => {
+                (escape_key(&truncate(key, MAX_KEY_CHARS)), json.and_then(|json| json.get(key)))
+            }
             Step::Item(item) => match json.and_then(|json| json.index_of(item)) {
                 Some(index) => (index.to_string(), json.and_then(|json| json.item(index))),
                 None => ("-".to_owned(), None),
             },
         };
         pointer = pointer + "/" + &text;
-        json = below;
+        json = child;
     }
-    format!("{:?}", short(&pointer, SHOWN_POINTER))
+    format!("{:?}", truncate(&pointer, MAX_POINTER_CHARS))
 }
 
-pub(super) fn short(text: &str, characters: usize) -> String {
+pub(super) fn truncate(text: &str, max_chars: usize) -> String {
     text.char_indices()
-        .nth(characters)
+        .nth(max_chars)
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 /// Finds a value that cannot be converted to its declared kind, in a change that was made without the declarations.
-pub(crate) fn misfit(kinds: &Kinds, change: &Offered<'_, Json>, doc: &Json) -> Option<Violation> {
+pub(crate) fn find_kind_mismatch(kinds: &Kinds, change: &Offered<'_, Json>, doc: &Json) -> Option<Violation> {
     change.writes().filter(|write| !write.is_removal).find_map(|write| {
         let steps = write.path.steps();
         let mut kinds = kinds.clone();
@@ -121,7 +123,7 @@ pub(crate) fn misfit(kinds: &Kinds, change: &Offered<'_, Json>, doc: &Json) -> O
             Kind::List => "a list needs an array",
             _ => return None,
         };
-        Some(Fault::new("kinds", needs).at(steps, doc))
+        Some(RuleError::new("kinds", needs).at(steps, doc))
     })
 }
 

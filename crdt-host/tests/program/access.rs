@@ -5,100 +5,103 @@ use std::net::TcpStream;
 
 use serde_json::json;
 
-use crate::replicas::{closed, connect};
-use crate::{Dir, Host, expect, finish, header, program, run, token};
+use crate::replicas::{close_code, connect};
+use crate::{Dir, Host, expect, header, program, run, run_command, token};
 
 #[test]
-fn a_token_gives_the_rights_of_its_line_and_no_others() {
+fn a_token_grants_only_its_listed_permissions() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["boards/=write", "boards/secret=none", "public/=read"]);
     let admin = token(&tokens, "admin", &["*=write", "operator"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let ask = |token: &str, line: &str, body: &str| {
-        host.ask_with(line, &format!("Authorization: Bearer {token}\r\n"), body).0
+    let status_of = |token: &str, line: &str, body: &str| {
+        host.request_with(line, &format!("Authorization: Bearer {token}\r\n"), body).0
     };
     for name in ["boards/1", "boards/secret", "public/1", "other"] {
-        assert_eq!(ask(&admin, &format!("PUT /documents/{name}"), r#"{"n": 1}"#), 200, "{name}");
+        assert_eq!(status_of(&admin, &format!("PUT /documents/{name}"), r#"{"n": 1}"#), 200, "{name}");
     }
     let rights =
         [("boards/1", 200, 200), ("boards/secret", 404, 404), ("public/1", 200, 403), ("other", 404, 404)];
     for (name, read, write) in rights {
-        assert_eq!(ask(&ann, &format!("GET /documents/{name}"), ""), read, "{name}");
-        assert_eq!(ask(&ann, &format!("PATCH /documents/{name}"), r#"{"n": 2}"#), write, "{name}");
-        assert_eq!(host.ask(&format!("GET /documents/{name}"), "").0, 401);
+        assert_eq!(status_of(&ann, &format!("GET /documents/{name}"), ""), read, "{name}");
+        assert_eq!(status_of(&ann, &format!("PATCH /documents/{name}"), r#"{"n": 2}"#), write, "{name}");
+        assert_eq!(host.request(&format!("GET /documents/{name}"), "").0, 401);
     }
     let mut waiting = host.events("/events/public/new", &ann);
     assert_eq!(waiting.next().unwrap(), "null");
-    let names = host.ask_with("GET /documents", &format!("Authorization: Bearer {ann}\r\n"), "");
+    let names = host.request_with("GET /documents", &format!("Authorization: Bearer {ann}\r\n"), "");
     assert_eq!(names, (200, json!(["boards/1", "public/1"])));
-    assert_eq!(ask(&admin, "PUT /documents/public/new", "7"), 200);
+    assert_eq!(status_of(&admin, "PUT /documents/public/new", "7"), 200);
     assert_eq!(waiting.next().unwrap(), "7", "a reader can wait for a name");
-    assert_eq!(ask(&admin, "POST /admin/heal", ""), 403, "an operator only reads");
+    assert_eq!(status_of(&admin, "POST /admin/heal", ""), 403, "an operator only reads");
     for page in ["status", "metrics"] {
-        assert_eq!([&admin, &ann].map(|token| ask(token, &format!("GET /{page}"), "")), [200, 403]);
+        assert_eq!([&admin, &ann].map(|token| status_of(token, &format!("GET /{page}"), "")), [200, 403]);
     }
-    assert_eq!(host.ask("GET /ready", "").0, 200, "load balancers have no token");
-    assert_eq!(host.ask(&format!("GET /documents/public/1?token={ann}"), "").0, 200);
-    assert_eq!(host.ask("GET /documents/public/1?token=x", "").0, 401);
+    assert_eq!(host.request("GET /ready", "").0, 200, "load balancers have no token");
+    assert_eq!(host.request(&format!("GET /documents/public/1?token={ann}"), "").0, 200);
+    assert_eq!(host.request("GET /documents/public/1?token=x", "").0, 401);
     // The token file has no secrets.
     let file = std::fs::read_to_string(&tokens).unwrap();
     assert!(!file.contains(&ann) && !file.contains(&admin));
 }
 
 #[test]
-fn open_streams_and_sockets_follow_new_rights() {
+fn permission_changes_apply_to_open_streams_and_sockets() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
-    let tokens_before = |rights: &str| std::fs::read_to_string(&tokens).unwrap().replace("a=write", rights);
+    let tokens_with = |rights: &str| std::fs::read_to_string(&tokens).unwrap().replace("a=write", rights);
     let ann = token(&tokens, "ann", &["a=write"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let (mut page, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
-    assert!(page.read().unwrap().is_text() && events.next().unwrap() == "null");
+    let (mut client, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
+    assert!(client.read().unwrap().is_text() && events.next().unwrap() == "null");
     // A reader gets no socket for a document that does not exist.
-    assert_eq!(host.ask_with("PUT /documents/a", &format!("Authorization: Bearer {ann}\r\n"), "1").0, 200);
+    assert_eq!(
+        host.request_with("PUT /documents/a", &format!("Authorization: Bearer {ann}\r\n"), "1").0,
+        200
+    );
     assert_eq!(events.next().unwrap(), "1");
 
-    std::fs::write(&tokens, tokens_before("a=read")).unwrap();
+    std::fs::write(&tokens, tokens_with("a=read")).unwrap();
     host.signal("-HUP");
-    assert_eq!(closed(&mut page), 1012, "the page connects again");
-    let mut page = connect(&host, "a", &ann);
-    assert!(page.read().unwrap().is_text());
+    assert_eq!(close_code(&mut client), 1012, "the page connects again");
+    let mut client = connect(&host, "a", &ann);
+    assert!(client.read().unwrap().is_text());
 
     std::fs::write(&tokens, "").unwrap();
     host.signal("-HUP");
     assert_eq!(events.next(), None, "a reader keeps its stream until the token is gone");
-    assert_eq!((closed(&mut page), closed(&mut connect(&host, "a", &ann))), (1012, 4401));
+    assert_eq!((close_code(&mut client), close_code(&mut connect(&host, "a", &ann))), (1012, 4401));
 }
 
 #[test]
 fn without_tokens_only_this_machine_is_served() {
     let dir = Dir::new();
-    let refused = run(&["--data", &dir.join("data"), "--http", "0.0.0.0:0"]);
-    let text = String::from_utf8(refused.stderr).unwrap();
-    assert!(refused.status.code() == Some(1) && text.contains("--tokens"), "{text}");
+    let rejected = run(&["--data", &dir.join("data"), "--http", "0.0.0.0:0"]);
+    let text = String::from_utf8(rejected.stderr).unwrap();
+    assert!(rejected.status.code() == Some(1) && text.contains("--tokens"), "{text}");
 
     let host = Host::start(&dir.0, &["--origin", "https://app.example.org/"]);
-    assert_eq!(host.ask_with("GET /documents", "Host: example.org\r\n", "").0, 403);
-    assert_eq!(host.ask_with("GET /documents", "Origin: https://example.org\r\n", "").0, 403);
-    let own = format!("Origin: http://{}\r\n", host.http);
-    assert_eq!(host.ask_with("GET /documents", &own, "").0, 200);
+    assert_eq!(host.request_with("GET /documents", "Host: example.org\r\n", "").0, 403);
+    assert_eq!(host.request_with("GET /documents", "Origin: https://example.org\r\n", "").0, 403);
+    let same_origin = format!("Origin: http://{}\r\n", host.http);
+    assert_eq!(host.request_with("GET /documents", &same_origin, "").0, 200);
     let (head, _) = host.exchange("OPTIONS /documents/a", "Origin: https://app.example.org\r\n", "");
     assert!(head.contains("access-control-allow-origin: https://app.example.org"), "{head}");
 }
 
 #[test]
-fn an_allowed_site_sends_any_header_and_reads_each_refusal() {
+fn an_allowed_origin_can_send_any_header_and_read_error_responses() {
     let dir = Dir::new();
     let site = "https://app.example.org";
     let (host, origin) = (Host::start(&dir.0, &["--origin", site]), format!("Origin: {site}\r\n"));
-    let asked = "authorization,cache-control,traceparent";
+    let requested = "authorization,cache-control,traceparent";
     let (head, _) = host.exchange(
         "OPTIONS /documents/a",
-        &format!("{origin}Access-Control-Request-Headers: {asked}\r\n"),
+        &format!("{origin}Access-Control-Request-Headers: {requested}\r\n"),
         "",
     );
-    assert_eq!(header(&head, "access-control-allow-headers"), Some(asked));
+    assert_eq!(header(&head, "access-control-allow-headers"), Some(requested));
     for (line, more, status) in [
         ("PUT /documents/a", "", "400"),
         ("GET /documents/a", "Via: proxy\r\n", "403"),
@@ -118,9 +121,9 @@ fn through_proxy(host: &Host, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(host.http).unwrap();
     let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n{headers}\r\n", host.http);
     stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer.split_once(' ').unwrap().1.to_owned()
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response.split_once(' ').unwrap().1.to_owned()
 }
 
 #[test]
@@ -129,8 +132,12 @@ fn without_tokens_a_proxy_gets_only_the_probes() {
     let host = Host::start(&dir.0, &[]);
     assert!(through_proxy(&host, "/backup", "").starts_with("403"));
     assert!(through_proxy(&host, "/ready", "").starts_with("200"));
-    for sign in ["X-Forwarded-For", "Forwarded", "Via", "X-Real-IP"] {
-        assert_eq!(host.ask_with("GET /documents", &format!("{sign}: x\r\n"), "").0, 403, "{sign}");
+    for proxy_header in ["X-Forwarded-For", "Forwarded", "Via", "X-Real-IP"] {
+        assert_eq!(
+            host.request_with("GET /documents", &format!("{proxy_header}: x\r\n"), "").0,
+            403,
+            "{proxy_header}"
+        );
     }
     assert!(host.log().contains("no tokens"));
     drop(host);
@@ -139,21 +146,24 @@ fn without_tokens_a_proxy_gets_only_the_probes() {
 }
 
 #[test]
-fn with_tokens_own_pages_work_behind_a_proxy_and_foreign_ones_need_an_option() {
+fn with_tokens_behind_a_proxy_only_cross_site_requests_need_the_origin_option() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["*=read"]);
-    let page = format!("Authorization: Bearer {ann}\r\nOrigin: https://app.example.org\r\n");
+    let browser_headers = format!("Authorization: Bearer {ann}\r\nOrigin: https://app.example.org\r\n");
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let ask = |host: &Host, more: &str| through_proxy(host, "/documents", &format!("{page}{more}"));
-    assert!(ask(&host, "Sec-Fetch-Site: same-origin\r\n").starts_with("200"));
-    assert!(ask(&host, "Sec-Fetch-Site: cross-site\r\n").starts_with("403"));
-    let unknown = ask(&host, "");
+    let request =
+        |host: &Host, more: &str| through_proxy(host, "/documents", &format!("{browser_headers}{more}"));
+    assert!(request(&host, "Sec-Fetch-Site: same-origin\r\n").starts_with("200"));
+    assert!(request(&host, "Sec-Fetch-Site: cross-site\r\n").starts_with("403"));
+    let unknown = request(&host, "");
     assert!(unknown.starts_with("200") && !unknown.contains("access-control"), "{unknown}");
-    assert_eq!(host.ask_with("GET /documents", &page, "").0, 403);
+    assert_eq!(host.request_with("GET /documents", &browser_headers, "").0, 403);
     drop(host);
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--origin", "*"]);
-    assert!(ask(&host, "Sec-Fetch-Site: cross-site\r\n").contains("allow-origin: https://app.example.org"));
+    assert!(
+        request(&host, "Sec-Fetch-Site: cross-site\r\n").contains("allow-origin: https://app.example.org")
+    );
 }
 
 #[test]
@@ -165,8 +175,9 @@ fn a_host_publishes_no_data_keys_or_tokens() {
     for options in ["--pages .", "--pages site --tokens site/tokens", "--pages site --certs ./site/certs"] {
         for command in [&[][..], &["doctor"]] {
             let mut command = program(command);
-            let (code, text) =
-                finish(command.args(options.split(' ')).args(["--http", "127.0.0.1:0"]).current_dir(&dir.0));
+            let (code, text) = run_command(
+                command.args(options.split(' ')).args(["--http", "127.0.0.1:0"]).current_dir(&dir.0),
+            );
             assert!(code == 1 && text.contains("would publish"), "{options}: {text}");
         }
     }

@@ -9,8 +9,8 @@ use crate::{Dir, Host, expect, header, token, until};
 const ADD: &str = r#"[{"op": "add", "at": "/n", "amount": 1}]"#;
 
 fn batch(host: &Host, headers: &str, items: &Value) -> (u16, Vec<Value>) {
-    let (status, answer) = host.ask_with("POST /batch", headers, &items.to_string());
-    (status, answer["results"].as_array().cloned().unwrap_or_default())
+    let (status, response) = host.request_with("POST /batch", headers, &items.to_string());
+    (status, response["results"].as_array().cloned().unwrap_or_default())
 }
 
 fn statuses(results: &[Value]) -> Vec<u64> {
@@ -18,11 +18,11 @@ fn statuses(results: &[Value]) -> Vec<u64> {
 }
 
 #[test]
-fn a_change_returns_the_value_of_its_own_step_and_a_repeat_the_present_one() {
+fn a_write_returns_its_resulting_value_and_a_retry_returns_the_current_value() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let add =
-        |headers| host.ask_with("POST /documents/d?return=/n", headers, ADD).1["value"].as_u64().unwrap();
+        |headers| host.request_with("POST /documents/d?return=/n", headers, ADD).1["value"].as_u64().unwrap();
     assert_eq!(add("Idempotency-Key: k\r\n"), 1);
     let mut values: Vec<u64> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..8).map(|_| scope.spawn(|| add(""))).collect();
@@ -46,41 +46,42 @@ fn each_kind_of_change_returns_a_value_if_there_is_one() {
         ("DELETE /documents/d?at=/w&return=", "", Some(json!({ "a": null }))),
         ("DELETE /documents/d?return=", "", None),
     ] {
-        let (status, answer) = host.ask(line, body);
-        assert_eq!((status, answer.get("value")), (200, value.as_ref()), "{line}");
+        let (status, response) = host.request(line, body);
+        assert_eq!((status, response.get("value")), (200, value.as_ref()), "{line}");
     }
-    let whole = host.ask_with("PUT /documents/d?return=/w/x/0", "crdt-kinds: {\"/w\": \"whole\"}\r\n", first);
+    let whole =
+        host.request_with("PUT /documents/d?return=/w/x/0", "crdt-kinds: {\"/w\": \"whole\"}\r\n", first);
     assert_eq!(whole.1["value"], 5);
 
     host.change("PUT /documents/e", r#"{"a": 1}"#);
     let seen = host.header("GET /documents/e", "", "", ("crdt-seen", "crdt-seen"));
     host.change("PATCH /documents/e", r#"{"theirs": 1}"#);
-    let stale = host.ask_with("PUT /documents/e?return=", &seen, r#"{"a": 2}"#);
+    let stale = host.request_with("PUT /documents/e?return=", &seen, r#"{"a": 2}"#);
     assert_eq!(stale.1["value"], json!({ "a": 2, "theirs": 1 }));
     for line in ["GET /documents/e?return=/a", "GET /events/e?return=/a", "PUT /documents/e?return=a"] {
-        assert_eq!(host.ask(line, "1").0, 400, "{line}");
+        assert_eq!(host.request(line, "1").0, 400, "{line}");
     }
 }
 
 #[test]
-fn an_answer_has_the_deadline_of_its_document() {
+fn a_response_includes_the_expiry_time_of_its_document() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let deadline = |line, body| header(&host.exchange(line, "", body).0, "crdt-expires").map(str::to_owned);
-    let (before, set, after) = (now(), deadline("PUT /documents/d?expires=600", "1"), now());
+    let expiry = |line, body| header(&host.exchange(line, "", body).0, "crdt-expires").map(str::to_owned);
+    let (before, set, after) = (now(), expiry("PUT /documents/d?expires=600", "1"), now());
     assert!((before + 600..=after + 600).contains(&set.as_ref().unwrap().parse().unwrap()), "{set:?}");
     for (line, body) in [("GET /documents/d", ""), ("HEAD /documents/d", ""), ("PUT /documents/d", "2")] {
-        assert_eq!(deadline(line, body), set, "{line}");
+        assert_eq!(expiry(line, body), set, "{line}");
     }
     let (_, results) = batch(&host, "", &json!([{ "method": "GET", "name": "d" }]));
     assert_eq!(results[0]["headers"]["crdt-expires"], json!(set));
-    assert_eq!(deadline("PUT /documents/d?expires=never", "3"), None);
-    assert_eq!(deadline("GET /documents/d", ""), None);
+    assert_eq!(expiry("PUT /documents/d?expires=never", "3"), None);
+    assert_eq!(expiry("GET /documents/d", ""), None);
 }
 
 #[test]
-fn a_repeat_sets_the_first_deadline_if_only_its_change_was_stored() {
+fn a_retry_sets_the_expiry_time_if_only_the_write_was_stored() {
     let dir = Dir::new();
     let certs = dir.join("certs");
     expect(&["certs", "--dir", &certs, "tokyo", "oslo"], 0, "");
@@ -88,36 +89,36 @@ fn a_repeat_sets_the_first_deadline_if_only_its_change_was_stored() {
         Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name, "--yjs", "y*"], more].concat())
     };
     let tokyo = start("tokyo", &[]);
-    let oslo = start("oslo", &["--peer", &tokyo.links]);
-    until("a link", || tokyo.ask("PUT /documents/linked?copies=1&expires=600", "1").0 == 200);
+    let oslo = start("oslo", &["--peer", &tokyo.peer_addr]);
+    until("a link", || tokyo.request("PUT /documents/linked?copies=1&expires=600", "1").0 == 200);
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    for (number, second) in [&tokyo, &oslo].into_iter().enumerate() {
+    for (number, retry_host) in [&tokyo, &oslo].into_iter().enumerate() {
         for (line, body) in [
             (format!("PUT /documents/a{number}?copies=1"), "1"),
             (format!("PUT /documents/b{number}?copies=1&initial=true"), "1"),
             (format!("POST /yjs/y{number}?copies=1"), "\x01\x01\x01\0\x04\x01\x01t\x02hi\0"),
         ] {
-            let deadline = |host: &Host, expires| {
+            let expiry = |host: &Host, expires| {
                 let (head, body) = host.exchange(&format!("{line}{expires}"), "Idempotency-Key: k\r\n", body);
                 assert_eq!(&head[9..12], "200", "{line}: {body}");
                 header(&head, "crdt-expires").map(|time| time.parse::<u64>().unwrap())
             };
             // This leaves the same state as a crash between storing the write and storing its expiry time.
-            assert_eq!(deadline(&tokyo, ""), None);
-            let (before, set, after) = (now(), deadline(second, "&expires=600"), now());
+            assert_eq!(expiry(&tokyo, ""), None);
+            let (before, set, after) = (now(), expiry(retry_host, "&expires=600"), now());
             // Allow some slack: a host adjusts its clock to its peers' clocks, and link latency affects that estimate.
             assert!((Some(before + 590)..=Some(after + 610)).contains(&set), "{line}: {set:?}");
-            assert_eq!(deadline(&tokyo, "&expires=9000"), set, "{line}");
+            assert_eq!(expiry(&tokyo, "&expires=9000"), set, "{line}");
         }
     }
 }
 
 #[test]
-fn a_client_can_decline_the_tag_of_a_conditional_change() {
+fn return_minimal_omits_the_etag_of_a_conditional_write() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let minimal = "If-Match: *\r\nPrefer: wait=5, return=minimal\r\n";
-    assert_eq!(host.ask_with("PATCH /documents/d", minimal, "{}").0, 412);
+    assert_eq!(host.request_with("PATCH /documents/d", minimal, "{}").0, 412);
     host.change("PUT /documents/d", "{}");
     for (headers, has_tag) in [(minimal, false), ("If-Match: *\r\n", true)] {
         let (head, _) = host.exchange("PATCH /documents/d", headers, r#"{"a": 1}"#);
@@ -126,7 +127,7 @@ fn a_client_can_decline_the_tag_of_a_conditional_change() {
 }
 
 #[test]
-fn a_batch_reads_in_its_order_and_an_absent_value_is_no_failure() {
+fn batch_reads_run_in_order_and_a_missing_value_does_not_fail_the_batch() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/a", r#"{"n": 1}"#);
@@ -159,7 +160,7 @@ fn a_batch_reads_in_its_order_and_an_absent_value_is_no_failure() {
 }
 
 #[test]
-fn a_batch_reads_with_the_rights_of_its_user() {
+fn batch_reads_respect_user_permissions() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let user = |name, right| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &[right]));
@@ -176,11 +177,11 @@ fn a_batch_reads_with_the_rights_of_its_user() {
         assert_eq!((status, statuses(&results)), (200, vec![200, 404]));
         assert_eq!(results[1]["headers"], json!({}));
     }
-    assert_eq!(host.ask_with("POST /documents/secret?return=", &bob, "[]").0, 404);
+    assert_eq!(host.request_with("POST /documents/secret?return=", &bob, "[]").0, 404);
 }
 
 #[test]
-fn the_values_in_the_answer_to_a_batch_have_a_limit() {
+fn the_total_size_of_values_in_a_batch_response_is_limited() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/large", &json!("x".repeat(1_000_000)).to_string());

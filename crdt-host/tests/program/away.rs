@@ -16,34 +16,36 @@ fn add(amount: i64) -> String {
 }
 
 /// Returns the status of a response, and the `reason` and `members` fields of its body.
-fn advice((status, body): (u16, Value)) -> Value {
+fn error_summary((status, body): (u16, Value)) -> Value {
     json!([status, body["reason"], body["members"]])
 }
 
 #[test]
-fn a_request_that_needs_an_absent_member_names_it() {
+fn a_request_that_needs_an_unreachable_member_names_it() {
     let dir = Dir::new();
     let [oslo, lima, tokyo] = cluster(&dir);
     lima.change("POST /admin/cut", "");
     let lost = lima.header("PUT /documents/lost", "", "1", SESSION);
-    let early = tokyo.ask_with("GET /documents/lost", &format!("{lost}{NO_WAIT}"), "");
-    assert_eq!((early.1["session"].clone(), advice(early)), (json!(true), json!([503, "busy", null])));
+    let early = tokyo.request_with("GET /documents/lost", &format!("{lost}{NO_WAIT}"), "");
+    assert_eq!((early.1["session"].clone(), error_summary(early)), (json!(true), json!([503, "busy", null])));
     let cart = tokyo.header("PUT /documents/cart?expires=1&copies=1", "", "1", SESSION);
-    let away = json!([503, "away", ["lima"]]);
-    until("lima is away", || advice(tokyo.ask_with("GET /documents/lost", ALL, "")) == away);
+    let unreachable = json!([503, "away", ["lima"]]);
+    until("lima is away", || {
+        error_summary(tokyo.request_with("GET /documents/lost", ALL, "")) == unreachable
+    });
 
-    until("lima is isolated", || lima.ask("GET /documents/never", "").1["isolated"] == true);
+    until("lima is isolated", || lima.request("GET /documents/never", "").1["isolated"] == true);
     for (host, line, condition, status, isolated) in [
         (&lima, "DELETE /documents/never", "If-Match: *\r\n", 412, json!(true)),
         (&lima, "DELETE /documents/lost", "If-Match: \"old\"\r\n", 412, json!(null)),
         (&tokyo, "GET /documents/never", "", 404, json!(null)),
     ] {
-        let answer = host.ask_with(line, condition, "");
-        assert_eq!((answer.0, &answer.1["isolated"]), (status, &isolated), "{line}");
+        let response = host.request_with(line, condition, "");
+        assert_eq!((response.0, &response.1["isolated"]), (status, &isolated), "{line}");
     }
 
     until("the expiry", || tokyo.get("/documents/cart").is_null());
-    assert_eq!(tokyo.ask_with("GET /documents/cart", &cart, "").0, 404);
+    assert_eq!(tokyo.request_with("GET /documents/cart", &cart, "").0, 404);
     let query = r#"{"prefix": "", "selector": {}}"#;
     for (line, headers, body) in [
         ("GET /documents/lost", &*lost, ""),
@@ -55,36 +57,38 @@ fn a_request_that_needs_an_absent_member_names_it() {
         ("GET /changes", ALL, ""),
         ("POST /query", ALL, query),
     ] {
-        assert_eq!(advice(tokyo.ask_with(line, headers, body)), away, "{line}");
+        assert_eq!(error_summary(tokyo.request_with(line, headers, body)), unreachable, "{line}");
     }
     let batch = json!(["cart", "other"].map(|name| json!({ "method": "PUT", "name": name, "body": 3 })));
-    let results = &tokyo.ask("POST /batch?copies=2", &batch.to_string()).1["results"];
+    let results = &tokyo.request("POST /batch?copies=2", &batch.to_string()).1["results"];
     let result = |at: usize| {
         json!([results[at]["status"], results[at]["body"]["members"], results[at]["body"]["copies"]])
     };
     assert_eq!([result(0), result(1)], [json!([503, ["lima"], null]), json!([202, ["lima"], 1])]);
 
-    let repeat = format!("{ALL}crdt-repeat: none\r\nIdempotency-Key: k\r\n");
-    assert_eq!(tokyo.ask_with("POST /documents/repeated", &repeat, &add(-1)).0, 200);
+    let retry_headers = format!("{ALL}crdt-repeat: none\r\nIdempotency-Key: k\r\n");
+    assert_eq!(tokyo.request_with("POST /documents/repeated", &retry_headers, &add(-1)).0, 200);
     let fresh = oslo.header("PUT /documents/fresh?commit=gathered", "", "4", SESSION);
-    assert_eq!(tokyo.ask_with("GET /documents/fresh", &fresh, ""), (200, json!(4)));
-    assert_eq!(tokyo.ask_with("DELETE /documents/cart", "If-None-Match: *\r\n", "").0, 200);
+    assert_eq!(tokyo.request_with("GET /documents/fresh", &fresh, ""), (200, json!(4)));
+    assert_eq!(tokyo.request_with("DELETE /documents/cart", "If-None-Match: *\r\n", "").0, 200);
     tokyo.change("PUT /documents/cart", "5");
     expect(&["status", "--url", &tokyo.url()], 0, "`crdt-host retire --gone-for-good lima`");
 
     lima.change("POST /admin/heal", "");
-    until("lima is back", || tokyo.ask_with("GET /documents/refused", ALL, "").0 == 404);
+    until("lima is back", || tokyo.request_with("GET /documents/refused", ALL, "").0 == 404);
     lima.wait_for("/documents/cart", &json!(5));
 }
 
 #[test]
-fn an_isolated_host_declines_only_requests_that_prefer_a_linked_one() {
+fn an_isolated_host_rejects_only_requests_that_prefer_a_linked_host() {
     let dir = Dir::new();
     let [_oslo, lima, tokyo] = cluster(&dir);
     lima.change("PUT /documents/d?copies=2", "1");
     lima.change("POST /admin/cut", "");
-    let away = json!([503, "away", ["oslo", "tokyo"]]);
-    until("lima is isolated", || advice(lima.ask_with("GET /documents/d", LINKED, "")) == away);
+    let unreachable = json!([503, "away", ["oslo", "tokyo"]]);
+    until("lima is isolated", || {
+        error_summary(lima.request_with("GET /documents/d", LINKED, "")) == unreachable
+    });
     for (line, body) in [
         ("PUT /documents/d", "2"),
         ("DELETE /documents/d", ""),
@@ -93,29 +97,29 @@ fn an_isolated_host_declines_only_requests_that_prefer_a_linked_one() {
         ("POST /query", r#"{"prefix": "", "selector": {}}"#),
         ("POST /batch", r#"[{"method": "PUT", "name": "d", "body": 3}]"#),
     ] {
-        let answer = lima.ask_with(line, LINKED, body);
-        assert_eq!(answer.1["isolated"], true, "{line}");
-        assert_eq!(advice(answer), away, "{line}");
-        assert_eq!(tokyo.ask_with(line, LINKED, body).0, 200, "{line}");
+        let response = lima.request_with(line, LINKED, body);
+        assert_eq!(response.1["isolated"], true, "{line}");
+        assert_eq!(error_summary(response), unreachable, "{line}");
+        assert_eq!(tokyo.request_with(line, LINKED, body).0, 200, "{line}");
     }
     assert_eq!(lima.get("/documents/d"), 1);
     // Clients of version 0.1.4 rely on this response.
-    let (status, receipt) = lima.ask_with("PUT /documents/d?copies=1", "Idempotency-Key: k\r\n", "4");
+    let (status, receipt) = lima.request_with("PUT /documents/d?copies=1", "Idempotency-Key: k\r\n", "4");
     assert_eq!((status, &receipt["retry"]), (202, &json!(true)));
 }
 
 #[test]
-fn a_sale_gets_all_units_of_the_linked_hosts() {
+fn a_decrement_can_use_the_escrow_rights_of_all_reachable_hosts() {
     let dir = Dir::new();
     let [oslo, lima, tokyo] = cluster(&dir);
     drop(lima);
     for host in [&tokyo, &oslo] {
-        until("lima is away", || host.ask_with("GET /documents/d", ALL, "").1["reason"] == "away");
+        until("lima is away", || host.request_with("GET /documents/d", ALL, "").1["reason"] == "away");
     }
     let created = format!("{STOCK}Idempotency-Key: k\r\nIf-None-Match: *\r\n");
-    assert_eq!(tokyo.ask_with("PUT /documents/d", &created, r#"{"n": 30}"#).0, 200);
+    assert_eq!(tokyo.request_with("PUT /documents/d", &created, r#"{"n": 30}"#).0, 200);
     tokyo.change("POST /documents/d", &add(-19));
-    assert_eq!(advice(tokyo.ask("POST /documents/d", &add(-2))), json!([503, "away", ["lima"]]));
+    assert_eq!(error_summary(tokyo.request("POST /documents/d", &add(-2))), json!([503, "away", ["lima"]]));
     oslo.wait_for("/documents/d", &json!({ "n": 11 }));
     oslo.change("POST /documents/d", &add(-1));
 }
@@ -133,9 +137,9 @@ fn a_host_that_is_not_ready_reports_no_document_as_missing() {
         ("PUT /documents/d", "If-None-Match: *\r\n", "1"),
         ("POST /documents/d", "If-Match: *\r\n", "[]"),
     ] {
-        assert_eq!(host.ask_with(line, &format!("{NO_WAIT}{condition}"), body).0, 503, "{line}");
+        assert_eq!(host.request_with(line, &format!("{NO_WAIT}{condition}"), body).0, 503, "{line}");
     }
-    let (_, batch) = host.ask_with("POST /batch", NO_WAIT, r#"[{"method": "GET", "name": "d"}]"#);
+    let (_, batch) = host.request_with("POST /batch", NO_WAIT, r#"[{"method": "GET", "name": "d"}]"#);
     assert_eq!(batch["results"][0]["status"], 503);
     expect(&["status", "--url", &host.url()], 1, &format!("`crdt-host remove-peer {peer}`"));
 }
@@ -146,7 +150,7 @@ fn a_late_creation_keeps_the_edits_of_the_first_one() {
     let [_oslo, lima, tokyo] = cluster(&dir);
     let headers = "If-None-Match: *\r\ncrdt-kinds: {\"/note\": \"text\"}\r\n";
     let create =
-        |host: &Host| host.ask_with("PUT /documents/d", headers, r#"{"plan": "free", "note": "hi"}"#).0;
+        |host: &Host| host.request_with("PUT /documents/d", headers, r#"{"plan": "free", "note": "hi"}"#).0;
     lima.change("POST /admin/cut", "");
     assert_eq!(create(&tokyo), 200);
     tokyo.change("PATCH /documents/d", r#"{"plan": "pro"}"#);
@@ -156,23 +160,23 @@ fn a_late_creation_keeps_the_edits_of_the_first_one() {
 }
 
 #[test]
-fn a_single_host_grows_under_a_new_name_with_its_stock() {
+fn a_single_host_keeps_its_escrow_rights_when_it_joins_a_cluster_under_a_new_name() {
     let dir = Dir::new();
     let single = Host::start(&dir.0.join("tokyo"), &[]);
-    assert_eq!(single.ask_with("PUT /documents/old", STOCK, r#"{"n": 30}"#).0, 200);
+    assert_eq!(single.request_with("PUT /documents/old", STOCK, r#"{"n": 30}"#).0, 200);
     assert!(single.stop());
     let [oslo, _lima, tokyo] = cluster(&dir);
     oslo.change("PUT /documents/login?expires=60", "1");
     assert_eq!(
-        oslo.ask_with("POST /documents/old", &format!("{ALL}Idempotency-Key: k\r\n"), &add(10)).0,
+        oslo.request_with("POST /documents/old", &format!("{ALL}Idempotency-Key: k\r\n"), &add(10)).0,
         200
     );
-    until("the sale of all units", || oslo.ask("POST /documents/old", &add(-40)).0 == 200);
+    until("the sale of all units", || oslo.request("POST /documents/old", &add(-40)).0 == 200);
     assert_eq!(tokyo.get("/status")["blocking_members"], json!([]));
 }
 
 #[test]
-fn mistakes_in_the_headers_of_waits_and_keys_are_refused() {
+fn invalid_prefer_and_idempotency_headers_are_rejected() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for (headers, status) in [
@@ -187,14 +191,15 @@ fn mistakes_in_the_headers_of_waits_and_keys_are_refused() {
         ("Idempotency-Key: k\r\ncrdt-key: lasting\r\nPrefer: return=minimal, wait=60.5", 200),
     ] {
         let headers = format!("{headers}\r\n");
-        assert_eq!(host.ask_with("PUT /documents/d", &headers, "1").0, status, "{headers}");
-        let batch = host.ask_with("POST /batch", &headers, r#"[{"method": "PUT", "name": "e", "body": 1}]"#);
+        assert_eq!(host.request_with("PUT /documents/d", &headers, "1").0, status, "{headers}");
+        let batch =
+            host.request_with("POST /batch", &headers, r#"[{"method": "PUT", "name": "e", "body": 1}]"#);
         assert_eq!(batch.0 == 200, status == 200, "{headers}");
     }
 }
 
 #[test]
-fn new_stock_sells_after_a_scale_in_with_retire_after() {
+fn a_new_bounded_counter_is_spendable_after_a_scale_in_with_retire_after() {
     let dir = Dir::new();
     let certs = dir.join("certs");
     let names = ["a", "b", "c", "away", "spare"];
@@ -203,20 +208,20 @@ fn new_stock_sells_after_a_scale_in_with_retire_after() {
     for name in names {
         let mut options =
             vec!["--certs", &certs, "--name", name, "--retire-after", "2", "--missed-after", "2"];
-        options.extend(hosts.iter().flat_map(|peer| ["--peer", &peer.links]));
+        options.extend(hosts.iter().flat_map(|peer| ["--peer", &peer.peer_addr]));
         hosts.push(Host::start(&dir.0.join(name), &options));
     }
     for host in &hosts {
-        until("all are linked", || host.ask("PUT /documents/linked?copies=4", "1").0 == 200);
+        until("all are linked", || host.request("PUT /documents/linked?copies=4", "1").0 == 200);
     }
     for host in hosts.split_off(3) {
         host.change("POST /admin/cut", "");
     }
     let host = &hosts[0];
-    until("the retirement", || host.ask("POST /admin/retire/spare", "").0 == 200);
-    until("no member is away", || host.ask_with("GET /documents", ALL, "").0 == 200);
+    until("the retirement", || host.request("POST /admin/retire/spare", "").0 == 200);
+    until("no member is away", || host.request_with("GET /documents", ALL, "").0 == 200);
     let delivery = format!("{STOCK}Idempotency-Key: delivery\r\n");
-    assert_eq!(host.ask_with("PUT /documents/event", &delivery, r#"{"n": 100}"#).0, 200);
-    until("all seats sell", || host.ask("POST /documents/event", &add(-100)).0 == 200);
+    assert_eq!(host.request_with("PUT /documents/event", &delivery, r#"{"n": 100}"#).0, 200);
+    until("all seats sell", || host.request("POST /documents/event", &add(-100)).0 == 200);
     assert_eq!(host.get("/documents/event"), json!({ "n": 0 }));
 }

@@ -7,95 +7,95 @@ use serde_json::json;
 use crate::{Dir, Host, expect, until};
 
 /// Starts the member `name` in the data directory `data`. It keeps tombstones for one second.
-fn member(dir: &Dir, (name, data): (&str, &str), more: &[&str]) -> Host {
+fn start_member(dir: &Dir, (name, data): (&str, &str), extra_args: &[&str]) -> Host {
     let certs = dir.join("certs");
     if !dir.0.join("certs").exists() {
         expect(&["certs", "--dir", &certs, "tokyo", "oslo", "lima"], 0, "");
     }
     let options = ["--certs", &certs, "--name", name, "--keep-tombstones", "1", "--max-rate", "100000"];
-    Host::start(&dir.0.join(data), &[&options, more].concat())
+    Host::start(&dir.0.join(data), &[&options, extra_args].concat())
 }
 
 /// Starts two members that have the document `a`.
-fn pair(dir: &Dir) -> (Host, Host) {
-    let tokyo = member(dir, ("tokyo", "tokyo"), &[]);
-    let oslo = member(dir, ("oslo", "oslo"), &["--peer", &tokyo.links]);
-    until("a copy", || tokyo.ask("PUT /documents/a?copies=1", "1").0 == 200);
-    until("both are ready", || [&tokyo, &oslo].iter().all(|host| host.ask("GET /ready", "").0 == 200));
+fn start_pair(dir: &Dir) -> (Host, Host) {
+    let tokyo = start_member(dir, ("tokyo", "tokyo"), &[]);
+    let oslo = start_member(dir, ("oslo", "oslo"), &["--peer", &tokyo.peer_addr]);
+    until("a copy", || tokyo.request("PUT /documents/a?copies=1", "1").0 == 200);
+    until("both are ready", || [&tokyo, &oslo].iter().all(|host| host.request("GET /ready", "").0 == 200));
     (tokyo, oslo)
 }
 
 #[test]
-fn a_backup_names_a_silent_member_and_a_joining_host_gives_one_only_by_force() {
+fn a_backup_reports_an_unreachable_member_and_needs_force_on_a_joining_host() {
     let dir = Dir::new();
-    let [whole, lacking, empty] = ["whole", "lacking", "empty"].map(|name| dir.join(name));
-    let (tokyo, oslo) = pair(&dir);
-    expect(&["backup", "--url", &tokyo.url(), &whole], 0, "1 document,");
-    let gone = oslo.links.clone();
+    let [complete, incomplete, empty] = ["whole", "lacking", "empty"].map(|name| dir.join(name));
+    let (tokyo, oslo) = start_pair(&dir);
+    expect(&["backup", "--url", &tokyo.url(), &complete], 0, "1 document,");
+    let stopped_peer = oslo.peer_addr.clone();
     assert!(oslo.stop());
-    expect(&["backup", "--url", &tokyo.url(), &lacking], 3, "no answer from oslo");
-    expect(&["restore", "--data", &dir.join("restored"), &lacking], 0, "1 document,");
+    expect(&["backup", "--url", &tokyo.url(), &incomplete], 3, "no answer from oslo");
+    expect(&["restore", "--data", &dir.join("restored"), &incomplete], 0, "1 document,");
 
     drop(tokyo);
-    let joining = member(&dir, ("tokyo", "new disk"), &["--must-join", "--peer", &gone]);
+    let joining = start_member(&dir, ("tokyo", "new disk"), &["--must-join", "--peer", &stopped_peer]);
     expect(&["backup", "--url", &joining.url(), &empty], 1, "could lack data");
     assert!(!dir.0.join("empty").exists());
-    let asked =
-        ["", "?force=maybe", "?forced=true"].map(|query| joining.ask(&format!("GET /backup{query}"), "").0);
-    assert_eq!(asked, [503, 400, 400]);
+    let statuses = ["", "?force=maybe", "?forced=true"]
+        .map(|query| joining.request(&format!("GET /backup{query}"), "").0);
+    assert_eq!(statuses, [503, 400, 400]);
     expect(&["backup", "--url", &joining.url(), "--force", &empty], 3, "a forced backup can lack");
     assert!(dir.0.join("empty").exists());
 }
 
 #[test]
-fn a_backup_that_is_older_than_the_tombstones_returns_as_new() {
+fn a_backup_older_than_the_tombstone_retention_must_be_restored_as_new() {
     let dir = Dir::new();
     let [backup, old, new] = ["backup", "old", "new"].map(|name| dir.join(name));
-    let (tokyo, oslo) = pair(&dir);
+    let (tokyo, oslo) = start_pair(&dir);
     oslo.change("PUT /documents/eu/kept?copies=1", "2");
     expect(&["backup", "--url", &oslo.url(), &backup], 0, "2 documents,");
     tokyo.change("DELETE /documents/a?copies=1", "");
-    until("the purge", || tokyo.ask("POST /changes/absent", r#"["a"]"#).1["unknown"] == json!(["a"]));
+    until("the purge", || tokyo.request("POST /changes/absent", r#"["a"]"#).1["unknown"] == json!(["a"]));
     drop(oslo);
 
     expect(&["restore", "--data", &old, &backup], 0, "2 documents,");
-    let refused = member(&dir, ("oslo", "old"), &["--peer", &tokyo.links]);
+    let rejected = start_member(&dir, ("oslo", "old"), &["--peer", &tokyo.peer_addr]);
     until("the refusal", || {
-        refused.exchange("GET /metrics", "", "").1.contains("store_refused{node=\"oslo\"} 1")
+        rejected.exchange("GET /metrics", "", "").1.contains("store_refused{node=\"oslo\"} 1")
     });
-    expect(&["backup", "--url", &refused.url(), &dir.join("again")], 1, "--as-new");
-    let (status, answer) = refused.ask("PUT /documents/lost", "1");
-    assert!(status == 503 && answer.to_string().contains("refuse the store"), "{status} {answer}");
-    drop(refused);
+    expect(&["backup", "--url", &rejected.url(), &dir.join("again")], 1, "--as-new");
+    let (status, response) = rejected.request("PUT /documents/lost", "1");
+    assert!(status == 503 && response.to_string().contains("refuse the store"), "{status} {response}");
+    drop(rejected);
 
     expect(&["restore", "--data", &new, "eu/", &backup], 2, "need --as-new");
     expect(&["restore", "--data", &new, "--as-new", "eu/", "am/", &backup], 1, "begins with \"am/\"");
     let text = expect(&["restore", "--data", &new, "--as-new", "eu/", &backup], 0, "1 document,");
     assert!(text.contains("deleted after this backup can return"), "{text}");
-    let oslo = member(&dir, ("oslo", "new"), &["--peer", &tokyo.links]);
-    until("a copy", || oslo.ask("PUT /documents/late?copies=1", "3").0 == 200);
+    let oslo = start_member(&dir, ("oslo", "new"), &["--peer", &tokyo.peer_addr]);
+    until("a copy", || oslo.request("PUT /documents/late?copies=1", "3").0 == 200);
     tokyo.wait_for("/documents", &json!(["eu/kept", "late"]));
 }
 
 #[test]
-fn the_backup_of_a_retired_member_returns_as_new() {
+fn the_backup_of_a_retired_member_must_be_restored_as_new() {
     let dir = Dir::new();
     let [backup, old, new] = ["backup", "old", "new"].map(|name| dir.join(name));
-    let (tokyo, oslo) = pair(&dir);
+    let (tokyo, oslo) = start_pair(&dir);
     expect(&["cut", "--url", &oslo.url()], 0, "");
     oslo.change("PUT /documents/only", "2");
     expect(&["backup", "--url", &oslo.url(), &backup], 3, "2 documents,");
     drop(oslo);
-    until("the retirement", || tokyo.ask("POST /admin/retire/oslo", "").0 == 200);
+    until("the retirement", || tokyo.request("POST /admin/retire/oslo", "").0 == 200);
 
     expect(&["restore", "--data", &old, &backup], 0, "");
-    let refused = member(&dir, ("lima", "old"), &["--peer", &tokyo.links]);
-    until("the advice", || refused.get("/status").to_string().contains("restore --as-new"));
-    drop(refused);
+    let rejected = start_member(&dir, ("lima", "old"), &["--peer", &tokyo.peer_addr]);
+    until("the advice", || rejected.get("/status").to_string().contains("restore --as-new"));
+    drop(rejected);
     expect(&["restore", "--data", &new, "--as-new", &backup], 0, "2 documents,");
-    let lima = member(&dir, ("lima", "new"), &["--peer", &tokyo.links]);
+    let lima = start_member(&dir, ("lima", "new"), &["--peer", &tokyo.peer_addr]);
     tokyo.wait_for("/documents/only", &json!(2));
-    until("it is ready", || lima.ask("GET /ready", "").0 == 200);
+    until("it is ready", || lima.request("GET /ready", "").0 == 200);
     lima.change("PUT /documents/a?copies=1", "3");
 }
 
@@ -110,7 +110,7 @@ fn a_backup_of_a_wrong_folder_fails_and_makes_no_file() {
 #[test]
 fn backups_show_their_progress_change_no_store_and_are_restored() {
     let dir = Dir::new();
-    let [data, live, closed, cut] = ["data", "live", "closed", "cut"].map(|name| dir.join(name));
+    let [data, live, offline, truncated] = ["data", "live", "closed", "cut"].map(|name| dir.join(name));
     let host = Host::start(data.as_ref(), &[]);
     host.change("PUT /documents/a", "1");
     let text = expect(&["backup", "--url", &host.url(), &live], 0, "(100 %)");
@@ -122,7 +122,7 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
 
     let store = || fs::read(dir.join("data/documents.redb")).unwrap();
     let before = store();
-    expect(&["backup", "--data", &data, &closed], 0, "(100 %)");
+    expect(&["backup", "--data", &data, &offline], 0, "(100 %)");
     expect(&["doctor", "--data", &data, "--http", "127.0.0.1:0"], 0, "1 document,");
     expect(&["restore", "--data", &data, &live], 1, "exists");
     assert!(store() == before, "a command has changed the store");
@@ -130,17 +130,17 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
     assert_eq!(Host::start(data.as_ref(), &[]).get("/documents/a"), 2);
 
     let bytes = fs::read(&live).unwrap();
-    fs::write(&cut, &bytes[..bytes.len() - 1]).unwrap();
-    for (backup, value) in [(&live, 1), (&closed, 2)] {
+    fs::write(&truncated, &bytes[..bytes.len() - 1]).unwrap();
+    for (backup, value) in [(&live, 1), (&offline, 2)] {
         let restored = format!("{backup}-restored");
-        expect(&["restore", "--data", &restored, &cut], 1, "");
+        expect(&["restore", "--data", &restored, &truncated], 1, "");
         expect(&["restore", "--data", &restored, backup], 0, "(100 %)");
         assert_eq!(Host::start(restored.as_ref(), &[]).get("/documents/a"), value);
     }
 }
 
 #[test]
-fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
+fn frequent_commits_survive_a_kill_and_an_idle_journal_is_removed() {
     let dir = Dir::new();
     let [data, backup, restored] = ["data", "backup", "restored"].map(|name| dir.join(name));
     let (journal, mut count) = (dir.0.join("data/documents.redb.journal"), 0);
@@ -168,12 +168,12 @@ fn frequent_commits_outlive_a_kill_and_their_journal_ends_with_them() {
 }
 
 #[test]
-fn a_journal_that_was_cut_short_is_reported_and_its_stock_is_not_sold_again() {
+fn a_truncated_journal_is_reported_and_escrow_rights_are_not_spent_twice() {
     let dir = Dir::new();
     let (data, journal) = (dir.join("data"), dir.0.join("data/documents.redb.journal"));
     let start = || Host::start(data.as_ref(), &["--max-rate", "100000"]);
     let stock = "crdt-kinds: {\"/tea\": \"stock\"}\r\n";
-    assert_eq!(start().ask_with("PUT /documents/a", stock, r#"{"tea": 1000000}"#).0, 200);
+    assert_eq!(start().request_with("PUT /documents/a", stock, r#"{"tea": 1000000}"#).0, 200);
     // Retry, because the store removes the journal after a second with few commits.
     until("a crash with a journal", || {
         let host = start();
@@ -192,15 +192,15 @@ fn a_journal_that_was_cut_short_is_reported_and_its_stock_is_not_sold_again() {
 }
 
 #[test]
-fn a_backup_replaces_the_rest_of_a_killed_one_and_spares_a_running_one() {
+fn a_backup_replaces_a_stale_part_file_but_not_a_locked_one() {
     let dir = Dir::new();
     let [data, copy, part] = ["data", "copy", ".copy.part"].map(|name| dir.join(name));
-    let check = |source: &str, place: &str| {
+    let check = |source: &str, location: &str| {
         let running = fs::File::create(&part).unwrap();
         running.lock_shared().unwrap();
-        expect(&["backup", source, place, &copy], 1, "another process");
+        expect(&["backup", source, location, &copy], 1, "another process");
         running.unlock().unwrap();
-        expect(&["backup", source, place, &copy], 0, "1 document,");
+        expect(&["backup", source, location, &copy], 0, "1 document,");
         assert!(!fs::exists(&part).unwrap());
         fs::remove_file(&copy).unwrap();
     };

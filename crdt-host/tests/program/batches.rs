@@ -8,12 +8,12 @@ fn add(name: &str, amount: i64) -> Value {
     json!({ "method": "POST", "name": name, "body": [{ "op": "add", "at": "/n", "amount": amount }] })
 }
 
-fn statuses(answer: &Value) -> Vec<u64> {
-    answer["results"].as_array().unwrap().iter().map(|result| result["status"].as_u64().unwrap()).collect()
+fn statuses(response: &Value) -> Vec<u64> {
+    response["results"].as_array().unwrap().iter().map(|result| result["status"].as_u64().unwrap()).collect()
 }
 
 #[test]
-fn changes_of_each_kind_run_in_their_order_and_outlive_a_kill() {
+fn changes_of_each_kind_run_in_order_and_survive_a_kill() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--commit-interval", "3600"]);
     let json_patch = json!({ "Content-Type": "application/json-patch+json" });
@@ -30,23 +30,23 @@ fn changes_of_each_kind_run_in_their_order_and_outlive_a_kill() {
         json!({ "method": "PUT", "name": "first", "body": 2, "initial": true }),
     ];
     changes.extend((0..100).map(|number| add(&format!("c/{}", number % 40), number)));
-    let (status, answer) = host.ask("POST /batch", &json!(changes).to_string());
-    assert_eq!((status, statuses(&answer)), (200, vec![200; 109]), "{answer}");
-    assert_eq!(answer["results"][8]["body"], json!({ "stored": true, "copies": 0, "created": false }));
+    let (status, response) = host.request("POST /batch", &json!(changes).to_string());
+    assert_eq!((status, statuses(&response)), (200, vec![200; 109]), "{response}");
+    assert_eq!(response["results"][8]["body"], json!({ "stored": true, "copies": 0, "created": false }));
     drop(host);
     let host = Host::start(&dir.0, &[]);
     let session =
-        format!("crdt-after: {}\r\n", answer["results"][0]["headers"]["crdt-session"].as_str().unwrap());
-    let read = host.ask_with("GET /documents/a/%C3%A4%20b%3F", &session, "");
+        format!("crdt-after: {}\r\n", response["results"][0]["headers"]["crdt-session"].as_str().unwrap());
+    let read = host.request_with("GET /documents/a/%C3%A4%20b%3F", &session, "");
     assert_eq!(read, (200, json!({ "z": null, "list": [7] })));
-    assert_eq!((host.ask("GET /documents/gone", "").0, host.get("/documents/first")), (404, json!(1)));
+    assert_eq!((host.request("GET /documents/gone", "").0, host.get("/documents/first")), (404, json!(1)));
     for key in 0..40 {
         assert_eq!(host.get(&format!("/documents/c/{key}?at=/n")), (key..100).step_by(40).sum::<i64>());
     }
 }
 
 #[test]
-fn a_refused_change_fails_the_request_and_leaves_the_others_written() {
+fn a_rejected_change_fails_the_request_and_leaves_the_others_written() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = format!("Authorization: Bearer {}\r\n", token(&tokens, "ann", &["own/=write", "open/=read"]));
@@ -54,18 +54,22 @@ fn a_refused_change_fails_the_request_and_leaves_the_others_written() {
     let stale = json!({ "method": "PUT", "name": "own/1", "body": 0, "headers": { "if-match": "\"old\"" } });
     let inexact = r#"{"method": "PUT", "name": "own/4", "body": 18446744073709551617}"#;
     let [a, b, c, d, e] = ["own/1", "open/1", "secret", "own/2", "own/3"].map(|name| add(name, 5));
-    let (status, answer) =
-        host.ask_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e},{a}]"));
-    assert_eq!((status, statuses(&answer)), (422, vec![200, 403, 404, 412, 400, 200, 403, 424]), "{answer}");
+    let (status, response) =
+        host.request_with("POST /batch", &ann, &format!("[{a},{b},{c},{stale},{inexact},{d},{e},{a}]"));
+    assert_eq!(
+        (status, statuses(&response)),
+        (422, vec![200, 403, 404, 412, 400, 200, 403, 424]),
+        "{response}"
+    );
     let error = "6 of 8 changes failed, and 2 are written; index 1: you may only read this document";
-    assert_eq!(answer["error"], error);
-    assert_eq!(host.ask_with("GET /documents", &ann, "").1, json!(["own/1", "own/2"]));
-    assert_eq!(host.ask_with("GET /documents/own/1", &ann, "").1, json!({ "n": 5 }));
-    assert_eq!(host.ask("POST /batch", "[]").0, 401);
+    assert_eq!(response["error"], error);
+    assert_eq!(host.request_with("GET /documents", &ann, "").1, json!(["own/1", "own/2"]));
+    assert_eq!(host.request_with("GET /documents/own/1", &ann, "").1, json!({ "n": 5 }));
+    assert_eq!(host.request("POST /batch", "[]").0, 401);
 }
 
 #[test]
-fn a_mistake_in_the_form_of_a_change_writes_nothing() {
+fn a_batch_with_a_malformed_change_writes_nothing() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for (wrong, cause) in [
@@ -81,39 +85,42 @@ fn a_mistake_in_the_form_of_a_change_writes_nothing() {
         ),
         (json!(7), "an object"),
     ] {
-        let (status, answer) = host.ask("POST /batch", &json!([add("a", 1), wrong]).to_string());
-        let error = answer["error"].as_str().unwrap();
+        let (status, response) = host.request("POST /batch", &json!([add("a", 1), wrong]).to_string());
+        let error = response["error"].as_str().unwrap();
         assert!(status == 400 && error.contains("index 1") && error.contains(cause), "{wrong}: {error}");
     }
-    assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1001]).to_string()).0, 413);
+    assert_eq!(host.request("POST /batch", &json!(vec![add("a", 1); 1001]).to_string()).0, 413);
     let replacement = json!([{ "method": "DELETE", "name": "a" }, add("b", 1), add("a", 1)]);
-    let (status, answer) = host.ask("POST /batch", &replacement.to_string());
-    assert!(status == 400 && answer["error"].as_str().unwrap().contains("index 2: no change"), "{answer}");
+    let (status, response) = host.request("POST /batch", &replacement.to_string());
+    assert!(
+        status == 400 && response["error"].as_str().unwrap().contains("index 2: no change"),
+        "{response}"
+    );
     let tokens = format!("crdt-after: {}\r\n", "all,".repeat(33));
-    assert_eq!(host.ask_with("POST /batch", &tokens, &json!([add("a", 1)]).to_string()).0, 400);
+    assert_eq!(host.request_with("POST /batch", &tokens, &json!([add("a", 1)]).to_string()).0, 400);
     assert_eq!(host.get("/documents"), json!([]));
-    assert_eq!(host.ask("POST /batch", &json!(vec![add("a", 1); 1000]).to_string()).0, 200);
+    assert_eq!(host.request("POST /batch", &json!(vec![add("a", 1); 1000]).to_string()).0, 200);
     assert_eq!(host.get("/documents/a"), json!({ "n": 1000 }));
 }
 
 #[test]
-fn a_repeated_batch_with_a_key_makes_only_the_changes_that_are_missing() {
+fn a_retried_batch_with_an_idempotency_key_applies_only_the_missing_changes() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/b", r#"{"n": "text"}"#);
     let (key, batch) = ("Idempotency-Key: 1\r\n", json!([add("a", 1), add("a", 1), add("b", 1)]).to_string());
-    assert_eq!(statuses(&host.ask_with("POST /batch", key, &batch).1), [200, 200, 409]);
+    assert_eq!(statuses(&host.request_with("POST /batch", key, &batch).1), [200, 200, 409]);
     host.change("PUT /documents/b", "{}");
-    let (status, answer) = host.ask_with("POST /batch", key, &batch);
-    assert_eq!((status, &answer["results"][1]["body"]["repeated"]), (200, &json!(true)));
+    let (status, response) = host.request_with("POST /batch", key, &batch);
+    assert_eq!((status, &response["results"][1]["body"]["repeated"]), (200, &json!(true)));
     // A different batch with the same key must neither count as a retry nor run, even if it only reorders the changes.
     let other = json!([add("b", 1), add("a", 1), add("a", 1)]).to_string();
-    assert_eq!(statuses(&host.ask_with("POST /batch", key, &other).1), [422, 422, 424]);
+    assert_eq!(statuses(&host.request_with("POST /batch", key, &other).1), [422, 422, 424]);
     assert_eq!((host.get("/documents/a"), host.get("/documents/b")), (json!({ "n": 2 }), json!({ "n": 1 })));
 }
 
 #[test]
-fn a_repeat_runs_no_change_after_a_later_one_of_its_document() {
+fn a_retry_does_not_reorder_the_changes_to_a_document() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for (name, first) in [
@@ -126,7 +133,7 @@ fn a_repeat_runs_no_change_after_a_later_one_of_its_document() {
     ] {
         let batch = json!([first, { "method": "PUT", "name": name, "body": { "x": [1, 2] } }]).to_string();
         let send = || {
-            let (status, _) = host.ask_with("POST /batch", "Idempotency-Key: 1\r\n", &batch);
+            let (status, _) = host.request_with("POST /batch", "Idempotency-Key: 1\r\n", &batch);
             (status, host.get(&format!("/documents/{name}")))
         };
         let result = if name == "b" { (200, json!({ "x": [1, 2] })) } else { (422, Value::Null) };
@@ -138,15 +145,16 @@ fn a_repeat_runs_no_change_after_a_later_one_of_its_document() {
 fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-rate", "1"]);
-    let own = json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"größe\"" } });
-    let batch = json!([add("a", 1), own, add("a", 1)]).to_string();
-    let (_, answer) = host.ask_with("POST /batch?commit=gathered", "If-None-Match: *\r\n", &batch);
-    assert_eq!(statuses(&answer), [200, 200, 412]);
-    assert_eq!(answer["results"][1]["body"]["commit"], "gathered");
-    assert!(answer["results"][1]["headers"]["etag"].is_string());
+    let overriding =
+        json!({ "method": "PUT", "name": "a", "body": 3, "headers": { "if-none-match": "\"größe\"" } });
+    let batch = json!([add("a", 1), overriding, add("a", 1)]).to_string();
+    let (_, response) = host.request_with("POST /batch?commit=gathered", "If-None-Match: *\r\n", &batch);
+    assert_eq!(statuses(&response), [200, 200, 412]);
+    assert_eq!(response["results"][1]["body"]["commit"], "gathered");
+    assert!(response["results"][1]["headers"]["etag"].is_string());
     // These 1000 changes count as 100 requests against the rate limit.
-    assert_eq!(host.ask("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
-    assert_eq!(host.ask("GET /documents/b", "").0, 429);
+    assert_eq!(host.request("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
+    assert_eq!(host.request("GET /documents/b", "").0, 429);
 }
 
 #[test]
@@ -155,6 +163,6 @@ fn a_key_that_the_json_library_reserves_is_ordinary_data() {
     let host = Host::start(&dir.0, &[]);
     let value = r#"{"$serde_json::private::RawValue":"text"}"#;
     host.change("PUT /documents/d", value);
-    let (_, answer) = host.exchange("POST /batch", "", r#"[{"method": "GET", "name": "d"}]"#);
-    assert!(answer.contains(value), "{answer}");
+    let (_, response) = host.exchange("POST /batch", "", r#"[{"method": "GET", "name": "d"}]"#);
+    assert!(response.contains(value), "{response}");
 }

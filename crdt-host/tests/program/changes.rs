@@ -21,7 +21,7 @@ impl Reader {
     fn read(&mut self, host: &Host, query: &str) -> Result<Vec<String>, u16> {
         let mut names = Vec::new();
         loop {
-            let (status, page) = host.ask(&format!("GET /changes?values=true{query}{}", self.after), "");
+            let (status, page) = host.request(&format!("GET /changes?values=true{query}{}", self.after), "");
             if status != 200 {
                 return Err(status);
             }
@@ -63,7 +63,7 @@ fn a_position_survives_a_kill_and_a_compaction_but_no_restore() {
     assert_eq!(reader.read(&host, "").unwrap(), ["b", "c"]);
     assert_eq!(json!(reader.copy), json!({ "a": { "n": 2 }, "c": 7 }));
     assert_eq!(host.get("/status")["documents_resting"], 2);
-    let absent = host.ask("POST /changes/absent", r#"["a", "b", "z"]"#);
+    let absent = host.request("POST /changes/absent", r#"["a", "b", "z"]"#);
     assert_eq!(absent, (200, json!({ "deleted": ["b"], "unknown": ["z"], "complete": true })));
 
     expect(&["restore", "--data", &restored, &backup], 0, "");
@@ -94,7 +94,7 @@ fn an_older_copy_of_the_file_continues_only_positions_from_before_the_copy() {
 }
 
 #[test]
-fn large_resting_values_come_in_several_pages() {
+fn large_evicted_values_are_paginated() {
     let dir = Dir::new();
     let (host, mut reader) = (Host::start(&dir.0, &[]), Reader::default());
     let copy: BTreeMap<_, _> =
@@ -119,7 +119,7 @@ fn a_value_of_the_feed_survives_a_kill() {
 }
 
 #[test]
-fn the_feed_has_the_changes_of_peers_and_an_expiry_while_a_member_is_away() {
+fn the_feed_includes_peer_changes_and_an_expiry_while_a_member_is_unreachable() {
     let dir = Dir::new();
     let certs = dir.join("certs");
     assert!(run(&["certs", "--dir", &certs, "tokyo", "oslo"]).status.success());
@@ -127,12 +127,12 @@ fn the_feed_has_the_changes_of_peers_and_an_expiry_while_a_member_is_away() {
         Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], more].concat())
     };
     let (tokyo, mut reader) = (start("tokyo", &[]), Reader::default());
-    let oslo = start("oslo", &["--peer", &tokyo.links]);
+    let oslo = start("oslo", &["--peer", &tokyo.peer_addr]);
     oslo.change("PUT /documents/a?copies=1", "1");
     oslo.change("PUT /documents/b", "2");
     reader.wait_for(&tokyo, &json!({ "a": 1, "b": 2 }));
     assert_eq!(reader.clone().read(&oslo, ""), Err(410));
-    until("the deletion", || oslo.ask("DELETE /documents/a", "").0 == 200);
+    until("the deletion", || oslo.request("DELETE /documents/a", "").0 == 200);
     reader.wait_for(&tokyo, &json!({ "b": 2 }));
     drop(oslo);
     tokyo.change("PUT /documents/b?expires=2", "3");
@@ -140,41 +140,41 @@ fn the_feed_has_the_changes_of_peers_and_an_expiry_while_a_member_is_away() {
 }
 
 #[test]
-fn the_feed_follows_the_prefix_and_the_rights() {
+fn the_feed_is_filtered_by_prefix_and_permissions() {
     let dir = Dir::new();
     let file = dir.join("tokens");
     let all = format!("Authorization: Bearer {}\r\n", token(&file, "all", &["*=write", "operator"]));
-    let some = format!("&token={}", token(&file, "ann", &["a/*=read", "a/secret=none", "b=read"]));
+    let restricted = format!("&token={}", token(&file, "ann", &["a/*=read", "a/secret=none", "b=read"]));
     let host = Host::start(&dir.0.join("data"), &["--tokens", &file]);
     for name in ["a/1", "a/secret", "b", "c"] {
-        assert_eq!(host.ask_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
+        assert_eq!(host.request_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
     }
     assert_eq!(Reader::default().read(&host, ""), Err(401));
-    assert_eq!(Reader::default().read(&host, &format!("{some}&prefix=a/")).unwrap(), ["a/1"]);
+    assert_eq!(Reader::default().read(&host, &format!("{restricted}&prefix=a/")).unwrap(), ["a/1"]);
     let mut reader = Reader::default();
-    assert_eq!(reader.read(&host, &some).unwrap(), ["a/1", "b"]);
-    assert_eq!(reader.read(&host, &format!("{some}&prefix=a/")), Err(410));
-    assert_eq!(host.ask_with(&format!("GET /changes?limit=1{}", reader.after), &all, "").0, 410);
+    assert_eq!(reader.read(&host, &restricted).unwrap(), ["a/1", "b"]);
+    assert_eq!(reader.read(&host, &format!("{restricted}&prefix=a/")), Err(410));
+    assert_eq!(host.request_with(&format!("GET /changes?limit=1{}", reader.after), &all, "").0, 410);
     for query in ["after=x", "after=", "wait=51", "limit=0", "values=1"] {
-        assert_eq!(host.ask_with(&format!("GET /changes?{query}"), &all, "").0, 400, "{query}");
+        assert_eq!(host.request_with(&format!("GET /changes?{query}"), &all, "").0, 400, "{query}");
     }
-    assert_eq!(host.ask_with("DELETE /documents/c", &all, "").0, 200);
-    assert_eq!(reader.read(&host, &some), Ok(Vec::new()));
-    let absent = host.ask(&format!("POST /changes/absent?{}", &some[1..]), r#"["c", "a/secret"]"#);
+    assert_eq!(host.request_with("DELETE /documents/c", &all, "").0, 200);
+    assert_eq!(reader.read(&host, &restricted), Ok(Vec::new()));
+    let absent = host.request(&format!("POST /changes/absent?{}", &restricted[1..]), r#"["c", "a/secret"]"#);
     assert_eq!(absent.1["unknown"], json!(["c", "a/secret"]));
 
-    let mut waiting = host.send(&format!("GET /changes?wait=50{some}{}", reader.after), "", "");
-    until("the request waits", || host.ask_with("GET /status", &all, "").1["event_streams"] == 1);
+    let mut waiting = host.send(&format!("GET /changes?wait=50{restricted}{}", reader.after), "", "");
+    until("the request waits", || host.request_with("GET /status", &all, "").1["event_streams"] == 1);
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("b=read", "c=read")).unwrap();
     host.signal("-HUP");
-    let mut answer = String::new();
-    waiting.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains("rights have changed"), "{answer}");
-    assert_eq!(reader.read(&host, &some), Err(410));
+    let mut response = String::new();
+    waiting.read_to_string(&mut response).unwrap();
+    assert!(response.contains("rights have changed"), "{response}");
+    assert_eq!(reader.read(&host, &restricted), Err(410));
 }
 
 #[test]
-fn a_mirror_refuses_wrong_options_and_prints_no_password() {
+fn a_mirror_rejects_invalid_options_and_prints_no_password() {
     expect(&["mirror"], 2, "--database");
     for url in ["postgresql://ann:hunter2@localhost/shop", "password=hunter2 hunter2=1"] {
         assert!(!expect(&["mirror", "--database", url], 1, "--database").contains("hunter2"));

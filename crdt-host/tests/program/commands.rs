@@ -7,11 +7,11 @@ use std::net::UdpSocket;
 
 use crdt_sync::Identity;
 
-use crate::{Dir, Host, expect, finish, program, token, until};
+use crate::{Dir, Host, expect, program, run_command, token, until};
 
 #[test]
-fn a_wrong_argument_is_named() {
-    for (line, named) in [
+fn a_usage_error_names_the_invalid_argument() {
+    for (line, message) in [
         ("start", "start"),
         ("--name a b", "b"),
         ("--http 8080", "8080"),
@@ -43,7 +43,7 @@ fn a_wrong_argument_is_named() {
         ("retire oslo", "--gone-for-good"),
         ("reclaim", "--gone-for-good"),
     ] {
-        expect(&line.split(' ').collect::<Vec<_>>(), 2, named);
+        expect(&line.split(' ').collect::<Vec<_>>(), 2, message);
     }
     expect(&["--version"], 0, concat!("crdt-host ", env!("CARGO_PKG_VERSION")));
     let dir = Dir::new();
@@ -55,9 +55,9 @@ fn a_wrong_argument_is_named() {
 }
 
 #[test]
-fn a_setting_that_is_easily_a_mistake_gives_a_warning() {
+fn a_suspicious_setting_gives_a_warning() {
     let dir = Dir::new();
-    let (code, text) = finish(program(&["backup", "copy"]).current_dir(&dir.0));
+    let (code, text) = run_command(program(&["backup", "copy"]).current_dir(&dir.0));
     assert!(code == 1 && text.contains("warning: this copies the store in crdt-data"), "{text}");
     let (first, last, pages) = (dir.join("first"), dir.join("last"), dir.join("pages"));
     let line = ["--http", "127.0.0.1:0", "--data", &first, "--data", &last, "--pages", &pages];
@@ -69,7 +69,7 @@ fn a_setting_that_is_easily_a_mistake_gives_a_warning() {
 }
 
 /// Runs the help command `line`, and returns the options in its output, sorted.
-fn listed(line: &str) -> Vec<String> {
+fn help_options(line: &str) -> Vec<String> {
     let help = expect(&line.split(' ').collect::<Vec<_>>(), 0, "");
     let names = help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next());
     let mut names: Vec<_> = names.map(str::to_owned).collect();
@@ -96,7 +96,7 @@ fn the_help_of_a_command_has_only_its_options() {
             "database database-ca database-password-file http log-format prefix table tls-cert token token-file url url-ca",
         ),
     ] {
-        assert_eq!(listed(line).join(" "), options, "{line}");
+        assert_eq!(help_options(line).join(" "), options, "{line}");
     }
     expect(&["token", "--help"], 0, "PATTERN=write");
     assert!(!expect(&["status", "--help"], 0, "crdt-host status").contains("crdt-host compact"));
@@ -104,8 +104,8 @@ fn the_help_of_a_command_has_only_its_options() {
 
 #[test]
 fn only_help_all_has_the_rare_options() {
-    let (common, all) = (listed("--help"), listed("--help-all"));
-    assert_eq!((&common, &all), (&listed("doctor --help"), &listed("check --help-all")));
+    let (common, all) = (help_options("--help"), help_options("--help-all"));
+    assert_eq!((&common, &all), (&help_options("doctor --help"), &help_options("check --help-all")));
     let has = |name: &str| [&common, &all].map(|options| options.iter().any(|option| option == name));
     assert_eq!([has("data"), has("max-peers"), has("url")], [[true, true], [false, true], [false, false]]);
     let help = expect(&["--help"], 0, &format!("--help-all also shows {} rare", all.len() - common.len()));
@@ -138,7 +138,7 @@ fn variables_set_options_and_the_command_line_wins() {
     let status = host.get("/status");
     assert_eq!((&status["name"], &status["revoked"]), (&"oslo".into(), &serde_json::json!(["a", "b"])));
     assert!(dir.0.join("data/documents.redb").exists() && host.log().contains("CRDT_HOST_NAEM"));
-    let (code, text) = finish(program(&["check"]).envs(variables).env("CRDT_HOST_MAX_RATE", "fast"));
+    let (code, text) = run_command(program(&["check"]).envs(variables).env("CRDT_HOST_MAX_RATE", "fast"));
     assert!(code == 2 && text.contains("CRDT_HOST_MAX_RATE"), "{text}");
 }
 
@@ -162,7 +162,7 @@ fn a_token_on_the_command_line_replaces_both_variables() {
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     for variable in ["CRDT_HOST_TOKEN", "CRDT_HOST_TOKEN_FILE"] {
         let status = |more: &[&str]| {
-            finish(program(&[&["status", "--url", &host.url()], more].concat()).env(variable, &wrong)).0
+            run_command(program(&[&["status", "--url", &host.url()], more].concat()).env(variable, &wrong)).0
         };
         assert_eq!(
             [status(&[]), status(&["--token", &secret]), status(&["--token-file", &right])],
@@ -172,7 +172,7 @@ fn a_token_on_the_command_line_replaces_both_variables() {
 }
 
 #[test]
-fn a_store_file_without_content_stops_the_start() {
+fn an_empty_store_file_prevents_startup() {
     let dir = Dir::new();
     fs::write(dir.join("documents.redb"), "").unwrap();
     let options = ["--data", &dir.join(""), "--http", "127.0.0.1:0"];
@@ -205,10 +205,10 @@ fn the_doctor_checks_peers_and_limits() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let doctor = ["check", "--data", &dir.join("data"), "--http", "127.0.0.1:0"];
     let silent = silent.local_addr().unwrap().to_string();
-    let peers = ["--peer", &host.links, "--peer", &silent, "--max-frame", "5"];
+    let peers = ["--peer", &host.peer_addr, "--peer", &silent, "--max-frame", "5"];
     let text = expect(&[&doctor[..], &peers].concat(), 1, "2 checks failed");
     for line in
-        [format!("ok   peer: {}", host.links), format!("FAIL peer: {silent}"), "FAIL options".to_owned()]
+        [format!("ok   peer: {}", host.peer_addr), format!("FAIL peer: {silent}"), "FAIL options".to_owned()]
     {
         assert!(text.contains(&line), "{text}");
     }
@@ -223,13 +223,13 @@ fn the_doctor_names_an_address_that_cannot_reach_a_peer() {
 }
 
 #[test]
-fn the_doctor_reaches_an_ipv4_peer_in_the_form_of_ipv6() {
+fn the_doctor_reaches_a_peer_at_an_ipv4_mapped_address() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    let peer = host.links.replace("127.0.0.1", "[::ffff:127.0.0.1]");
+    let peer = host.peer_addr.replace("127.0.0.1", "[::ffff:127.0.0.1]");
     let text =
         expect(&["doctor", "--data", &dir.join("data"), "--http", "127.0.0.1:0", "--peer", &peer], 0, "");
-    assert!(text.contains(&format!("answers at {}", host.links)), "{text}");
+    assert!(text.contains(&format!("answers at {}", host.peer_addr)), "{text}");
 }
 
 #[test]
@@ -249,11 +249,11 @@ fn a_stolen_host_is_retired_and_stays_revoked_after_a_restart() {
         Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], more].concat())
     };
     let state_of_oslo = |host: &Host| {
-        let table = finish(&mut program(&["status", "--url", &host.url()])).1;
+        let table = run_command(&mut program(&["status", "--url", &host.url()])).1;
         table.lines().find_map(|line| Some(line.strip_prefix("oslo")?.split_whitespace().next()?.to_owned()))
     };
     let tokyo = start("tokyo", &["--allow-from", "127.0.0.0/8"]);
-    let oslo = start("oslo", &["--peer", &format!("tokyo@{}", tokyo.links)]);
+    let oslo = start("oslo", &["--peer", &format!("tokyo@{}", tokyo.peer_addr)]);
     until("the link", || state_of_oslo(&tokyo).as_deref() == Some("linked"));
     expect(&["retire", "--url", &tokyo.url(), "--gone-for-good", "oslo"], 1, "is running");
     expect(&["revoke", "--url", &tokyo.url(), "oslo"], 0, "refuses oslo");

@@ -12,39 +12,40 @@ const DELETE: &str = "DELETE /documents/d";
 const ADD: &str = r#"[{"op": "add", "at": "/n", "amount": 5}]"#;
 
 #[test]
-fn a_condition_is_checked_with_the_write() {
+fn a_precondition_is_checked_atomically_with_the_write() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    assert_eq!(host.ask_with(PUT, "If-Match: *\r\n", "{}").0, 412);
+    assert_eq!(host.request_with(PUT, "If-Match: *\r\n", "{}").0, 412);
     assert_eq!(host.get("/documents"), json!([]));
     let first = host.header(PUT, "If-None-Match: *\r\n", r#"{"n": 1, "m": 1}"#, ("etag", "If-Match"));
     assert_eq!(first, host.header(READ, "", "", ("etag", "If-Match")));
-    assert_eq!(host.ask_with(PUT, "If-None-Match: *\r\n", "{}").0, 412);
-    assert_eq!(host.ask_with(READ, &first.replace("If-", "If-None-"), "").0, 304);
+    assert_eq!(host.request_with(PUT, "If-None-Match: *\r\n", "{}").0, 412);
+    assert_eq!(host.request_with(READ, &first.replace("If-", "If-None-"), "").0, 304);
     let part = host.header("GET /documents/d?at=/m", "", "", ("etag", "If-Match"));
 
     let statuses: Vec<u16> = std::thread::scope(|scope| {
-        let writers: Vec<_> = (0..8).map(|_| scope.spawn(|| host.ask_with(POST, &first, ADD).0)).collect();
+        let writers: Vec<_> =
+            (0..8).map(|_| scope.spawn(|| host.request_with(POST, &first, ADD).0)).collect();
         writers.into_iter().map(|writer| writer.join().unwrap()).collect()
     });
     assert_eq!(statuses.iter().filter(|status| **status == 200).count(), 1, "{statuses:?}");
-    assert_eq!([READ, DELETE].map(|line| host.ask_with(line, &first, "").0), [412, 412]);
-    assert_eq!(host.ask_with("PUT /documents/d?at=/m", &part.replace(": ", ": \"x\", W/"), "2").0, 200);
+    assert_eq!([READ, DELETE].map(|line| host.request_with(line, &first, "").0), [412, 412]);
+    assert_eq!(host.request_with("PUT /documents/d?at=/m", &part.replace(": ", ": \"x\", W/"), "2").0, 200);
     assert_eq!(host.get("/documents/d"), json!({ "n": 6, "m": 2 }));
-    assert_eq!(host.ask_with(PUT, "If-Match: no-quotes\r\n", "1").0, 400);
-    assert_eq!(host.ask_with(DELETE, &host.header(READ, "", "", ("etag", "If-Match")), "").0, 200);
-    assert_eq!(host.ask(READ, "").0, 404);
+    assert_eq!(host.request_with(PUT, "If-Match: no-quotes\r\n", "1").0, 400);
+    assert_eq!(host.request_with(DELETE, &host.header(READ, "", "", ("etag", "If-Match")), "").0, 200);
+    assert_eq!(host.request(READ, "").0, 404);
 }
 
 /// Reads a fresh document, applies another client's change, and then sends `ours` with the stale `crdt-seen` header.
 /// Returns the status of that write and the final document.
-fn after_another(host: &Host, (line, body): (&str, &str), own: (&str, &str)) -> (u16, Value) {
+fn stale_write(host: &Host, (line, body): (&str, &str), ours: (&str, &str)) -> (u16, Value) {
     host.change(DELETE, "");
     host.change(PUT, r#"{"title": "old", "card": {"no": 1}, "list": ["a", "b"]}"#);
     host.change(POST, ADD);
     let seen = host.header(READ, "", "", ("crdt-seen", "crdt-seen"));
     host.change(line, body);
-    (host.ask_with(own.0, &seen, own.1).0, host.get("/documents/d"))
+    (host.request_with(ours.0, &seen, ours.1).0, host.get("/documents/d"))
 }
 
 #[test]
@@ -87,23 +88,23 @@ fn a_request_with_crdt_seen_undoes_nothing_newer() {
         (drop_card, rename, 200, json!({ "card": null, "title": "new" })),
         ((POST, ADD), (POST, ADD), 200, json!({ "n": 15 })),
     ];
-    for (theirs, own, status, changes) in cases {
-        assert_eq!(after_another(&host, theirs, own), (status, with(changes)), "{theirs:?}, then {own:?}");
+    for (theirs, ours, status, changes) in cases {
+        assert_eq!(stale_write(&host, theirs, ours), (status, with(changes)), "{theirs:?}, then {ours:?}");
     }
-    assert_eq!(after_another(&host, (DELETE, ""), save), (409, Value::Null));
-    assert_eq!(host.ask_with(PUT, "crdt-seen: a.b\r\n", "1").0, 400);
+    assert_eq!(stale_write(&host, (DELETE, ""), save), (409, Value::Null));
+    assert_eq!(host.request_with(PUT, "crdt-seen: a.b\r\n", "1").0, 400);
 }
 
 #[test]
 fn a_request_with_crdt_seen_affects_no_other_item_and_no_newer_one() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    let write = |at: &str, (line, theirs): (&str, &str), own: &str| {
+    let write = |at: &str, (line, theirs): (&str, &str), ours: &str| {
         host.change(DELETE, "");
         host.change(PUT, r#"[{"id": 1, "q": 1}, {"q": 1}]"#);
         let seen = host.header(&format!("{READ}?at={at}"), "", "", ("crdt-seen", "crdt-seen"));
         host.change(line, theirs);
-        host.ask_with(&format!("{PUT}?at={at}"), &seen, own).0
+        host.request_with(&format!("{PUT}?at={at}"), &seen, ours).0
     };
     assert_eq!(write("/0/q", ("DELETE /documents/d?at=/0", ""), "7"), 409);
     assert_eq!(write("/0/q", (POST, r#"[{"op": "insert", "at": "/0", "value": {"q": 1}}]"#), "7"), 200);
@@ -117,14 +118,14 @@ fn a_request_with_crdt_seen_affects_no_other_item_and_no_newer_one() {
 }
 
 #[test]
-fn a_repeat_moves_no_deadline_and_a_missing_document_gets_none() {
+fn expires_has_no_effect_on_a_retry_or_a_missing_document() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    assert_eq!(host.ask("POST /documents/d?expires=100", "[]").0, 404);
+    assert_eq!(host.request("POST /documents/d?expires=100", "[]").0, 404);
     host.change(PUT, "1");
-    assert_eq!(host.ask_with("POST /documents/d?expires=never", "Idempotency-Key: k\r\n", "[]").0, 200);
+    assert_eq!(host.request_with("POST /documents/d?expires=never", "Idempotency-Key: k\r\n", "[]").0, 200);
     assert_eq!(
-        host.ask_with("POST /documents/d?expires=1", "Idempotency-Key: k\r\n", "[]").1["repeated"],
+        host.request_with("POST /documents/d?expires=1", "Idempotency-Key: k\r\n", "[]").1["repeated"],
         true
     );
     host.change("PUT /documents/clock?expires=2", "1");
@@ -133,7 +134,7 @@ fn a_repeat_moves_no_deadline_and_a_missing_document_gets_none() {
 }
 
 #[test]
-fn the_headers_stay_short_and_work_after_many_starts() {
+fn session_headers_stay_short_and_valid_after_many_restarts() {
     let dir = Dir::new();
     let mut first = None;
     for start in 0..24 {
@@ -141,12 +142,12 @@ fn the_headers_stay_short_and_work_after_many_starts() {
         let session = host.header(PATCH, "", &format!(r#"{{"{start}": 1}}"#), ("crdt-session", "crdt-after"));
         let seen = host.header(READ, first.get_or_insert(session.clone()), "", ("crdt-seen", "crdt-seen"));
         assert!(session.len() < 200 && seen.len() < 512, "{session} {seen}");
-        assert_eq!(host.ask_with(PATCH, &(seen + &session), r#"{"0": 2}"#).0, 200);
+        assert_eq!(host.request_with(PATCH, &(seen + &session), r#"{"0": 2}"#).0, 200);
     }
 }
 
 #[test]
-fn a_form_gets_the_same_answers_after_any_number_of_starts() {
+fn crdt_seen_detects_the_same_conflicts_after_any_number_of_restarts() {
     let dir = Dir::new();
     let mut host = Host::start(&dir.0, &[]);
     let fields: Value = (0..300).map(|field| (format!("f{field}"), json!({ "text": "first" }))).collect();
@@ -161,20 +162,21 @@ fn a_form_gets_the_same_answers_after_any_number_of_starts() {
         host = Host::start(&dir.0, &[]);
         host.change(POST, ADD);
         host.change(PATCH, &set(200 + start, "theirs"));
-        let statuses = [0, 100, 200].map(|first| host.ask_with(PATCH, &form, &set(first + start, "own")).0);
+        let statuses =
+            [0, 100, 200].map(|first| host.request_with(PATCH, &form, &set(first + start, "own")).0);
         assert_eq!(statuses, [200, 409, 409], "start {start}");
     }
     let form = seen(&host);
     let mut value = host.get("/documents/d");
     host.change(PATCH, r#"{"more": 1}"#);
     value["form"]["f0"] = json!("saved");
-    assert_eq!(host.ask_with(PUT, &form, &value.to_string()).0, 200);
+    assert_eq!(host.request_with(PUT, &form, &value.to_string()).0, 200);
     value["more"] = json!(1);
     assert_eq!(host.get("/documents/d"), value);
 }
 
 #[test]
-fn a_key_makes_a_request_of_one_user_run_once_also_after_a_restart() {
+fn an_idempotency_key_is_per_user_and_survives_a_restart() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let key = |user| {
@@ -185,20 +187,20 @@ fn a_key_makes_a_request_of_one_user_run_once_also_after_a_restart() {
     };
     let (ann, bob) = (key("ann"), key("bob"));
     let start = || Host::start(&dir.0.join("data"), &["--tokens", &tokens]);
-    assert_eq!(start().ask_with(POST, &ann, ADD), (200, json!({ "stored": true, "copies": 0 })));
+    assert_eq!(start().request_with(POST, &ann, ADD), (200, json!({ "stored": true, "copies": 0 })));
     let host = start();
     assert_eq!(
-        host.ask_with(POST, &ann, ADD),
+        host.request_with(POST, &ann, ADD),
         (200, json!({ "stored": true, "copies": 0, "repeated": true }))
     );
-    assert_eq!(host.ask_with(POST, &ann, &ADD.replace('5', "6")).0, 422);
-    assert_eq!(host.ask_with(POST, &bob, r#"[{"op": "remove", "at": "/none"}]"#).0, 404);
-    assert_eq!(host.ask_with(POST, &bob, ADD).1["repeated"], Value::Null);
-    assert_eq!(host.ask_with(READ, &ann, "").1, json!({ "n": 10 }));
+    assert_eq!(host.request_with(POST, &ann, &ADD.replace('5', "6")).0, 422);
+    assert_eq!(host.request_with(POST, &bob, r#"[{"op": "remove", "at": "/none"}]"#).0, 404);
+    assert_eq!(host.request_with(POST, &bob, ADD).1["repeated"], Value::Null);
+    assert_eq!(host.request_with(READ, &ann, "").1, json!({ "n": 10 }));
 }
 
 #[test]
-fn parameters_and_headers_that_do_not_fit_are_refused() {
+fn inapplicable_parameters_and_headers_are_rejected() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let other = host.header("PUT /documents/other", "", "1", ("crdt-session", "crdt-after"));
@@ -211,7 +213,7 @@ fn parameters_and_headers_that_do_not_fit_are_refused() {
         (PUT, "crdt-kinds: {\"/a\": \"text\"}\r\n", 422),
         ("PUT /documents/d?initial=true", "crdt-kinds: {\"/a\": \"stock\"}\r\n", 422),
     ] {
-        assert_eq!(host.ask_with(line, headers, r#"{"a": 1}"#).0, status, "{line} {headers}");
+        assert_eq!(host.request_with(line, headers, r#"{"a": 1}"#).0, status, "{line} {headers}");
     }
     assert_eq!(host.get("/documents"), json!(["other"]));
 }
@@ -229,8 +231,8 @@ fn a_list_of_tags_can_have_empty_items_and_commas_in_tags() {
         ("\"a,*,b\"".into(), false),
         (String::new(), false),
     ] {
-        let read = host.ask_with(READ, &format!("If-None-Match: {list}\r\n"), "").0;
-        let written = host.ask_with(PUT, &format!("If-Match: {list}\r\n"), "1").0;
+        let read = host.request_with(READ, &format!("If-None-Match: {list}\r\n"), "").0;
+        let written = host.request_with(PUT, &format!("If-Match: {list}\r\n"), "1").0;
         assert_eq!((read, written), if has_tag { (304, 200) } else { (200, 412) }, "{list}");
     }
 }
@@ -239,14 +241,14 @@ fn a_list_of_tags_can_have_empty_items_and_commas_in_tags() {
 fn operations_with_crdt_seen_run_together_if_each_runs_alone() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    let own = r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "insert", "at": "/list/-", "value": "c"},
+    let ours = r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "insert", "at": "/list/-", "value": "c"},
                   {"op": "add", "at": "/n", "amount": 1}, {"op": "remove", "at": "/card/no"}]"#;
     let expected = json!({ "title": "new", "card": {}, "list": ["a", "b", "c"], "n": 11 });
-    assert_eq!(after_another(&host, (POST, ADD), (POST, own)), (200, expected));
+    assert_eq!(stale_write(&host, (POST, ADD), (POST, ours)), (200, expected));
     for theirs in [r#"{"title": "theirs"}"#, r#"{"card": {"no": 2}}"#] {
-        assert_eq!(after_another(&host, (PATCH, theirs), (POST, own)).0, 409, "{theirs}");
+        assert_eq!(stale_write(&host, (PATCH, theirs), (POST, ours)).0, 409, "{theirs}");
     }
     let revives =
         r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "add", "at": "/card/no", "amount": 1}]"#;
-    assert_eq!(after_another(&host, (PATCH, r#"{"card": null}"#), (POST, revives)).0, 409);
+    assert_eq!(stale_write(&host, (PATCH, r#"{"card": null}"#), (POST, revives)).0, 409);
 }

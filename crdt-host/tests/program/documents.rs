@@ -8,7 +8,7 @@ use crate::{Dir, Host};
 fn a_document_is_written_read_patched_and_removed() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    assert_eq!(host.ask("GET /documents/boards/42", "").0, 404);
+    assert_eq!(host.request("GET /documents/boards/42", "").0, 404);
     host.change("PUT /documents/boards/42", r#"{"title": "Garden", "cards": [{"id": 1, "name": "dig"}]}"#);
     host.change("PATCH /documents/boards/42", r#"{"title": null, "open": true}"#);
     let operations = json!([
@@ -27,22 +27,25 @@ fn a_document_is_written_read_patched_and_removed() {
     assert_eq!(host.get("/documents"), json!(["boards/42"]));
 
     host.change("DELETE /documents/boards/42?at=/note", "");
-    assert_eq!(host.ask("GET /documents/boards/42?at=/note", "").0, 404);
+    assert_eq!(host.request("GET /documents/boards/42?at=/note", "").0, 404);
     host.change("DELETE /documents/boards/42", "");
-    assert_eq!(host.ask("GET /documents/boards/42", "").0, 404);
+    assert_eq!(host.request("GET /documents/boards/42", "").0, 404);
 }
 
 #[test]
-fn of_several_operations_all_or_none_are_performed() {
+fn the_operations_of_a_request_are_atomic() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/a", r#"{"name": "Ann"}"#);
     let operations = r#"[{"op": "add", "at": "/n", "amount": 1}, {"op": "add", "at": "/name", "amount": 1}]"#;
-    let (status, answer) = host.ask("POST /documents/a", operations);
-    assert!(status == 409 && answer["error"].as_str().unwrap().contains("operation 2"), "{status} {answer}");
-    let beyond = r#"[{"op": "text", "at": "/t", "index": 2, "remove": 1}]"#;
-    assert_eq!(host.ask("POST /documents/a", beyond).0, 409);
-    assert_eq!(host.ask("POST /documents/a", r#"[{"op": "fly"}]"#).0, 400);
+    let (status, response) = host.request("POST /documents/a", operations);
+    assert!(
+        status == 409 && response["error"].as_str().unwrap().contains("operation 2"),
+        "{status} {response}"
+    );
+    let out_of_range = r#"[{"op": "text", "at": "/t", "index": 2, "remove": 1}]"#;
+    assert_eq!(host.request("POST /documents/a", out_of_range).0, 409);
+    assert_eq!(host.request("POST /documents/a", r#"[{"op": "fly"}]"#).0, 400);
     assert_eq!(host.get("/documents/a"), json!({ "name": "Ann" }));
 }
 
@@ -54,14 +57,14 @@ fn a_client_that_returns_its_seen_version_removes_nothing_newer() {
     let (head, _) = host.exchange("GET /documents/a", "", "");
     let seen = head.lines().find(|line| line.starts_with("crdt-seen: ")).unwrap();
     host.change("PATCH /documents/a", r#"{"new": 2}"#);
-    let answer = host.ask_with("PUT /documents/a", &format!("{seen}\r\n"), r#"{"name": "Anna"}"#);
-    assert_eq!(answer.0, 200, "{answer:?}");
+    let response = host.request_with("PUT /documents/a", &format!("{seen}\r\n"), r#"{"name": "Anna"}"#);
+    assert_eq!(response.0, 200, "{response:?}");
     assert_eq!(host.get("/documents/a"), json!({ "name": "Anna", "new": 2 }));
-    assert_eq!(host.ask_with("PUT /documents/a", "crdt-seen: x\r\n", "1").0, 400);
+    assert_eq!(host.request_with("PUT /documents/a", "crdt-seen: x\r\n", "1").0, 400);
 }
 
 #[test]
-fn a_follower_gets_the_value_and_each_change_of_it() {
+fn a_subscriber_receives_the_initial_value_and_each_new_value() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let mut values = host.events("/events/a?at=/n", "");
@@ -76,7 +79,7 @@ fn a_follower_gets_the_value_and_each_change_of_it() {
 }
 
 #[test]
-fn a_follower_of_changes_gets_no_whole_value_again() {
+fn a_change_subscriber_receives_the_full_value_only_once() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let text = "word ".repeat(1_000);
@@ -142,14 +145,14 @@ fn a_host_serves_a_folder_of_pages_and_nothing_outside() {
         "//secret.txt",
         "/sub",
     ] {
-        let (status, answer) = host.ask(&format!("GET {path}"), "");
-        assert!(status == 404 && answer != "no", "{path}: {status} {answer}");
+        let (status, response) = host.request(&format!("GET {path}"), "");
+        assert!(status == 404 && response != "no", "{path}: {status} {response}");
     }
-    assert_eq!(host.ask("GET /documents", ""), (200, json!([])));
+    assert_eq!(host.request("GET /documents", ""), (200, json!([])));
 }
 
 #[test]
-fn every_accepted_number_comes_back_equal() {
+fn every_accepted_number_round_trips() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let mut sent = vec![13.600_000_000_000_001, 5e-324, f64::MAX, 1.234_567_890_123_456_8e20];
@@ -158,11 +161,12 @@ fn every_accepted_number_comes_back_equal() {
     host.change("PUT /documents/a", &format!("[{}]", texts.join(",")));
     // Parse the response with the standard library, so that the check is independent of the JSON parser under test.
     let (_, body) = host.exchange("GET /documents/a", "", "");
-    let back = body.trim().trim_matches(['[', ']']).split(',').map(|number| number.parse::<f64>().unwrap());
-    assert_eq!(back.collect::<Vec<_>>(), sent);
+    let received =
+        body.trim().trim_matches(['[', ']']).split(',').map(|number| number.parse::<f64>().unwrap());
+    assert_eq!(received.collect::<Vec<_>>(), sent);
     host.change("PUT /documents/b", r#"["\" 1e-400", 18446744073709551615, 18446744073709551616, 0e-400]"#);
     for number in ["18446744073709551617", "-9223372036854775809", "1e-400", "1e400"] {
-        assert_eq!(host.ask("PUT /documents/b", &format!(r#"["\\", {number}]"#)).0, 400, "{number}");
+        assert_eq!(host.request("PUT /documents/b", &format!(r#"["\\", {number}]"#)).0, 400, "{number}");
     }
 }
 
@@ -176,25 +180,28 @@ fn only_a_successful_write_creates_a_document() {
     host.change("DELETE /documents/deleted", "");
     host.change("POST /documents/unchanged", "[]");
     assert_eq!(
-        host.ask("POST /documents/refused", r#"[{"op": "move", "at": "/a", "from": 3, "to": 1}]"#).0,
+        host.request("POST /documents/refused", r#"[{"op": "move", "at": "/a", "from": 3, "to": 1}]"#).0,
         409
     );
-    assert_eq!(host.ask("PUT /documents/large", &json!("x".repeat(3000)).to_string()).0, 413);
+    assert_eq!(host.request("PUT /documents/large", &json!("x".repeat(3000)).to_string()).0, 413);
     assert_eq!(host.get("/documents"), json!([]));
     host.change("PUT /documents/real", "1");
     assert_eq!(waiting.next().unwrap(), r#"[{"op":"set","at":"","value":1}]"#);
 }
 
 #[test]
-fn a_gathered_commit_is_named_in_the_answer_and_stored_at_the_stop() {
+fn a_gathered_commit_is_reported_in_the_response_and_stored_at_shutdown() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--commit", "gathered", "--commit-interval", "3600"]);
     let gathered = (200, json!({ "stored": false, "copies": 0, "commit": "gathered" }));
-    assert_eq!(host.ask("PUT /documents/a?commit=now", "1"), (200, json!({ "stored": true, "copies": 0 })));
-    assert_eq!(host.ask("PUT /documents/a", "2"), gathered);
+    assert_eq!(
+        host.request("PUT /documents/a?commit=now", "1"),
+        (200, json!({ "stored": true, "copies": 0 }))
+    );
+    assert_eq!(host.request("PUT /documents/a", "2"), gathered);
     assert!(host.stop());
     let host = Host::start(&dir.0, &[]);
     assert_eq!(host.get("/documents/a"), 2);
-    assert_eq!(host.ask("PUT /documents/a?commit=gathered", "3"), gathered);
-    assert_eq!(host.ask("PUT /documents/a?commit=never", "4").0, 400);
+    assert_eq!(host.request("PUT /documents/a?commit=gathered", "3"), gathered);
+    assert_eq!(host.request("PUT /documents/a?commit=never", "4").0, 400);
 }

@@ -64,7 +64,7 @@ fn an_unchanged_value_is_not_sent_again_by_any_host() {
 }
 
 #[test]
-fn a_follower_of_changes_gets_only_those_that_it_has_missed() {
+fn a_resumed_change_stream_sends_only_the_missed_changes() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/a", &json!({ "large": "word ".repeat(10_000) }).to_string());

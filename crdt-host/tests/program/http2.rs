@@ -61,12 +61,12 @@ async fn one_connection_carries_many_streams_and_further_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_with_tls_gets_http2_if_it_offers_that() {
     let dir = Dir::new();
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    std::fs::write(dir.join("cert.pem"), made.cert.pem()).unwrap();
-    std::fs::write(dir.join("key.pem"), made.signing_key.serialize_pem()).unwrap();
+    let self_signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    std::fs::write(dir.join("cert.pem"), self_signed.cert.pem()).unwrap();
+    std::fs::write(dir.join("key.pem"), self_signed.signing_key.serialize_pem()).unwrap();
     let host = Host::start(&dir.0, &["--tls-cert", &dir.join("cert.pem"), "--tls-key", &dir.join("key.pem")]);
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(made.cert.der().clone()).unwrap();
+    roots.add(self_signed.cert.der().clone()).unwrap();
     #[allow(
         deprecated,
         reason = "newer versions of rustls recommend another provider, which hosts do not use"
@@ -83,9 +83,9 @@ async fn a_client_with_tls_gets_http2_if_it_offers_that() {
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let url = format!("https://localhost:{}", host.http.port());
     let mut client = Client::new(stream).await;
-    let refused = client.send("PUT", &format!("{url}/documents/a"), &url, &" ".repeat(3 << 20)).await;
-    assert_eq!(refused.status(), 413);
-    assert!(to_bytes(refused.into_body(), 200).await.unwrap().starts_with(br#"{"error":"#));
+    let rejected = client.send("PUT", &format!("{url}/documents/a"), &url, &" ".repeat(3 << 20)).await;
+    assert_eq!(rejected.status(), 413);
+    assert!(to_bytes(rejected.into_body(), 200).await.unwrap().starts_with(br#"{"error":"#));
     let response = client.send("GET", &format!("{url}/documents"), &url, "").await;
     assert_eq!(to_bytes(response.into_body(), 100).await.unwrap(), "[]\n");
 }

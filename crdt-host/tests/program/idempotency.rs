@@ -15,22 +15,23 @@ fn add(at: &str, amount: i64) -> String {
 
 /// Sends a request for the document `name`, asserts status 200, and returns the response body.
 fn send(host: &Host, (method, name): (&str, &str), headers: &[&str], body: &str) -> Value {
-    let (status, answer) = host.ask_with(&format!("{method} /documents/{name}"), &headers.concat(), body);
-    assert_eq!(status, 200, "{method} {name}: {answer}");
-    answer
+    let (status, response) =
+        host.request_with(&format!("{method} /documents/{name}"), &headers.concat(), body);
+    assert_eq!(status, 200, "{method} {name}: {response}");
+    response
 }
 
 /// Waits until `host` has the changes of all members. Returns the document and the reasons for its conflicts.
-fn merged(host: &Host, name: &str) -> (Value, Vec<Value>) {
+fn read_merged(host: &Host, name: &str) -> (Value, Vec<Value>) {
     let read = format!("GET /documents/{name}");
-    until("all have answered", || host.ask_with(&read, ALL, "").0 == 200);
+    until("all have answered", || host.request_with(&read, ALL, "").0 == 200);
     let conflicts = host.get(&format!("/documents/{name}?conflicts=true"));
     let reasons = conflicts.as_array().unwrap().iter().map(|conflict| conflict["reason"].clone());
-    (host.ask(&read, "").1, reasons.collect())
+    (host.request(&read, "").1, reasons.collect())
 }
 
 #[test]
-fn a_repeat_in_another_spelling_gets_the_first_answer() {
+fn a_retry_with_reformatted_json_gets_the_original_response() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let initial = || send(&host, ("PUT", "d?initial=true"), &["Idempotency-Key: first\r\n"], "1");
@@ -43,27 +44,27 @@ fn a_repeat_in_another_spelling_gets_the_first_answer() {
     let first = put(r#"{"a":"x/y","b":1}"#);
     host.change("PUT /documents/d", "2");
     assert_eq!((put(r#"{ "b": 1, "a": "x\/y" }"#), host.get("/documents/d")), (first, json!(2)));
-    assert_eq!(host.ask_with("PUT /documents/d", &headers, r#"{"a":"x/y","b":2}"#).0, 422);
+    assert_eq!(host.request_with("PUT /documents/d", &headers, r#"{"a":"x/y","b":2}"#).0, 422);
 
     for batch in [
         r#"[{"method":"POST","name":"n","body":[{"op":"add","at":"","amount":5}]}]"#,
         r#"[ { "name": "n", "body": [ { "amount": 5, "at": "", "op": "add" } ], "method": "POST" } ]"#,
     ] {
-        let (_, answer) = host.ask_with("POST /batch", KEY, batch);
+        let (_, response) = host.request_with("POST /batch", KEY, batch);
         assert_eq!(
-            (&answer["results"][0]["status"], host.get("/documents/n")),
+            (&response["results"][0]["status"], host.get("/documents/n")),
             (&json!(200), json!(5)),
-            "{answer}"
+            "{response}"
         );
     }
 }
 
 #[test]
-fn a_single_host_sells_a_delivery_with_a_key() {
+fn a_single_host_can_spend_an_idempotent_increment_of_a_bounded_counter() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     send(&host, ("POST", "d"), &[KEY, STOCK], &add("/seats", 2));
-    assert_eq!([0; 3].map(|_| host.ask("POST /documents/d", &add("/seats", -1)).0), [200, 200, 409]);
+    assert_eq!([0; 3].map(|_| host.request("POST /documents/d", &add("/seats", -1)).0), [200, 200, 409]);
 }
 
 #[test]
@@ -91,15 +92,15 @@ fn requests_that_run_on_both_sides_of_a_partition_count_once() {
     }
     far.change("POST /admin/heal", "");
 
-    assert_eq!(merged(near, "spelled"), (json!({ "paid": 100 }), vec![]));
-    assert_eq!(merged(near, "reused"), (json!({ "paid": 100 }), vec![json!("reused")]));
-    assert_eq!(merged(near, "noted"), (json!({ "note": "once" }), vec![]));
-    assert_eq!(merged(near, "order").0, json!({ "status": "shipped" }));
+    assert_eq!(read_merged(near, "spelled"), (json!({ "paid": 100 }), vec![]));
+    assert_eq!(read_merged(near, "reused"), (json!({ "paid": 100 }), vec![json!("reused")]));
+    assert_eq!(read_merged(near, "noted"), (json!({ "note": "once" }), vec![]));
+    assert_eq!(read_merged(near, "order").0, json!({ "status": "shipped" }));
     for (name, seats, conflicts) in
         [("delivered", 100, vec![]), ("created", 50, vec![]), ("early", 4, vec![json!("unchecked")])]
     {
-        assert_eq!(merged(far, name), (json!({ "seats": seats }), conflicts));
-        let sell = |units: i64| far.ask(&format!("POST /documents/{name}"), &add("/seats", -units)).0;
+        assert_eq!(read_merged(far, name), (json!({ "seats": seats }), conflicts));
+        let sell = |units: i64| far.request(&format!("POST /documents/{name}"), &add("/seats", -units)).0;
         assert_eq!([sell(seats + 1), sell(seats), sell(1)], [409, 200, 409], "{name}");
     }
 }

@@ -5,20 +5,20 @@ use serde_json::json;
 use crate::{Dir, Host, expect};
 
 #[test]
-fn a_read_shows_the_kind_of_each_place() {
+fn a_read_shows_the_kind_at_each_path() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let value =
         json!({"a/~": "hi", "n": 1, "plain": 2, "pos": [1, 2], "rows": [{"id": 6}, {"id": 7, "left": 3}]});
     let kinds = json!({"/a~1~0": "text", "/n": "counter", "/pos": "whole", "/rows/1/left": "stock"});
     assert_eq!(
-        host.ask_with("PUT /documents/d", &format!("crdt-kinds: {kinds}\r\n"), &value.to_string()).0,
+        host.request_with("PUT /documents/d", &format!("crdt-kinds: {kinds}\r\n"), &value.to_string()).0,
         200
     );
 
     let both = json!({"value": value, "kinds": kinds});
     assert_eq!(host.get("/documents/d?kinds=true"), both);
-    let (_, batch) = host.ask("POST /batch", r#"[{"method": "GET", "name": "d", "kinds": true}]"#);
+    let (_, batch) = host.request("POST /batch", r#"[{"method": "GET", "name": "d", "kinds": true}]"#);
     assert_eq!(batch["results"][0]["body"], both);
     assert_eq!(host.get("/documents/d?kinds=true&at=/rows/id=7")["kinds"], json!({"/rows/1/left": "stock"}));
     assert_eq!(
@@ -28,15 +28,15 @@ fn a_read_shows_the_kind_of_each_place() {
     let tag = |line| host.header(line, "", "", ("etag", "If-Match"));
     assert_eq!(tag("GET /documents/d?kinds=true"), tag("GET /documents/d"));
 
-    assert_eq!(host.ask("GET /documents/none?kinds=true", "").0, 404);
+    assert_eq!(host.request("GET /documents/none?kinds=true", "").0, 404);
     for line in ["DELETE /documents/d?", "GET /events/d?", "GET /documents/d?conflicts=true&"] {
-        assert_eq!(host.ask(&format!("{line}kinds=true"), "").0, 400, "{line}");
+        assert_eq!(host.request(&format!("{line}kinds=true"), "").0, 400, "{line}");
     }
-    assert_eq!(host.ask("POST /batch", r#"[{"method": "DELETE", "name": "d", "kinds": true}]"#).0, 400);
+    assert_eq!(host.request("POST /batch", r#"[{"method": "DELETE", "name": "d", "kinds": true}]"#).0, 400);
 }
 
 #[test]
-fn a_declaration_for_one_item_applies_in_each_form_of_a_write() {
+fn a_kind_declaration_for_one_item_applies_to_every_write_method() {
     let item = json!({"id": 7, "stock": 5, "counter": 1, "text": "hi", "whole": [1, 2]});
     let kinds_at = |at: &str| -> serde_json::Value {
         ["stock", "counter", "text", "whole"].into_iter().map(|kind| (format!("{at}/{kind}"), kind)).collect()
@@ -67,9 +67,9 @@ fn a_declaration_for_one_item_applies_in_each_form_of_a_write() {
                 host.change(&format!("PUT {path}"), r#"{"days": [{"id": "mo", "slots": [{"id": 6}]}]}"#);
                 host.change(&format!("PUT {path}?at=/days/0/slots/0/stock"), "1");
                 let headers = format!("{headers}crdt-kinds: {kinds}\r\n");
-                let (status, answer) =
-                    host.ask_with(&format!("{method} {path}?at={at}"), &headers, &body.to_string());
-                assert_eq!(status, 200, "{pointer} in {path}: {answer}");
+                let (status, response) =
+                    host.request_with(&format!("{method} {path}?at={at}"), &headers, &body.to_string());
+                assert_eq!(status, 200, "{pointer} in {path}: {response}");
                 let expected = json!({"value": after, "kinds": kinds_at("/days/0/slots/1")});
                 assert_eq!(host.get(&format!("{path}?kinds=true")), expected, "{pointer} in {path}");
             }
@@ -78,12 +78,12 @@ fn a_declaration_for_one_item_applies_in_each_form_of_a_write() {
 }
 
 #[test]
-fn a_sale_can_declare_the_stock_at_its_own_path() {
+fn a_decrement_can_declare_the_bounded_counter_at_its_path() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let write = |method: &str, id: u8, body: &str| {
         let kinds = format!("crdt-kinds: {{\"/slots/id={id}/seats\": \"stock\"}}\r\n");
-        host.ask_with(&format!("{method} /documents/event"), &kinds, body).0
+        host.request_with(&format!("{method} /documents/event"), &kinds, body).0
     };
     let sell =
         |id| write("POST", id, &format!(r#"[{{"op": "add", "at": "/slots/id={id}/seats", "amount": -1}}]"#));

@@ -24,7 +24,7 @@ fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
 
 /// A re-export would hide an item's layer from the test above.
 #[test]
-fn the_interface_does_not_use_its_own_re_exports() {
+fn the_http_module_does_not_use_its_own_re_exports() {
     let src = source_dir();
     let all = modules(&src, &src.join("http"));
     for (module, code) in &all {

@@ -14,63 +14,68 @@ use crdt_sync::certs::Ca;
 use tokio::net::TcpListener;
 use tungstenite::Message;
 
-use crate::replicas::{closed, connect};
+use crate::replicas::{close_code, connect};
 use crate::{Dir, Host, token, until};
 
 #[test]
-fn a_request_beyond_a_limit_is_refused_with_the_limit() {
+fn a_request_over_a_limit_is_rejected_and_the_error_names_the_limit() {
     let dir = Dir::new();
     let limits = ["--max-request", "10000", "--max-followers", "1", "--max-documents", "2"];
     let host = Host::start(&dir.0, &limits);
-    let refused = |line: &str, body: &str, status: u16, text: &str| {
-        let (found, answer) = host.ask(line, body);
+    let assert_rejected = |line: &str, body: &str, status: u16, text: &str| {
+        let (actual, response) = host.request(line, body);
         assert!(
-            found == status && answer["error"].as_str().is_some_and(|error| error.contains(text)),
-            "{answer}"
+            actual == status && response["error"].as_str().is_some_and(|error| error.contains(text)),
+            "{response}"
         );
     };
     host.change("PUT /documents/a", "1");
-    refused("PUT /documents/a", &format!("\"{}\"", "x".repeat(10_000)), 413, "10000 bytes");
-    refused("PUT /documents/a", &format!("{}1{}", "[".repeat(70), "]".repeat(70)), 413, "64 levels");
-    refused("PUT /documents/a", &format!("{}1{}", "[".repeat(4000), "]".repeat(4000)), 413, "64 levels");
-    refused("PUT /documents/a", "{", 400, "not valid");
-    refused(&format!("PUT /documents/{}", "n".repeat(256)), "1", 400, "255 bytes");
-    refused("PUT /documents/a%0Ab", "1", 400, "control characters");
-    refused("GET /documents/a?of=/x", "", 400, "unknown field");
-    refused("TRACE /documents/a", "", 405, "method");
+    assert_rejected("PUT /documents/a", &format!("\"{}\"", "x".repeat(10_000)), 413, "10000 bytes");
+    assert_rejected("PUT /documents/a", &format!("{}1{}", "[".repeat(70), "]".repeat(70)), 413, "64 levels");
+    assert_rejected(
+        "PUT /documents/a",
+        &format!("{}1{}", "[".repeat(4000), "]".repeat(4000)),
+        413,
+        "64 levels",
+    );
+    assert_rejected("PUT /documents/a", "{", 400, "not valid");
+    assert_rejected(&format!("PUT /documents/{}", "n".repeat(256)), "1", 400, "255 bytes");
+    assert_rejected("PUT /documents/a%0Ab", "1", 400, "control characters");
+    assert_rejected("GET /documents/a?of=/x", "", 400, "unknown field");
+    assert_rejected("TRACE /documents/a", "", 405, "method");
 
     let first = host.send("GET /events/b", "", "");
     let mut first = BufReader::new(first).lines().map(Result::unwrap);
     assert!(first.any(|line| line == "data: null"));
-    refused("GET /events/b", "", 503, "1 event streams");
+    assert_rejected("GET /events/b", "", 503, "1 event streams");
     host.change("PUT /documents/b", "1");
-    refused("PUT /documents/c", "1", 507, "2 documents");
+    assert_rejected("PUT /documents/c", "1", 507, "2 documents");
     assert!(host.log().lines().any(|line| line.contains("WARN") && line.contains("507")), "{}", host.log());
     assert_eq!(host.get("/documents/a"), 1);
 }
 
 #[test]
-fn a_user_beyond_the_rate_is_refused_on_every_route() {
+fn the_rate_limit_applies_to_requests_and_sockets_but_not_to_probes() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-rate", "1"]);
-    until("a refused request", || host.ask("GET /documents", "").0 == 429);
+    until("a refused request", || host.request("GET /documents", "").0 == 429);
     until("a refused page", || {
         let first = connect(&host, "a", "").read().unwrap();
         matches!(first, Message::Close(Some(frame)) if u16::from(frame.code) == 1013)
     });
     for _ in 0..20 {
-        assert_eq!([host.ask("GET /ready", "").0, host.ask("GET /live", "").0], [200; 2]);
+        assert_eq!([host.request("GET /ready", "").0, host.request("GET /live", "").0], [200; 2]);
     }
 }
 
 #[test]
-fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
+fn a_socket_holds_a_connection_slot_and_is_size_limited_before_authentication() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["*=write", "operator"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-connections", "4"]);
-    let mut pages = [(); 3].map(|()| connect(&host, "a", &ann));
-    assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
+    let mut clients = [(); 3].map(|()| connect(&host, "a", &ann));
+    assert!(clients.iter_mut().all(|page| page.read().unwrap().is_text()));
     let (_, metrics) = host.exchange(&format!("GET /metrics?token={ann}"), "", "");
     assert!(metrics.contains("crdt_host_http_connections{node=\"host\"} 4\n"), "{metrics}");
 
@@ -81,29 +86,29 @@ fn a_socket_keeps_its_connection_and_sends_little_without_a_token() {
     fifth.set_read_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
     assert!(fifth.read(&mut [0]).is_err());
     // The header of a masked WebSocket text frame that announces 4 MiB.
-    let head = [&[0x81, 0xff][..], &(4_u64 << 20).to_be_bytes(), &[0; 4]].concat();
-    socket.get_mut().write_all(&[head, vec![b' '; 30_000]].concat()).unwrap();
-    let mut answer = Vec::new();
+    let frame_header = [&[0x81, 0xff][..], &(4_u64 << 20).to_be_bytes(), &[0; 4]].concat();
+    socket.get_mut().write_all(&[frame_header, vec![b' '; 30_000]].concat()).unwrap();
+    let mut response = Vec::new();
     // Ignore read errors: bytes that the host has not read can reset the connection.
-    let _ = socket.get_mut().read_to_end(&mut answer);
-    assert!(!String::from_utf8_lossy(&answer).contains("in time"), "the host waited for all 4 MiB");
+    let _ = socket.get_mut().read_to_end(&mut response);
+    assert!(!String::from_utf8_lossy(&response).contains("in time"), "the host waited for all 4 MiB");
 }
 
 #[test]
-fn one_user_does_not_take_all_places() {
+fn one_user_cannot_take_all_subscriber_slots() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let [ann, bob] = ["ann", "bob"].map(|name| token(&tokens, name, &["*=write"]));
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-followers", "2"]);
     let mut first = connect(&host, "a", &bob);
     assert!(first.read().unwrap().is_text());
-    assert_eq!(closed(&mut connect(&host, "a", &bob)), 1013);
-    assert_eq!(host.ask(&format!("GET /events/a?token={bob}"), "").0, 503);
+    assert_eq!(close_code(&mut connect(&host, "a", &bob)), 1013);
+    assert_eq!(host.request(&format!("GET /events/a?token={bob}"), "").0, 503);
     assert_eq!(host.events("/events/a", &ann).next().unwrap(), "null");
 }
 
 #[test]
-fn the_default_rate_spares_a_back_end() {
+fn the_default_rate_limit_exempts_unlimited_users() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let line = format!("POST /batch?token={}", token(&tokens, "app", &["*=read", "unlimited"]));
@@ -111,13 +116,13 @@ fn the_default_rate_spares_a_back_end() {
     let reads = format!("[{}]", vec![r#"{"method":"GET","name":"a"}"#; 1000].join(","));
     // An ordinary user's burst allowance covers only 20 such batches.
     for _ in 0..40 {
-        assert_eq!(host.ask(&line, &reads).0, 200);
+        assert_eq!(host.request(&line, &reads).0, 200);
     }
 }
 
 /// With a rate of 0, the result does not depend on the speed of the machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rate_that_spares_a_back_end_binds_a_visitor() {
+async fn a_rate_limit_that_exempts_unlimited_users_still_applies_to_others() {
     let dir = Dir::new();
     let (tokens, any) = (dir.join("tokens"), SocketAddr::from(([127, 0, 0, 1], 0)));
     for (name, rights, status) in [("ann", &["*=read"][..], "429"), ("app", &["*=read", "unlimited"], "200")]
@@ -142,16 +147,16 @@ async fn a_rate_that_spares_a_back_end_binds_a_visitor() {
 }
 
 /// Starts a host from a shell that first runs the command `ulimit`, to limit its open files.
-fn start_with_files(dir: &Dir, ulimit: &str) -> Host {
+fn start_with_ulimit(dir: &Dir, ulimit: &str) -> Host {
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", &format!("{ulimit} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_crdt-host")]);
     Host::spawn(shell.args(["--data", &dir.join("data"), "--http", "127.0.0.1:0"]))
 }
 
 #[test]
-fn a_low_soft_limit_of_open_files_refuses_no_connection() {
+fn a_low_soft_limit_of_open_files_rejects_no_connection() {
     let dir = Dir::new();
-    let host = start_with_files(&dir, "ulimit -S -n 64");
+    let host = start_with_ulimit(&dir, "ulimit -S -n 64");
     let mut streams: Vec<_> = (0..80).map(|_| host.send("GET /events/a", "", "")).collect();
     for stream in &mut streams {
         let mut status = [0; 12];
@@ -163,9 +168,9 @@ fn a_low_soft_limit_of_open_files_refuses_no_connection() {
 #[test]
 fn a_low_hard_limit_of_open_files_leaves_room_for_requests() {
     let dir = Dir::new();
-    let host = start_with_files(&dir, "ulimit -n 100");
+    let host = start_with_ulimit(&dir, "ulimit -n 100");
     let _streams: Vec<_> = (0..110).map(|_| host.send("GET /events/a", "", "")).collect();
-    assert_eq!(host.ask("GET /live", "").0, 200);
+    assert_eq!(host.request("GET /live", "").0, 200);
     assert!(host.log().contains("too few open files"));
 }
 

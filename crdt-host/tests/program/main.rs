@@ -70,16 +70,16 @@ impl Dir {
 }
 
 /// Polls until `condition` holds. The timeout is generous, because it only ends a test that has failed.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < end, "waited in vain for {what}");
+fn until(description: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !condition() {
+        assert!(Instant::now() < deadline, "waited in vain for {description}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Runs a command. Returns its exit code, and its stdout followed by its stderr.
-fn finish(command: &mut Command) -> (i32, String) {
+fn run_command(command: &mut Command) -> (i32, String) {
     let Output { status, stdout, stderr } = command.output().unwrap();
     (status.code().unwrap(), String::from_utf8([stdout, stderr].concat()).unwrap())
 }
@@ -87,8 +87,8 @@ fn finish(command: &mut Command) -> (i32, String) {
 /// Runs the program, and checks its exit code and a part of its output.
 #[track_caller]
 fn expect(arguments: &[&str], code: i32, text: &str) -> String {
-    let (found, output) = finish(&mut program(arguments));
-    assert!(found == code && output.contains(text), "{arguments:?}: {found}, {output}");
+    let (actual, output) = run_command(&mut program(arguments));
+    assert!(actual == code && output.contains(text), "{arguments:?}: {actual}, {output}");
     output
 }
 
@@ -104,9 +104,9 @@ fn run(arguments: &[&str]) -> Output {
 
 /// Adds a token with these permissions to `file`, and returns the token.
 fn token(file: &str, name: &str, rights: &[&str]) -> String {
-    let made = run(&[&["token", "--tokens", file, name], rights].concat());
-    assert!(made.status.success(), "{made:?}");
-    String::from_utf8(made.stdout).unwrap().trim().to_owned()
+    let output = run(&[&["token", "--tokens", file, name], rights].concat());
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 /// Returns the value of the response header `name`, which must be lowercase.
@@ -119,15 +119,15 @@ struct Host {
     process: Child,
     http: SocketAddr,
     /// The address on which the host accepts peer connections.
-    links: String,
+    peer_addr: String,
     log: NamedTempFile,
 }
 
 impl Host {
     /// Starts a host on free ports of this machine.
-    fn start(data: &Path, more: &[&str]) -> Self {
+    fn start(data: &Path, extra_args: &[&str]) -> Self {
         let data = data.to_str().unwrap();
-        Self::spawn(&mut program(&[&["--data", data, "--http", "127.0.0.1:0"], more].concat()))
+        Self::spawn(&mut program(&[&["--data", data, "--http", "127.0.0.1:0"], extra_args].concat()))
     }
 
     fn spawn(command: &mut Command) -> Self {
@@ -138,7 +138,7 @@ impl Host {
         assert!(!line.is_empty(), "{}", fs::read_to_string(&log).unwrap());
         let (_, addresses) = line.trim().split_once("://").unwrap();
         let (http, links) = addresses.split_once(" and links on ").unwrap();
-        Self { process, http: http.parse().unwrap(), links: links.to_owned(), log }
+        Self { process, http: http.parse().unwrap(), peer_addr: links.to_owned(), log }
     }
 
     fn log(&self) -> String {
@@ -159,11 +159,11 @@ impl Host {
         stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         let host =
             if headers.contains("Host: ") { String::new() } else { format!("Host: {}\r\n", self.http) };
-        let has_kind = body.is_empty() || headers.contains("Content-Type: ");
-        let kind = if has_kind { "" } else { "Content-Type: application/json\r\n" };
+        let skip_content_type = body.is_empty() || headers.contains("Content-Type: ");
+        let content_type = if skip_content_type { "" } else { "Content-Type: application/json\r\n" };
         let len = body.len();
         let head = format!(
-            "{line} HTTP/1.1\r\n{host}{headers}{kind}Content-Length: {len}\r\nConnection: close\r\n\r\n"
+            "{line} HTTP/1.1\r\n{host}{headers}{content_type}Content-Length: {len}\r\nConnection: close\r\n\r\n"
         );
         // Ignore write errors: the host can reject a large request before it has read all of it.
         let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
@@ -172,24 +172,24 @@ impl Host {
 
     /// Sends a request. Returns the response's status line with the headers, and its body.
     fn exchange(&self, line: &str, headers: &str, body: &str) -> (String, String) {
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // If the host rejects the request early, its unread bytes can reset the connection.
-        let end = self.send(line, headers, body).read_to_end(&mut answer);
-        let answer = String::from_utf8(answer).unwrap();
-        assert!(answer.contains("\r\n\r\n"), "{line}: {answer:?}, and then {end:?}");
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let read_result = self.send(line, headers, body).read_to_end(&mut response);
+        let response = String::from_utf8(response).unwrap();
+        assert!(response.contains("\r\n\r\n"), "{line}: {response:?}, and then {read_result:?}");
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head.to_owned(), body.to_owned())
     }
 
     /// Sends a request with extra headers. Returns the status and the JSON body. Any other body becomes a JSON string.
-    fn ask_with(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
+    fn request_with(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
         let (head, body) = self.exchange(line, headers, body);
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
         (status, serde_json::from_str(&body).unwrap_or(Value::String(body)))
     }
 
-    fn ask(&self, line: &str, body: &str) -> (u16, Value) {
-        self.ask_with(line, "", body)
+    fn request(&self, line: &str, body: &str) -> (u16, Value) {
+        self.request_with(line, "", body)
     }
 
     /// Sends a request. Returns the response header `name`, renamed to `as_name`, as a header line for the next
@@ -203,13 +203,13 @@ impl Host {
 
     /// Sends a write request, and asserts status 200.
     fn change(&self, line: &str, body: &str) {
-        let (status, answer) = self.ask(line, body);
-        assert_eq!(status, 200, "{line}: {answer}");
+        let (status, response) = self.request(line, body);
+        assert_eq!(status, 200, "{line}: {response}");
     }
 
     /// Returns the JSON at `path`, or null if the status is not 200.
     fn get(&self, path: &str) -> Value {
-        let (status, value) = self.ask(&format!("GET {path}"), "");
+        let (status, value) = self.request(&format!("GET {path}"), "");
         if status == 200 { value } else { Value::Null }
     }
 
@@ -222,9 +222,9 @@ impl Host {
 
     /// Waits until a document has this value.
     fn wait_for(&self, path: &str, value: &Value) {
-        let end = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_secs(60);
         while self.get(path) != *value {
-            assert!(Instant::now() < end, "{path} is {} and not {value}", self.get(path));
+            assert!(Instant::now() < deadline, "{path} is {} and not {value}", self.get(path));
             std::thread::sleep(Duration::from_millis(20));
         }
     }

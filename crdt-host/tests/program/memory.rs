@@ -8,11 +8,11 @@ use serde_json::json;
 use crate::{Dir, Host, header, token, until};
 
 /// Starts a host, and returns it with an `Authorization` header for each user.
-fn start<const N: usize>(dir: &Dir, names: [&str; N], more: &[&str]) -> (Host, [String; N]) {
+fn start<const N: usize>(dir: &Dir, names: [&str; N], extra_args: &[&str]) -> (Host, [String; N]) {
     let tokens = dir.join("tokens");
     let users = names.map(|name| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &["*=write"])));
     let options = ["--tokens", &tokens, "--commit", "gathered", "--max-rate", "100000"];
-    (Host::start(&dir.0, &[&options[..], more].concat()), users)
+    (Host::start(&dir.0, &[&options[..], extra_args].concat()), users)
 }
 
 /// Returns the status of a response. Asserts that a 429 or 503 names the budget and has `Retry-After`.
@@ -25,7 +25,7 @@ fn status((head, body): (String, String)) -> u16 {
 }
 
 /// Sends a body without its last `missing` bytes.
-fn stall(host: &Host, user: &str, len: usize, missing: usize) -> TcpStream {
+fn stalled_upload(host: &Host, user: &str, len: usize, missing: usize) -> TcpStream {
     let mut stream = TcpStream::connect(host.http).unwrap();
     let head = format!(
         "PUT /documents/slow HTTP/1.1\r\nHost: localhost\r\n{user}Content-Type: application/json\r\n\
@@ -42,15 +42,16 @@ fn slow_uploads_fill_the_budget_of_their_user_and_then_that_of_the_host() {
     let (host, [ann, bob, eve, joe, new]) = start(&dir, ["ann", "bob", "eve", "joe", "new"], &[]);
     let body = json!("x".repeat(100_000)).to_string();
     let put = |user: &str| status(host.exchange("PUT /documents/a", user, &body));
-    let fill =
-        |user: &str, count| (0..count).map(|_| stall(&host, user, (1 << 20) - 1, 1)).collect::<Vec<_>>();
+    let fill = |user: &str, count| {
+        (0..count).map(|_| stalled_upload(&host, user, (1 << 20) - 1, 1)).collect::<Vec<_>>()
+    };
     let mut uploads = vec![fill(&ann, 64)];
     until("the refusal of the user", || {
         // Add another upload: the host may have rejected one while the previous `put` held the last of the budget.
         uploads.push(fill(&ann, 1));
         put(&ann) == 429
     });
-    assert_eq!((put(&bob), host.ask_with("PUT /documents/tiny", &ann, "1").0), (200, 200));
+    assert_eq!((put(&bob), host.request_with("PUT /documents/tiny", &ann, "1").0), (200, 200));
 
     let mut others = vec![fill(&bob, 64), fill(&eve, 64), fill(&joe, 15)];
     until("the refusal of the host", || {
@@ -63,17 +64,17 @@ fn slow_uploads_fill_the_budget_of_their_user_and_then_that_of_the_host() {
 }
 
 #[test]
-fn answers_count_until_their_client_takes_them() {
+fn responses_count_against_the_budget_until_the_client_reads_them() {
     let dir = Dir::new();
     let (host, [ann, bob]) = start(&dir, ["ann", "bob"], &["--max-request", "300000000"]);
-    assert_eq!(host.ask_with("PUT /documents/a", &ann, &format!("\"{}\"", "x".repeat(8 << 20))).0, 200);
+    assert_eq!(host.request_with("PUT /documents/a", &ann, &format!("\"{}\"", "x".repeat(8 << 20))).0, 200);
     let begin = |line: &str, user: &str| {
         let (mut stream, mut first) = (host.send(line, user, ""), [0; 12]);
         stream.read_exact(&mut first).unwrap();
         (first.ends_with(b"200"), stream)
     };
     // This leaves 20 MiB of the budget, plus at most the size of the socket buffers.
-    let mut upload = stall(&host, &ann, 236 << 20, 1 << 20);
+    let mut upload = stalled_upload(&host, &ann, 236 << 20, 1 << 20);
     // Keep sending, because the host aborts an idle upload after 30 seconds.
     std::thread::spawn(move || {
         while upload.write_all(&[b' '; 2000]).is_ok() {
@@ -108,13 +109,13 @@ fn parallel_changes_that_multiply_their_size_stay_below_a_cap() {
         }
         let change =
             json!({ "method": "PATCH", "name": name(n), "headers": { "content-type": kind }, "body": patch });
-        let (_, answer) = host.ask_with("POST /batch", &ann, &json!([change]).to_string());
-        answer["results"][0]["status"].as_u64().unwrap().try_into().unwrap()
+        let (_, response) = host.request_with("POST /batch", &ann, &json!([change]).to_string());
+        response["results"][0]["status"].as_u64().unwrap().try_into().unwrap()
     };
     std::thread::scope(|scope| {
         let requests: Vec<_> = (0..16).map(|n| scope.spawn(move || send(n))).collect();
         while !requests.iter().all(|request| request.is_finished()) {
-            assert_eq!(host.ask_with("PUT /documents/b", &bob, &json!(vec![0; 100]).to_string()).0, 200);
+            assert_eq!(host.request_with("PUT /documents/b", &bob, &json!(vec![0; 100]).to_string()).0, 200);
             let report = std::fs::read_to_string(format!("/proc/{}/status", host.process.id())).unwrap();
             let peak = report.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap();
             if peak.parse::<usize>().unwrap() > 600 << 10 {

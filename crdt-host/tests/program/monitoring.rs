@@ -6,14 +6,14 @@ use crate::replicas::connect;
 use crate::{Dir, Host, program, until};
 
 #[test]
-fn metrics_count_answers_and_pages_and_have_all_names_of_the_alerts() {
+fn metrics_count_responses_and_clients_and_cover_all_alert_rules() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/a", "1");
     host.change("PUT /documents/a", "2");
-    assert_eq!(host.ask("GET /documents/b", "").0, 404);
-    let mut page = connect(&host, "a", "");
-    assert!(page.read().unwrap().is_text());
+    assert_eq!(host.request("GET /documents/b", "").0, 404);
+    let mut client = connect(&host, "a", "");
+    assert!(client.read().unwrap().is_text());
     let metrics = || host.exchange("GET /metrics", "", "").1;
     let text = metrics();
     for line in [

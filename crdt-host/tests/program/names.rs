@@ -5,7 +5,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::RedbStore;
 use serde_json::json;
 
-use crate::replicas::{connect, refusal};
+use crate::replicas::{close_frame, connect};
 use crate::{Dir, Host};
 
 #[test]
@@ -22,12 +22,12 @@ fn no_route_creates_a_name_with_a_dot_segment() {
             ("PATCH", "", r#"{"a": 1}"#),
             ("POST", "", r#"[{"op": "add", "at": "/a", "amount": 1}]"#),
         ] {
-            let (status, answer) = host.ask(&format!("{method} /documents/{path}{query}"), body);
-            assert!(status == 400 && answer.to_string().contains("`..`"), "{method} {name}: {answer}");
+            let (status, response) = host.request(&format!("{method} /documents/{path}{query}"), body);
+            assert!(status == 400 && response.to_string().contains("`..`"), "{method} {name}: {response}");
         }
         let batch = json!([{ "method": "PUT", "name": name, "body": 1 }]).to_string();
-        assert_eq!(host.ask("POST /batch", &batch).1["results"][0]["status"], 400);
-        assert_eq!(refusal(&mut connect(&host, &path, "")).0, 4400);
+        assert_eq!(host.request("POST /batch", &batch).1["results"][0]["status"], 400);
+        assert_eq!(close_frame(&mut connect(&host, &path, "")).0, 4400);
     }
     for name in ["a/...", "a/.b", "a/b..", "a/%252E%252E"] {
         host.change(&format!("PUT /documents/{name}"), "1");
@@ -53,11 +53,11 @@ async fn a_stored_name_with_a_dot_segment_works_until_its_deletion() {
     host.change(&format!("PUT {path}"), "2");
     assert!(connect(&host, "a%2F..%2Fb", "").read().unwrap().is_text());
     host.change(&format!("DELETE {path}"), "");
-    assert_eq!((host.ask(&format!("PUT {path}"), "3").0, host.get("/documents")), (400, json!([])));
+    assert_eq!((host.request(&format!("PUT {path}"), "3").0, host.get("/documents")), (400, json!([])));
 }
 
 #[test]
-fn a_step_for_a_list_item_becomes_no_key_and_no_other_index() {
+fn a_list_item_selector_is_not_mistaken_for_a_key_or_another_index() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/d", r#"{"list": [1, 2], "map": {}}"#);
@@ -67,11 +67,11 @@ fn a_step_for_a_list_item_becomes_no_key_and_no_other_index() {
         ("PUT /documents/d?at=/items/id=7/count", "1"),
         ("PATCH /documents/d?at=/items/id=7", r#"{"count": 1}"#),
     ] {
-        assert_eq!(host.ask(line, body).0, 404, "{line} {body}");
+        assert_eq!(host.request(line, body).0, 404, "{line} {body}");
     }
     for at in ["/list/01", "/list/+1"] {
         let insert = json!([{ "op": "insert", "at": at, "value": 0 }]);
-        assert_eq!(host.ask("POST /documents/d", &insert.to_string()).0, 400, "{at}");
+        assert_eq!(host.request("POST /documents/d", &insert.to_string()).0, 400, "{at}");
     }
     host.change("PUT /documents/d?at=/map/id=7", "1");
     assert_eq!(host.get("/documents/d"), json!({ "list": [1, 2], "map": { "id=7": 1 } }));

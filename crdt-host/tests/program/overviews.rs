@@ -10,10 +10,12 @@ use crate::{Dir, Host, until};
 
 const ALL: &str = "crdt-after: all\r\n";
 
-fn names_in(answer: &Value) -> Vec<&str> {
-    match answer.as_array() {
+fn names_in(response: &Value) -> Vec<&str> {
+    match response.as_array() {
         Some(names) => names.iter().map(|name| name.as_str().unwrap()).collect(),
-        None => answer["changes"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect(),
+        None => {
+            response["changes"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect()
+        }
     }
 }
 
@@ -26,32 +28,32 @@ fn a_list_and_the_feed_have_the_writes_of_all_hosts() {
         reader.change("POST /admin/cut", "");
         let put = format!("PUT /documents/{name}?commit=gathered");
         let session = writer.header(&put, "", "1", ("crdt-session", "crdt-after"));
-        assert_eq!(reader.ask_with(&line, &session, "").0, 200, "a token never fails a list");
+        assert_eq!(reader.request_with(&line, &session, "").0, 200, "a token never fails a list");
         // The reader receives the request before the write can reach it.
         let (mut status, mut found) = std::thread::scope(|scope| {
-            let read = scope.spawn(|| reader.ask_with(&line, ALL, ""));
+            let read = scope.spawn(|| reader.request_with(&line, ALL, ""));
             reader.change("POST /admin/heal", "");
             read.join().unwrap()
         });
         while status == 503 {
-            (status, found) = reader.ask_with(&line, ALL, "");
+            (status, found) = reader.request_with(&line, ALL, "");
         }
         assert!(status == 200 && names_in(&found).contains(&&*name), "{route}: {status} {found}");
     }
 }
 
 #[test]
-fn a_deletion_removes_a_document_that_is_on_its_way() {
+fn a_deletion_removes_a_document_that_is_still_replicating() {
     let dir = Dir::new();
     let [writer, deleter, _third] = cluster(&dir);
     for round in 0..20 {
         let path = format!("/documents/brief/{round}");
         writer.change(&format!("PUT {path}?commit=gathered"), "1");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         deleter.change(&format!("DELETE {path}"), "");
         // After one second, the host stops waiting for a stalled peer.
-        let has_heard = begun.elapsed() < Duration::from_secs(1);
-        assert!(!has_heard || writer.ask_with(&format!("GET {path}"), ALL, "").0 != 200, "{round}");
+        let peers_responded = started_at.elapsed() < Duration::from_secs(1);
+        assert!(!peers_responded || writer.request_with(&format!("GET {path}"), ALL, "").0 != 200, "{round}");
     }
 }
 

@@ -13,7 +13,7 @@ fn script() -> String {
     (0..60_000).map(|number| format!("call({number});")).collect::<Vec<_>>().join("\n")
 }
 
-fn site(files: &[(&str, &str)]) -> (Dir, Host) {
+fn serve_files(files: &[(&str, &str)]) -> (Dir, Host) {
     let dir = Dir::new();
     std::fs::create_dir(dir.join("site")).expect("the folder is new");
     for (name, text) in files {
@@ -23,7 +23,7 @@ fn site(files: &[(&str, &str)]) -> (Dir, Host) {
     (dir, host)
 }
 
-fn unpacked(body: &[u8]) -> String {
+fn gunzip(body: &[u8]) -> String {
     let mut text = String::new();
     GzDecoder::new(body).read_to_string(&mut text).expect("the body is a text in gzip");
     text
@@ -33,12 +33,12 @@ fn unpacked(body: &[u8]) -> String {
 fn the_files_of_a_plain_build_are_compressed_and_head_has_the_same_headers() {
     let text = script();
     let names = ["index.html", "a.js", "a.mjs", "a.css", "a.wasm", "a.svg", "openapi.json"];
-    let (_dir, host) = site(&names.map(|name| (name, &*text)));
+    let (_dir, host) = serve_files(&names.map(|name| (name, &*text)));
     for name in names.into_iter().chain([""]) {
         let (only_head, nothing) = exchange(&host, &format!("HEAD /{name}"), ACCEPT, b"");
         let (head, body) = exchange(&host, &format!("GET /{name}"), ACCEPT, b"");
         assert_eq!(header(&head, "content-encoding"), Some("gzip"), "{name}");
-        assert!(unpacked(&body) == text && body.len() < text.len() / 3 && nothing.is_empty(), "{name}");
+        assert!(gunzip(&body) == text && body.len() < text.len() / 3 && nothing.is_empty(), "{name}");
         assert!(head.contains("vary: accept-encoding") && !head.contains("accept-ranges"), "{head}");
         assert_eq!(header(&head, "content-length"), Some(&*body.len().to_string()));
         for field in ["content-length", "content-encoding", "content-type", "etag", "vary"] {
@@ -49,16 +49,16 @@ fn the_files_of_a_plain_build_are_compressed_and_head_has_the_same_headers() {
 
 #[test]
 fn precompressed_small_and_huge_files_and_images_are_sent_as_they_are() {
-    let [text, packed, huge] = ["a".repeat(2000), "b".repeat(2000), "c".repeat((8 << 20) + 1)];
-    let (_dir, host) = site(&[
+    let [text, compressed, huge] = ["a".repeat(2000), "b".repeat(2000), "c".repeat((8 << 20) + 1)];
+    let (_dir, host) = serve_files(&[
         ("a.js", &text),
-        ("a.js.br", &packed),
+        ("a.js.br", &compressed),
         ("a.png", &text),
         ("small.js", "1"),
         ("huge.js", &huge),
     ]);
     for (name, headers, encoding, expected) in [
-        ("a.js", ACCEPT, Some("br"), &*packed),
+        ("a.js", ACCEPT, Some("br"), &*compressed),
         ("a.js", "", None, &text),
         ("a.js", "Accept-Encoding: gzip;q=0\r\n", None, &text),
         ("a.png", ACCEPT, None, &text),
@@ -71,12 +71,12 @@ fn precompressed_small_and_huge_files_and_images_are_sent_as_they_are() {
             "{name}: {head}"
         );
     }
-    assert_eq!(unpacked(&exchange(&host, "GET /a.js", "Accept-Encoding: gzip\r\n", b"").1), text);
+    assert_eq!(gunzip(&exchange(&host, "GET /a.js", "Accept-Encoding: gzip\r\n", b"").1), text);
 }
 
 #[test]
-fn a_compressed_copy_has_a_weak_tag_that_holds_until_the_file_changes() {
-    let (dir, host) = site(&[("a.js", &"old".repeat(1000))]);
+fn a_compressed_copy_has_a_weak_etag_that_is_valid_until_the_file_changes() {
+    let (dir, host) = serve_files(&[("a.js", &"old".repeat(1000))]);
     let get = |headers: &str| exchange(&host, "GET /a.js", headers, b"");
     let [strong, weak] = ["", ACCEPT].map(|accept| header(&get(accept).0, "etag").unwrap().to_owned());
     assert_eq!(weak, format!("W/{strong}"));
@@ -85,15 +85,15 @@ fn a_compressed_copy_has_a_weak_tag_that_holds_until_the_file_changes() {
         assert!(head.starts_with("HTTP/1.1 304") && header(&head, "etag") == Some(tag), "{head}");
     }
     std::fs::write(dir.join("site/a.js"), "newer".repeat(1000)).unwrap();
-    assert_eq!(unpacked(&get(&format!("{ACCEPT}If-None-Match: {weak}\r\n")).1), "newer".repeat(1000));
+    assert_eq!(gunzip(&get(&format!("{ACCEPT}If-None-Match: {weak}\r\n")).1), "newer".repeat(1000));
     std::fs::remove_file(dir.join("site/a.js")).unwrap();
     assert!(get(ACCEPT).0.starts_with("HTTP/1.1 404"));
 }
 
 #[test]
-fn a_range_has_plain_bytes_and_never_continues_another_form_of_the_file() {
+fn a_range_is_uncompressed_and_never_resumes_another_representation() {
     let text = script();
-    let (_dir, host) = site(&[("a.js", &text)]);
+    let (_dir, host) = serve_files(&[("a.js", &text)]);
     let (plain, _) = exchange(&host, "HEAD /a.js", "", b"");
     let [tag, date] = ["etag", "last-modified"].map(|name| header(&plain, name).unwrap());
     let range =
@@ -104,6 +104,6 @@ fn a_range_has_plain_bytes_and_never_continues_another_form_of_the_file() {
     }
     for other in [&format!("W/{tag}"), "\"older\""] {
         let (head, body) = range(&format!("If-Range: {other}\r\n"));
-        assert!(head.starts_with("HTTP/1.1 200") && unpacked(&body) == text, "{head}");
+        assert!(head.starts_with("HTTP/1.1 200") && gunzip(&body) == text, "{head}");
     }
 }

@@ -7,11 +7,11 @@ use crate::{Dir, Host, run};
 const JSON_PATCH: &str = "Content-Type: application/json-patch+json\r\n";
 
 fn patch(host: &Host, path: &str, operations: &Value) -> (u16, Value) {
-    host.ask_with(&format!("PATCH /documents/{path}"), JSON_PATCH, &operations.to_string())
+    host.request_with(&format!("PATCH /documents/{path}"), JSON_PATCH, &operations.to_string())
 }
 
 #[test]
-fn each_operation_of_a_json_patch_has_the_effect_of_the_standard() {
+fn each_json_patch_operation_follows_rfc_6902() {
     check_operations("{}");
 }
 
@@ -47,10 +47,10 @@ fn check_operations(kinds: &str) {
         (json!({ "op": "test", "path": "/a~1~0b", "value": { "0": 5.0, "": 1 } }), "", before.clone()),
     ] {
         let written =
-            host.ask_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string());
+            host.request_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string());
         assert_eq!(written.0, 200, "{written:?}");
-        let (status, answer) = patch(&host, "a", &json!([operation]));
-        assert_eq!(status, 200, "{operation}: {answer}");
+        let (status, response) = patch(&host, "a", &json!([operation]));
+        assert_eq!(status, 200, "{operation}: {response}");
         assert_eq!(host.get("/documents/a").pointer(at), Some(&expected), "{operation}");
     }
     assert_eq!(patch(&host, "a?at=/l", &json!([{ "op": "remove", "path": "/0" }])).0, 200);
@@ -79,11 +79,11 @@ fn a_json_patch_with_one_failing_operation_writes_nothing() {
         (json!({ "op": "remove", "path": "/~2" }), 400),
         (json!({ "op": "set", "path": "/x", "value": 1 }), 400),
     ] {
-        let (status, answer) =
+        let (status, response) =
             patch(&host, "a", &json!([{ "op": "add", "path": "/new", "value": 1 }, operation]));
         assert!(
-            status == expected && answer.to_string().contains("operation 2"),
-            "{operation}: {status} {answer}"
+            status == expected && response.to_string().contains("operation 2"),
+            "{operation}: {status} {response}"
         );
     }
     let doubling = vec![json!({ "op": "copy", "from": "/l", "path": "/l/-" }); 50];
@@ -94,12 +94,12 @@ fn a_json_patch_with_one_failing_operation_writes_nothing() {
 }
 
 #[test]
-fn a_stock_is_not_copied_and_work_in_whole_values_is_limited() {
+fn a_bounded_counter_cannot_be_copied_and_patches_in_whole_values_are_limited() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-request", "5000"]);
     let before = json!({ "tea": { "units": 5 }, "pos": [1, "x".repeat(4000)] });
     let kinds = "crdt-kinds: {\"/tea/units\": \"stock\", \"/pos\": \"whole\"}\r\n";
-    assert_eq!(host.ask_with("PUT /documents/a", kinds, &before.to_string()).0, 200);
+    assert_eq!(host.request_with("PUT /documents/a", kinds, &before.to_string()).0, 200);
     for op in ["copy", "move"] {
         assert_eq!(patch(&host, "a", &json!([{ "op": op, "from": "/tea", "path": "/mate" }])).0, 409);
     }
@@ -119,11 +119,11 @@ fn check_merge(kinds: &str, before: &Value, [common, one, other]: [Value; 3], ex
     };
     let tokyo = start("tokyo", &[]);
     assert_eq!(
-        tokyo.ask_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string()).0,
+        tokyo.request_with("PUT /documents/a", &format!("crdt-kinds: {kinds}\r\n"), &before.to_string()).0,
         200
     );
     assert_eq!(patch(&tokyo, "a", &common).0, 200);
-    let oslo = start("oslo", &["--peer", &tokyo.links]);
+    let oslo = start("oslo", &["--peer", &tokyo.peer_addr]);
     oslo.wait_for("/documents/a", &tokyo.get("/documents/a"));
     oslo.change("POST /admin/cut", "");
     assert_eq!([patch(&tokyo, "a", &one).0, patch(&oslo, "a", &other).0], [200; 2]);
@@ -151,7 +151,7 @@ fn an_item_that_moves_in_its_list_keeps_a_concurrent_edit() {
 }
 
 #[test]
-fn an_edit_does_not_land_on_the_item_that_has_replaced_its_own() {
+fn an_edit_of_a_concurrently_replaced_item_does_not_affect_the_replacement() {
     let replacing = json!([{ "op": "replace", "path": "/l/0", "value": { "id": "tv", "count": 1 } }]);
     let editing = json!([{ "op": "replace", "path": "/l/0/count", "value": 12 }, { "op": "add", "path": "/n", "value": 1 }]);
     let expected = json!({ "l": [{ "id": "tv", "count": 1 }], "n": 1 });
@@ -181,15 +181,15 @@ fn a_list_does_not_wipe_a_document_by_mistake() {
         ("PUT", JSON_PATCH, operations, 415, "PATCH"),
         ("PATCH", JSON_PATCH, "[]", 200, ""),
     ] {
-        let (status, answer) = host.ask_with(&format!("{method} /documents/a"), kind, body);
+        let (status, response) = host.request_with(&format!("{method} /documents/a"), kind, body);
         assert!(
-            status == expected && answer.to_string().contains(advice),
-            "{kind} {body}: {status} {answer}"
+            status == expected && response.to_string().contains(advice),
+            "{kind} {body}: {status} {response}"
         );
         assert_eq!(host.get("/documents/a"), before);
     }
     host.change("PATCH /documents/a?at=/l", "[]");
     assert_eq!(host.get("/documents/a"), json!({ "a": 1, "l": [] }));
-    assert_eq!(host.ask_with("PATCH /documents/a", merge, r#"["x"]"#).0, 200);
+    assert_eq!(host.request_with("PATCH /documents/a", merge, r#"["x"]"#).0, 200);
     assert_eq!(host.get("/documents/a"), json!(["x"]));
 }

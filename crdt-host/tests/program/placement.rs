@@ -9,7 +9,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::replicas::{connect, refusal};
+use crate::replicas::{close_frame, connect};
 use crate::{Dir, Host, expect, header, run, token, until};
 
 const NAMES: [&str; 6] = ["paris", "oslo", "lima", "quito", "tokyo", "seoul"];
@@ -24,7 +24,7 @@ impl Cluster {
         Self(dir)
     }
 
-    fn write(&self, name: &str, rules: &str) -> String {
+    fn write_placement(&self, name: &str, rules: &str) -> String {
         let file = self.0.join(&format!("{name}.placement"));
         let urls = NAMES.map(|name| format!("host {name} https://{name}.example.org/\n")).concat();
         fs::write(&file, format!("{urls}{rules}")).unwrap();
@@ -32,26 +32,26 @@ impl Cluster {
     }
 
     /// Starts a host. If `rules` is empty, the host has no placement.
-    fn start(&self, name: &str, rules: &str, peers: &[&Host], more: &[&str]) -> Host {
-        let (certs, file) = (self.0.join("certs"), self.write(name, rules));
+    fn start(&self, name: &str, rules: &str, peers: &[&Host], extra_args: &[&str]) -> Host {
+        let (certs, file) = (self.0.join("certs"), self.write_placement(name, rules));
         let mut options = vec!["--certs", &certs, "--name", name, "--max-rate", "100000"];
         if !rules.is_empty() {
             options.extend(["--placement", &file]);
         }
-        options.extend(peers.iter().flat_map(|peer| ["--peer", &peer.links]));
-        Host::start(&self.0.0.join(name), &[&options, more].concat())
+        options.extend(peers.iter().flat_map(|peer| ["--peer", &peer.peer_addr]));
+        Host::start(&self.0.0.join(name), &[&options, extra_args].concat())
     }
 
     fn reload(&self, name: &str, host: &Host, rules: &str) {
         let reloads = || host.log().matches("placement changed").count();
         let before = reloads();
-        self.write(name, rules);
+        self.write_placement(name, rules);
         host.signal("-HUP");
         until("the reload", || reloads() > before);
     }
 
     /// Returns all bytes of a store file, as text.
-    fn stored(&self, name: &str) -> String {
+    fn store_contents(&self, name: &str) -> String {
         let bytes = fs::read(self.0.0.join(name).join("documents.redb")).unwrap();
         let pages = bytes.chunks(4096).filter(|page| *page != [0; 4096]);
         pages.map(String::from_utf8_lossy).collect()
@@ -59,15 +59,15 @@ impl Cluster {
 }
 
 /// Returns the text of the entry `name` in the `reasons` of `/status`.
-fn reason(host: &Host, name: &str) -> Option<String> {
+fn status_reason(host: &Host, name: &str) -> Option<String> {
     let status = host.get("/status");
     let found = status["reasons"].as_array().unwrap().iter().find(|reason| reason["name"] == name)?;
     Some(found["text"].as_str().unwrap().to_owned())
 }
 
 /// Waits until `host` can replicate a write to this many peers.
-fn linked(host: &Host, peers: usize) {
-    until("the links", || host.ask(&format!("PUT /documents/linked?copies={peers}"), "1").0 == 200);
+fn wait_for_peers(host: &Host, peers: usize) {
+    until("the links", || host.request(&format!("PUT /documents/linked?copies={peers}"), "1").0 == 200);
 }
 
 /// Lists the documents on `host` whose names start with `prefix`.
@@ -77,7 +77,7 @@ fn names(host: &Host, prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_feed_reports_a_move_as_no_deletion_and_names_the_holder() {
+fn the_feed_reports_a_moved_document_as_dropped_and_redirects_to_its_replica_host() {
     let cluster = Cluster::new();
     let paris = cluster.start("paris", "eu/ = paris", &[], &[]);
     let oslo = cluster.start("oslo", "eu/ = paris", &[&paris], &[]);
@@ -86,25 +86,25 @@ fn the_feed_reports_a_move_as_no_deletion_and_names_the_holder() {
     cluster.reload("oslo", &oslo, "eu/ = oslo");
     cluster.reload("paris", &paris, "eu/ = oslo");
     until("the move", || paris.get(&next)["changes"] == json!([{ "name": "eu/1", "kind": "dropped" }]));
-    let (_, absent) = paris.ask("POST /changes/absent", r#"["eu/1", "other"]"#);
+    let (_, absent) = paris.request("POST /changes/absent", r#"["eu/1", "other"]"#);
     assert_eq!((&absent["deleted"], &absent["unknown"]), (&json!([]), &json!(["other"])));
-    let (status, answer) = paris.ask("GET /changes?prefix=eu/", "");
-    assert_eq!((status, &answer["location"]), (307, &json!("https://oslo.example.org/changes?prefix=eu/")));
+    let (status, response) = paris.request("GET /changes?prefix=eu/", "");
+    assert_eq!((status, &response["location"]), (307, &json!("https://oslo.example.org/changes?prefix=eu/")));
     until("the arrival", || {
-        oslo.ask("GET /changes?prefix=eu/&values=true", "").1["changes"][0]["value"] == 1
+        oslo.request("GET /changes?prefix=eu/&values=true", "").1["changes"][0]["value"] == 1
     });
 }
 
 #[test]
-fn a_batch_waits_for_copies_and_names_the_holder_of_other_documents() {
+fn a_batch_waits_for_copies_and_names_the_replica_host_of_other_documents() {
     let cluster = Cluster::new();
     let paris = cluster.start("paris", "eu/ = oslo", &[], &["--commit-interval", "3600"]);
     let oslo = cluster.start("oslo", "eu/ = oslo", &[&paris], &["--commit-interval", "3600"]);
-    linked(&paris, 1);
+    wait_for_peers(&paris, 1);
     let batch = ["a", "eu/1", "b"].map(|name| json!({ "method": "PUT", "name": name, "body": name }));
-    let (status, answer) = paris.ask("POST /batch?copies=1", &json!(batch).to_string());
-    let results = &answer["results"];
-    assert_eq!((status, &results[1]["status"]), (422, &json!(421)), "{answer}");
+    let (status, response) = paris.request("POST /batch?copies=1", &json!(batch).to_string());
+    let results = &response["results"];
+    assert_eq!((status, &results[1]["status"]), (422, &json!(421)), "{response}");
     assert_eq!(results[1]["body"]["location"], "https://oslo.example.org/batch");
     assert_eq!(results[2]["body"], json!({ "stored": true, "copies": 1 }));
     drop((paris, oslo));
@@ -121,7 +121,7 @@ fn six_hosts_in_three_regions_store_a_third_each() {
         hosts.push(cluster.start(name, RULES, &hosts.iter().collect::<Vec<_>>(), &[]));
     }
     for host in &hosts {
-        linked(host, 5);
+        wait_for_peers(host, 5);
     }
     // `PLACED=1000` and `--nocapture` reproduce the result in the guide.
     let count: usize = std::env::var("PLACED").map_or(10, |count| count.parse().unwrap());
@@ -137,12 +137,12 @@ fn six_hosts_in_three_regions_store_a_third_each() {
     for (at, host) in hosts.iter().enumerate() {
         until("the copies", || names(host, REGIONS[at / 2]).len() == count);
         assert_eq!(host.get("/status")["documents"], count + 1);
-        until("the readiness", || host.ask("GET /ready", "").0 == 200);
-        assert_eq!(reason(host, "placement_differs"), None);
+        until("the readiness", || host.request("GET /ready", "").0 == 200);
+        assert_eq!(status_reason(host, "placement_differs"), None);
     }
     for (at, host) in hosts.into_iter().enumerate() {
         assert!(host.stop());
-        let stored = cluster.stored(NAMES[at]);
+        let stored = cluster.store_contents(NAMES[at]);
         for region in REGIONS {
             for text in [format!("only-in-{region}"), format!("{region}/name-")] {
                 assert_eq!(stored.contains(&text), region == REGIONS[at / 2], "{at}: {text}");
@@ -155,7 +155,7 @@ fn six_hosts_in_three_regions_store_a_third_each() {
 }
 
 #[test]
-fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
+fn only_an_authorized_user_is_redirected_to_a_running_replica_host() {
     const RULES: &str = "eu/ = paris oslo";
     let cluster = Cluster::new();
     let tokens = cluster.0.join("tokens");
@@ -169,7 +169,7 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
         &[&paris],
         &["--tokens", &tokens, "--origin", "https://app.example.org"],
     );
-    until("the link", || tokyo.ask_with("PUT /documents/all?copies=1", &as_ann, "1").0 == 200);
+    until("the link", || tokyo.request_with("PUT /documents/all?copies=1", &as_ann, "1").0 == 200);
 
     let lines = [
         "PUT /documents/eu/a%20b?at=/x",
@@ -181,30 +181,34 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
         let (head, _) = tokyo.exchange(line, &as_ann, "");
         let location = format!("https://paris.example.org{}", line.split_once(' ').unwrap().1);
         assert!(head.starts_with("HTTP/1.1 307") && header(&head, "location") == Some(&location), "{head}");
-        assert_eq!(tokyo.ask_with(line, &as_bob, "1"), paris.ask_with(line, &as_bob, "1"));
-        assert_eq!((tokyo.ask_with(line, &as_bob, "1").0, tokyo.ask(line, "1").0), (404, 401));
+        assert_eq!(tokyo.request_with(line, &as_bob, "1"), paris.request_with(line, &as_bob, "1"));
+        assert_eq!((tokyo.request_with(line, &as_bob, "1").0, tokyo.request(line, "1").0), (404, 401));
     }
     let list = "GET /documents?prefix=eu/";
     assert_eq!(
-        (tokyo.ask_with(list, &as_ann, "").0, tokyo.ask_with(list, &as_bob, "")),
+        (tokyo.request_with(list, &as_ann, "").0, tokyo.request_with(list, &as_bob, "")),
         (307, (200, json!([])))
     );
     for line in [list, "GET /changes?prefix=eu/"] {
-        assert_eq!(tokyo.ask_with(line, &format!("Authorization: Bearer {eve}\r\n"), "").0, 307, "{line}");
+        assert_eq!(
+            tokyo.request_with(line, &format!("Authorization: Bearer {eve}\r\n"), "").0,
+            307,
+            "{line}"
+        );
     }
     // Over plain HTTP, browsers send no `Sec-Fetch-Site`.
-    let (site, own_site) = ("Origin: https://app.example.org\r\n", format!("Origin: {}\r\n", tokyo.url()));
+    let (site, same_origin) = ("Origin: https://app.example.org\r\n", format!("Origin: {}\r\n", tokyo.url()));
     let line = format!("GET /documents/eu/1?token={ann}");
     for (headers, status) in [
         (format!("{as_ann}{site}"), 421),
         (format!("{as_ann}Referer: {}/\r\n", tokyo.url()), 421),
         (site.to_owned(), 421),
-        (own_site, 307),
+        (same_origin, 307),
     ] {
-        assert_eq!(tokyo.ask_with(&line, &headers, "").0, status, "{headers}");
+        assert_eq!(tokyo.request_with(&line, &headers, "").0, status, "{headers}");
     }
-    let as_page = format!("{as_ann}Origin: https://app.example.org\r\nSec-Fetch-Site: same-site\r\n");
-    let (head, body) = tokyo.exchange("GET /documents/eu/1", &as_page, "");
+    let as_browser = format!("{as_ann}Origin: https://app.example.org\r\nSec-Fetch-Site: same-site\r\n");
+    let (head, body) = tokyo.exchange("GET /documents/eu/1", &as_browser, "");
     assert!(
         head.starts_with("HTTP/1.1 421") && header(&head, "access-control-allow-origin").is_some(),
         "{head}"
@@ -212,14 +216,14 @@ fn a_wrong_host_names_a_running_holder_only_to_a_user_with_the_right() {
     assert_eq!(body.parse::<Value>().unwrap()["location"], "https://paris.example.org/documents/eu/1");
 
     let moved = (4421, "open this document at https://paris.example.org".to_owned());
-    assert_eq!(refusal(&mut connect(&tokyo, "eu/1", &ann)), moved);
-    assert_eq!(refusal(&mut connect(&tokyo, "eu/1", &bob)).0, 4404);
-    assert_eq!(paris.ask_with("PUT /documents/eu/1?copies=2", &as_ann, "1").0, 400);
-    assert_eq!(tokyo.ask_with("GET /documents", &as_ann, "").1, json!(["all"]));
+    assert_eq!(close_frame(&mut connect(&tokyo, "eu/1", &ann)), moved);
+    assert_eq!(close_frame(&mut connect(&tokyo, "eu/1", &bob)).0, 4404);
+    assert_eq!(paris.request_with("PUT /documents/eu/1?copies=2", &as_ann, "1").0, 400);
+    assert_eq!(tokyo.request_with("GET /documents", &as_ann, "").1, json!(["all"]));
 }
 
 #[test]
-fn an_invalid_placement_is_refused_with_its_reason() {
+fn an_invalid_placement_is_rejected_with_its_reason() {
     let cluster = Cluster::new();
     let data = cluster.0.join("data");
     for (rules, text) in [
@@ -230,12 +234,19 @@ fn an_invalid_placement_is_refused_with_its_reason() {
         ("host oslo https://example.org", "line 7: an earlier line"),
     ] {
         expect(
-            &["--data", &data, "--http", "127.0.0.1:0", "--placement", &cluster.write("bad", rules)],
+            &[
+                "--data",
+                &data,
+                "--http",
+                "127.0.0.1:0",
+                "--placement",
+                &cluster.write_placement("bad", rules),
+            ],
             1,
             text,
         );
     }
-    let file = cluster.write("good", "eu/ = oslo");
+    let file = cluster.write_placement("good", "eu/ = oslo");
     expect(
         &["--data", &data, "--http", "127.0.0.1:0", "--placement", &file, "--few-links"],
         1,
@@ -243,8 +254,8 @@ fn an_invalid_placement_is_refused_with_its_reason() {
     );
 
     let paris = cluster.start("paris", "eu/ = oslo", &[], &[]);
-    cluster.write("paris", "");
+    cluster.write_placement("paris", "");
     paris.signal("-HUP");
-    until("the warning", || reason(&paris, "reload_failed").is_some());
-    assert_eq!(paris.ask("PUT /documents/eu/1", "1").0, 307);
+    until("the warning", || status_reason(&paris, "reload_failed").is_some());
+    assert_eq!(paris.request("PUT /documents/eu/1", "1").0, 307);
 }

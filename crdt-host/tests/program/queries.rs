@@ -7,22 +7,22 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-pub(crate) use self::copy::content;
+pub(crate) use self::copy::database_contents;
 use crate::{Dir, Host, header, sign_in, token, until};
 
-const FAST: [&str; 4] = ["--max-rate", "1000000", "--max-documents", "100000"];
+const HIGH_LIMITS: [&str; 4] = ["--max-rate", "1000000", "--max-documents", "100000"];
 
 impl Host {
     /// Runs a query, which must succeed. Retries on 503, because the query database or an index can lag on a busy
     /// machine.
     pub(crate) fn query_with(&self, headers: &str, query: &Value) -> Value {
-        let mut answer = (0, Value::Null);
+        let mut response = (0, Value::Null);
         until("an answer", || {
-            answer = self.ask_with("POST /query", headers, &query.to_string());
-            answer.0 != 503
+            response = self.request_with("POST /query", headers, &query.to_string());
+            response.0 != 503
         });
-        assert_eq!(answer.0, 200, "{query}: {}", answer.1);
-        answer.1
+        assert_eq!(response.0, 200, "{query}: {}", response.1);
+        response.1
     }
 
     pub(crate) fn query(&self, query: &Value) -> Value {
@@ -41,12 +41,16 @@ impl Host {
 
     /// Sends changes in batches. If a batch times out on a busy machine, resends its remaining changes.
     fn batch(&self, headers: &str, changes: impl IntoIterator<Item = Value>) {
-        for mut rest in changes.into_iter().collect::<Vec<_>>().chunks(250) {
+        for mut remaining in changes.into_iter().collect::<Vec<_>>().chunks(250) {
             until("all changes of a batch", || {
-                let (status, answer) = self.ask_with("POST /batch", headers, &json!(rest).to_string());
-                assert!(status == 200 || answer["error"].to_string().contains("took too long"), "{answer}");
-                let results = answer["results"].as_array().unwrap();
-                rest = &rest[results.iter().take_while(|result| result["status"] == 200).count()..];
+                let (status, response) =
+                    self.request_with("POST /batch", headers, &json!(remaining).to_string());
+                assert!(
+                    status == 200 || response["error"].to_string().contains("took too long"),
+                    "{response}"
+                );
+                let results = response["results"].as_array().unwrap();
+                remaining = &remaining[results.iter().take_while(|result| result["status"] == 200).count()..];
                 status == 200
             });
         }
@@ -58,10 +62,10 @@ impl Host {
 }
 
 /// Returns the names on all pages.
-fn all_pages(mut query: Value, ask: impl Fn(&Value) -> Value) -> Vec<String> {
+fn all_pages(mut query: Value, run_query: impl Fn(&Value) -> Value) -> Vec<String> {
     let mut all = Vec::new();
     loop {
-        let page = ask(&query);
+        let page = run_query(&query);
         all.extend(names(&page));
         if page["bookmark"].is_null() {
             return all;
@@ -75,8 +79,8 @@ fn put(name: &str, value: &Value) -> Value {
     json!({ "method": "PUT", "name": name, "body": value })
 }
 
-pub(crate) fn names(answer: &Value) -> Vec<String> {
-    answer["docs"].as_array().unwrap().iter().map(|doc| doc["name"].as_str().unwrap().to_owned()).collect()
+pub(crate) fn names(response: &Value) -> Vec<String> {
+    response["docs"].as_array().unwrap().iter().map(|doc| doc["name"].as_str().unwrap().to_owned()).collect()
 }
 
 fn bearer(token: &str) -> String {
@@ -84,12 +88,12 @@ fn bearer(token: &str) -> String {
 }
 
 #[test]
-fn an_answer_has_the_chosen_fields_and_exact_sums_of_all_kinds_of_values() {
+fn a_result_has_the_selected_fields_and_exact_sums_for_all_kinds() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let kinds = "crdt-kinds: {\"/views\": \"counter\", \"/left\": \"stock\", \"/title\": \"text\"}\r\n";
     let post = json!({ "title": "Tea", "views": 3, "left": 5, "big": u64::MAX, "by": { "name": "ann", "a.b": 0.5 } });
-    assert_eq!(host.ask_with("PUT /documents/p/1", kinds, &post.to_string()).0, 200);
+    assert_eq!(host.request_with("PUT /documents/p/1", kinds, &post.to_string()).0, 200);
     host.change("POST /documents/p/1", r#"[{"op": "add", "at": "/left", "amount": -1}]"#);
     host.change("PUT /documents/p/2", &json!({ "views": "7", "left": 0.25, "big": u64::MAX }).to_string());
     host.change("PUT /documents/p/3", "null");
@@ -152,8 +156,8 @@ fn conditions_fields_and_streams_look_into_lists_and_texts() {
         ("b", json!(["items.n"]), json!([])),
     ];
     for (name, fields, items) in projections {
-        let answer = host.query(&json!({ "prefix": name, "fields": fields }));
-        assert_eq!(answer["docs"][0]["value"], json!({ "items": items }), "{fields}");
+        let response = host.query(&json!({ "prefix": name, "fields": fields }));
+        assert_eq!(response["docs"][0]["value"], json!({ "items": items }), "{fields}");
     }
     let selector = item(json!({ "_id": { "$contains": "X" } }));
     let mut events = host.follow_query("", &json!({ "selector": selector }));
@@ -163,13 +167,13 @@ fn conditions_fields_and_streams_look_into_lists_and_texts() {
 }
 
 #[test]
-fn an_invalid_query_gets_its_reason_and_makes_no_copy() {
+fn an_invalid_query_is_rejected_with_a_reason_and_creates_no_query_database() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let deep = format!(r#"{{"selector":{}{{}}{}}}"#, r#"{"$and":["#.repeat(1000), "]}".repeat(1000));
     let many = json!({ "selector": { "$or": vec![json!({ "a": 1 }); 65] } }).to_string();
     let tokens: serde_json::Map<_, _> = (0..33).map(|name| (name.to_string(), json!("all"))).collect();
-    let refused = [
+    let invalid = [
         ("[]", "object"),
         (r#"{"skip": 1}"#, "skip"),
         (r#"{"limit": 1001}"#, "1000"),
@@ -198,16 +202,16 @@ fn an_invalid_query_gets_its_reason_and_makes_no_copy() {
         (&deep, "levels"),
         (&many, "64 conditions"),
     ];
-    for (query, reason) in refused {
+    for (query, reason) in invalid {
         host.check("", "POST /query", query, (400, reason));
     }
     host.check("", "GET /query/events", "", (400, "`q`"));
-    assert_eq!(host.ask_with("POST /query", "crdt-after: ALL\r\n", "{}").0, 400);
+    assert_eq!(host.request_with("POST /query", "crdt-after: ALL\r\n", "{}").0, 400);
     assert!(!dir.0.join("queries.sqlite").exists());
 }
 
 #[test]
-fn pages_end_at_four_mebibytes_and_continue_behind_long_keys() {
+fn pages_end_at_four_mebibytes_and_resume_after_long_keys() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for number in 0..5 {
@@ -216,19 +220,19 @@ fn pages_end_at_four_mebibytes_and_continue_behind_long_keys() {
     }
     let query = json!({ "sort": ["text"], "fields": [], "limit": 2 });
     // Retry, because a query over megabytes can exceed its time limit on a busy machine.
-    let ask = |query: &Value| {
-        let mut answer = (0, Value::Null);
+    let run_query = |query: &Value| {
+        let mut response = (0, Value::Null);
         until("an answer", || {
-            answer = host.ask_with("POST /query", "", &query.to_string());
-            answer.0 != 503 && !answer.1["error"].to_string().contains("needs more than 2 s")
+            response = host.request_with("POST /query", "", &query.to_string());
+            response.0 != 503 && !response.1["error"].to_string().contains("needs more than 2 s")
         });
-        assert_eq!(answer.0, 200, "{}", answer.1);
-        answer.1
+        assert_eq!(response.0, 200, "{}", response.1);
+        response.1
     };
-    assert_eq!(all_pages(query, ask), ["4", "3", "2", "1", "0"]);
-    let first = ask(&json!({}));
+    assert_eq!(all_pages(query, run_query), ["4", "3", "2", "1", "0"]);
+    let first = run_query(&json!({}));
     assert_eq!(names(&first), ["0", "1", "2", "3"]);
-    assert_eq!(names(&ask(&json!({ "bookmark": first["bookmark"] }))), ["4"]);
+    assert_eq!(names(&run_query(&json!({ "bookmark": first["bookmark"] }))), ["4"]);
     let other_sort = json!({ "bookmark": first["bookmark"], "sort": ["text"] });
     host.check("", "POST /query", &other_sort.to_string(), (400, "same `sort`"));
 }
@@ -244,13 +248,13 @@ fn pages_counts_sums_and_streams_have_only_readable_documents() {
     host.batch(&all, documents.map(|(name, n)| put(name, &json!({ "n": n }))));
     let totals = |prefix: &str| {
         let query = json!({ "prefix": prefix, "limit": 2, "fields": [], "count": true, "sum": ["n"] });
-        let answer = host.query_with(&bearer(&ann), &query);
-        json!([names(&answer), answer["bookmark"], answer["count"], answer["sum"]["n"]])
+        let response = host.query_with(&bearer(&ann), &query);
+        json!([names(&response), response["bookmark"], response["count"], response["sum"]["n"]])
     };
     assert_eq!(totals(""), json!([["p/1", "q"], null, 2, 1001]));
     assert_eq!(totals("p/secret"), json!([[], null, 0, 0]));
     host.query_with(&bearer(&ann), &json!({ "after": { "p/2": "no token" } }));
-    assert_eq!(host.ask("POST /query", "{}").0, 401);
+    assert_eq!(host.request("POST /query", "{}").0, 401);
 
     let mut events = host.follow_query(&ann, &json!({ "prefix": "p/" }));
     assert_eq!(events.next().unwrap(), ["p/1"]);
@@ -262,13 +266,13 @@ fn pages_counts_sums_and_streams_have_only_readable_documents() {
 }
 
 #[test]
-fn a_stream_has_each_new_answer_and_ends_with_the_host() {
+fn a_stream_sends_each_new_result_and_ends_at_shutdown() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-followers", "1"]);
     let query = json!({ "selector": { "open": true }, "fields": [] });
     let mut events = host.follow_query("", &query);
     assert_eq!(events.next().unwrap(), [""; 0]);
-    assert_eq!(host.ask("GET /query/events?q=%7B%7D", "").0, 503);
+    assert_eq!(host.request("GET /query/events?q=%7B%7D", "").0, 503);
     host.change("PUT /documents/a%E2%80%A8?commit=gathered", r#"{"open": true}"#);
     assert_eq!(events.next().unwrap(), ["a\u{2028}"]);
     host.change("PUT /documents/b", r#"{"open": false}"#);
@@ -280,7 +284,7 @@ fn a_stream_has_each_new_answer_and_ends_with_the_host() {
 }
 
 #[test]
-fn a_token_or_all_commits_a_gathered_change() {
+fn a_query_with_a_session_token_or_after_all_commits_gathered_changes() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--commit", "gathered", "--commit-interval", "600"]);
     host.query(&json!({}));
@@ -294,12 +298,12 @@ fn a_token_or_all_commits_a_gathered_change() {
 }
 
 #[test]
-fn the_time_of_queries_counts_for_the_rate() {
+fn query_time_counts_against_the_rate_limit() {
     let dir = Dir::new();
     let host = sign_in::start(&dir, &["--max-rate", "1"]);
     let ann = sign_in::signed(&json!({}));
     host.batch(&bearer(&ann), [put("users/ann/1", &json!({ "list": vec![json!("a b c"); 10_000] }))]);
     let slow = json!({ "selector": { "$or": vec![json!({ "list": { "$all": [1] } }); 64] } }).to_string();
     // If only requests counted, the burst allowance of ten would cover all of these.
-    assert!((0..6).any(|_| host.ask_as(&ann, "POST /query", &slow).0 == 429));
+    assert!((0..6).any(|_| host.request_as(&ann, "POST /query", &slow).0 == 429));
 }

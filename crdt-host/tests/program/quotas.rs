@@ -4,13 +4,13 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::replicas::{connect, open, refusal};
+use crate::replicas::{close_frame, connect, open};
 use crate::sign_in::{signed, start};
 use crate::{Dir, Host, token, until};
 
 const OK: (u16, &str) = (200, "");
-const DOCUMENTS: (u16, &str) = (403, "--max-user-documents");
-const BYTES: (u16, &str) = (403, "--max-user-bytes");
+const OVER_DOCUMENT_QUOTA: (u16, &str) = (403, "--max-user-documents");
+const OVER_BYTE_QUOTA: (u16, &str) = (403, "--max-user-bytes");
 
 fn users() -> [String; 2] {
     ["ann", "bob"].map(|name| signed(&json!({ "sub": name, "rights": "*=write" })))
@@ -34,22 +34,22 @@ fn documents_count_for_their_creator_until_they_are_deleted_also_after_a_restart
     );
     host.check(&ann, "PUT /documents/a", "{}", OK);
     open(&host, "b", &ann, 2);
-    host.check(&ann, "PUT /documents/c", "{}", DOCUMENTS);
+    host.check(&ann, "PUT /documents/c", "{}", OVER_DOCUMENT_QUOTA);
     host.check(&bob, "PUT /documents/shared", "{}", OK);
     assert!(host.stop());
 
     let host = start(&dir, &options);
     for (line, body) in [("PUT /documents/c?initial=true", "{}"), ("PATCH /documents/c", r#"{"a": null}"#)] {
-        host.check(&ann, line, body, DOCUMENTS);
+        host.check(&ann, line, body, OVER_DOCUMENT_QUOTA);
     }
-    let (code, reason) = refusal(&mut connect(&host, "c", &ann));
-    assert!(code == 4429 && reason.contains(DOCUMENTS.1), "{code} {reason}");
+    let (code, reason) = close_frame(&mut connect(&host, "c", &ann));
+    assert!(code == 4429 && reason.contains(OVER_DOCUMENT_QUOTA.1), "{code} {reason}");
     host.check(&ann, "PATCH /documents/shared", r#"{"a": 1}"#, OK);
     assert!(connect(&host, "a", &ann).read().unwrap().is_text());
     host.check(&bob, "DELETE /documents/a", "", OK);
-    until("the free place", || host.ask_as(&ann, "PUT /documents/c", "{}").0 == 200);
+    until("the free place", || host.request_as(&ann, "PUT /documents/c", "{}").0 == 200);
     host.check(&bob, "PUT /documents/a", "{}", OK);
-    host.check(&bob, "PUT /documents/d", "{}", DOCUMENTS);
+    host.check(&bob, "PUT /documents/d", "{}", OVER_DOCUMENT_QUOTA);
 }
 
 #[test]
@@ -62,24 +62,24 @@ fn emptied_documents_count_beyond_a_second_limit() {
         host.check(&ann, &format!("PUT /documents/{name}"), "1", OK);
         empty(name);
     }
-    host.check(&ann, "PUT /documents/e", "1", DOCUMENTS);
+    host.check(&ann, "PUT /documents/e", "1", OVER_DOCUMENT_QUOTA);
     for name in ["a", "b"] {
         host.check(&ann, &format!("PUT /documents/{name}"), "1", OK);
     }
-    host.check(&ann, "PUT /documents/c", "1", DOCUMENTS);
+    host.check(&ann, "PUT /documents/c", "1", OVER_DOCUMENT_QUOTA);
     host.check(&ann, "DELETE /documents/a", "", OK);
     host.check(&ann, "PUT /documents/e", "1", OK);
 }
 
 #[test]
-fn a_page_without_a_change_takes_a_document_only_while_it_is_open() {
+fn a_client_without_changes_uses_document_quota_only_while_connected() {
     let (dir, [ann, _]) = (Dir::new(), users());
     let host = start(&dir, &["--max-user-documents", "1"]);
     let mut idle = connect(&host, "idle", &ann);
     assert!(idle.read().unwrap().is_text());
-    host.check(&ann, "PUT /documents/a", "1", DOCUMENTS);
+    host.check(&ann, "PUT /documents/a", "1", OVER_DOCUMENT_QUOTA);
     drop(idle);
-    until("the free place", || host.ask_as(&ann, "PUT /documents/a", "1").0 == 200);
+    until("the free place", || host.request_as(&ann, "PUT /documents/a", "1").0 == 200);
 }
 
 #[test]
@@ -90,11 +90,15 @@ fn concurrent_requests_do_not_exceed_a_limit() {
         std::thread::scope(|scope| {
             let put = |n| {
                 scope.spawn(move || {
-                    host.ask_as(token, &format!("PUT /documents/{len}/{n}"), &object("a", len))
+                    host.request_as(token, &format!("PUT /documents/{len}/{n}"), &object("a", len))
                 })
             };
-            let answers: Vec<_> = (0..20).map(put).collect();
-            answers.into_iter().map(|answer| answer.join().unwrap().0).filter(|status| *status == 200).count()
+            let requests: Vec<_> = (0..20).map(put).collect();
+            requests
+                .into_iter()
+                .map(|request| request.join().unwrap().0)
+                .filter(|status| *status == 200)
+                .count()
         })
     };
     assert_eq!((written(&ann, 1), written(&bob, 10_000)), (5, 3));
@@ -108,7 +112,7 @@ fn bytes_are_freed_by_overwriting_removal_and_deletion_and_survive_a_crash() {
     for _ in 0..5 {
         host.check(&ann, "PUT /documents/a", &object("a", 7000), OK);
     }
-    host.check(&ann, "PUT /documents/b", &object("a", 7000), BYTES);
+    host.check(&ann, "PUT /documents/b", &object("a", 7000), OVER_BYTE_QUOTA);
     host.check(&bob, "PATCH /documents/a", &object("b", 9000), OK);
     host.check(&bob, "DELETE /documents/a?at=/b", "", OK);
     host.check(&ann, "PATCH /documents/a", r#"{"a": null}"#, OK);
@@ -122,12 +126,12 @@ fn bytes_are_freed_by_overwriting_removal_and_deletion_and_survive_a_crash() {
     drop(host);
 
     let host = start(&dir, &options);
-    host.check(&ann, "PUT /documents/b", &object("a", 7000), BYTES);
+    host.check(&ann, "PUT /documents/b", &object("a", 7000), OVER_BYTE_QUOTA);
     host.check(&ann, "DELETE /documents/last", "", OK);
     host.check(&ann, "PUT /documents/b", &object("a", 7000), OK);
     let patch = format!("Authorization: Bearer {ann}\r\nContent-Type: application/json-patch+json\r\n");
     let copy = |to| json!([{ "op": "copy", "from": "/a", "path": to }]).to_string();
-    let copies = ["/b", "/c"].map(|to| host.ask_with("PATCH /documents/b", &patch, &copy(to)).0);
+    let copies = ["/b", "/c"].map(|to| host.request_with("PATCH /documents/b", &patch, &copy(to)).0);
     assert_eq!(copies, [200, 403], "a copy counts with its size");
 }
 
@@ -139,14 +143,14 @@ fn a_user_at_the_limit_can_read_remove_and_delete_but_not_add() {
     host.check(&backend, "PUT /documents/a", r#"{"a": 1, "b": 2, "c": 3, "m": {"n": 4}}"#, OK);
     host.check(&backend, "POST /documents/a", r#"[{"op": "text", "at": "/t", "insert": "abc"}]"#, OK);
     for added in [r#"{"z": 1}"#, r#"{"z": {"y": null}}"#, r#"{"a": {}}"#] {
-        host.check(&ann, "PATCH /documents/a", added, BYTES);
+        host.check(&ann, "PATCH /documents/a", added, OVER_BYTE_QUOTA);
     }
     host.check(&ann, "PATCH /documents/a", r#"{"m": {"n": null}}"#, OK);
     host.check(&ann, "DELETE /documents/a?at=/a", "", OK);
     let operations = r#"[{"op": "remove", "at": "/b"}, {"op": "text", "at": "/t", "index": 0, "remove": 1}]"#;
     host.check(&ann, "POST /documents/a", operations, OK);
     let patch = format!("Authorization: Bearer {ann}\r\nContent-Type: application/json-patch+json\r\n");
-    assert_eq!(host.ask_with("PATCH /documents/a", &patch, r#"[{"op": "remove", "path": "/c"}]"#).0, 200);
+    assert_eq!(host.request_with("PATCH /documents/a", &patch, r#"[{"op": "remove", "path": "/c"}]"#).0, 200);
     host.check(&ann, "GET /documents/a", "", (200, r#"{"m":{},"t":"bc"}"#));
     host.check(&ann, "DELETE /documents/a", "", OK);
 }
@@ -158,20 +162,25 @@ fn changes_and_sockets_of_one_user_do_not_limit_another() {
     let [ann, bob] = ["ann", "bob"].map(|name| token(&tokens, name, &["*=write"]));
     let limits = ["--max-user-changes", "1", "--max-user-sockets", "2", "--commit", "gathered"];
     let host = Host::start(&dir.0, &[&["--tokens", &tokens][..], &limits].concat());
-    let begun = Instant::now();
-    let answers: Vec<_> = (0..100).map(|n| host.ask_as(&ann, "PUT /documents/a", &n.to_string())).collect();
-    let (written, refused): (Vec<_>, Vec<_>) = answers.into_iter().partition(|answer| answer.0 == 200);
-    assert!((10..=11 + begun.elapsed().as_secs()).contains(&(written.len() as u64)), "{}", written.len());
-    assert!(refused.iter().all(|(status, text)| *status == 429 && text.contains("--max-user-changes")));
+    let started_at = Instant::now();
+    let responses: Vec<_> =
+        (0..100).map(|n| host.request_as(&ann, "PUT /documents/a", &n.to_string())).collect();
+    let (written, rejected): (Vec<_>, Vec<_>) = responses.into_iter().partition(|response| response.0 == 200);
+    assert!(
+        (10..=11 + started_at.elapsed().as_secs()).contains(&(written.len() as u64)),
+        "{}",
+        written.len()
+    );
+    assert!(rejected.iter().all(|(status, text)| *status == 429 && text.contains("--max-user-changes")));
     host.check(&bob, "PUT /documents/a", "1", OK);
 
-    let (mut page, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
-    assert!(page.read().unwrap().is_text() && events.next().is_some());
+    let (mut client, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
+    assert!(client.read().unwrap().is_text() && events.next().is_some());
     host.check(&ann, "GET /events/a", "", (429, "--max-user-sockets"));
-    let (code, reason) = refusal(&mut connect(&host, "a", &ann));
+    let (code, reason) = close_frame(&mut connect(&host, "a", &ann));
     assert!(code == 4429 && reason.contains("--max-user-sockets"), "{code} {reason}");
     assert!(connect(&host, "a", &bob).read().unwrap().is_text());
-    drop(page);
+    drop(client);
     until("the free place", || connect(&host, "a", &ann).read().unwrap().is_text());
 }
 
@@ -182,12 +191,12 @@ fn the_defaults_limit_signed_tokens_and_not_the_token_file() {
     let app = token(&tokens, "app", &["*=write"]);
     let host = start(&dir, &["--tokens", &tokens, "--max-documents", "20", "--max-followers", "10"]);
     let put = |token: &str, prefix: &str| {
-        [0, 1, 2].map(|n| host.ask_as(token, &format!("PUT /documents/{prefix}{n}"), "1").0)
+        [0, 1, 2].map(|n| host.request_as(token, &format!("PUT /documents/{prefix}{n}"), "1").0)
     };
     assert_eq!([put(&ann, "a"), put(&app, "b")], [[200, 200, 403], [200; 3]]);
-    let mut pages = [&ann, &app, &app].map(|token| connect(&host, "a0", token));
-    assert!(pages.iter_mut().all(|page| page.read().unwrap().is_text()));
-    assert_eq!(refusal(&mut connect(&host, "a0", &ann)).0, 4429);
+    let mut clients = [&ann, &app, &app].map(|token| connect(&host, "a0", token));
+    assert!(clients.iter_mut().all(|page| page.read().unwrap().is_text()));
+    assert_eq!(close_frame(&mut connect(&host, "a0", &ann)).0, 4429);
 }
 
 #[test]
@@ -197,31 +206,35 @@ fn a_user_creates_1000_documents_on_a_host_without_options() {
     for n in 0..1000 {
         host.check(&ann, &format!("PUT /documents/{n}"), "1", OK);
     }
-    host.check(&ann, "PUT /documents/more", "1", DOCUMENTS);
+    host.check(&ann, "PUT /documents/more", "1", OVER_DOCUMENT_QUOTA);
 }
 
 #[test]
-fn a_repeat_gets_its_first_answer_although_the_first_run_has_used_the_room() {
+fn a_retry_succeeds_even_if_the_original_request_used_up_the_quota() {
     let (dir, [ann, _]) = (Dir::new(), users());
     let host = start(&dir, &["--max-user-bytes", "1500"]);
     let body = json!([{ "op": "insert", "at": "/items/-", "value": "x".repeat(900) }]).to_string();
     let send = |key: &str| {
         let headers = format!("Authorization: Bearer {ann}\r\nIdempotency-Key: {key}\r\n");
-        let (status, answer) = host.ask_with("POST /documents/a", &headers, &body);
-        (status, answer["repeated"] == true)
+        let (status, response) = host.request_with("POST /documents/a", &headers, &body);
+        (status, response["repeated"] == true)
     };
     assert_eq!([send("first"), send("first"), send("second")], [(200, false), (200, true), (403, false)]);
 }
 
 #[test]
-fn a_key_or_a_deadline_counts_although_its_change_removes_nothing() {
+fn an_idempotency_key_or_expiry_needs_quota_if_its_change_removes_nothing() {
     let (dir, [ann, _]) = (Dir::new(), users());
     let host = start(&dir, &["--max-user-bytes", "0"]);
     let backend = signed(&json!({ "sub": "backend", "rights": "*=write unlimited" }));
     host.check(&backend, "PUT /documents/a", r#"{"a": 1, "b": 2, "c": {"d": 3}}"#, OK);
     let send = |key: &str, line: &str, more: &str, body: &str| {
-        host.ask_with(line, &format!("Authorization: Bearer {ann}\r\nIdempotency-Key: {key}\r\n{more}"), body)
-            .0
+        host.request_with(
+            line,
+            &format!("Authorization: Bearer {ann}\r\nIdempotency-Key: {key}\r\n{more}"),
+            body,
+        )
+        .0
     };
     let patch = "Content-Type: application/json-patch+json\r\n";
     for (line, more, body) in [
@@ -232,7 +245,7 @@ fn a_key_or_a_deadline_counts_although_its_change_removes_nothing() {
         assert_eq!(send("k", line, more, body), 403, "{body}");
     }
     host.check(&ann, "PATCH /documents/a", r#"{"absent": null}"#, OK);
-    host.check(&ann, "POST /documents/a?expires=1000", "[]", BYTES);
+    host.check(&ann, "POST /documents/a?expires=1000", "[]", OVER_BYTE_QUOTA);
     assert_eq!(send("1", "PATCH /documents/a", "", r#"{"absent": null, "c": {"d": null}}"#), 200);
     assert_eq!(send("1", "PATCH /documents/a", "", r#"{"absent": null, "c": {"d": null}}"#), 200);
     assert_eq!(send("2", "DELETE /documents/a?at=/a", "", ""), 200);

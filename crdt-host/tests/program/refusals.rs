@@ -32,15 +32,16 @@ fn exchange(link: &mut BufReader<TcpStream>, line: &str, headers: &str, body: &[
 }
 
 #[test]
-fn each_early_answer_arrives_and_its_connection_works_or_announces_its_end() {
+fn each_early_response_arrives_and_keeps_the_connection_or_announces_its_close() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["ann/=write", "news/=read"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--max-request", "1000"]);
     let as_ann = format!("Authorization: Bearer {ann}\r\n");
     let json = format!("{as_ann}Content-Type: application/json\r\n");
-    let (foreign, crowded) = (format!("{json}Origin: https://example.org\r\n"), "A: b\r\n".repeat(200));
-    let answers = [
+    let (foreign, too_many_headers) =
+        (format!("{json}Origin: https://example.org\r\n"), "A: b\r\n".repeat(200));
+    let cases = [
         ("PUT /documents/ann/a?unknown=1", json.as_str(), 400),
         ("PUT /documents/ann/a", "", 401),
         ("POST /batch", "", 401),
@@ -51,7 +52,7 @@ fn each_early_answer_arrives_and_its_connection_works_or_announces_its_end() {
         ("PUT /documents/ann/a", &json, 413),
         ("POST /changes/absent", &json, 413),
         ("PUT /documents/ann/a", &as_ann, 415),
-        ("PUT /documents/ann/a", &crowded, 431),
+        ("PUT /documents/ann/a", &too_many_headers, 431),
         ("DELETE /documents/ann/a", &json, 200),
     ];
     let (short, huge) = (vec![b' '; 300_000], vec![b' '; HUGE]);
@@ -63,7 +64,7 @@ fn each_early_answer_arrives_and_its_connection_works_or_announces_its_end() {
         (format!("Expect: 100-continue\r\nContent-Length: {HUGE}\r\n"), &huge, false),
         ("Expect: 100-continue\r\nContent-Length: 300000\r\n".to_owned(), &[], false),
     ];
-    for (line, headers, status) in answers {
+    for (line, headers, status) in cases {
         for (framing, body, stays_open) in &bodies {
             let mut link = connect(&host);
             let head = exchange(&mut link, line, &format!("{framing}{headers}"), body);
@@ -78,7 +79,7 @@ fn each_early_answer_arrives_and_its_connection_works_or_announces_its_end() {
 }
 
 #[test]
-fn a_refused_body_without_an_end_is_cut_off() {
+fn an_endless_rejected_body_closes_the_connection() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let mut link = connect(&host);

@@ -11,7 +11,7 @@ const SESSION: (&str, &str) = ("crdt-session", "crdt-after");
 const SELL: &str = r#"[{"op": "add", "at": "/tea", "amount": -1}]"#;
 
 fn start(dir: &Dir, name: &str, peer: Option<&Host>) -> Host {
-    let peer = peer.map(|peer| vec!["--peer", &peer.links]).unwrap_or_default();
+    let peer = peer.map(|peer| vec!["--peer", &peer.peer_addr]).unwrap_or_default();
     Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], &peer[..]].concat())
 }
 
@@ -21,8 +21,8 @@ pub(crate) fn cluster(dir: &Dir) -> [Host; 3] {
     let tokyo = start(dir, "tokyo", None);
     let hosts = [start(dir, "oslo", Some(&tokyo)), start(dir, "lima", Some(&tokyo)), tokyo];
     for host in &hosts {
-        until("all are linked", || host.ask("PUT /documents/linked?copies=2", "1").0 == 200);
-        until("all have answered", || host.ask_with(READ, ALL, "").0 == 404);
+        until("all are linked", || host.request("PUT /documents/linked?copies=2", "1").0 == 200);
+        until("all have answered", || host.request_with(READ, ALL, "").0 == 404);
     }
     hosts
 }
@@ -42,11 +42,13 @@ fn a_session_reads_its_own_writes_on_any_host() {
         session = writer.header(line, &session, &value.to_string(), SESSION);
         // The reader receives the request before the write can reach it.
         let (status, found) = std::thread::scope(|scope| {
-            let read = scope.spawn(|| reader.ask_with(READ, &session, ""));
+            let read = scope.spawn(|| reader.request_with(READ, &session, ""));
             writer.change("POST /admin/heal", "");
             read.join().unwrap()
         });
-        until("the reader has the write", || status != 503 || reader.ask_with(READ, &session, "").0 != 503);
+        until("the reader has the write", || {
+            status != 503 || reader.request_with(READ, &session, "").0 != 503
+        });
         assert!(
             status == 503 || if value.is_null() { status == 404 } else { found == value },
             "{round}: {status} {found}"
@@ -55,7 +57,7 @@ fn a_session_reads_its_own_writes_on_any_host() {
 }
 
 #[test]
-fn writes_during_a_partition_merge_as_they_were_meant() {
+fn writes_during_a_partition_merge_and_preserve_intent() {
     let dir = Dir::new();
     let hosts = cluster(&dir);
     hosts[0].change("PUT /documents/d?copies=2", r#"{"tasks": [{"id": 1, "done": false}], "views": 0}"#);
@@ -67,9 +69,9 @@ fn writes_during_a_partition_merge_as_they_were_meant() {
         r#"{"op": "remove", "at": "/tasks/id=1"}"#,
         r#"{"op": "set", "at": "/tasks/id=1/done", "value": true}"#,
     ]) {
-        assert_eq!(host.ask_with(POST, "Idempotency-Key: k\r\n", pay).0, 200);
+        assert_eq!(host.request_with(POST, "Idempotency-Key: k\r\n", pay).0, 200);
         sessions += &host.header(POST, "", &format!("[{task}]"), SESSION);
-        let first = host.ask_with(
+        let first = host.request_with(
             "PUT /documents/new?initial=true",
             "crdt-kinds: {\"/note\": \"text\"}\r\n",
             r#"{"note": "Hi."}"#,
@@ -78,20 +80,20 @@ fn writes_during_a_partition_merge_as_they_were_meant() {
         host.change("POST /documents/new", r#"[{"op": "text", "at": "/note", "insert": "!"}]"#);
     }
     hosts[0].change("POST /admin/heal", "");
-    until("the hosts have met", || hosts[2].ask_with(READ, &sessions, "").0 == 200);
+    until("the hosts have met", || hosts[2].request_with(READ, &sessions, "").0 == 200);
     assert_eq!(hosts[2].get("/documents/d"), json!({ "tasks": [], "views": 7, "log": ["paid"] }));
     let conflict = json!({ "at": "/tasks/-", "value": { "done": true }, "reason": "removed" });
     assert_eq!(hosts[2].get("/documents/d?conflicts=true"), json!([conflict]));
-    until("all have answered", || hosts[2].ask_with("GET /documents/new", ALL, "").0 == 200);
+    until("all have answered", || hosts[2].request_with("GET /documents/new", ALL, "").0 == 200);
     assert_eq!(hosts[2].get("/documents/new"), json!({ "note": "Hi.!!" }));
-    assert_eq!(hosts[2].ask("PUT /documents/new?initial=true", "1").1["created"], false);
+    assert_eq!(hosts[2].request("PUT /documents/new?initial=true", "1").1["created"], false);
 }
 
 #[test]
 fn five_units_are_sold_once_in_three_regions() {
     let dir = Dir::new();
     let hosts = cluster(&dir);
-    let stocked = hosts[0].ask_with(
+    let stocked = hosts[0].request_with(
         "PUT /documents/d?copies=2",
         "crdt-kinds: {\"/tea\": \"stock\"}\r\n",
         r#"{"tea": 5}"#,
@@ -99,25 +101,25 @@ fn five_units_are_sold_once_in_three_regions() {
     assert_eq!(stocked.0, 200);
     let mut statuses: Vec<u16> = std::thread::scope(|scope| {
         let buyers: Vec<_> =
-            hosts.iter().cycle().take(12).map(|host| scope.spawn(|| host.ask(POST, SELL).0)).collect();
+            hosts.iter().cycle().take(12).map(|host| scope.spawn(|| host.request(POST, SELL).0)).collect();
         buyers.into_iter().map(|buyer| buyer.join().unwrap()).collect()
     });
     statuses.sort_unstable();
     assert_eq!(statuses, [vec![200; 5], vec![409; 7]].concat());
-    assert_eq!(hosts[1].ask_with(READ, ALL, "").1, json!({ "tea": 0 }));
+    assert_eq!(hosts[1].request_with(READ, ALL, "").1, json!({ "tea": 0 }));
 }
 
 #[test]
-fn a_host_keeps_the_rights_of_a_stock_across_a_crash() {
+fn a_host_keeps_its_escrow_rights_across_a_crash() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/d", "{}");
     assert_eq!(
-        host.ask_with("PATCH /documents/d", "crdt-kinds: {\"/tea\": \"stock\"}\r\n", r#"{"tea": 2}"#).0,
+        host.request_with("PATCH /documents/d", "crdt-kinds: {\"/tea\": \"stock\"}\r\n", r#"{"tea": 2}"#).0,
         200
     );
     drop(host);
-    let statuses = [0; 3].map(|_| Host::start(&dir.0, &[]).ask(POST, SELL).0);
+    let statuses = [0; 3].map(|_| Host::start(&dir.0, &[]).request(POST, SELL).0);
     assert_eq!(statuses, [200, 200, 409]);
 }
 
@@ -134,18 +136,18 @@ fn concurrently(hosts: &[Host], mut step: impl FnMut(&Host)) {
         host.change("POST /admin/heal", "");
     }
     for host in hosts {
-        until("all have answered", || host.ask_with("GET /documents", ALL, "").0 == 200);
+        until("all have answered", || host.request_with("GET /documents", ALL, "").0 == 200);
     }
 }
 
 /// Returns the number of state transfers that these hosts have received.
 fn state_transfers(hosts: &[Host]) -> u64 {
-    let of_host = |host: &Host| {
+    let received_by = |host: &Host| {
         let (_, metrics) = host.exchange("GET /metrics", "", "");
         let line = metrics.lines().find(|line| line.starts_with("crdt_sync_walks_received_total")).unwrap();
         line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
     };
-    hosts.iter().map(of_host).sum()
+    hosts.iter().map(received_by).sum()
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         hosts.push(start(&dir, name, hosts.first()));
     }
     for host in &hosts {
-        until("all are linked", || host.ask("PUT /documents/linked?copies=6", "1").0 == 200);
+        until("all are linked", || host.request("PUT /documents/linked?copies=6", "1").0 == 200);
     }
     hosts[0].change("PUT /documents/d?copies=6", r#"{"old": 1}"#);
     // A session token names the last update of a host that raised the floor, so any further raise changes the token.
@@ -185,6 +187,6 @@ fn concurrent_reads_cause_no_chain_of_writes() {
     hosts[6].change("POST /admin/cut", "");
     hosts[1].change("DELETE /documents/d?at=/old", "");
     hosts[0].wait_for("/documents/d", &json!({ "tea": -sold }));
-    assert_eq!(hosts[6].ask_with(READ, &tokens[0], "").0, 200);
-    assert_eq!(hosts[6].ask_with(READ, &(token(&hosts[0]) + "Prefer: wait=1\r\n"), "").0, 503);
+    assert_eq!(hosts[6].request_with(READ, &tokens[0], "").0, 200);
+    assert_eq!(hosts[6].request_with(READ, &(token(&hosts[0]) + "Prefer: wait=1\r\n"), "").0, 503);
 }

@@ -52,11 +52,11 @@ fn board() -> Value {
 fn sell(host: &Host, key: &str, pens: i64) -> (u16, Value) {
     // A retry must have the same bytes as the original request.
     let sale = format!(r#"[{{"op":"add","at":"/pens","amount":-{pens}}}]"#);
-    host.ask_with("POST /documents/shelf", &format!("Idempotency-Key: {key}\r\n"), &sale)
+    host.request_with("POST /documents/shelf", &format!("Idempotency-Key: {key}\r\n"), &sale)
 }
 
 #[test]
-fn a_killed_store_opens_with_its_journal_its_tombstones_and_its_passed_deadlines() {
+fn a_crashed_store_recovers_its_journal_tombstones_and_past_expiry_times() {
     let dir = Dir::new();
     unpack(&dir);
     // Start twice, because the first run replays the journal into the store.
@@ -71,16 +71,16 @@ fn a_killed_store_opens_with_its_journal_its_tombstones_and_its_passed_deadlines
         assert_eq!(host.get("/documents/shelf"), json!({"pens": 5, "size": {"w": 1.5, "h": 2}}));
         assert_eq!(host.get("/documents/ticks"), json!({"n": 20}));
         for name in ["deleted", "sessions/minute"] {
-            assert_eq!(host.ask(&format!("GET /documents/{name}"), "").0, 404, "{name}");
+            assert_eq!(host.request(&format!("GET /documents/{name}"), "").0, 404, "{name}");
         }
-        let (_, absent) = host.ask("POST /changes/absent", r#"["deleted", "never"]"#);
+        let (_, absent) = host.request("POST /changes/absent", r#"["deleted", "never"]"#);
         assert_eq!((&absent["deleted"], &absent["unknown"]), (&json!(["deleted"]), &json!(["never"])));
         assert!(host.stop());
     }
 }
 
 #[test]
-fn stored_keys_count_as_repeats_and_the_stock_sells_its_last_unit() {
+fn stored_idempotency_keys_detect_retries_and_all_escrow_rights_are_spendable() {
     let dir = Dir::new();
     // A copied store has no escrow rights, unless the operator declares that the original is gone.
     let mut store = RedbStore::options().moved(true).open(unpack(&dir)).unwrap();
@@ -89,8 +89,8 @@ fn stored_keys_count_as_repeats_and_the_stock_sells_its_last_unit() {
 
     let host = Host::start(&dir.0, &KEEP);
     for (key, pens) in [("order-1", 3), ("order-2", 2)] {
-        let (status, answer) = sell(&host, key, pens);
-        assert_eq!((status, &answer["repeated"]), (200, &json!(true)), "{key}: {answer}");
+        let (status, response) = sell(&host, key, pens);
+        assert_eq!((status, &response["repeated"]), (200, &json!(true)), "{key}: {response}");
         assert_eq!(sell(&host, key, 1).0, 422, "{key} belongs to another request");
     }
     assert_eq!(host.get("/documents/shelf?at=/pens"), 5);
@@ -102,7 +102,7 @@ fn stored_keys_count_as_repeats_and_the_stock_sells_its_last_unit() {
 }
 
 #[tokio::test]
-async fn a_stored_deadline_keeps_its_time() {
+async fn a_stored_expiry_time_is_preserved() {
     let dir = Dir::new();
     let store = unpack(&dir);
     let host = Host::start(&dir.0, &KEEP);
@@ -130,20 +130,20 @@ fn entries() -> Vec<Entry> {
 }
 
 #[test]
-fn the_outbox_of_a_page_reaches_the_host_once() {
+fn the_outbox_of_a_browser_client_reaches_the_host_once() {
     let dir = Dir::new();
     unpack(&dir);
     let host = Host::start(&dir.0, &[&KEEP[..], &["--guests", "checked"]].concat());
     let expected = json!({"cards": board()["cards"], "visits": 117, "note": "Bye wörld 🌱"});
-    let value = |page: &Client<Json>| serde_json::to_value(&**page.doc()).unwrap();
+    let value = |client: &Client<Json>| serde_json::to_value(&**client.doc()).unwrap();
     // The second visit has the same entries, as after a failed write to IndexedDB.
     for seed in [1, 2] {
-        let page = synchronise(connect(&host, "boards/42", ""), |cluster, now| {
-            let page = Client::open(cluster, [seed; 32], now, entries()).unwrap();
-            assert_eq!(value(&page), expected, "before the link");
-            page
+        let client = synchronise(connect(&host, "boards/42", ""), |cluster, now| {
+            let client = Client::open(cluster, [seed; 32], now, entries()).unwrap();
+            assert_eq!(value(&client), expected, "before the link");
+            client
         });
-        assert_eq!([value(&page), host.get("/documents/boards/42")], [expected.clone(), expected.clone()]);
+        assert_eq!([value(&client), host.get("/documents/boards/42")], [expected.clone(), expected.clone()]);
     }
 }
 
@@ -160,24 +160,24 @@ fn held_units_of_0_1_3_sell_once_after_the_absent_member_is_retired() {
 
     let host = Host::start(&dir.0, &ALONE);
     assert_eq!(host.get("/documents/shelf?at=/pens"), 5);
-    assert_eq!(host.ask("POST /admin/retire/lima", "").0, 200);
+    assert_eq!(host.request("POST /admin/retire/lima", "").0, 200);
     until("the end of the hold", || sell(&host, "order-1", 5).0 == 200);
     let delivery = r#"[{"op":"add","at":"/pens","amount":5}]"#;
-    let (_, answer) = host.ask_with("POST /documents/shelf", "Idempotency-Key: delivery\r\n", delivery);
-    assert_eq!(answer["repeated"], true);
+    let (_, response) = host.request_with("POST /documents/shelf", "Idempotency-Key: delivery\r\n", delivery);
+    assert_eq!(response["repeated"], true);
     assert_eq!(sell(&host, "order-2", 1).0, 409);
 }
 
 #[test]
-fn the_query_copy_of_0_1_3_is_kept_and_follows_new_writes() {
+fn the_query_database_of_0_1_3_is_reused_and_receives_new_writes() {
     let dir = Dir::new();
     unpack_with(&dir, "0.1.3", "queries.sqlite");
     let host = Host::start(&dir.0, &ALONE);
-    assert_eq!(host.ask("POST /admin/retire/lima", "").0, 200);
+    assert_eq!(host.request("POST /admin/retire/lima", "").0, 200);
     until("readiness", || host.exchange("GET /ready", "", "").0.contains(" 200 "));
     let query = r#"{"prefix": "posts/", "selector": {"author": "ann"}, "sum": ["views"]}"#;
-    assert_eq!(host.ask("POST /query", query).1["sum"], json!({"views": 101}));
+    assert_eq!(host.request("POST /query", query).1["sum"], json!({"views": 101}));
     host.change("PATCH /documents/posts/1", r#"{"author": "ann"}"#);
-    assert_eq!(host.ask("POST /query", query).1["sum"], json!({"views": 111}));
+    assert_eq!(host.request("POST /query", query).1["sum"], json!({"views": 111}));
     assert!(!host.log().contains("making a new copy"), "{}", host.log());
 }

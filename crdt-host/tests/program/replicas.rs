@@ -20,12 +20,12 @@ pub(crate) fn connect(host: &Host, document: &str, token: &str) -> WebSocket<Tcp
 }
 
 /// Returns the code with which the host closes a socket.
-pub(crate) fn closed(socket: &mut WebSocket<TcpStream>) -> u16 {
-    refusal(socket).0
+pub(crate) fn close_code(socket: &mut WebSocket<TcpStream>) -> u16 {
+    close_frame(socket).0
 }
 
 /// Returns the code and the reason with which the host closes a socket.
-pub(crate) fn refusal(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
+pub(crate) fn close_frame(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
     loop {
         if let Message::Close(frame) = socket.read().unwrap() {
             let frame = frame.unwrap();
@@ -38,9 +38,9 @@ pub(crate) fn refusal(socket: &mut WebSocket<TcpStream>) -> (u16, String) {
 /// be read-only.
 pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client<Json> {
     synchronise(connect(host, document, token), |cluster, now| {
-        let mut page = Client::<Json>::open(cluster, [seed; 32], now, Vec::new()).unwrap();
-        page.try_update(now, |doc| doc.entry("page")?.set(seed)).unwrap();
-        page
+        let mut client = Client::<Json>::open(cluster, [seed; 32], now, Vec::new()).unwrap();
+        client.try_update(now, |doc| doc.entry("page")?.set(seed)).unwrap();
+        client
     })
 }
 
@@ -48,66 +48,66 @@ pub(crate) fn open(host: &Host, document: &str, token: &str, seed: u8) -> Client
 /// all updates that it may send.
 pub(crate) fn synchronise(
     mut socket: WebSocket<TcpStream>,
-    make: impl FnOnce(&str, Now) -> Client<Json>,
+    make_client: impl FnOnce(&str, Now) -> Client<Json>,
 ) -> Client<Json> {
     let welcome: serde_json::Value = serde_json::from_str(socket.read().unwrap().to_text().unwrap()).unwrap();
     socket.get_mut().set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-    let begun = Instant::now();
-    let now = || Now { mono: begun.elapsed(), wall_ms: 1_800_000_000_000 };
-    let mut page = make(welcome["cluster"].as_str().unwrap(), now());
-    page.connected(welcome["node"].as_str().unwrap(), now());
-    while !(page.is_current() && (page.unsent() == Some(0) || page.may_write() == Some(false))) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{:?} updates are not sent", page.unsent());
-        while let Some(message) = page.next_message(now()) {
+    let started_at = Instant::now();
+    let now = || Now { mono: started_at.elapsed(), wall_ms: 1_800_000_000_000 };
+    let mut client = make_client(welcome["cluster"].as_str().unwrap(), now());
+    client.connected(welcome["node"].as_str().unwrap(), now());
+    while !(client.is_current() && (client.unsent() == Some(0) || client.may_write() == Some(false))) {
+        assert!(started_at.elapsed() < Duration::from_secs(60), "{:?} updates are not sent", client.unsent());
+        while let Some(message) = client.next_message(now()) {
             socket.send(Message::binary(message)).unwrap();
         }
         // A read timeout is an error too, and is expected here.
         if let Ok(Message::Binary(message)) = socket.read() {
-            page.receive(&message, now()).unwrap();
+            client.receive(&message, now()).unwrap();
         }
-        page.timeout(now()).unwrap();
+        client.timeout(now()).unwrap();
     }
-    page
+    client
 }
 
 #[test]
-fn a_page_has_the_rights_of_its_token() {
+fn a_browser_client_has_the_permissions_of_its_token() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let ann = token(&tokens, "ann", &["boards/=write", "public/=read"]);
     let admin = token(&tokens, "admin", &["*=write"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let ask =
-        |line: &str, body: &str| host.ask_with(line, &format!("Authorization: Bearer {admin}\r\n"), body);
+    let request =
+        |line: &str, body: &str| host.request_with(line, &format!("Authorization: Bearer {admin}\r\n"), body);
     for name in ["boards/1", "public/1", "other"] {
-        assert_eq!(ask(&format!("PUT /documents/{name}"), r#"{"host": 1}"#).0, 200);
+        assert_eq!(request(&format!("PUT /documents/{name}"), r#"{"host": 1}"#).0, 200);
     }
 
     let writer = open(&host, "boards/1", &ann, 2);
     assert_eq!(serde_json::to_value(&**writer.doc()).unwrap(), json!({ "host": 1, "page": 2 }));
-    assert_eq!(ask("GET /documents/boards/1", ""), (200, json!({ "host": 1, "page": 2 })));
+    assert_eq!(request("GET /documents/boards/1", ""), (200, json!({ "host": 1, "page": 2 })));
     let reader = open(&host, "public/1", &ann, 3);
     assert_eq!(serde_json::to_value(&**reader.doc()).unwrap(), json!({ "host": 1, "page": 3 }));
-    assert_eq!(ask("GET /documents/public/1", ""), (200, json!({ "host": 1 })));
+    assert_eq!(request("GET /documents/public/1", ""), (200, json!({ "host": 1 })));
 
     for (document, token, code) in
         [("other", &*ann, 4404), ("boards/1", "wrong", 4401), ("boards/1", "", 4401)]
     {
-        assert_eq!(closed(&mut connect(&host, document, token)), code, "{document}, {token:?}");
+        assert_eq!(close_code(&mut connect(&host, document, token)), code, "{document}, {token:?}");
     }
 }
 
 #[test]
-fn a_page_creates_its_document_with_its_first_change() {
+fn a_browser_client_creates_its_document_with_its_first_change() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-documents", "2"]);
     let mut idle = connect(&host, "idle", "");
     assert!(idle.read().unwrap().is_text());
     open(&host, "written", "", 2);
     assert_eq!(host.get("/documents"), json!(["written"]));
-    assert_eq!(host.ask("PUT /documents/other", "1").0, 507, "the idle page may still write");
+    assert_eq!(host.request("PUT /documents/other", "1").0, 507, "the idle page may still write");
     drop(idle);
-    until("the place is free", || host.ask("PUT /documents/other", "1").0 == 200);
+    until("the place is free", || host.request("PUT /documents/other", "1").0 == 200);
     assert!(host.stop());
     let host = Host::start(&dir.0, &[]);
     assert_eq!(host.get("/documents"), json!(["other", "written"]));
@@ -115,32 +115,33 @@ fn a_page_creates_its_document_with_its_first_change() {
 }
 
 /// Reconnects a client with its existing replica, and returns the host's close code.
-fn reconnect(host: &Host, document: &str, token: &str, page: &mut Client<Json>) -> u16 {
+fn reconnect(host: &Host, document: &str, token: &str, client: &mut Client<Json>) -> u16 {
     let mut socket = connect(host, document, token);
     assert!(socket.read().unwrap().is_text());
-    page.connected("host", Now::default());
-    socket.send(Message::binary(page.next_message(Now::default()).unwrap())).unwrap();
-    closed(&mut socket)
+    client.connected("host", Now::default());
+    socket.send(Message::binary(client.next_message(Now::default()).unwrap())).unwrap();
+    close_code(&mut socket)
 }
 
 #[test]
-fn a_page_of_a_deleted_document_is_closed_and_stays_out_of_the_next_one() {
+fn a_client_of_a_deleted_document_is_closed_and_cannot_join_the_recreated_one() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let (ann, bob) = (token(&tokens, "ann", &["*=write"]), token(&tokens, "bob", &["*=read"]));
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let ask = |line: &str, body: &str| host.ask_with(line, &format!("Authorization: Bearer {ann}\r\n"), body);
+    let request =
+        |line: &str, body: &str| host.request_with(line, &format!("Authorization: Bearer {ann}\r\n"), body);
     let mut offline = open(&host, "cart", &ann, 2);
     let mut online = connect(&host, "cart", &ann);
     assert!(online.read().unwrap().is_text());
-    assert_eq!(ask("DELETE /documents/cart", "").0, 200);
-    assert_eq!(closed(&mut online), 4410);
+    assert_eq!(request("DELETE /documents/cart", "").0, 200);
+    assert_eq!(close_code(&mut online), 4410);
 
     offline.try_update(Now::default(), |doc| doc.entry("late")?.set(1)).unwrap();
     assert_eq!([&ann, &bob].map(|token| reconnect(&host, "cart", token, &mut offline)), [4410; 2]);
-    assert_eq!(ask("GET /documents", "").1, json!([]));
-    assert_eq!(ask("PUT /documents/cart", r#"{"new": 1}"#).0, 200);
+    assert_eq!(request("GET /documents", "").1, json!([]));
+    assert_eq!(request("PUT /documents/cart", r#"{"new": 1}"#).0, 200);
     assert_eq!(reconnect(&host, "cart", &ann, &mut offline), 4410);
     open(&host, "cart", &ann, 3);
-    assert_eq!(ask("GET /documents/cart", "").1, json!({ "new": 1, "page": 3 }));
+    assert_eq!(request("GET /documents/cart", "").1, json!({ "new": 1, "page": 3 }));
 }

@@ -23,7 +23,7 @@ struct Relay {
 
 impl Relay {
     fn to(host: &Host) -> Self {
-        let target: SocketAddr = host.links.parse().unwrap();
+        let target: SocketAddr = host.peer_addr.parse().unwrap();
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
         let relay =
@@ -59,20 +59,22 @@ fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
 }
 
 /// Starts Tokyo, Lima and the relay between them. Both hosts have the document `posts/1`.
-fn pair(dir: &Dir) -> (Host, Host, Relay) {
+fn start_pair(dir: &Dir) -> (Host, Host, Relay) {
     expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "lima"], 0, "");
     let lima = start(dir, "lima", &[]);
     let relay = Relay::to(&lima);
     let tokyo = start(dir, "tokyo", &["--peer", &relay.address]);
-    until("the link", || tokyo.ask("PUT /documents/posts/1?copies=1", "1").0 == 200);
+    until("the link", || tokyo.request("PUT /documents/posts/1?copies=1", "1").0 == 200);
     for host in [&tokyo, &lima] {
-        until("all have answered", || host.ask_with("GET /documents", "crdt-after: all\r\n", "").0 == 200);
+        until("all have answered", || {
+            host.request_with("GET /documents", "crdt-after: all\r\n", "").0 == 200
+        });
     }
     (tokyo, lima, relay)
 }
 
 /// Writes orders that do not compress.
-fn take_orders(host: &Host) {
+fn write_orders(host: &Host) {
     let text = || String::from_iter((0..100).map(|_| crdt_sync::Identity::new_secret()));
     let order = |number| json!({ "method": "PUT", "name": format!("orders/{number}"), "body": text() });
     host.change("POST /batch", &Value::from_iter((0..ORDERS).map(order)).to_string());
@@ -80,32 +82,32 @@ fn take_orders(host: &Host) {
 
 /// Returns the exit code, the number of orders and the messages of an export.
 fn export(host: &Host) -> (i32, usize, String) {
-    let done = run(&["export", "--plain", "--prefix", "orders/", "--url", &host.url()]);
-    let orders = String::from_utf8(done.stdout).unwrap().lines().count();
-    (done.status.code().unwrap(), orders, String::from_utf8(done.stderr).unwrap())
+    let output = run(&["export", "--plain", "--prefix", "orders/", "--url", &host.url()]);
+    let orders = String::from_utf8(output.stdout).unwrap().lines().count();
+    (output.status.code().unwrap(), orders, String::from_utf8(output.stderr).unwrap())
 }
 
 #[test]
-fn a_host_of_two_serves_during_a_transfer_and_marks_its_answers() {
+fn one_of_two_hosts_serves_during_a_transfer_and_marks_responses_incomplete() {
     let dir = Dir::new();
-    let (tokyo, lima, relay) = pair(&dir);
+    let (tokyo, lima, relay) = start_pair(&dir);
     tokyo.change("POST /admin/cut", "");
-    take_orders(&lima);
+    write_orders(&lima);
     relay.allow(60_000);
     tokyo.change("POST /admin/heal", "");
     until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
 
-    let (head, answer) = tokyo.exchange("POST /query", "", COUNT_POSTS);
+    let (head, response) = tokyo.exchange("POST /query", "", COUNT_POSTS);
     let marked = json!({ "docs": [], "bookmark": null, "count": 1, "incomplete": true });
-    assert_eq!(serde_json::from_str::<Value>(&answer).unwrap(), marked);
+    assert_eq!(serde_json::from_str::<Value>(&response).unwrap(), marked);
     assert_eq!(header(&head, "crdt-incomplete"), Some("true"));
     for list in ["GET /documents", "GET /changes"] {
         assert_eq!(header(&tokyo.exchange(list, "", "").0, "crdt-incomplete"), Some("true"), "{list}");
     }
     until("the feed lists an order", || tokyo.exchange("GET /changes", "", "").1.contains("orders/"));
     assert!(!tokyo.exchange("GET /changes?values=true", "", "").1.contains("deleted"));
-    assert_eq!(tokyo.ask_with("PUT /documents/logins/1", "If-None-Match: *\r\n", "1").0, 200);
-    assert_eq!(tokyo.ask("DELETE /documents/logins/ended", "").0, 200);
+    assert_eq!(tokyo.request_with("PUT /documents/logins/1", "If-None-Match: *\r\n", "1").0, 200);
+    assert_eq!(tokyo.request("DELETE /documents/logins/ended", "").0, 200);
     let (code, orders, messages) = export(&tokyo);
     assert!(code != 0 && orders < ORDERS && messages.contains("lima"), "{code}, {orders}: {messages}");
 
@@ -114,14 +116,14 @@ fn a_host_of_two_serves_during_a_transfer_and_marks_its_answers() {
     assert!(events.next().unwrap().contains("incomplete"));
     relay.allow(i64::MAX);
     assert!(!events.next().unwrap().contains("incomplete"));
-    let all = tokyo.ask("POST /query", &COUNT_POSTS.replace("posts/", "orders/")).1;
+    let all = tokyo.request("POST /query", &COUNT_POSTS.replace("posts/", "orders/")).1;
     assert_eq!(all["count"], ORDERS);
 }
 
 #[test]
 fn a_host_rejects_conditions_and_deletions_until_it_has_the_changes_of_a_linked_peer() {
     let dir = Dir::new();
-    let (tokyo, lima, relay) = pair(&dir);
+    let (tokyo, lima, relay) = start_pair(&dir);
     tokyo.change("PUT /documents/account?copies=1", r#"{"credit": 1}"#);
     let credit = "/documents/account?at=/credit";
     let if_match = tokyo.header(&format!("GET {credit}"), "", "", ("etag", "If-Match"));
@@ -141,26 +143,29 @@ fn a_host_rejects_conditions_and_deletions_until_it_has_the_changes_of_a_linked_
         ("PATCH /documents/account", "Content-Type: application/json-patch+json\r\n", patch),
         ("DELETE /documents/account", "", ""),
     ] {
-        let (head, answer) = tokyo.exchange(line, &format!("{headers}Prefer: wait=0.1\r\n"), body);
-        assert!(head.starts_with("HTTP/1.1 503") && answer.contains("lima"), "{line}: {head} {answer}");
+        let (head, response) = tokyo.exchange(line, &format!("{headers}Prefer: wait=0.1\r\n"), body);
+        assert!(head.starts_with("HTTP/1.1 503") && response.contains("lima"), "{line}: {head} {response}");
         assert_eq!(header(&head, "retry-after"), Some("1"));
     }
     let batch = r#"[{"method": "DELETE", "name": "account"}]"#;
-    assert_eq!(tokyo.ask_with("POST /batch", "Prefer: wait=0.1\r\n", batch).1["results"][0]["status"], 503);
-    assert_eq!(tokyo.ask_with(&format!("GET {credit}"), "Prefer: wait=0.1\r\n", ""), (200, json!(1)));
+    assert_eq!(
+        tokyo.request_with("POST /batch", "Prefer: wait=0.1\r\n", batch).1["results"][0]["status"],
+        503
+    );
+    assert_eq!(tokyo.request_with(&format!("GET {credit}"), "Prefer: wait=0.1\r\n", ""), (200, json!(1)));
     tokyo.change("POST /documents/account", r#"[{"op": "add", "at": "/views", "amount": 1}]"#);
 
     relay.allow(i64::MAX);
-    until("the condition fails", || tokyo.ask_with(&put, &if_match, "2").0 == 412);
+    until("the condition fails", || tokyo.request_with(&put, &if_match, "2").0 == 412);
     assert_eq!(tokyo.get(credit), 100);
 }
 
 #[test]
-fn an_export_has_the_documents_that_another_host_has_just_taken_or_names_that_host() {
+fn an_export_includes_recent_writes_of_another_host_or_names_that_host() {
     let dir = Dir::new();
-    let (tokyo, lima, relay) = pair(&dir);
+    let (tokyo, lima, relay) = start_pair(&dir);
     relay.allow(0);
-    take_orders(&lima);
+    write_orders(&lima);
     let (code, orders, messages) = export(&tokyo);
     assert!(code != 0 && orders < ORDERS && messages.contains("lima"), "{code}, {orders}: {messages}");
     relay.allow(i64::MAX);
@@ -177,36 +182,36 @@ fn an_export_has_the_documents_that_another_host_has_just_taken_or_names_that_ho
 }
 
 #[test]
-fn one_of_two_cut_off_hosts_declines_if_it_knows_that_the_other_has_more() {
+fn one_of_two_partitioned_hosts_rejects_requests_if_it_knows_that_it_is_behind() {
     let dir = Dir::new();
-    let (tokyo, lima, relay) = pair(&dir);
+    let (tokyo, lima, relay) = start_pair(&dir);
     tokyo.change("POST /admin/cut", "");
-    take_orders(&lima);
+    write_orders(&lima);
     relay.allow(60_000);
     tokyo.change("POST /admin/heal", "");
     until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
     tokyo.change("POST /admin/cut", "");
-    let query = |host: &Host| host.ask_with("POST /query", "Prefer: host=linked\r\n", COUNT_POSTS);
+    let query = |host: &Host| host.request_with("POST /query", "Prefer: host=linked\r\n", COUNT_POSTS);
     until("lima is away", || query(&tokyo).1["reason"] == "away");
     until("lima serves", || query(&lima).0 == 200);
-    assert_eq!(tokyo.ask("POST /query", COUNT_POSTS).1["incomplete"], true);
+    assert_eq!(tokyo.request("POST /query", COUNT_POSTS).1["incomplete"], true);
 }
 
 #[test]
-fn a_host_that_is_not_ready_says_so_when_it_declines() {
+fn a_host_that_is_not_ready_reports_starting_in_its_rejection() {
     let dir = Dir::new();
     expect(&["certs", "--dir", &dir.join("certs"), "tokyo"], 0, "");
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let tokyo = start(&dir, "tokyo", &["--must-join", "--peer", &silent.local_addr().unwrap().to_string()]);
-    let (status, answer) = tokyo.ask_with("GET /documents/d", "Prefer: host=linked\r\n", "");
-    assert_eq!(json!([status, answer["isolated"], answer["starting"]]), json!([503, true, true]));
+    let (status, response) = tokyo.request_with("GET /documents/d", "Prefer: host=linked\r\n", "");
+    assert_eq!(json!([status, response["isolated"], response["starting"]]), json!([503, true, true]));
 }
 
 #[test]
-fn a_single_host_says_that_it_can_have_no_copy() {
+fn a_single_host_reports_that_it_cannot_replicate() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
-    let (status, receipt) = host.ask("PUT /documents/d?copies=1", "1");
+    let (status, receipt) = host.request("PUT /documents/d?copies=1", "1");
     assert_eq!((status, &receipt["copies"]), (202, &json!(0)));
     assert!(receipt["waiting"].as_str().unwrap().contains("the only host"), "{receipt}");
     assert_eq!(host.get("/documents/d"), 1);

@@ -7,32 +7,32 @@ use serde_json::{Value, json};
 use crate::{Dir, Host, header, token};
 
 #[test]
-fn the_links_of_the_pages_lead_through_all_readable_names_with_a_prefix() {
+fn pagination_links_cover_all_readable_names_with_a_prefix() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
-    let [all, some] = [("all", &["*=write"][..]), ("some", &["*=read", "exact:b/3=none", "b/z=none"])]
+    let [all, restricted] = [("all", &["*=write"][..]), ("some", &["*=read", "exact:b/3=none", "b/z=none"])]
         .map(|(name, rights)| format!("Authorization: Bearer {}\r\n", token(&tokens, name, rights)));
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--commit", "gathered"]);
     for name in ["c", "b/z", "b/4", "b/3", "b/2%20%26%2B%C3%A4%3E", "b/", "b", "b/5", "a/1"] {
-        assert_eq!(host.ask_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
+        assert_eq!(host.request_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
     }
     let (mut next, mut pages) = (Some("documents?prefix=b/&limit=2".to_owned()), Vec::<Value>::new());
     while let Some(path) = next {
-        let (head, body) = host.exchange(&format!("GET /{path}"), &some, "");
+        let (head, body) = host.exchange(&format!("GET /{path}"), &restricted, "");
         pages.push(body.parse().unwrap());
         next =
             header(&head, "link").map(|link| link[1..].strip_suffix(r#">; rel="next""#).unwrap().to_owned());
     }
     assert_eq!(pages, [json!(["b/", "b/2 &+ä>"]), json!(["b/4", "b/5"])]);
-    assert_eq!(host.ask_with("GET /documents?after=b/6", &all, ""), (200, json!(["b/z", "c"])));
-    assert_eq!(host.ask_with("GET /documents?prefix=x", &all, ""), (200, json!([])));
+    assert_eq!(host.request_with("GET /documents?after=b/6", &all, ""), (200, json!(["b/z", "c"])));
+    assert_eq!(host.request_with("GET /documents?prefix=x", &all, ""), (200, json!([])));
     for query in ["limit=0", "limit=-1", "limit=all", "prefix=a&prefix=b"] {
-        assert_eq!(host.ask_with(&format!("GET /documents?{query}"), &all, "").0, 400, "{query}");
+        assert_eq!(host.request_with(&format!("GET /documents?{query}"), &all, "").0, 400, "{query}");
     }
 }
 
 #[test]
-fn the_description_has_all_routes_and_each_refuses_an_unknown_parameter() {
+fn openapi_lists_all_routes_and_each_rejects_an_unknown_parameter() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, if cfg!(feature = "yjs") { &["--yjs", "a"] } else { &[] });
     let description = host.get("/openapi.json");
@@ -49,19 +49,20 @@ fn the_description_has_all_routes_and_each_refuses_an_unknown_parameter() {
         !["/", "/hocuspocus"].contains(&path) && (cfg!(feature = "yjs") || path != "/yjs/{name}")
     };
     for (path, methods) in paths.iter().filter(|(path, _)| is_strict(path)) {
-        let path = path.replace("{name}", "a").replace("{address}", &host.links);
+        let path = path.replace("{name}", "a").replace("{address}", &host.peer_addr);
         for method in methods.as_object().unwrap().keys().filter(|key| *key != "parameters") {
-            let (status, answer) = host.ask(&format!("{} {path}?colour=red", method.to_uppercase()), "");
+            let (status, response) =
+                host.request(&format!("{} {path}?colour=red", method.to_uppercase()), "");
             assert!(
-                status == 400 && answer["error"].as_str().unwrap().contains("colour"),
-                "{path}: {answer}"
+                status == 400 && response["error"].as_str().unwrap().contains("colour"),
+                "{path}: {response}"
             );
         }
     }
 }
 
 #[test]
-fn a_refusal_outside_the_routes_is_json_too() {
+fn routing_errors_have_a_json_body() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     for (line, expected) in [
@@ -76,13 +77,13 @@ fn a_refusal_outside_the_routes_is_json_too() {
         ("POST /admin/revoke/%ff", 400),
         ("POST /status", 405),
     ] {
-        let (status, answer) = host.ask(line, "");
-        assert!(status == expected && answer["error"].is_string(), "{line}: {status} {answer}");
+        let (status, response) = host.request(line, "");
+        assert!(status == expected && response["error"].is_string(), "{line}: {status} {response}");
     }
 }
 
 #[test]
-fn a_web_site_keeps_its_own_description_and_its_parameters() {
+fn a_static_openapi_file_takes_precedence_and_accepts_parameters() {
     let dir = Dir::new();
     std::fs::create_dir(dir.join("pages")).unwrap();
     let host = Host::start(&dir.0.join("data"), &["--pages", &dir.join("pages")]);

@@ -42,33 +42,33 @@ impl Site {
 
     #[track_caller]
     fn accepts(&self, user: &str, line: &str, body: &str) {
-        let (status, answer) = self.host.ask_with(line, user, body);
-        assert_eq!(status, 200, "{line} {body}: {answer}");
+        let (status, response) = self.host.request_with(line, user, body);
+        assert_eq!(status, 200, "{line} {body}: {response}");
     }
 
     /// Asserts that the request fails with `status` and an error that contains `reason`, and that it changes nothing.
     #[track_caller]
-    fn refuses(&self, user: &str, line: &str, body: &str, (status, reason): (u16, &str)) {
+    fn rejects(&self, user: &str, line: &str, body: &str, (status, reason): (u16, &str)) {
         let document = line.split([' ', '?']).nth(1).unwrap();
         let state = || [self.get(document), self.get("/documents")];
         let before = state();
-        let (found, answer) = self.host.ask_with(line, user, body);
-        let is_named = answer["error"].as_str().is_some_and(|error| error.contains(reason));
-        assert!(found == status && is_named, "{line} {body}: {found} {answer}");
+        let (actual, response) = self.host.request_with(line, user, body);
+        let has_reason = response["error"].as_str().is_some_and(|error| error.contains(reason));
+        assert!(actual == status && has_reason, "{line} {body}: {actual} {response}");
         assert_eq!(state(), before, "{line} {body}");
     }
 
     fn get(&self, path: &str) -> Value {
-        self.host.ask_with(&format!("GET {path}"), &self.backend, "").1
+        self.host.request_with(&format!("GET {path}"), &self.backend, "").1
     }
 }
 
 #[test]
-fn every_method_obeys_the_paths() {
+fn every_method_enforces_the_write_paths() {
     let site = Site::new(example());
     let (ann, backend) = (&site.ann, &site.backend);
-    site.refuses(ann, "PUT /documents/boards/1?at=/cards/bob", "{}", (403, "/cards/bob"));
-    site.refuses(ann, "PUT /documents/boards/1?initial=true", r#"{"title":"Mine"}"#, (403, "/title"));
+    site.rejects(ann, "PUT /documents/boards/1?at=/cards/bob", "{}", (403, "/cards/bob"));
+    site.rejects(ann, "PUT /documents/boards/1?initial=true", r#"{"title":"Mine"}"#, (403, "/title"));
     site.accepts(
         &format!("{ann}Idempotency-Key: 1\r\n"),
         "PUT /documents/boards/1?at=/cards/ann/state",
@@ -93,11 +93,11 @@ fn every_method_obeys_the_paths() {
         (ann, "POST /documents/boards/1", r#"[{"op":"remove","at":"/cards/bob/state"}]"#),
         (ann, "DELETE /documents/boards/1?at=/cards/bob/state", ""),
     ] {
-        site.refuses(user, line, body, (403, reason));
+        site.rejects(user, line, body, (403, reason));
     }
-    site.refuses(ann, "PUT /documents/boards/1?at=/cards", "7", (403, r#""/cards""#));
-    site.refuses(ann, "DELETE /documents/boards/1", "", (403, "the whole document"));
-    site.refuses(ann, "PUT /documents/boards/1?at=/cards/ann/state&expires=1", r#""done""#, (403, "expiry"));
+    site.rejects(ann, "PUT /documents/boards/1?at=/cards", "7", (403, r#""/cards""#));
+    site.rejects(ann, "DELETE /documents/boards/1", "", (403, "the whole document"));
+    site.rejects(ann, "PUT /documents/boards/1?at=/cards/ann/state&expires=1", r#""done""#, (403, "expiry"));
 
     site.accepts(
         ann,
@@ -109,10 +109,10 @@ fn every_method_obeys_the_paths() {
     site.accepts(backend, "DELETE /documents/boards/1", "");
 
     site.accepts(ann, "PUT /documents/users/ann/main?at=/profile/name", r#""Ann""#);
-    site.refuses(ann, "PUT /documents/users/ann/main?at=/plan", r#""gold""#, (403, "/plan"));
-    site.refuses(ann, "PUT /documents/users/anna/main?at=/profile/name", r#""Ann""#, (403, "`write`"));
+    site.rejects(ann, "PUT /documents/users/ann/main?at=/plan", r#""gold""#, (403, "/plan"));
+    site.rejects(ann, "PUT /documents/users/anna/main?at=/profile/name", r#""Ann""#, (403, "`write`"));
     site.accepts(backend, "PUT /documents/users/ann/main?at=/plan", r#""gold""#);
-    site.refuses(backend, "PUT /documents/other", "1", (403, "`write`"));
+    site.rejects(backend, "PUT /documents/other", "1", (403, "`write`"));
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn values_get_the_kinds_of_the_file_and_must_fit_its_schema() {
     let site = Site::new(example());
     let (ann, card) = (&site.ann, "/documents/boards/1?at=/cards/ann");
     let (put, post) = (&format!("PUT {card}"), &format!("POST {card}"));
-    let misfit = (422, r#""/cards/ann/note" breaks the rule `kinds`: a text needs a string"#);
-    site.refuses(ann, put, r#"{"likes":1,"note":7}"#, misfit);
-    site.refuses(ann, "PUT /documents/boards/1?initial=true", r#"{"cards":{"ann":{"note":7}}}"#, misfit);
+    let wrong_kind = (422, r#""/cards/ann/note" breaks the rule `kinds`: a text needs a string"#);
+    site.rejects(ann, put, r#"{"likes":1,"note":7}"#, wrong_kind);
+    site.rejects(ann, "PUT /documents/boards/1?initial=true", r#"{"cards":{"ann":{"note":7}}}"#, wrong_kind);
     site.accepts(ann, put, r#"{"note":"hi","likes":1,"pos":{"x":1,"y":2},"tags":["a","b","c","d"]}"#);
     let keyed = format!("{ann}Idempotency-Key: 1\r\n");
     site.accepts(
@@ -134,7 +134,7 @@ fn values_get_the_kinds_of_the_file_and_must_fit_its_schema() {
     site.accepts(ann, post, &text("ä".repeat(1998)));
     for (body, reason) in [
         (&text("!".to_owned())[..], r#""/cards/ann/note" breaks the rule `maxLength`"#),
-        (r#"[{"op":"set","at":"/note","value":7}]"#, misfit.1),
+        (r#"[{"op":"set","at":"/note","value":7}]"#, wrong_kind.1),
         (
             r#"[{"op":"insert","at":"/tags/0","value":"f"}]"#,
             r#""/cards/ann/tags" breaks the rule `maxItems`"#,
@@ -147,13 +147,13 @@ fn values_get_the_kinds_of_the_file_and_must_fit_its_schema() {
             r#""/cards/ann/a\nb" breaks the rule `additionalProperties`"#,
         ),
     ] {
-        site.refuses(ann, post, body, (422, reason));
+        site.rejects(ann, post, body, (422, reason));
     }
     let whole = format!("{ann}crdt-kinds: {{\"/cards/*/note\":\"whole\"}}\r\n");
-    site.refuses(&whole, &format!("{put}/note"), r#""x""#, (422, "must have the kind `text`"));
+    site.rejects(&whole, &format!("{put}/note"), r#""x""#, (422, "must have the kind `text`"));
     let reason = r#""/title" breaks the rule `maxLength`: its length must be at most 80"#;
     assert!(GUIDE.contains(reason));
-    site.refuses(
+    site.rejects(
         &site.backend,
         "PUT /documents/boards/1?at=/title",
         &json!("x".repeat(81)).to_string(),
@@ -161,7 +161,7 @@ fn values_get_the_kinds_of_the_file_and_must_fit_its_schema() {
     );
     // This request is too large for a trial run.
     let large = json!({"profile": "x".repeat(20_000)}).to_string();
-    site.refuses(ann, "PUT /documents/users/ann/1", &large, (422, "the document breaks the rule `maxBytes`"));
+    site.rejects(ann, "PUT /documents/users/ann/1", &large, (422, "the document breaks the rule `maxBytes`"));
     assert_eq!(site.get(&format!("{card}/likes")), 3);
 }
 
@@ -178,7 +178,7 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
     site.host.signal("-HUP");
     // No rule rejects a request that changes nothing, so each attempt needs a new document.
     let mut attempts =
-        (0..).map(|number| site.host.ask_with(&format!("PUT /documents/b{number}"), ann, "[]").0);
+        (0..).map(|number| site.host.request_with(&format!("PUT /documents/b{number}"), ann, "[]").0);
     until("the new rules", || attempts.next() == Some(422));
     fs::write(&file, rules(json!({"schema": {"required": ["n"]}}))).unwrap();
     site.host.signal("-HUP");
@@ -191,7 +191,7 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
     );
     expect(&["--http", "127.0.0.1:0", "--data", &site.dir.join("other"), "--rules", &file], 1, "`required`");
 
-    site.refuses(ann, "PUT /documents/a?at=/x", "1", (422, "`additionalProperties`"));
+    site.rejects(ann, "PUT /documents/a?at=/x", "1", (422, "`additionalProperties`"));
     post(json!({"op": "text", "at": "/t", "index": 0, "remove": 2}));
     for at in ["/l/0", "/n", "/s"] {
         post(json!({"op": "remove", "at": at}));
@@ -200,13 +200,13 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
 }
 
 #[test]
-fn the_owner_is_the_user_whose_name_the_document_has_in_its_escaped_form() {
+fn the_owner_is_matched_by_the_escaped_user_name() {
     let dir = Dir::new();
     let (tokens, file) = (dir.join("tokens"), dir.join("rules.json"));
     fs::write(&file, example()).unwrap();
     let users = ["a%2Fx", "a/x"]
         .map(|name| format!("Authorization: Bearer {}\r\n", token(&tokens, name, &["*=write"])));
     let host = Host::start(&dir.0.join("data"), &["--tokens", &tokens, "--rules", &file]);
-    let ask = |user: &String| host.ask_with("PUT /documents/users/a%252Fx/p?at=/profile", user, "1").0;
-    assert_eq!(users.each_ref().map(ask), [403, 200]);
+    let put_as = |user: &String| host.request_with("PUT /documents/users/a%252Fx/p?at=/profile", user, "1").0;
+    assert_eq!(users.each_ref().map(put_as), [403, 200]);
 }

@@ -25,7 +25,7 @@ fn a_body_within_the_limit_is_stored_whatever_its_shape() {
 }
 
 #[test]
-fn a_refusal_names_the_limit_and_its_option() {
+fn a_rejection_names_the_limit_and_its_option() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--max-request", "100000", "--max-update-bytes", "20000"]);
     let key = "k".repeat(1_000);
@@ -35,14 +35,14 @@ fn a_refusal_names_the_limit_and_its_option() {
         (json!("x".repeat(30_000)), "`--max-update-bytes` allows only 20000"),
         (deep, "1024 times the 100000 bytes of `--max-request`"),
     ] {
-        let (status, answer) = host.ask("PUT /documents/a", &body.to_string());
-        assert!(status == 413 && answer["error"].as_str().unwrap().contains(text), "{status}: {answer}");
+        let (status, response) = host.request("PUT /documents/a", &body.to_string());
+        assert!(status == 413 && response["error"].as_str().unwrap().contains(text), "{status}: {response}");
     }
-    assert_eq!(host.ask("GET /documents/a", "").0, 404);
+    assert_eq!(host.request("GET /documents/a", "").0, 404);
 }
 
 #[test]
-fn followers_of_different_places_get_their_own_changes() {
+fn subscribers_receive_only_the_changes_under_their_paths() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     let follow = |query: &str| {
@@ -66,7 +66,7 @@ fn followers_of_different_places_get_their_own_changes() {
 }
 
 #[test]
-fn a_start_with_the_old_format_converts_documents_that_nobody_reads() {
+fn starting_with_the_old_store_format_also_converts_unread_documents() {
     let dir = Dir::new();
     let version = || {
         let mut store = RedbStore::open(dir.0.join("documents.redb")).unwrap();

@@ -90,7 +90,7 @@ async fn a_slow_upload_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fast_start_saves_no_silent_or_trickling_upload() {
+async fn a_stalled_or_trickling_upload_times_out_despite_a_fast_start() {
     with_host(|host| {
         for rate in [0, 100] {
             let mut link = request(host, "PUT", 900_000);
@@ -103,7 +103,7 @@ async fn a_fast_start_saves_no_silent_or_trickling_upload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rest_of_a_refused_upload_is_taken_until_it_trickles() {
+async fn a_rejected_upload_is_drained_until_it_becomes_too_slow() {
     with_host(|host| {
         let mut link = request(host, "PUT", 9 << 20);
         assert_eq!(status(&mut link), 413);
@@ -126,26 +126,26 @@ async fn a_slow_download_succeeds_and_a_stalled_one_ends() {
             // A growing buffer would hide the reads of this client from the host.
             socket2::SockRef::from(&link).set_recv_buffer_size(64 << 10).unwrap();
             assert_eq!(status(&mut link), 200);
-            let mut answer = vec![0; 100 * rate];
+            let mut response = vec![0; 100 * rate];
             for second in 0..100 {
-                link.read_exact(&mut answer[second * rate..][..rate]).unwrap();
+                link.read_exact(&mut response[second * rate..][..rate]).unwrap();
                 tick();
             }
-            link.read_to_end(&mut answer).unwrap();
-            assert_eq!(answer.ends_with(value.as_bytes()), rate > 0);
+            link.read_to_end(&mut response).unwrap();
+            assert_eq!(response.ends_with(value.as_bytes()), rate > 0);
         }
     })
     .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn http2_lets_a_mebibyte_travel_at_once() {
+async fn the_initial_http2_window_is_one_mebibyte() {
     with_host(|host| {
         let mut link = connect(host);
         link.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
-        let mut head = [0; 9];
-        link.read_exact(&mut head).unwrap();
-        let mut settings = vec![0; head[2].into()];
+        let mut frame_header = [0; 9];
+        link.read_exact(&mut frame_header).unwrap();
+        let mut settings = vec![0; frame_header[2].into()];
         link.read_exact(&mut settings).unwrap();
         // Setting 4 is `SETTINGS_INITIAL_WINDOW_SIZE`.
         let window = settings.chunks(6).find(|setting| setting[..2] == [0, 4]).unwrap();
@@ -163,8 +163,8 @@ async fn a_long_message_keeps_a_yjs_socket_until_it_trickles() {
         socket.send(vec![0, 0, 1, 0].into()).unwrap();
         socket.read().unwrap();
         let link = socket.get_mut();
-        let head_of_frame = [&[130, 255][..], &1_000_000_u64.to_be_bytes(), &[0; 4]].concat();
-        link.write_all(&head_of_frame).unwrap();
+        let frame_header = [&[130, 255][..], &1_000_000_u64.to_be_bytes(), &[0; 4]].concat();
+        link.write_all(&frame_header).unwrap();
         assert!(send(link, 2_000, 200));
         link.set_nonblocking(true).unwrap();
         assert_eq!(link.read_to_end(&mut Vec::new()).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
@@ -174,13 +174,15 @@ async fn a_long_message_keeps_a_yjs_socket_until_it_trickles() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_reads_a_slow_answer_but_no_trickling_or_endless_one() {
-    let read = async |rate: usize, most| {
+async fn a_command_reads_a_slow_response_but_rejects_a_trickling_or_oversized_one() {
+    let read = async |rate: usize, max_bytes| {
         let parts = stream::iter(0..1_000).then(move |_| async move {
             sleep(Duration::from_secs(1)).await;
             Ok::<_, Infallible>(vec![7; rate])
         });
-        read_answer(Body::from_stream(parts), most, Duration::from_secs(300)).await.map(|bytes| bytes.len())
+        read_answer(Body::from_stream(parts), max_bytes, Duration::from_secs(300))
+            .await
+            .map(|bytes| bytes.len())
     };
     assert_eq!(read(1_000, 1_000_000).await, Ok(1_000_000));
     assert_eq!(read(1_000, 999_999).await.unwrap_err(), "the answer exceeds 999999 bytes");

@@ -8,7 +8,7 @@ use crate::regions::cluster;
 use crate::{Dir, expect, until};
 
 #[test]
-fn a_thawed_host_catches_up_before_it_reports_a_document_as_missing() {
+fn a_resumed_host_catches_up_before_it_reports_a_document_as_missing() {
     let dir = Dir::new();
     let [_oslo, lima, tokyo] = cluster(&dir);
     lima.signal("-STOP");
@@ -25,7 +25,7 @@ fn a_thawed_host_catches_up_before_it_reports_a_document_as_missing() {
             assert!(names.matches("logins/").count() == 20 || head.contains("crdt-incomplete"), "{names}");
         });
         for login in logins.iter().rev() {
-            assert_eq!(lima.ask(&format!("GET {login}"), ""), (200, json!(1)));
+            assert_eq!(lima.request(&format!("GET {login}"), ""), (200, json!(1)));
         }
     });
     until("lima has caught up", || lima.get("/status")["state"] == "complete");

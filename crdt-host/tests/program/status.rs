@@ -4,10 +4,10 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use crate::{Dir, Host, expect, finish, program, token, until};
+use crate::{Dir, Host, expect, program, run_command, token, until};
 
 fn status(host: &Host) -> String {
-    finish(&mut program(&["status", "--url", &host.url()])).1
+    run_command(&mut program(&["status", "--url", &host.url()])).1
 }
 
 /// Returns the name, the state and the lag in documents of each row of the table of members.
@@ -30,17 +30,17 @@ fn each_member_has_one_row_and_lag_and_conflicts_survive_a_restart() {
     let (tokyo, oslo) = (start("tokyo", &[]), start("oslo", &[]));
     tokyo.change("PUT /documents/a", "1");
     oslo.change("PUT /documents/a", "2");
-    oslo.change(&format!("POST /admin/add-peer/{}", tokyo.links), "");
+    oslo.change(&format!("POST /admin/add-peer/{}", tokyo.peer_addr), "");
     until("the conflict", || status(&tokyo).contains("conflicts  1 open"));
     // Add a member that has already connected, using another notation of its address.
     tokyo.change(
-        &format!("POST /admin/add-peer/{}", oslo.links.replace("127.0.0.1", "[::ffff:127.0.0.1]")),
+        &format!("POST /admin/add-peer/{}", oslo.peer_addr.replace("127.0.0.1", "[::ffff:127.0.0.1]")),
         "",
     );
     until("one row", || rows(&tokyo) == ["oslo linked 0"]);
     assert!(status(&tokyo).ends_with("no problems\n"), "{}", status(&tokyo));
 
-    let address = oslo.links.clone();
+    let address = oslo.peer_addr.clone();
     assert!(oslo.stop());
     tokyo.change("PUT /documents/b", "1");
     assert!(tokyo.stop());
@@ -55,9 +55,9 @@ fn a_failed_reload_is_a_problem_until_the_next_one_succeeds() {
     let tokens = dir.join("tokens");
     let secret = token(&tokens, "ann", &["operator"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
-    let right = fs::read_to_string(&tokens).unwrap();
+    let valid = fs::read_to_string(&tokens).unwrap();
     for (text, problem) in
-        [("ann", "warning reload_failed: the host still uses the old tokens"), (&right, "no problems")]
+        [("ann", "warning reload_failed: the host still uses the old tokens"), (&valid, "no problems")]
     {
         fs::write(&tokens, text).unwrap();
         host.signal("-HUP");

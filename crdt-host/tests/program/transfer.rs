@@ -50,9 +50,9 @@ impl Site {
 
     fn put(&self, name: &str, value: &Value, kinds: &Value) {
         let line = format!("PUT /documents/{name}");
-        let (status, answer) =
-            self.host.ask_with(&line, &format!("crdt-kinds: {kinds}\r\n"), &value.to_string());
-        assert_eq!(status, 200, "{answer}");
+        let (status, response) =
+            self.host.request_with(&line, &format!("crdt-kinds: {kinds}\r\n"), &value.to_string());
+        assert_eq!(status, 200, "{response}");
     }
 
     fn get(&self, name: &str) -> Value {
@@ -68,25 +68,25 @@ impl Site {
             .collect()
     }
 
-    fn deadline(&self, name: &str) -> u64 {
+    fn expiry(&self, name: &str) -> u64 {
         let (head, _) = self.host.exchange(&format!("GET /documents/{name}"), "", "");
         header(&head, "crdt-expires").unwrap().parse().unwrap()
     }
 }
 
 #[test]
-fn a_round_trip_keeps_values_kinds_deadlines_and_yjs_and_counts_once() {
+fn a_round_trip_keeps_values_kinds_expiry_and_yjs_and_is_idempotent() {
     let [old, new] = [(); 2].map(|()| Site::new(&["--yjs", "pages/*"]));
     old.put("event", &json!({"seats": 5, "big": u64::MAX, "x": {"$oid": "1"}}), &json!({"/seats": "stock"}));
     old.host.change("PUT /documents/login?expires=3600", "null");
     old.host.change("PUT /documents/volatile/x", "1");
     old.host.change("POST /yjs/pages/a%20b", UPDATE);
-    let deadline = old.deadline("login");
+    let expiry = old.expiry("login");
     let export = old.export(&[]);
     let lines = [
         r#"{"crdt-export":1}"#,
         r#"{"name":"event","value":{"big":18446744073709551615,"seats":5,"x":{"$oid":"1"}},"kinds":{"/seats":"stock"}}"#,
-        &format!(r#"{{"name":"login","value":null,"expires":{deadline}}}"#),
+        &format!(r#"{{"name":"login","value":null,"expires":{expiry}}}"#),
         r#"{"name":"pages/a b","yjs":"AQEBAAQBAXQCaGkA"}"#,
         r#"{"end":3}"#,
     ];
@@ -101,7 +101,7 @@ fn a_round_trip_keeps_values_kinds_deadlines_and_yjs_and_counts_once() {
     new.import(&export, &[], 0, "0 created, 3 existing");
     assert_eq!(new.get("event")["seats"], 4);
     assert_eq!(new.host.get("/yjs/pages/a%20b"), UPDATE);
-    assert!(new.deadline("login").abs_diff(deadline) < 60);
+    assert!(new.expiry("login").abs_diff(expiry) < 60);
     new.import(
         [lines[0], lines[1], lines[4]].join("\n"),
         &[],
@@ -118,11 +118,11 @@ fn a_round_trip_keeps_values_kinds_deadlines_and_yjs_and_counts_once() {
 }
 
 #[test]
-fn an_import_gives_no_deadline_to_an_existing_document() {
+fn an_import_sets_no_expiry_on_an_existing_document() {
     let (site, format) = (Site::new(&[]), ["--format", "export"]);
     site.import(r#"{"name":"x","value":1}"#, &format, 0, "1 created");
-    let deadline = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
-    site.import(json!({"name": "x", "value": 1, "expires": deadline}).to_string(), &format, 0, "1 existing");
+    let expiry = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
+    site.import(json!({"name": "x", "value": 1, "expires": expiry}).to_string(), &format, 0, "1 existing");
     assert_eq!(site.export(&[]).lines().nth(1), Some(r#"{"name":"x","value":1}"#));
 }
 
@@ -158,7 +158,7 @@ fn batches_follow_the_limits_of_the_host_and_an_export_has_all_pages() {
 }
 
 #[test]
-fn an_import_stops_without_a_token_or_without_room() {
+fn an_import_stops_without_a_token_or_at_the_document_limit() {
     let dir = Dir::new();
     let token = token(&dir.join("tokens"), "ann", &["a/*=write"]);
     let site = Site::new(&["--tokens", &dir.join("tokens"), "--max-documents", "1"]);
@@ -172,15 +172,15 @@ fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
     let dir = Dir::new();
     let (certs, file) = (dir.join("certs"), dir.join("placement"));
     expect(&["certs", "--dir", &certs, "oslo", "lima"], 0, "");
-    let place = |url: &str| {
+    let write_placement = |url: &str| {
         fs::write(&file, format!("host oslo {url}\nhost lima http://127.0.0.1:0\neu/ = oslo\n")).unwrap()
     };
     let start = |more: &[&str]| Site::new(&[&["--certs", &certs, "--placement", &file], more].concat());
-    place("http://127.0.0.1:0/unused");
+    write_placement("http://127.0.0.1:0/unused");
     let oslo = start(&["--name", "oslo"]);
-    place(&oslo.host.url());
-    let lima = start(&["--name", "lima", "--peer", &oslo.host.links]);
-    until("readiness", || lima.host.ask("GET /ready", "").0 == 200);
+    write_placement(&oslo.host.url());
+    let lima = start(&["--name", "lima", "--peer", &oslo.host.peer_addr]);
+    until("readiness", || lima.host.request("GET /ready", "").0 == 200);
     lima.import("_id\neu/1\nall", &[], 0, "2 created");
     assert_eq!(oslo.get("eu/1"), json!({"_id": "eu/1"}));
     lima.expect(&["export"], 1, r#"other hosts have ["eu/"]"#);
@@ -189,13 +189,13 @@ fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
 }
 
 #[test]
-fn an_import_outlasts_a_lost_first_batch_and_a_holder_that_is_away() {
+fn an_import_survives_a_lost_first_batch_and_an_unreachable_replica_host() {
     let site = Site::new(&[]);
-    let first = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", first.local_addr().unwrap());
-    let holders = ["http://127.0.0.1:0".to_owned(), site.host.url()];
+    let mock = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", mock.local_addr().unwrap());
+    let redirects = ["http://127.0.0.1:0".to_owned(), site.host.url()];
     std::thread::spawn(move || {
-        let mut batches = first.incoming().map(Result::unwrap).filter(|mut stream| {
+        let mut batches = mock.incoming().map(Result::unwrap).filter(|mut stream| {
             let mut reader = BufReader::new(stream);
             let head: String =
                 (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
@@ -208,8 +208,8 @@ fn an_import_outlasts_a_lost_first_batch_and_a_holder_that_is_away() {
             is_batch
         });
         drop(batches.next());
-        for (holder, mut stream) in holders.into_iter().zip(batches) {
-            let item = json!({"status": 421, "headers": {}, "body": {"location": holder + "/batch"}});
+        for (target, mut stream) in redirects.into_iter().zip(batches) {
+            let item = json!({"status": 421, "headers": {}, "body": {"location": target + "/batch"}});
             write!(stream, "HTTP/1.0 422 \r\n\r\n{}", json!({"results": [item]})).unwrap();
         }
     });
@@ -219,7 +219,7 @@ fn an_import_outlasts_a_lost_first_batch_and_a_holder_that_is_away() {
 }
 
 #[test]
-fn a_client_that_is_killed_in_a_batch_leaves_no_document_without_its_deadline() {
+fn a_disconnect_during_a_batch_leaves_no_document_without_its_expiry() {
     let site = Site::new(&[]);
     for round in 0..16 {
         // The leading reads move the point at which the host notices the closed connection.

@@ -140,17 +140,18 @@ impl NetConfig {
     /// If a field cannot work. The error names the first such field and its rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let seconds = Duration::from_secs;
-        let idle = (seconds(1)..=seconds(600)).contains(&self.idle_timeout);
-        check("idle_timeout", idle, "takes 1 s to 10 min")?;
-        let keep = !self.keep_alive.is_zero() && self.keep_alive * 2 <= self.idle_timeout;
-        check("keep_alive", keep, "takes up to half of idle_timeout")?;
-        let handshake = (Duration::from_millis(100)..=seconds(60)).contains(&self.handshake_timeout);
-        check("handshake_timeout", handshake, "takes 100 ms to 1 min")?;
+        let idle_ok = (seconds(1)..=seconds(600)).contains(&self.idle_timeout);
+        check("idle_timeout", idle_ok, "takes 1 s to 10 min")?;
+        let keep_alive_ok = !self.keep_alive.is_zero() && self.keep_alive * 2 <= self.idle_timeout;
+        check("keep_alive", keep_alive_ok, "takes up to half of idle_timeout")?;
+        let handshake_ok = (Duration::from_millis(100)..=seconds(60)).contains(&self.handshake_timeout);
+        check("handshake_timeout", handshake_ok, "takes 100 ms to 1 min")?;
         check("dial_backoff_min", self.dial_backoff_min >= Duration::from_millis(1), "takes at least 1 ms")?;
-        let max = self.dial_backoff_max >= self.dial_backoff_min && self.dial_backoff_max <= seconds(3600);
-        check("dial_backoff_max", max, "takes dial_backoff_min to 1 h")?;
-        let rest = (Duration::from_millis(100)..=seconds(24 * 3600)).contains(&self.rest_after);
-        check("rest_after", rest, "takes 100 ms to 24 h")?;
+        let backoff_ok =
+            self.dial_backoff_max >= self.dial_backoff_min && self.dial_backoff_max <= seconds(3600);
+        check("dial_backoff_max", backoff_ok, "takes dial_backoff_min to 1 h")?;
+        let eviction_ok = (Duration::from_millis(100)..=seconds(24 * 3600)).contains(&self.rest_after);
+        check("rest_after", eviction_ok, "takes 100 ms to 24 h")?;
         check("keep_tombstones", self.keep_tombstones >= seconds(1), "takes at least 1 s")?;
         check("handshakes_per_ip", self.handshakes_per_ip >= 1, "takes at least 1")?;
         check("subscriber_events", (1..=1 << 20).contains(&self.subscriber_events), "takes 1 to 1,048,576")

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 ///
 /// Rust generates the body of an `async fn` in the crate that awaits it, with every task that it spawns. A plain
 /// function with `#[inline(never)]` that returns this type is compiled once, and not again in each program.
-pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Monotonic time.
 pub(super) fn instant() -> Instant {
@@ -50,6 +50,6 @@ pub(super) fn reseed() {
 }
 
 /// Returns a random 50–100% of `delay`. Jitter only shortens the delay, so an upper limit still holds.
-pub(super) fn spread_below(pause: Duration) -> Duration {
-    pause.mul_f64(UnwrapErr(SysRng).random_range(0.5..1.0))
+pub(super) fn jitter(delay: Duration) -> Duration {
+    delay.mul_f64(UnwrapErr(SysRng).random_range(0.5..1.0))
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The number of bytes that counts as progress. A threshold prevents a trickle from postponing a timeout forever.
-pub(crate) const STEP: u64 = 1 << 10;
+pub(crate) const PROGRESS_BYTES: u64 = 1 << 10;
 
 /// The measurements of one link. The driver writes them, and all engines on the link read them when a timer is due.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Activity {
 #[derive(Debug, Default)]
 pub(crate) struct Flow {
     bytes: AtomicU64,
-    progressed_ms: AtomicU64,
+    last_progress_ms: AtomicU64,
 }
 
 impl Activity {
@@ -28,7 +28,7 @@ impl Activity {
     }
 
     /// Returns the margin to add to a response timeout on this link: three round trips.
-    pub(crate) fn allowance(&self) -> Duration {
+    pub(crate) fn timeout_margin(&self) -> Duration {
         3 * self.round_trip()
     }
 
@@ -40,13 +40,13 @@ impl Activity {
 impl Flow {
     /// Counts transferred bytes, including those of an incomplete frame.
     pub(crate) fn add(&self, bytes: usize, now: impl FnOnce() -> Duration) {
-        if self.bytes.fetch_add(bytes as u64, Relaxed) % STEP + bytes as u64 >= STEP {
+        if self.bytes.fetch_add(bytes as u64, Relaxed) % PROGRESS_BYTES + bytes as u64 >= PROGRESS_BYTES {
             self.note_progress(now());
         }
     }
 
     pub(crate) fn note_progress(&self, at: Duration) {
-        self.progressed_ms.fetch_max(at.as_millis() as u64, Relaxed);
+        self.last_progress_ms.fetch_max(at.as_millis() as u64, Relaxed);
     }
 
     #[cfg(feature = "quic")]
@@ -55,7 +55,7 @@ impl Flow {
     }
 
     /// Returns the time of the last progress.
-    pub(crate) fn progressed(&self) -> Duration {
-        Duration::from_millis(self.progressed_ms.load(Relaxed))
+    pub(crate) fn last_progress(&self) -> Duration {
+        Duration::from_millis(self.last_progress_ms.load(Relaxed))
     }
 }

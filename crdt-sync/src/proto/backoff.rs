@@ -16,7 +16,7 @@ impl Backoff {
     }
 
     /// Records a failure and returns the delay before the retry. The caller adds the jitter.
-    pub(crate) fn failed(&mut self) -> Duration {
+    pub(crate) fn next_delay(&mut self) -> Duration {
         let longer = self.next.saturating_mul(2).min(self.longest);
         std::mem::replace(&mut self.next, longer)
     }

@@ -128,13 +128,13 @@ pub(super) type Rule<T> = Box<dyn Fn(&Offered<'_, T>, &Doc<T>) -> Result<(), Obj
 /// ```
 #[doc(alias = "validation")]
 pub struct Checks<T> {
-    pub(crate) terms: Terms,
+    pub(crate) policy: ValidationPolicy,
     document: PhantomData<fn(&T)>,
 }
 
 /// [`Checks`] without the type of the document.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct ValidationPolicy {
     pub(super) quota: u64,
     /// A [`Rule`].
     pub(super) rule: Option<Arc<dyn Any + Send + Sync>>,
@@ -148,14 +148,14 @@ impl<T: Wire> Checks<T> {
     #[must_use]
     pub fn new() -> Self {
         const { assert!(T::IS_STRUCT, "checked guests need a document that is `Json` or a derived struct") };
-        Self { terms: Terms { quota: 16 << 20, rule: None }, document: PhantomData }
+        Self { policy: ValidationPolicy { quota: 16 << 20, rule: None }, document: PhantomData }
     }
 
     /// Sets how many bytes one user's entries may occupy in the document. Changes beyond the quota are deferred.
     /// Removed entries do not count.
     #[must_use]
     pub fn quota(mut self, bytes: u64) -> Self {
-        self.terms.quota = bytes;
+        self.policy.quota = bytes;
         self
     }
 
@@ -170,7 +170,7 @@ impl<T: Wire> Checks<T> {
         mut self,
         rule: impl Fn(&Offered<'_, T>, &Doc<T>) -> Result<(), Objection> + Send + Sync + 'static,
     ) -> Self {
-        self.terms.rule = Some(Arc::new(Box::new(rule) as Rule<T>));
+        self.policy.rule = Some(Arc::new(Box::new(rule) as Rule<T>));
         self
     }
 }
@@ -183,12 +183,12 @@ impl<T: Wire> Default for Checks<T> {
 
 impl<T> Clone for Checks<T> {
     fn clone(&self) -> Self {
-        Self { terms: self.terms.clone(), document: PhantomData }
+        Self { policy: self.policy.clone(), document: PhantomData }
     }
 }
 
 impl<T> fmt::Debug for Checks<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Checks").field("quota", &self.terms.quota).finish_non_exhaustive()
+        f.debug_struct("Checks").field("quota", &self.policy.quota).finish_non_exhaustive()
     }
 }

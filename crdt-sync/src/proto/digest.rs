@@ -18,13 +18,13 @@ pub(crate) type Key = [u8; 16];
 pub(crate) type Digest = (Key, u64);
 
 /// A range with at most this many documents is sent as digests instead of being split.
-const FEW: usize = 16;
+const SPLIT_THRESHOLD: usize = 16;
 /// The maximum number of ranges or digests in one frame.
-pub(crate) const MOST: usize = 4_096;
+pub(crate) const MAX_PER_FRAME: usize = 4_096;
 /// The longest prefix of a range, in steps of four bits.
-const DEEPEST: u8 = 8;
+const MAX_DEPTH: u8 = 8;
 /// The range whose response marks the end of a comparison. It almost never has a document.
-pub(crate) const FENCE: Range = Range { depth: DEEPEST, prefix: u32::MAX };
+pub(crate) const FENCE: Range = Range { depth: MAX_DEPTH, prefix: u32::MAX };
 
 /// All keys with the same first bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub(crate) struct Range {
 
 /// The response to a peer's range hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum RangeResponse {
     /// The subranges that may differ, with their local hashes.
     Ranges(Vec<(Range, u64)>),
     /// All local digests in a range.
@@ -49,7 +49,7 @@ pub(crate) struct Plan {
     /// Both hosts have these documents, with the same content.
     pub(crate) same: Vec<Key>,
     /// This host has these documents, and the peer lacks them or has different content.
-    pub(crate) open: Vec<Key>,
+    pub(crate) to_sync: Vec<Key>,
     /// Only the peer has these documents.
     pub(crate) missing: Vec<Key>,
 }
@@ -69,17 +69,17 @@ impl Range {
 
     /// Returns a range, or `None` if there is no such prefix.
     pub(crate) fn new(depth: u8, prefix: u32) -> Option<Self> {
-        let fits = depth <= DEEPEST && u64::from(prefix) < 1 << (4 * u32::from(depth));
+        let fits = depth <= MAX_DEPTH && u64::from(prefix) < 1 << (4 * u32::from(depth));
         fits.then_some(Self { depth, prefix })
     }
 
     /// Returns the smallest range that contains `key`.
-    pub(crate) fn around(key: &Key) -> Self {
-        Self { depth: DEEPEST, prefix: Self { depth: DEEPEST, prefix: 0 }.prefix_of(key) }
+    pub(crate) fn containing(key: &Key) -> Self {
+        Self { depth: MAX_DEPTH, prefix: Self { depth: MAX_DEPTH, prefix: 0 }.prefix_of(key) }
     }
 
     pub(crate) fn is_deepest(self) -> bool {
-        self.depth == DEEPEST
+        self.depth == MAX_DEPTH
     }
 
     fn prefix_of(self, key: &Key) -> u32 {
@@ -100,7 +100,7 @@ impl Range {
     }
 
     /// Returns the digests in this range. `digests` must be sorted.
-    pub(crate) fn of(self, digests: &[Digest]) -> &[Digest] {
+    pub(crate) fn select(self, digests: &[Digest]) -> &[Digest] {
         let begin = digests.partition_point(|(key, _)| self.prefix_of(key) < self.prefix);
         let len = digests[begin..].partition_point(|(key, _)| self.contains(key));
         &digests[begin..begin + len]
@@ -109,7 +109,7 @@ impl Range {
     /// Returns the hash of this range.
     pub(crate) fn hash(self, digests: &[Digest]) -> u64 {
         let mut hasher = SipHasher24::new();
-        for (key, state) in self.of(digests) {
+        for (key, state) in self.select(digests) {
             hasher.write(key);
             hasher.write_u64(*state);
         }
@@ -117,7 +117,7 @@ impl Range {
     }
 
     /// Splits the full range into 256 subranges, and any other range into 16.
-    fn parts(self) -> impl Iterator<Item = Self> {
+    fn subranges(self) -> impl Iterator<Item = Self> {
         let steps = if self.depth == 0 { 2 } else { 1 };
         let depth = self.depth + steps;
         let first = u64::from(self.prefix) << (4 * steps);
@@ -129,8 +129,8 @@ impl Range {
 ///
 /// A frame has ranges of one depth in ascending order. Other ranges are ignored, so that a peer cannot force repeated
 /// hashing of the same digests.
-pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer> {
-    let mut answers = Vec::new();
+pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<RangeResponse> {
+    let mut responses = Vec::new();
     let mut parts = Vec::new();
     let mut last = None;
     for (range, hash) in theirs {
@@ -138,18 +138,18 @@ pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer
             continue;
         }
         last = Some(*range);
-        let own = range.of(digests);
-        if range.hash(own) == *hash {
+        let local = range.select(digests);
+        if range.hash(local) == *hash {
             continue;
         }
-        if own.len() <= FEW || range.depth == DEEPEST {
-            answers.push(Answer::Digests(*range, own.to_vec()));
+        if local.len() <= SPLIT_THRESHOLD || range.depth == MAX_DEPTH {
+            responses.push(RangeResponse::Digests(*range, local.to_vec()));
         } else {
-            parts.extend(range.parts().map(|part| (part, part.hash(own))));
+            parts.extend(range.subranges().map(|part| (part, part.hash(local))));
         }
     }
-    answers.extend(parts.chunks(MOST).map(|parts| Answer::Ranges(parts.to_vec())));
-    answers
+    responses.extend(parts.chunks(MAX_PER_FRAME).map(|parts| RangeResponse::Ranges(parts.to_vec())));
+    responses
 }
 
 /// Compares a peer's digests with the local `digests`, which must be sorted.
@@ -159,17 +159,18 @@ pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer
 pub(crate) fn plan(digests: &[Digest], range: Option<Range>, theirs: &[Digest]) -> Plan {
     let mut plan = Plan::default();
     for (key, state) in theirs {
-        let own = digests.binary_search_by(|(own, _)| own.cmp(key));
-        let found = match own {
+        let position = digests.binary_search_by(|(own, _)| own.cmp(key));
+        let category = match position {
             Ok(at) if digests[at].1 == *state => &mut plan.same,
-            Ok(_) => &mut plan.open,
+            Ok(_) => &mut plan.to_sync,
             Err(_) => &mut plan.missing,
         };
-        found.push(*key);
+        category.push(*key);
     }
     if let Some(range) = range {
         let theirs: BTreeSet<&Key> = theirs.iter().map(|(key, _)| key).collect();
-        plan.open.extend(range.of(digests).iter().map(|(key, _)| *key).filter(|key| !theirs.contains(key)));
+        plan.to_sync
+            .extend(range.select(digests).iter().map(|(key, _)| *key).filter(|key| !theirs.contains(key)));
     }
     plan
 }
@@ -180,23 +181,23 @@ mod tests {
 
     /// Runs a reconciliation between two hosts to completion. Returns the keys that differ, the bytes sent and the
     /// number of steps.
-    fn differing(hosts: [&[Digest]; 2]) -> (BTreeSet<Key>, usize, usize) {
+    fn reconcile(hosts: [&[Digest]; 2]) -> (BTreeSet<Key>, usize, usize) {
         let (mut found, mut bytes, mut steps) = (BTreeSet::new(), 0, 0);
-        let mut asked = vec![(Range::ALL, Range::ALL.hash(hosts[0]))];
-        while !asked.is_empty() {
+        let mut requested = vec![(Range::ALL, Range::ALL.hash(hosts[0]))];
+        while !requested.is_empty() {
             steps += 1;
-            bytes += asked.len() * 10;
-            let own = hosts[steps % 2];
+            bytes += requested.len() * 10;
+            let local = hosts[steps % 2];
             let other = hosts[(steps + 1) % 2];
-            let answers = compare(own, &asked);
-            asked.clear();
-            for answer in answers {
-                match answer {
-                    Answer::Ranges(ranges) => asked.extend(ranges),
-                    Answer::Digests(range, digests) => {
+            let responses = compare(local, &requested);
+            requested.clear();
+            for response in responses {
+                match response {
+                    RangeResponse::Ranges(ranges) => requested.extend(ranges),
+                    RangeResponse::Digests(range, digests) => {
                         bytes += 24 * digests.len();
                         let plan = plan(other, Some(range), &digests);
-                        found.extend(plan.open.into_iter().chain(plan.missing));
+                        found.extend(plan.to_sync.into_iter().chain(plan.missing));
                     }
                 }
             }
@@ -214,7 +215,7 @@ mod tests {
     #[test]
     fn equal_hosts_need_one_hash_and_others_find_exactly_the_differences() {
         let all = digests(100_000);
-        assert_eq!(differing([&all, &all]), (BTreeSet::new(), 10, 1));
+        assert_eq!(reconcile([&all, &all]), (BTreeSet::new(), 10, 1));
         let mut other = all.clone();
         let mut changed: BTreeSet<Key> = BTreeSet::new();
         for at in (0..100).map(|at| at * 997) {
@@ -222,12 +223,12 @@ mod tests {
             changed.insert(other[at].0);
         }
         changed.insert(other.remove(500).0);
-        let (found, bytes, steps) = differing([&all, &other]);
+        let (found, bytes, steps) = reconcile([&all, &other]);
         assert_eq!(found, changed);
         assert!(bytes < 80_000 && steps <= 5, "{bytes} bytes in {steps} steps");
         let few = &all[..20];
-        assert_eq!(differing([few, &all]).0.len(), all.len() - 20);
-        assert_eq!(differing([&[], few]).0.len(), 20);
+        assert_eq!(reconcile([few, &all]).0.len(), all.len() - 20);
+        assert_eq!(reconcile([&[], few]).0.len(), 20);
     }
 
     #[test]
@@ -241,10 +242,10 @@ mod tests {
     #[test]
     fn a_range_has_exactly_its_keys() {
         let all = digests(5_000);
-        let parts: Vec<Range> = Range::ALL.parts().flat_map(Range::parts).collect();
+        let parts: Vec<Range> = Range::ALL.subranges().flat_map(Range::subranges).collect();
         assert_eq!(parts.len(), 4_096);
-        assert_eq!(parts.iter().map(|part| part.of(&all).len()).sum::<usize>(), all.len());
-        assert!(parts.iter().all(|part| part.of(&all).iter().all(|(key, _)| part.contains(key))));
+        assert_eq!(parts.iter().map(|part| part.select(&all).len()).sum::<usize>(), all.len());
+        assert!(parts.iter().all(|part| part.select(&all).iter().all(|(key, _)| part.contains(key))));
         for range in [Range::ALL, parts[0], parts[77], parts[4_095]] {
             assert!(all.iter().all(|(key, _)| range.keys().contains(key) == range.contains(key)));
         }

@@ -192,30 +192,30 @@ pub enum WalkOutcome {
 /// Events that the application has not polled yet.
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    waiting: VecDeque<Event>,
-    lost: u64,
+    queue: VecDeque<Event>,
+    dropped: u64,
 }
 
 impl Events {
     /// Adds an event. If there are already `limit` events, drops the oldest. Returns whether one was dropped.
     pub(super) fn push(&mut self, event: Event, limit: usize) -> bool {
-        let full = self.waiting.len() >= limit;
+        let full = self.queue.len() >= limit;
         if full {
-            self.waiting.pop_front();
-            self.lost += 1;
+            self.queue.pop_front();
+            self.dropped += 1;
         }
-        self.waiting.push_back(event);
+        self.queue.push_back(event);
         full
     }
 
     pub(super) fn len(&self) -> usize {
-        self.waiting.len()
+        self.queue.len()
     }
 
     /// Returns the next event. A loss is reported first, in the position of the lost events.
     pub(super) fn pop(&mut self) -> Option<Event> {
-        match std::mem::take(&mut self.lost) {
-            0 => self.waiting.pop_front(),
+        match std::mem::take(&mut self.dropped) {
+            0 => self.queue.pop_front(),
             events => Some(Event::Lost { events }),
         }
     }

@@ -13,7 +13,7 @@ use super::multidoc::mux::{CloseReason, Mux, MuxEvent, Terms};
 use super::peer_id::PeerId;
 use super::time::Now;
 use super::tombstones::tombstone::Tombstone;
-use super::tombstones::{HEAD, Horizon, Tombstones};
+use super::tombstones::{HEADER_KEY, Horizon, Tombstones};
 use super::wire::vector;
 
 const NOW: Now = Now { mono: Duration::from_secs(1), wall_ms: 1_700_000_000_000 };
@@ -26,19 +26,19 @@ pub fn link(frames: &[&[u8]]) {
     for frame in frames {
         let Ok(event) = mux.handle(frame) else { return };
         match event {
-            MuxEvent::Greeted => {
+            MuxEvent::Hello => {
                 mux.announce_deletions(Horizon::default());
                 mux.open("ours", Terms::default());
             }
-            MuxEvent::Asked(name, _) if name.starts_with('-') => drop(mux.close(&name, CloseReason::Later)),
-            MuxEvent::Asked(name, terms) => {
+            MuxEvent::Opened(name, _) if name.starts_with('-') => drop(mux.close(&name, CloseReason::Later)),
+            MuxEvent::Opened(name, terms) => {
                 assert!(!running.contains(&name), "a document has one substream");
                 if mux.begin(&name, terms, name.clone()) {
                     running.push(name);
                 }
             }
             MuxEvent::Frame(name, _)
-            | MuxEvent::Long(name, _)
+            | MuxEvent::Reassembled(name, _)
             | MuxEvent::Early(name, _)
             | MuxEvent::Datagram(name, _) => {
                 assert!(running.contains(&name), "data belongs to a running substream");
@@ -46,7 +46,7 @@ pub fn link(frames: &[&[u8]]) {
             MuxEvent::Ended(name, engine, _) => {
                 assert_eq!(engine.is_some(), running.contains(&name), "an end returns its engine");
                 running.retain(|other| *other != name);
-                mux.ended(&name, CloseReason::Idle(0));
+                mux.finish_close(&name, CloseReason::Idle(0));
             }
             MuxEvent::Note(note) => mux.notes.receive(note, NOW),
             MuxEvent::Tombstone(report) => {
@@ -61,7 +61,7 @@ pub fn link(frames: &[&[u8]]) {
 pub fn early(frame: &[u8]) {
     let mut typed =
         Machine::<Typed<Json>>::named(Config::new("fuzz"), [1; 32], NOW, false).expect("the defaults");
-    let engine = typed.any_mut();
+    let engine = typed.erased_mut();
     let peer = PeerId(0);
     engine.connected(peer, "peer", NOW);
     let head = [&[0][..], &vector::hash(engine.vector()).to_le_bytes()].concat();
@@ -74,20 +74,20 @@ pub fn early(frame: &[u8]) {
 /// Reads the header of a table, and merges tombstones into it. The host must be able to read back every row that it
 /// writes.
 pub fn tombstones(head: &[u8], records: &[&[u8]]) {
-    let Ok(mut table) = Tombstones::recover(vec![(HEAD, head.to_vec())], KEEP) else { return };
+    let Ok(mut table) = Tombstones::recover(vec![(HEADER_KEY, head.to_vec())], KEEP) else { return };
     let key = [1; 16];
     let purged_ms = table.purged_ms();
     for theirs in records.iter().filter_map(|bytes| Tombstone::decode(bytes).ok()) {
         assert_eq!(Tombstone::decode(&theirs.encode()).as_ref(), Ok(&theirs));
-        if let Some(change) = table.update(key, |ours| ours.absorb(&theirs, purged_ms)) {
+        if let Some(change) = table.update(key, |ours| ours.merge_remote(&theirs, purged_ms)) {
             assert_eq!(table.record(&key), change.record);
         }
         assert!(table.record(&key).latest() >= theirs.latest(), "a merge keeps the last deletion");
     }
     table.expire(key, Some(KEEP), NOW);
-    let stamp = table.stamp(NOW);
+    let stamp = table.next_timestamp(NOW);
     table.update(key, |ours| ours.delete_unseen(stamp));
-    let rows = |table: &Tombstones| [HEAD, key].map(|key| (key, table.row(&key).unwrap_or_default()));
+    let rows = |table: &Tombstones| [HEADER_KEY, key].map(|key| (key, table.row(&key).unwrap_or_default()));
     let again = Tombstones::recover(rows(&table).into(), KEEP).expect("written rows are valid");
     assert_eq!(rows(&again), rows(&table));
 }
@@ -96,11 +96,11 @@ pub fn tombstones(head: &[u8], records: &[&[u8]]) {
 pub fn roster(bytes: &[u8]) {
     let mut roster = Roster::default();
     let config = Config::new("fuzz");
-    if roster.recall(bytes, &config).is_err() {
+    if roster.load(bytes, &config).is_err() {
         return;
     }
-    roster.keep_shape(b"another shape");
+    roster.set_shape(b"another shape");
     for written in roster.save().into_iter().chain([disown_roster(bytes).expect("a valid roster")]) {
-        assert_eq!(Roster::default().recall(&written, &config), Ok(()));
+        assert_eq!(Roster::default().load(&written, &config), Ok(()));
     }
 }

@@ -2,7 +2,7 @@
 
 /// Returns whether the text can be the name of a member or a host. It has up to 255 bytes, without spaces or
 /// control characters, so that logs can show it.
-pub(super) fn is_text(text: &str) -> bool {
+pub(super) fn is_valid_name(text: &str) -> bool {
     (1..=255).contains(&text.len()) && !text.chars().any(|c| c.is_control() || c.is_whitespace())
 }
 
@@ -10,5 +10,5 @@ pub(super) fn is_text(text: &str) -> bool {
 /// reachable.
 pub(super) fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
-    is_text(text) && !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
+    is_valid_name(text) && !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
 }

@@ -30,8 +30,8 @@ impl<V> ByPeer<V> {
         if self.slots.len() == self.slots.capacity() {
             self.slots.reserve_exact(self.slots.len() / 4 + 1);
         }
-        let at = self.slots.partition_point(|other| other.id < id);
-        self.slots.insert(at, Slot { id, is_active: true, value: Box::new(value) });
+        let index = self.slots.partition_point(|other| other.id < id);
+        self.slots.insert(index, Slot { id, is_active: true, value: Box::new(value) });
     }
 
     pub(super) fn remove(&mut self, id: &PeerId) -> Option<V> {
@@ -43,8 +43,8 @@ impl<V> ByPeer<V> {
     }
 
     pub(super) fn get_mut(&mut self, id: &PeerId) -> Option<&mut V> {
-        let at = self.index_of(id)?;
-        Some(self.slots[at].wake().1)
+        let index = self.index_of(id)?;
+        Some(self.slots[index].wake().1)
     }
 
     pub(super) fn get_or_default(&mut self, id: PeerId) -> &mut V

@@ -62,11 +62,11 @@ pub(crate) enum Progress {
 impl Placement {
     /// Parses a stored or received placement. An unreadable one assigns no document to any host.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
-        str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()).unwrap_or_else(Self::nobody)
+        str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()).unwrap_or_else(Self::unassigned)
     }
 
     /// Returns the placement that assigns no document to any host.
-    pub(crate) fn nobody() -> Self {
+    pub(crate) fn unassigned() -> Self {
         Self { rules: [(String::new(), Vec::new())].into() }
     }
 
@@ -95,22 +95,24 @@ impl Placement {
     }
 
     /// Returns the longest prefix that matches a document. It is empty if none matches.
-    pub(super) fn line(&self, document: &str) -> &str {
+    pub(super) fn matching_prefix(&self, document: &str) -> &str {
         self.rule(document).map_or("", |(prefix, _)| prefix)
     }
 
     /// Returns the prefixes of the rules that assign `host` some name for which `was_assigned` is false. Only the
     /// prefixes of this placement and of `others` can change the result of `was_assigned`.
-    pub(super) fn gains(
+    pub(super) fn gained_prefixes(
         &self,
         host: &str,
         others: &[Self],
-        has_had: impl Fn(&str) -> bool,
+        was_assigned: impl Fn(&str) -> bool,
     ) -> BTreeSet<String> {
         let prefixes = others.iter().chain([self]).flat_map(|setting| setting.rules.keys());
-        let gained =
-            prefixes.map(String::as_str).chain([""]).filter(|name| self.holds(host, name) && !has_had(name));
-        gained.map(|name| self.line(name).to_owned()).collect()
+        let gained = prefixes
+            .map(String::as_str)
+            .chain([""])
+            .filter(|name| self.holds(host, name) && !was_assigned(name));
+        gained.map(|name| self.matching_prefix(name).to_owned()).collect()
     }
 
     fn rule(&self, document: &str) -> Option<(&String, &Vec<String>)> {
@@ -119,13 +121,13 @@ impl Placement {
         before.rfind(|(prefix, _)| document.starts_with(*prefix))
     }
 
-    fn add(&mut self, line: &str) -> Result<(), &'static str> {
+    fn add_line(&mut self, line: &str) -> Result<(), &'static str> {
         let (prefix, hosts) =
             line.rsplit_once('=').ok_or("write PREFIX = HOST..., such as eu/ = paris oslo")?;
         let prefix = match prefix.trim() {
             "" => return Err("the prefix is missing; write * for all names"),
             "*" => "",
-            prefix if prefix.contains(|sign: char| sign == '*' || sign.is_control()) => {
+            prefix if prefix.contains(|c: char| c == '*' || c.is_control()) => {
                 return Err(
                     "a prefix has no * and no control character; eu/ matches all names that begin so",
                 );
@@ -153,9 +155,11 @@ impl FromStr for Placement {
 
     fn from_str(text: &str) -> Result<Self, PlacementError> {
         let mut placement = Self::default();
-        for (at, line) in text.lines().map(str::trim).enumerate() {
+        for (index, line) in text.lines().map(str::trim).enumerate() {
             if !line.is_empty() && !line.starts_with('#') {
-                placement.add(line).map_err(|reason| PlacementError::Line { line: at + 1, reason })?;
+                placement
+                    .add_line(line)
+                    .map_err(|reason| PlacementError::Line { line: index + 1, reason })?;
             }
         }
         if placement.to_string().len() > MAX_BYTES { Err(PlacementError::TooLarge) } else { Ok(placement) }
@@ -193,7 +197,10 @@ mod tests {
             assert_eq!(placement.holders(name).unwrap().join(" "), holders, "{name}");
         }
         assert_eq!("eu/ = oslo".parse::<Placement>().unwrap().holders("us/1"), None);
-        assert_eq!(Placement::from_bytes(Placement::nobody().to_string().as_bytes()), Placement::nobody());
+        assert_eq!(
+            Placement::from_bytes(Placement::unassigned().to_string().as_bytes()),
+            Placement::unassigned()
+        );
     }
 
     #[test]

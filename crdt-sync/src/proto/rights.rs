@@ -18,10 +18,10 @@ use super::peer_id::PeerId;
 pub(super) const MAX_WANTS: usize = 256;
 
 /// A node is low on rights if it has less than a fair share divided by this.
-const LOW: u128 = 4;
+const LOW_WATER_DIVISOR: u128 = 4;
 
 /// The shares of a counter count as even until one falls short by more than a share divided by this.
-const SLACK: u128 = 16;
+const SLACK_DIVISOR: u128 = 16;
 
 /// The number of rights that a node wants to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,14 +29,14 @@ pub(super) struct Levels {
     /// The number that a rejected subtraction needs.
     pub(super) needed: u64,
     /// The number that is enough for a while.
-    pub(super) wished: u64,
+    pub(super) desired: u64,
 }
 
 /// The request for one counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Want {
     pub(super) levels: Levels,
-    pub(super) place: CounterPath,
+    pub(super) path: CounterPath,
 }
 
 /// The path of a counter in the document: the bytes of an entry that leads to it.
@@ -44,8 +44,8 @@ pub(super) type CounterPath = Vec<u8>;
 
 /// Returns the largest size of a transfer in an update, in bytes. It consists of the path, a receiver, an
 /// amount and two dots.
-pub(super) fn transfer_bytes(place: usize) -> usize {
-    place + 96
+pub(super) fn transfer_bytes(path_len: usize) -> usize {
+    path_len + 96
 }
 
 /// Returns the peers to ask for rights, with the levels for each.
@@ -56,33 +56,33 @@ pub(super) fn transfer_bytes(place: usize) -> usize {
 pub(super) fn plan(mine: u128, lacking: u64, mut others: Vec<(PeerId, u128)>) -> Vec<(PeerId, Levels)> {
     let theirs = others.iter().fold(0u128, |sum, (_, held)| sum.saturating_add(*held));
     let fair = mine.saturating_add(theirs) / (others.len() as u128 + 1);
-    let is_low = lacking > 0 || mine.saturating_mul(LOW) < fair;
-    let mut wished = if is_low { fair } else { 0 };
+    let is_low = lacking > 0 || mine.saturating_mul(LOW_WATER_DIVISOR) < fair;
+    let mut desired = if is_low { fair } else { 0 };
     let mut lacking = if u128::from(lacking) <= theirs { u128::from(lacking) } else { 0 };
     others.sort_unstable_by_key(|(peer, held)| (std::cmp::Reverse(*held), *peer));
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for (peer, held) in others {
         let part = lacking.min(held);
         let needed = mine.saturating_add(part);
-        wished = wished.max(needed);
-        if held == 0 || wished <= mine {
+        desired = desired.max(needed);
+        if held == 0 || desired <= mine {
             break;
         }
-        asked.push((peer, Levels { needed: clamped(needed), wished: clamped(wished) }));
+        requests.push((peer, Levels { needed: clamped(needed), desired: clamped(desired) }));
         lacking -= part;
-        wished = 0;
+        desired = 0;
     }
-    asked
+    requests
 }
 
 /// Returns how many rights to grant to a peer. It has `theirs`, and this node has `mine`.
 ///
 /// The peer gets all rights that it needs, if this node has them. For its desired level, it gets at most half of this
 /// node's rights. Otherwise two nodes with the same desired level would send the rights back and forth.
-pub(super) fn gift(mine: u128, theirs: u128, levels: Levels) -> u64 {
+pub(super) fn grant_amount(mine: u128, theirs: u128, levels: Levels) -> u64 {
     let needed = u128::from(levels.needed).saturating_sub(theirs).min(mine);
-    let wished = u128::from(levels.wished).saturating_sub(theirs).min(mine / 2);
-    clamped(needed.max(wished))
+    let desired = u128::from(levels.desired).saturating_sub(theirs).min(mine / 2);
+    clamped(needed.max(desired))
 }
 
 /// Returns how many units to give to each peer, so that all have even shares. This node has `mine`, and keeps at least
@@ -93,15 +93,15 @@ pub(super) fn gift(mine: u128, theirs: u128, levels: Levels) -> u64 {
 pub(super) fn shares(mine: u128, reserved: u128, theirs: &[u128]) -> Vec<u128> {
     let all = theirs.iter().fold(mine, |sum, held| sum.saturating_add(*held));
     let even = all.div_ceil(theirs.len() as u128 + 1);
-    let is_uneven = theirs.iter().any(|held| *held < even - even / SLACK);
+    let is_uneven = theirs.iter().any(|held| *held < even - even / SLACK_DIVISOR);
     let mut spare = u128::from(if is_uneven { clamped(mine.saturating_sub(even.max(reserved))) } else { 0 });
-    let lacks = theirs.iter().map(|held| u128::from(clamped(even.saturating_sub(*held))));
-    let mut all_lacks: u128 = lacks.clone().sum();
+    let deficits = theirs.iter().map(|held| u128::from(clamped(even.saturating_sub(*held))));
+    let mut total_deficit: u128 = deficits.clone().sum();
     let mut parts = Vec::with_capacity(theirs.len());
-    for lack in lacks {
-        let part = (spare * lack).div_ceil(all_lacks.max(1)).min(lack);
+    for deficit in deficits {
+        let part = (spare * deficit).div_ceil(total_deficit.max(1)).min(deficit);
         spare -= part;
-        all_lacks -= lack;
+        total_deficit -= deficit;
         parts.push(part);
     }
     parts
@@ -119,8 +119,8 @@ mod tests {
         (0..).map(PeerId).zip(held.iter().copied()).collect()
     }
 
-    fn levels(needed: u64, wished: u64) -> Levels {
-        Levels { needed, wished }
+    fn levels(needed: u64, desired: u64) -> Levels {
+        Levels { needed, desired }
     }
 
     #[test]
@@ -148,12 +148,12 @@ mod tests {
 
     #[test]
     fn needed_rights_are_given_in_full_and_wished_ones_up_to_half() {
-        assert_eq!(gift(100, 0, levels(60, 60)), 60);
-        assert_eq!(gift(50, 0, levels(60, 60)), 50);
-        assert_eq!(gift(100, 0, levels(1, 80)), 50);
-        assert_eq!(gift(100, 60, levels(60, 60)), 0, "it was given already");
-        assert_eq!(gift(1, 0, levels(0, 1)), 0);
-        assert_eq!(gift(u128::MAX, 0, levels(0, u64::MAX)), u64::MAX);
+        assert_eq!(grant_amount(100, 0, levels(60, 60)), 60);
+        assert_eq!(grant_amount(50, 0, levels(60, 60)), 50);
+        assert_eq!(grant_amount(100, 0, levels(1, 80)), 50);
+        assert_eq!(grant_amount(100, 60, levels(60, 60)), 0, "it was given already");
+        assert_eq!(grant_amount(1, 0, levels(0, 1)), 0);
+        assert_eq!(grant_amount(u128::MAX, 0, levels(0, u64::MAX)), u64::MAX);
     }
 
     #[test]

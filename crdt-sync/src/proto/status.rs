@@ -157,7 +157,7 @@ impl LimitUse {
     }
 
     /// Returns whether usage is below 70 %. Only then can a new warning follow.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_headroom(&self) -> bool {
         self.used as u128 * 10 < self.allowed as u128 * 7
     }
 }

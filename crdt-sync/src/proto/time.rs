@@ -35,12 +35,12 @@ impl Now {
 
 /// Detects backward steps of this node's wall clock.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Steps {
+pub(super) struct ClockStepDetector {
     /// The latest wall time since the last step.
     latest: u64,
 }
 
-impl Steps {
+impl ClockStepDetector {
     /// Records the current time. Returns the size of a backward step if it exceeds `tolerance`.
     pub(super) fn read(&mut self, now: Now, tolerance: Duration) -> Option<Duration> {
         if now.wall_ms >= self.latest {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_step_back_is_reported_once_and_small_ones_add_up() {
-        let (mut steps, minute) = (Steps::default(), Duration::from_secs(60));
+        let (mut steps, minute) = (ClockStepDetector::default(), Duration::from_secs(60));
         let mut read = |wall_ms| steps.read(Now { mono: Duration::ZERO, wall_ms }, minute);
         assert_eq!([1_000_000, 9_000_000, 8_950_000].map(&mut read), [None; 3]);
         assert_eq!(read(8_900_000), Some(Duration::from_millis(100_000)));

@@ -38,15 +38,15 @@ impl Token {
 
 /// Serialises the token as the set of its update ids.
 impl Serialize for Token {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(serializer)
     }
 }
 
 /// Deserialises a token. Fails if the input is not a valid set of update ids.
 impl<'de> Deserialize<'de> for Token {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        CausalContext::deserialize(from).map(Self::new)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        CausalContext::deserialize(deserializer).map(Self::new)
     }
 }
 

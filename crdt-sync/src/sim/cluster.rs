@@ -1,9 +1,9 @@
 //! The simulated cluster: its nodes and its discrete event queue.
 
+mod bandwidth;
 mod connections;
 mod disks;
 mod joins;
-mod lines;
 mod members;
 mod nodes;
 
@@ -13,15 +13,15 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 use rand::Rng;
 
+use self::bandwidth::Downlink;
 use self::disks::recover;
 use self::joins::Joiner;
-use self::lines::Line;
 use super::SimRng;
-use super::chance::{Chance, draws};
 use super::config::SimConfig;
-use super::error::{NotConverged, Refusal, SimError};
+use super::error::{NotConverged, Rejection, SimError};
 use super::links::{Graph, Links};
-use super::network::{Link, Traffic, between};
+use super::network::{Link, Traffic, random_duration};
+use super::rng::{RngStream, derive_rng};
 use super::trace::Trace;
 use crate::proto::{Batch, Engine, Event, Now, PeerId, Written};
 use crate::store::FaultyStore;
@@ -60,20 +60,20 @@ pub struct Cluster<T: Wire> {
     nodes: Vec<Node<T>>,
     graph: Graph,
     /// Whether the nodes choose their links themselves.
-    is_free: bool,
+    has_dynamic_links: bool,
     /// Sorted by (lower, higher) node.
     links: BTreeMap<(usize, usize), Link>,
     /// Sorted by time, then by the order of scheduling.
-    agenda: BTreeMap<(Duration, u64), Happening>,
+    queue: BTreeMap<(Duration, u64), ScheduledEvent>,
     /// The sequence number of the last scheduled event. It breaks ties in `queue`.
-    planned: u64,
+    event_seq: u64,
     connections: u64,
     /// The partition group of each node. Messages pass only within a group.
     groups: Vec<usize>,
     trace: Trace,
     traffic: Traffic,
     events: Vec<(usize, Event)>,
-    refusals: VecDeque<Refusal>,
+    rejections: VecDeque<Rejection>,
 }
 
 struct Node<T: Wire> {
@@ -81,14 +81,14 @@ struct Node<T: Wire> {
     disk: Option<FaultyStore>,
     joiner: Joiner,
     /// How far its wall clock is ahead of the slowest possible clock.
-    ahead: Duration,
-    starts: usize,
-    wake: Option<Duration>,
-    line: Line,
+    clock_offset: Duration,
+    incarnation: usize,
+    wake_at: Option<Duration>,
+    downlink: Downlink,
 }
 
 /// An entry of the event queue. `epoch` identifies a connection, and `side` is 0 or 1, an index into `pair`.
-enum Happening {
+enum ScheduledEvent {
     Wake {
         node: usize,
     },
@@ -98,18 +98,18 @@ enum Happening {
         side: usize,
     },
     /// A node checks its member list. The event is ignored if the node has restarted since.
-    Look {
+    PollMembers {
         node: usize,
-        start: usize,
+        incarnation: usize,
     },
     /// One side detects that its connection has ended.
-    Notice {
+    Disconnected {
         pair: (usize, usize),
         epoch: u64,
         side: usize,
     },
     /// The downlink of a node has finished transmitting a frame.
-    Carried {
+    DownlinkDone {
         node: usize,
     },
     /// The disk finishes a batch.
@@ -124,7 +124,7 @@ enum Happening {
         epoch: u64,
         side: usize,
         bytes: Option<Vec<u8>>,
-        settles: usize,
+        window_bytes: usize,
     },
     Datagram {
         pair: (usize, usize),
@@ -151,37 +151,38 @@ impl<T: Wire> Cluster<T> {
     ///
     /// If the configuration of the engines is invalid.
     pub fn new(mut config: SimConfig, seed: u64) -> Result<Self, SimError> {
-        let is_free = matches!(config.links, Links::Members { .. });
-        config.names |= is_free;
+        let has_dynamic_links = matches!(config.links, Links::Members { .. });
+        config.names |= has_dynamic_links;
         let mut cluster = Self {
             seed,
             now: Duration::ZERO,
             nodes: Vec::new(),
             graph: config.links.graph(config.nodes, seed),
-            is_free,
+            has_dynamic_links,
             links: BTreeMap::new(),
-            agenda: BTreeMap::new(),
-            planned: 0,
+            queue: BTreeMap::new(),
+            event_seq: 0,
             connections: 0,
             groups: vec![0; config.nodes],
             trace: Trace::default(),
             traffic: Traffic::default(),
             events: Vec::new(),
-            refusals: VecDeque::new(),
+            rejections: VecDeque::new(),
             config,
         };
         for node in 0..cluster.config.nodes {
             let skew = cluster.config.skew;
-            let ahead = between((Duration::ZERO, skew), &mut cluster.draws(Chance::Skew, (node, node)));
+            let clock_offset =
+                random_duration((Duration::ZERO, skew), &mut cluster.rng(RngStream::Skew, (node, node)));
             let disk = cluster.config.disk.map(|_| FaultyStore::default());
             cluster.nodes.push(Node {
                 engine: None,
                 disk,
                 joiner: Joiner::default(),
-                ahead,
-                starts: 0,
-                wake: None,
-                line: Line::default(),
+                clock_offset,
+                incarnation: 0,
+                wake_at: None,
+                downlink: Downlink::default(),
             });
         }
         for node in 0..cluster.config.nodes {
@@ -251,7 +252,7 @@ impl<T: Wire> Cluster<T> {
     #[must_use]
     #[doc(alias = "next_rejection")]
     pub fn next_refusal(&mut self) -> Option<String> {
-        self.refusals.pop_front().map(|refusal| refusal.to_string())
+        self.rejections.pop_front().map(|refusal| refusal.to_string())
     }
 
     /// Writes at a node.
@@ -264,10 +265,10 @@ impl<T: Wire> Cluster<T> {
         node: usize,
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, SimError> {
-        let now = self.time(node);
+        let now = self.node_time(node);
         let engine = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut());
         let written = engine.ok_or(SimError::Down { node })?.update(now, edit)?;
-        self.trace.note(self.now, node, b'w', &[]);
+        self.trace.record(self.now, node, b'w', &[]);
         self.pump(node);
         Ok(written)
     }
@@ -275,7 +276,7 @@ impl<T: Wire> Cluster<T> {
     /// Prepares a node for a graceful shutdown: see [`Engine::leave`]. Let some time pass, then stop the node with
     /// [`crash`](Self::crash).
     pub fn leave(&mut self, node: usize) {
-        let now = self.time(node);
+        let now = self.node_time(node);
         if let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) {
             engine.leave(now);
             self.pump(node);
@@ -291,8 +292,8 @@ impl<T: Wire> Cluster<T> {
                 self.groups[*node] = group;
             }
         }
-        let apart = self.links.keys().copied().filter(|(a, b)| self.groups[*a] != self.groups[*b]);
-        for (a, b) in apart.collect::<Vec<_>>() {
+        let severed = self.links.keys().copied().filter(|(a, b)| self.groups[*a] != self.groups[*b]);
+        for (a, b) in severed.collect::<Vec<_>>() {
             self.cut(a, b);
         }
         self.connect_all();
@@ -308,20 +309,20 @@ impl<T: Wire> Cluster<T> {
     /// then reconnect.
     #[doc(alias = "disconnect")]
     pub fn cut(&mut self, a: usize, b: usize) {
-        self.end((a.min(b), a.max(b)), self.config.detection);
+        self.close_link((a.min(b), a.max(b)), self.config.detection);
     }
 
     /// Closes a connection. Each side detects that within `max_delay`.
-    fn end(&mut self, pair: (usize, usize), notice: Duration) {
+    fn close_link(&mut self, pair: (usize, usize), max_delay: Duration) {
         let Some(link) = self.links.get_mut(&pair).filter(|link| link.alive) else { return };
         link.alive = false;
         let epoch = link.epoch;
         self.traffic.cuts += 1;
-        self.trace.note(self.now, pair.0, b'x', &(pair.1 as u64).to_le_bytes());
-        let mut rng = self.draws(Chance::Notice, pair);
+        self.trace.record(self.now, pair.0, b'x', &(pair.1 as u64).to_le_bytes());
+        let mut rng = self.rng(RngStream::Notice, pair);
         for side in 0..2 {
-            let at = self.now + between((Duration::ZERO, notice), &mut rng);
-            self.plan(at, Happening::Notice { pair, epoch, side });
+            let at = self.now + random_duration((Duration::ZERO, max_delay), &mut rng);
+            self.schedule(at, ScheduledEvent::Disconnected { pair, epoch, side });
         }
     }
 
@@ -329,9 +330,9 @@ impl<T: Wire> Cluster<T> {
     pub fn crash(&mut self, node: usize) {
         let Some(state) = self.nodes.get_mut(node) else { return };
         state.engine = None;
-        state.wake = None;
-        self.interrupt(node);
-        self.trace.note(self.now, node, b'c', &[]);
+        state.wake_at = None;
+        self.interrupt_write(node);
+        self.trace.record(self.now, node, b'c', &[]);
         let links = self.links.keys().copied().filter(|pair| pair.0 == node || pair.1 == node);
         for pair in links.collect::<Vec<_>>() {
             self.cut(pair.0, pair.1);
@@ -367,11 +368,11 @@ impl<T: Wire> Cluster<T> {
         const CHECK_EVERY: Duration = Duration::from_millis(20);
         let begin = self.now;
         while !self.is_converged() {
-            let left = (begin + max).saturating_sub(self.now);
-            if left.is_zero() {
+            let remaining = (begin + max).saturating_sub(self.now);
+            if remaining.is_zero() {
                 return Err(self.not_converged(max));
             }
-            self.run_for(CHECK_EVERY.min(left));
+            self.run_for(CHECK_EVERY.min(remaining));
         }
         Ok(self.now - begin)
     }
@@ -395,34 +396,34 @@ impl<T: Wire> Cluster<T> {
     /// Processes the next scheduled event, if it is due by `end`, and returns the events of the engines. If
     /// nothing is left to do, moves the time to `end` and returns `None`.
     pub fn step(&mut self, end: Duration) -> Option<Step> {
-        let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
+        let next = self.queue.first_key_value().map(|((at, _), _)| *at);
         if next.is_none_or(|at| at > end) && self.events.is_empty() {
             self.now = self.now.max(end);
             return None;
         }
         if let Some(at) = next.filter(|at| *at <= end)
-            && let Some((_, happening)) = self.agenda.pop_first()
+            && let Some((_, event)) = self.queue.pop_first()
         {
             self.now = at;
-            if let Some(happening) = self.pass_line(happening) {
-                self.happen(happening);
+            if let Some(event) = self.queue_on_downlink(event) {
+                self.dispatch(event);
             }
         }
         Some(Step { at: self.now, events: std::mem::take(&mut self.events) })
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Wake { node } => self.wake(node),
-            Happening::Connect { pair, side } => self.connect(pair, side),
-            Happening::Look { node, start } => self.look(node, start),
-            Happening::Notice { pair, epoch, side } => self.notice(pair, epoch, side),
-            Happening::Carried { node } => self.carried(node),
-            Happening::Stored { node, batch } => self.stored(node, &batch),
-            Happening::Frame { pair, epoch, side, bytes, settles } => {
-                self.arrive(pair, epoch, side, bytes, settles);
+    fn dispatch(&mut self, event: ScheduledEvent) {
+        match event {
+            ScheduledEvent::Wake { node } => self.wake(node),
+            ScheduledEvent::Connect { pair, side } => self.connect(pair, side),
+            ScheduledEvent::PollMembers { node, incarnation: start } => self.poll_members(node, start),
+            ScheduledEvent::Disconnected { pair, epoch, side } => self.notify_disconnect(pair, epoch, side),
+            ScheduledEvent::DownlinkDone { node } => self.finish_frame(node),
+            ScheduledEvent::Stored { node, batch } => self.finish_write(node, &batch),
+            ScheduledEvent::Frame { pair, epoch, side, bytes, window_bytes: settles } => {
+                self.handle_arrival(pair, epoch, side, bytes, settles);
             }
-            Happening::Datagram { pair, epoch, side, bytes } => {
+            ScheduledEvent::Datagram { pair, epoch, side, bytes } => {
                 if let Some(link) = self.live_link(pair, epoch)
                     && let Some(peer) = link.sides[side]
                 {
@@ -436,13 +437,13 @@ impl<T: Wire> Cluster<T> {
         let state = &mut self.nodes[node];
         // The seed depends on the incarnation. Otherwise two restarts at the same instant would get the same replica
         // id.
-        state.starts += 1;
-        let starts = state.starts;
+        state.incarnation += 1;
+        let incarnation = state.incarnation;
         let mut seed = [0; 32];
-        self.draws(Chance::Start, (node, starts)).fill_bytes(&mut seed);
-        self.trace.note(self.now, node, b's', &seed);
+        self.rng(RngStream::Start, (node, incarnation)).fill_bytes(&mut seed);
+        self.trace.record(self.now, node, b's', &seed);
         let mut config = self.config.engine.clone();
-        let now = self.time(node);
+        let now = self.node_time(node);
         if self.config.names {
             config.name = format!("node-{node}");
         }
@@ -452,34 +453,34 @@ impl<T: Wire> Cluster<T> {
             Some(disk) => Engine::recover(config, seed, now, &disk.content())?,
             None => Engine::new(config, seed, now)?,
         });
-        self.look_soon(node);
+        self.schedule_first_poll(node);
         self.begin_join(node);
         Ok(())
     }
 
-    fn time(&self, node: usize) -> Now {
-        let ahead = self.nodes.get(node).map_or(Duration::ZERO, |state| state.ahead);
+    fn node_time(&self, node: usize) -> Now {
+        let ahead = self.nodes.get(node).map_or(Duration::ZERO, |state| state.clock_offset);
         let wall = Now { mono: Duration::ZERO, wall_ms: EPOCH_MS }.after(self.now.saturating_add(ahead));
         Now { mono: self.now, ..wall }
     }
 
-    fn draws(&self, what: Chance, who: (usize, usize)) -> SimRng {
-        draws(self.seed, what, who, self.now)
+    fn rng(&self, stream: RngStream, nodes: (usize, usize)) -> SimRng {
+        derive_rng(self.seed, stream, nodes, self.now)
     }
 
-    fn plan(&mut self, at: Duration, happening: Happening) {
-        self.planned += 1;
-        self.agenda.insert((at, self.planned), happening);
+    fn schedule(&mut self, at: Duration, event: ScheduledEvent) {
+        self.event_seq += 1;
+        self.queue.insert((at, self.event_seq), event);
     }
 
     fn wake(&mut self, node: usize) {
-        let now = self.time(node);
+        let now = self.node_time(node);
         let state = &mut self.nodes[node];
         // Rescheduling leaves the old timer event in the queue, so ignore stale ones.
-        if state.wake != Some(self.now) {
+        if state.wake_at != Some(self.now) {
             return;
         }
-        state.wake = None;
+        state.wake_at = None;
         if let Some(engine) = &mut state.engine {
             engine.handle_timeout(now);
             self.pump(node);
@@ -487,19 +488,19 @@ impl<T: Wire> Cluster<T> {
     }
 
     /// Handles a frame that arrives or is lost. In both cases its sender may send more.
-    fn arrive(
+    fn handle_arrival(
         &mut self,
         pair: (usize, usize),
         epoch: u64,
         side: usize,
         bytes: Option<Vec<u8>>,
-        settles: usize,
+        window_bytes: usize,
     ) {
         let alive = self.live_link(pair, epoch).is_some();
-        self.traffic.frames_lost += u64::from(settles > 0 && (bytes.is_none() || !alive));
+        self.traffic.frames_lost += u64::from(window_bytes > 0 && (bytes.is_none() || !alive));
         let Some(link) = self.links.get_mut(&pair).filter(|link| link.epoch == epoch) else { return };
-        let was_full = !link.takes(1 - side, &self.config);
-        link.settle(1 - side, settles);
+        let was_full = !link.can_send(1 - side, &self.config);
+        link.release_window(1 - side, window_bytes);
         let peer = link.sides[side];
         let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
         if alive
@@ -516,16 +517,16 @@ impl<T: Wire> Cluster<T> {
 
     fn deliver(&mut self, pair: (usize, usize), side: usize, peer: PeerId, bytes: &[u8], datagram: bool) {
         let node = if side == 0 { pair.0 } else { pair.1 };
-        let now = self.time(node);
-        let what = if datagram { b'd' } else { b'f' };
-        self.trace.note(self.now, node, what, bytes);
+        let now = self.node_time(node);
+        let tag = if datagram { b'd' } else { b'f' };
+        self.trace.record(self.now, node, tag, bytes);
         let Some(engine) = &mut self.nodes[node].engine else { return };
-        let taken = match datagram {
+        let result = match datagram {
             true => engine.handle_datagram(peer, bytes, now),
             false => engine.handle_frame(peer, bytes, now),
         };
-        if let Err(error) = taken {
-            self.refusals.push_back(Refusal { node, error });
+        if let Err(error) = result {
+            self.rejections.push_back(Rejection { node, error });
             self.cut(pair.0, pair.1);
         }
         self.pump(node);
@@ -533,10 +534,10 @@ impl<T: Wire> Cluster<T> {
 
     /// Drains all output of an engine, in the order that its contract requires.
     fn pump(&mut self, node: usize) {
-        let now = self.time(node);
+        let now = self.node_time(node);
         let Some(mut engine) = self.nodes[node].engine.take() else { return };
         while let Some((peer, error)) = engine.poll_refused() {
-            self.refusals.push_back(Refusal { node, error });
+            self.rejections.push_back(Rejection { node, error });
             let pair = self.links.iter().find(|(_, link)| link.sides.contains(&Some(peer)));
             if let Some(pair) = pair.map(|(pair, _)| *pair) {
                 self.cut(pair.0, pair.1);
@@ -577,41 +578,47 @@ impl<T: Wire> Cluster<T> {
         }
         let mut frames = Vec::new();
         let mut datagrams = Vec::new();
-        while link.takes(side, &self.config) {
+        while link.can_send(side, &self.config) {
             let Some(bytes) = engine.poll_transmit(peer, self.config.frame_budget, now) else { break };
-            let fate = link.send_frame(side, bytes.len(), self.now, &self.config, &mut self.traffic);
-            frames.push((fate, bytes));
+            let delivery = link.send_frame(side, bytes.len(), self.now, &self.config, &mut self.traffic);
+            frames.push((delivery, bytes));
         }
         while let Some(bytes) = engine.poll_datagram(peer, now) {
             self.traffic.datagrams += 1;
-            let fate = link.send_datagram(self.now, &self.config);
-            self.traffic.datagrams_lost += u64::from(fate.lost || !alive);
-            datagrams.push((fate, bytes));
+            let delivery = link.send_datagram(self.now, &self.config);
+            self.traffic.datagrams_lost += u64::from(delivery.lost || !alive);
+            datagrams.push((delivery, bytes));
         }
         let side = 1 - side;
-        for (fate, bytes) in frames {
-            let settles = bytes.len();
-            if let Some(again) = fate.again {
+        for (delivery, bytes) in frames {
+            let window_bytes = bytes.len();
+            if let Some(duplicate_at) = delivery.duplicate_at {
                 let bytes = Some(bytes.clone());
-                self.plan(again, Happening::Frame { pair, epoch, side, bytes, settles: 0 });
+                self.schedule(
+                    duplicate_at,
+                    ScheduledEvent::Frame { pair, epoch, side, bytes, window_bytes: 0 },
+                );
             }
-            let bytes = (!fate.lost).then_some(bytes);
-            self.plan(fate.arrives, Happening::Frame { pair, epoch, side, bytes, settles });
+            let bytes = (!delivery.lost).then_some(bytes);
+            self.schedule(
+                delivery.arrives_at,
+                ScheduledEvent::Frame { pair, epoch, side, bytes, window_bytes },
+            );
         }
-        for (fate, bytes) in datagrams {
-            let first = if fate.lost { None } else { Some(fate.arrives) };
-            for at in [fate.again, first].into_iter().flatten() {
-                self.plan(at, Happening::Datagram { pair, epoch, side, bytes: bytes.clone() });
+        for (delivery, bytes) in datagrams {
+            let first = if delivery.lost { None } else { Some(delivery.arrives_at) };
+            for at in [delivery.duplicate_at, first].into_iter().flatten() {
+                self.schedule(at, ScheduledEvent::Datagram { pair, epoch, side, bytes: bytes.clone() });
             }
         }
     }
 
     fn reschedule(&mut self, node: usize, engine: &Engine<T>) {
         let wake = engine.poll_timeout().map(|at| at.max(self.now));
-        if wake != self.nodes[node].wake {
-            self.nodes[node].wake = wake;
+        if wake != self.nodes[node].wake_at {
+            self.nodes[node].wake_at = wake;
             if let Some(at) = wake {
-                self.plan(at, Happening::Wake { node });
+                self.schedule(at, ScheduledEvent::Wake { node });
             }
         }
     }

@@ -82,7 +82,7 @@ pub struct Failure {
 
 impl Failure {
     /// Returns a failure that a second run with the same seed does not reproduce.
-    pub(super) fn bare(seed: u64, reason: impl fmt::Display) -> Self {
+    pub(super) fn nondeterministic(seed: u64, reason: impl fmt::Display) -> Self {
         let reason = format!("{reason}, but not in a second run: it depends on more than its seed");
         Self { seed, reason, acts: (0, 0), story: Vec::new(), lines: Vec::new() }
     }
@@ -105,12 +105,12 @@ impl fmt::Display for Failure {
 
 /// An engine rejected a message from another engine. All nodes are honest, so this is a bug in the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct Rejection {
     pub(super) node: usize,
     pub(super) error: PeerError,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} refused a connection: {}", self.node, self.error)
     }

@@ -10,10 +10,10 @@ use rand::SeedableRng;
 use super::SimRng;
 use super::config::SimConfig;
 use super::error::Failure;
-use super::plan::{Act, Plan, Timed};
+use super::plan::{Act, Plan, TimedAct};
 use super::report::Report;
-use super::run::Stage;
-use super::shrink::shorten;
+use super::run::Runner;
+use super::shrink::shrink;
 
 /// Plays `plan` on a cluster for each seed, with random writes by `write`. Checks `invariant` on the value of
 /// a node after each change.
@@ -39,16 +39,17 @@ pub fn explore<T: Wire, R: fmt::Debug>(
 ) -> Result<Report, Failure> {
     let mut report = Report::default();
     for seed in seeds {
-        let stage = Stage::<T, R, _, _>::new(config, seed, &write, &invariant);
+        let runner = Runner::<T, R, _, _>::new(config, seed, &write, &invariant);
         let mut acts = plan.draw(config.nodes, &mut SimRng::seed_from_u64(!seed));
-        let Err(broken) = stage.play(&acts, &mut report) else { continue };
-        let drawn = count(&acts);
+        let Err(violation) = runner.play(&acts, &mut report) else { continue };
+        let original_len = removable_steps(&acts);
         // Later steps cannot have caused the failure.
-        acts.retain(|(at, act)| *at <= broken.at || *act == Act::Repair);
-        let short = shorten(config.nodes, acts, |acts| {
-            stage.play(acts, &mut Report::default()).is_err_and(|again| again.kind == broken.kind)
+        acts.retain(|(at, act)| *at <= violation.at || *act == Act::Repair);
+        let shrunk = shrink(config.nodes, acts, |acts| {
+            runner.play(acts, &mut Report::default()).is_err_and(|again| again.kind == violation.kind)
         });
-        return Err(tell(&stage, drawn, short).unwrap_or_else(|| Failure::bare(seed, &broken)));
+        return Err(trace_failure(&runner, original_len, shrunk)
+            .unwrap_or_else(|| Failure::nondeterministic(seed, &violation)));
     }
     Ok(report)
 }
@@ -89,29 +90,32 @@ pub fn play<T: Wire, R: fmt::Debug>(
     let mut report = Report::default();
     let mut story = story.to_vec();
     story.sort_by_key(|(at, _)| *at);
-    let stage = Stage::<T, R, _, _>::new(config, seed, &write, &invariant);
-    match stage.play(&story, &mut report) {
+    let runner = Runner::<T, R, _, _>::new(config, seed, &write, &invariant);
+    match runner.play(&story, &mut report) {
         Ok(()) => Ok(report),
-        Err(broken) => {
-            Err(tell(&stage, count(&story), story).unwrap_or_else(|| Failure::bare(seed, &broken)))
-        }
+        Err(violation) => Err(trace_failure(&runner, removable_steps(&story), story)
+            .unwrap_or_else(|| Failure::nondeterministic(seed, &violation))),
     }
 }
 
 /// Returns the number of steps that a shorter run could omit.
-fn count(acts: &[Timed]) -> usize {
+fn removable_steps(acts: &[TimedAct]) -> usize {
     acts.iter().filter(|(_, act)| !matches!(act, Act::Gone { .. } | Act::Repair)).count()
 }
 
 /// Repeats a failing run and records its trace.
-fn tell<T, R, W, I>(stage: &Stage<'_, T, R, W, I>, drawn: usize, story: Vec<Timed>) -> Option<Failure>
+fn trace_failure<T, R, W, I>(
+    runner: &Runner<'_, T, R, W, I>,
+    original_len: usize,
+    story: Vec<TimedAct>,
+) -> Option<Failure>
 where
     T: Wire,
     R: fmt::Debug,
     W: Fn(T::Editor<'_>, &mut SimRng) -> R,
     I: Fn(&T) -> Result<(), String>,
 {
-    let (broken, lines) = stage.tell(&story)?;
-    let acts = (drawn, count(&story));
-    Some(Failure { seed: stage.seed(), reason: broken.to_string(), acts, story, lines })
+    let (violation, lines) = runner.trace(&story)?;
+    let acts = (original_len, removable_steps(&story));
+    Some(Failure { seed: runner.seed(), reason: violation.to_string(), acts, story, lines })
 }

@@ -39,11 +39,11 @@ use self::link::Stream;
 use super::error::SimError;
 use super::speed::{LinkSpeed, Queue};
 use crate::proto::Written;
-use crate::proto::multidoc::output::FRAME;
+use crate::proto::multidoc::output::FRAME_BYTES;
 use crate::proto::multidoc::policy;
 
 /// The minimum and maximum one-way latency of a link without a configured speed.
-const LATENCY: (u64, u64) = (5, 50);
+const LATENCY_MS: (u64, u64) = (5, 50);
 /// The preferred size of a frame on such a link. Even small documents then need several.
 const SMALL_FRAME: usize = 1_200;
 
@@ -77,13 +77,13 @@ pub struct Hosts<T: Wire> {
     links: BTreeMap<(usize, usize), u64>,
     last_link: u64,
     /// The frames in flight, by arrival time.
-    flying: BTreeMap<(Duration, u64), Flying>,
+    in_flight: BTreeMap<(Duration, u64), InFlightFrame>,
     /// The latest arrival time per direction and stream, which keeps each stream in order.
     arrivals: BTreeMap<(usize, usize, bool), Duration>,
     /// The send queue of each rate-limited direction, and the time at which a blocked sender resumes.
     queues: BTreeMap<(usize, usize), (Queue, Option<Duration>)>,
     /// The frozen hosts, each with the frames that wait in its socket.
-    frozen: BTreeMap<usize, Vec<Flying>>,
+    frozen: BTreeMap<usize, Vec<InFlightFrame>>,
     events: VecDeque<HostEvent<T>>,
     /// The id of the most recent `catch_up` call.
     last_wait: u64,
@@ -91,7 +91,7 @@ pub struct Hosts<T: Wire> {
     bytes: u64,
 }
 
-struct Flying {
+struct InFlightFrame {
     from: usize,
     to: usize,
     link: u64,
@@ -112,10 +112,10 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// Never with the default configuration of the engine.
     pub fn new(count: usize, keep_all: &[usize], seed: u64) -> Result<Self, SimError> {
-        Self::of((0..count).map(|at| Settings::plain(at, keep_all.contains(&at))), seed)
+        Self::from_settings((0..count).map(|at| Settings::plain(at, keep_all.contains(&at))), seed)
     }
 
-    fn of(settings: impl Iterator<Item = Settings>, seed: u64) -> Result<Self, SimError> {
+    fn from_settings(settings: impl Iterator<Item = Settings>, seed: u64) -> Result<Self, SimError> {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let hosts =
             settings.map(|settings| Host::start(settings, HostDisk::empty(), Duration::ZERO, rng.random()));
@@ -125,7 +125,7 @@ impl<T: Wire> Hosts<T> {
             rng,
             links: BTreeMap::new(),
             last_link: 0,
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             arrivals: BTreeMap::new(),
             queues: BTreeMap::new(),
             frozen: BTreeMap::new(),
@@ -138,16 +138,16 @@ impl<T: Wire> Hosts<T> {
 
     /// Links two hosts. The first one dials.
     pub fn link(&mut self, a: usize, b: usize) {
-        let takes_links = |at: usize| self.hosts[at].takes_links() && !self.frozen.contains_key(&at);
-        if a == b || self.is_linked(a, b) || !takes_links(a) || !takes_links(b) {
+        let accepts_links = |at: usize| self.hosts[at].accepts_links() && !self.frozen.contains_key(&at);
+        if a == b || self.is_linked(a, b) || !accepts_links(a) || !accepts_links(b) {
             return;
         }
         // A thawed host can still have its side of the last link.
         self.cut(a, b);
         self.last_link += 1;
         self.links.insert((a.min(b), a.max(b)), self.last_link);
-        self.act(a, |host| host.linked(b, true));
-        self.act(b, |host| host.linked(a, false));
+        self.drive(a, |host| host.on_connected(b, true));
+        self.drive(b, |host| host.on_connected(a, false));
     }
 
     /// Sets the speed of the current and future links between two hosts. By default, bandwidth is unlimited and latency
@@ -164,7 +164,7 @@ impl<T: Wire> Hosts<T> {
         let was_linked = self.links.remove(&(a.min(b), a.max(b))).is_some();
         for (at, to) in [(a, b), (b, a)] {
             if (was_linked || self.hosts[at].links.contains_key(&to)) && !self.frozen.contains_key(&at) {
-                self.act(at, |host| host.unlinked(to));
+                self.drive(at, |host| host.on_disconnected(to));
             }
         }
     }
@@ -192,13 +192,13 @@ impl<T: Wire> Hosts<T> {
             self.cut(host, other);
         }
         for at in 0..self.hosts.len() {
-            self.act(at, |other| other.retire(host));
+            self.drive(at, |other| other.retire(host));
         }
     }
 
     /// Makes a host decline its peers' documents while it has more than this many loaded.
     pub fn limit_memory(&mut self, host: usize, documents: usize) {
-        self.hosts[host].settings.memory = documents;
+        self.hosts[host].settings.max_loaded = documents;
     }
 
     /// Lets a peer read the documents of a host, but not write them. Call it before the two are linked.
@@ -209,7 +209,7 @@ impl<T: Wire> Hosts<T> {
     /// Closes a document's substream with a peer, as after a protocol violation. Returns whether one was open.
     #[doc(alias = "reject")]
     pub fn refuse(&mut self, host: usize, peer: usize, name: &str) -> bool {
-        self.is_linked(host, peer) && self.act(host, |host| host.link_context(peer).refuse(name))
+        self.is_linked(host, peer) && self.drive(host, |host| host.link_context(peer).reject(name))
     }
 
     /// Returns two counts: the documents that the peer had at connection time and the host still lacks, and those that
@@ -225,7 +225,7 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// If the document cannot be read from the disk.
     pub fn open(&mut self, host: usize, name: &str) -> Result<(), SimError> {
-        self.act(host, |host| host.open(name))
+        self.drive(host, |host| host.open(name))
     }
 
     /// Drops the handle of a document. It is evicted once it is idle and has nothing left to send.
@@ -243,13 +243,13 @@ impl<T: Wire> Hosts<T> {
         name: &str,
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, SimError> {
-        self.act(host, |host| Ok(host.write(name, |machine, now| machine.update(now, None, edit))??))
+        self.drive(host, |host| Ok(host.write(name, |machine, now| machine.update(now, None, edit))??))
     }
 
     /// Requests that the peers store a document immediately, as `Node::replicated` does. Returns how many have stored
     /// its current state.
     pub fn copies(&mut self, host: usize, name: &str) -> usize {
-        self.act(host, |host| {
+        self.drive(host, |host| {
             host.each_link(|link| {
                 policy::open_for_copy(link, name, |link| link.host.engine(name)?.early_data())
             });
@@ -266,7 +266,7 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// If the document cannot be read from the disk.
     pub fn delete(&mut self, host: usize, name: &str) -> Result<bool, SimError> {
-        self.act(host, |host| host.delete(name))
+        self.drive(host, |host| host.delete(name))
     }
 
     /// Returns a document that is in memory.
@@ -315,7 +315,7 @@ impl<T: Wire> Hosts<T> {
     /// # Panics
     /// If a host rejects a frame from another host.
     pub fn step(&mut self, end: Duration) -> bool {
-        let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
+        let arrival = self.in_flight.first_key_value().map(|((at, _), _)| (*at, None));
         let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
         let senders = self.queues.iter().filter_map(|((from, _), (_, due))| Some(((*due)?, Some(*from))));
         let running =
@@ -324,33 +324,33 @@ impl<T: Wire> Hosts<T> {
         self.now = self.now.max(next.map_or(end, |(at, _)| at));
         match next {
             None => return false,
-            Some((_, Some(host))) if !self.hosts[host].is_up => self.act(host, |_| {}),
-            Some((_, Some(host))) => self.act(host, Host::timeout),
+            Some((_, Some(host))) if !self.hosts[host].is_up => self.drive(host, |_| {}),
+            Some((_, Some(host))) => self.drive(host, Host::handle_timeout),
             Some((_, None)) => self.deliver(),
         }
         true
     }
 
     fn deliver(&mut self) {
-        let Some((_, flying)) = self.flying.pop_first() else { return };
-        let Flying { from, to, link, stream, .. } = flying;
+        let Some((_, in_flight)) = self.in_flight.pop_first() else { return };
+        let InFlightFrame { from, to, link, stream, .. } = in_flight;
         if self.links.get(&(from.min(to), from.max(to))) != Some(&link) {
             return;
         }
         match self.frozen.get_mut(&to) {
-            Some(waiting) => waiting.push(flying),
-            None => self.act(to, |host| host.link_context(from).handle(stream, &flying.frame)),
+            Some(waiting) => waiting.push(in_flight),
+            None => self.drive(to, |host| host.link_context(from).handle(stream, &in_flight.frame)),
         }
     }
 
     /// Passes an input to a host, sends its frames, and ends the links that it has closed.
-    fn act<R>(&mut self, at: usize, input: impl FnOnce(&mut Host<T>) -> R) -> R {
-        self.hosts[at].set_time(self.now);
-        let result = input(&mut self.hosts[at]);
+    fn drive<R>(&mut self, index: usize, input: impl FnOnce(&mut Host<T>) -> R) -> R {
+        self.hosts[index].set_time(self.now);
+        let result = input(&mut self.hosts[index]);
         for to in 0..self.hosts.len() {
-            self.transmit(at, to);
+            self.transmit(index, to);
         }
-        let host = &mut self.hosts[at];
+        let host = &mut self.hosts[index];
         host.set_timer();
         self.events.extend(host.events.drain(..));
         let outdated = host.outdated.take();
@@ -358,16 +358,16 @@ impl<T: Wire> Hosts<T> {
         if let Some(host) = outdated {
             // Both sides learn why the link was closed.
             self.events.push_back(HostEvent::Refused { host });
-            self.hosts[host].completeness.refuse();
-            for side in closed.iter().chain([&at]) {
-                self.hosts[*side].duties.is_rejected = true;
+            self.hosts[host].completeness.mark_refused();
+            for side in closed.iter().chain([&index]) {
+                self.hosts[*side].tasks.is_rejected = true;
             }
         }
         for peer in closed {
-            self.cut(at, peer);
+            self.cut(index, peer);
         }
-        if std::mem::take(&mut self.hosts[at].duties.has_ended) {
-            self.crash(at);
+        if std::mem::take(&mut self.hosts[index].tasks.has_ended) {
+            self.crash(index);
         }
         result
     }
@@ -377,7 +377,7 @@ impl<T: Wire> Hosts<T> {
         loop {
             let mut budget = SMALL_FRAME;
             if let Some((queue, due)) = self.queues.get_mut(&(from, to)) {
-                budget = FRAME;
+                budget = FRAME_BYTES;
                 *due = queue.full_until(self.now);
                 if due.is_some() {
                     return;
@@ -399,10 +399,10 @@ impl<T: Wire> Hosts<T> {
                 self.hosts[from].links[&to].mux.activity.set_round_trip(round_trip);
                 arrival
             }
-            None => self.now + Duration::from_millis(self.rng.random_range(LATENCY.0..=LATENCY.1)),
+            None => self.now + Duration::from_millis(self.rng.random_range(LATENCY_MS.0..=LATENCY_MS.1)),
         };
         let last = self.arrivals.entry((from, to, stream == Stream::Documents)).or_default();
         *last = arrival.max(*last);
-        self.flying.insert((*last, self.frames), Flying { from, to, link, stream, frame });
+        self.in_flight.insert((*last, self.frames), InFlightFrame { from, to, link, stream, frame });
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 
-use super::chance::{Chance, draws};
+use super::rng::{RngStream, derive_rng};
 
 /// The links of a simulated cluster.
 ///
@@ -65,7 +65,7 @@ impl Links {
                 let mut pairs = Vec::new();
                 for ring in 0..*rings {
                     let mut order: Vec<usize> = (0..nodes).collect();
-                    order.shuffle(&mut draws(seed, Chance::Ring, (ring, ring), Duration::ZERO));
+                    order.shuffle(&mut derive_rng(seed, RngStream::Ring, (ring, ring), Duration::ZERO));
                     let next = order.iter().cycle().skip(1);
                     pairs.extend(order.iter().copied().zip(next.copied()));
                 }
@@ -96,8 +96,8 @@ impl Graph {
     pub(super) fn link(&mut self, (a, b): (usize, usize)) {
         for (here, there) in [(a, b), (b, a)] {
             let neighbours = &mut self.neighbours[here];
-            if let Err(place) = neighbours.binary_search(&there) {
-                neighbours.insert(place, there);
+            if let Err(index) = neighbours.binary_search(&there) {
+                neighbours.insert(index, there);
             }
         }
     }

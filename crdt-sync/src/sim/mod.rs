@@ -56,7 +56,6 @@
 //!   at 2.958 s  b gets what c wrote at 2.772 s
 //! ```
 
-mod chance;
 mod cluster;
 mod config;
 mod error;
@@ -66,10 +65,11 @@ mod links;
 mod network;
 mod plan;
 mod report;
+mod rng;
 mod run;
 mod shrink;
 mod speed;
-mod story;
+mod timeline;
 mod trace;
 
 /// The crate with the methods of [`SimRng`]. Import it from here to get the matching version.

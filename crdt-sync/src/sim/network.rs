@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use super::SimRng;
 use super::config::SimConfig;
-use super::speed::time_for;
+use super::speed::transmit_time;
 use crate::proto::PeerId;
 
 /// Totals of the network traffic.
@@ -60,18 +60,18 @@ struct Direction {
     /// The time at which the last byte leaves.
     empty_at: Duration,
     /// The arrival time of the last in-order frame.
-    last: Duration,
+    last_arrival: Duration,
     /// Whether the hello has been sent. The network always delivers this first frame once and in order,
     /// because it is part of the connection setup.
-    greeted: bool,
+    hello_sent: bool,
 }
 
 /// When a message arrives, and whether it is lost or duplicated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fate {
-    pub(super) arrives: Duration,
+pub(super) struct Delivery {
+    pub(super) arrives_at: Duration,
     pub(super) lost: bool,
-    pub(super) again: Option<Duration>,
+    pub(super) duplicate_at: Option<Duration>,
 }
 
 impl Link {
@@ -88,12 +88,12 @@ impl Link {
     }
 
     /// Returns whether the flow control window of this side allows another frame.
-    pub(super) fn takes(&self, side: usize, config: &SimConfig) -> bool {
+    pub(super) fn can_send(&self, side: usize, config: &SimConfig) -> bool {
         self.directions[side].in_flight < config.window
     }
 
     /// Frees the window space of a frame from this side that has arrived or is lost.
-    pub(super) fn settle(&mut self, side: usize, len: usize) {
+    pub(super) fn release_window(&mut self, side: usize, len: usize) {
         let direction = &mut self.directions[side];
         direction.in_flight = direction.in_flight.saturating_sub(len);
     }
@@ -116,49 +116,49 @@ impl Link {
         now: Duration,
         config: &SimConfig,
         traffic: &mut Traffic,
-    ) -> Fate {
+    ) -> Delivery {
         let direction = &mut self.directions[side];
         let rng = &mut self.rng;
         direction.in_flight += len;
         traffic.frames += 1;
         traffic.frame_bytes += len as u64;
         let bits_per_second = direction.bits_per_second.or(config.bits_per_second);
-        direction.empty_at =
-            direction.empty_at.max(now) + bits_per_second.map_or(Duration::ZERO, |rate| time_for(len, rate));
-        let ordered = (direction.empty_at + between(config.latency, rng)).max(direction.last);
-        if !std::mem::replace(&mut direction.greeted, true) {
-            direction.last = ordered;
-            return Fate { arrives: ordered, lost: false, again: None };
+        direction.empty_at = direction.empty_at.max(now)
+            + bits_per_second.map_or(Duration::ZERO, |rate| transmit_time(len, rate));
+        let ordered = (direction.empty_at + random_duration(config.latency, rng)).max(direction.last_arrival);
+        if !std::mem::replace(&mut direction.hello_sent, true) {
+            direction.last_arrival = ordered;
+            return Delivery { arrives_at: ordered, lost: false, duplicate_at: None };
         }
-        let fate = Fate {
-            arrives: ordered,
+        let delivery = Delivery {
+            arrives_at: ordered,
             lost: rng.random_bool(config.frame_loss),
-            again: rng
+            duplicate_at: rng
                 .random_bool(config.frame_duplication)
-                .then(|| ordered + between(config.latency, rng) * 3),
+                .then(|| ordered + random_duration(config.latency, rng) * 3),
         };
-        traffic.frames_doubled += u64::from(fate.again.is_some());
+        traffic.frames_doubled += u64::from(delivery.duplicate_at.is_some());
         if rng.random_bool(config.frame_reordering) {
             traffic.frames_reordered += 1;
-            return Fate { arrives: ordered + between(config.latency, rng) * 3, ..fate };
+            return Delivery { arrives_at: ordered + random_duration(config.latency, rng) * 3, ..delivery };
         }
-        direction.last = ordered;
-        fate
+        direction.last_arrival = ordered;
+        delivery
     }
 
-    pub(super) fn send_datagram(&mut self, now: Duration, config: &SimConfig) -> Fate {
+    pub(super) fn send_datagram(&mut self, now: Duration, config: &SimConfig) -> Delivery {
         let rng = &mut self.rng;
-        let latency = |rng: &mut SimRng| now + between(config.latency, rng);
-        Fate {
-            arrives: latency(rng),
+        let latency = |rng: &mut SimRng| now + random_duration(config.latency, rng);
+        Delivery {
+            arrives_at: latency(rng),
             lost: rng.random_bool(config.datagram_loss),
-            again: rng.random_bool(config.datagram_duplication).then(|| latency(rng)),
+            duplicate_at: rng.random_bool(config.datagram_duplication).then(|| latency(rng)),
         }
     }
 }
 
 /// Returns a random duration from a closed range.
-pub(super) fn between((least, most): (Duration, Duration), rng: &mut SimRng) -> Duration {
+pub(super) fn random_duration((min, max): (Duration, Duration), rng: &mut SimRng) -> Duration {
     let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    Duration::from_nanos(rng.random_range(nanos(least)..=nanos(most).max(nanos(least))))
+    Duration::from_nanos(rng.random_range(nanos(min)..=nanos(max).max(nanos(min))))
 }

@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::SimRng;
-use super::network::between;
+use super::network::random_duration;
 use crate::store::DiskFault;
 
 /// The number of writes and faults in one run. Their times are drawn from the seed.
@@ -65,7 +65,7 @@ impl Default for Plan {
 }
 
 /// A step of a run, with its time.
-pub(super) type Timed = (Duration, Act);
+pub(super) type TimedAct = (Duration, Act);
 
 /// One step of a simulated run. The `Display` output is a line of a trace. It calls node 0 `a`, node 1 `b`,
 /// and so on.
@@ -155,14 +155,14 @@ pub enum Act {
 
 impl Act {
     /// Returns this step for a cluster without the node `removed`, or `None` if the step no longer applies.
-    pub(super) fn without(&self, gone: usize) -> Option<Self> {
-        let stays = match self {
+    pub(super) fn without(&self, removed: usize) -> Option<Self> {
+        let applies = match self {
             Self::Partition { group } => {
-                let group: Vec<usize> = group.iter().copied().filter(|node| *node != gone).collect();
+                let group: Vec<usize> = group.iter().copied().filter(|node| *node != removed).collect();
                 return (!group.is_empty()).then_some(Self::Partition { group });
             }
             Self::Heal | Self::Repair => true,
-            Self::Cut { a, b } => *a != gone && *b != gone,
+            Self::Cut { a, b } => *a != removed && *b != removed,
             Self::Write { node, .. }
             | Self::Crash { node }
             | Self::Restore { node, .. }
@@ -171,14 +171,14 @@ impl Act {
             | Self::Clock { node, .. }
             | Self::Freeze { node }
             | Self::Thaw { node }
-            | Self::Gone { node } => *node != gone,
+            | Self::Gone { node } => *node != removed,
         };
-        stays.then(|| self.clone())
+        applies.then(|| self.clone())
     }
 }
 
 /// Returns the name of a node in traces.
-pub(super) fn name(node: usize) -> String {
+pub(super) fn node_name(node: usize) -> String {
     let letter = u8::try_from(node).ok().and_then(|node| (b'a'..=b'z').nth(node.into()));
     letter.map_or_else(|| format!("node {node}"), |letter| char::from(letter).to_string())
 }
@@ -186,29 +186,31 @@ pub(super) fn name(node: usize) -> String {
 impl fmt::Display for Act {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Write { node, .. } => write!(f, "{} writes", name(*node)),
+            Self::Write { node, .. } => write!(f, "{} writes", node_name(*node)),
             Self::Partition { group } => {
-                let group: Vec<String> = group.iter().map(|node| name(*node)).collect();
-                let are = if group.len() == 1 { "is" } else { "are" };
-                write!(f, "{} {are} cut off from the others", group.join(", "))
+                let group: Vec<String> = group.iter().map(|node| node_name(*node)).collect();
+                let verb = if group.len() == 1 { "is" } else { "are" };
+                write!(f, "{} {verb} cut off from the others", group.join(", "))
             }
             Self::Heal => f.write_str("all partitions end"),
-            Self::Cut { a, b } => write!(f, "the connection of {} and {} is cut", name(*a), name(*b)),
-            Self::Crash { node } => write!(f, "{} crashes", name(*node)),
+            Self::Cut { a, b } => {
+                write!(f, "the connection of {} and {} is cut", node_name(*a), node_name(*b))
+            }
+            Self::Crash { node } => write!(f, "{} crashes", node_name(*node)),
             Self::Restore { node, commits } => {
-                write!(f, "{} gets its disk back as it was {commits} writes ago", name(*node))
+                write!(f, "{} gets its disk back as it was {commits} writes ago", node_name(*node))
             }
             Self::Disk { node, fault: Some(fault) } => {
-                write!(f, "the disk of {} fails: {fault:?}", name(*node))
+                write!(f, "the disk of {} fails: {fault:?}", node_name(*node))
             }
-            Self::Disk { node, fault: None } => write!(f, "the disk of {} works again", name(*node)),
-            Self::Restart { node } => write!(f, "{} starts again", name(*node)),
+            Self::Disk { node, fault: None } => write!(f, "the disk of {} works again", node_name(*node)),
+            Self::Restart { node } => write!(f, "{} starts again", node_name(*node)),
             Self::Clock { node, ahead } => {
-                write!(f, "the clock of {} jumps to {:.3} s ahead", name(*node), ahead.as_secs_f64())
+                write!(f, "the clock of {} jumps to {:.3} s ahead", node_name(*node), ahead.as_secs_f64())
             }
-            Self::Freeze { node } => write!(f, "{} is frozen", name(*node)),
-            Self::Thaw { node } => write!(f, "{} thaws", name(*node)),
-            Self::Gone { node } => write!(f, "{} is gone for good", name(*node)),
+            Self::Freeze { node } => write!(f, "{} is frozen", node_name(*node)),
+            Self::Thaw { node } => write!(f, "{} thaws", node_name(*node)),
+            Self::Gone { node } => write!(f, "{} is gone for good", node_name(*node)),
             Self::Repair => f.write_str("everything is repaired"),
         }
     }
@@ -216,7 +218,7 @@ impl fmt::Display for Act {
 
 /// The largest clock skew after a jump. It exceeds the default of `max_drift`, so that runs cover both sides
 /// of that limit.
-const FARTHEST_CLOCK: Duration = Duration::from_secs(120);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(120);
 
 const FAULTS: [DiskFault; 4] =
     [DiskFault::Full, DiskFault::ReadOnly, DiskFault::FsyncAfterWrite, DiskFault::FsyncBeforeWrite];
@@ -227,62 +229,62 @@ impl Plan {
     #[must_use]
     pub fn draw(&self, nodes: usize, rng: &mut SimRng) -> Vec<(Duration, Act)> {
         let mut acts = Vec::new();
-        let any = |rng: &mut SimRng| rng.random_range(0..nodes.max(1) as u64) as usize;
+        let any_node = |rng: &mut SimRng| rng.random_range(0..nodes.max(1) as u64) as usize;
         for _ in 0..self.writes {
-            acts.push((self.moment(rng), Act::Write { node: any(rng), seed: rng.random() }));
+            acts.push((self.random_time(rng), Act::Write { node: any_node(rng), seed: rng.random() }));
         }
         for _ in 0..self.cuts {
-            acts.push((self.moment(rng), Act::Cut { a: any(rng), b: any(rng) }));
+            acts.push((self.random_time(rng), Act::Cut { a: any_node(rng), b: any_node(rng) }));
         }
         for _ in 0..self.partitions {
             let mut group: Vec<usize> = (0..nodes).collect();
             group.shuffle(rng);
             group.truncate(nodes.div_ceil(2));
-            let begin = self.moment(rng);
+            let begin = self.random_time(rng);
             acts.push((begin, Act::Partition { group }));
-            acts.push((self.later(begin, rng), Act::Heal));
+            acts.push((self.random_end(begin, rng), Act::Heal));
         }
         for _ in 0..self.crashes {
-            let begin = self.moment(rng);
-            let node = any(rng);
+            let begin = self.random_time(rng);
+            let node = any_node(rng);
             acts.push((begin, Act::Crash { node }));
-            acts.push((self.later(begin, rng), Act::Restart { node }));
+            acts.push((self.random_end(begin, rng), Act::Restart { node }));
         }
         for _ in 0..self.restores {
-            let begin = self.moment(rng);
-            let node = any(rng);
+            let begin = self.random_time(rng);
+            let node = any_node(rng);
             let commits = rng.random_range(1..8u64) as usize;
             acts.push((begin, Act::Crash { node }));
             acts.push((begin, Act::Restore { node, commits }));
-            acts.push((self.later(begin, rng), Act::Restart { node }));
+            acts.push((self.random_end(begin, rng), Act::Restart { node }));
         }
         for _ in 0..self.disk_faults {
-            let begin = self.moment(rng);
-            let node = any(rng);
+            let begin = self.random_time(rng);
+            let node = any_node(rng);
             let fault = Some(FAULTS[rng.random_range(0..FAULTS.len() as u64) as usize]);
             acts.push((begin, Act::Disk { node, fault }));
-            acts.push((self.later(begin, rng), Act::Disk { node, fault: None }));
+            acts.push((self.random_end(begin, rng), Act::Disk { node, fault: None }));
         }
         for _ in 0..self.clock_jumps {
-            let ahead = between((Duration::ZERO, FARTHEST_CLOCK), rng);
-            acts.push((self.moment(rng), Act::Clock { node: any(rng), ahead }));
+            let ahead = random_duration((Duration::ZERO, MAX_CLOCK_SKEW), rng);
+            acts.push((self.random_time(rng), Act::Clock { node: any_node(rng), ahead }));
         }
         for _ in 0..self.freezes {
-            let begin = self.moment(rng);
-            let node = any(rng);
+            let begin = self.random_time(rng);
+            let node = any_node(rng);
             acts.push((begin, Act::Freeze { node }));
-            acts.push((self.later(begin, rng), Act::Thaw { node }));
+            acts.push((self.random_end(begin, rng), Act::Thaw { node }));
         }
         acts.sort_by_key(|(at, _)| *at);
         acts.push((self.duration, Act::Repair));
         acts
     }
 
-    fn moment(&self, rng: &mut SimRng) -> Duration {
-        between((Duration::ZERO, self.duration), rng)
+    fn random_time(&self, rng: &mut SimRng) -> Duration {
+        random_duration((Duration::ZERO, self.duration), rng)
     }
 
-    fn later(&self, begin: Duration, rng: &mut SimRng) -> Duration {
-        (begin + between((Duration::ZERO, self.duration / 3), rng)).min(self.duration)
+    fn random_end(&self, begin: Duration, rng: &mut SimRng) -> Duration {
+        (begin + random_duration((Duration::ZERO, self.duration / 3), rng)).min(self.duration)
     }
 }

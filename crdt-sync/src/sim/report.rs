@@ -66,10 +66,10 @@ impl Report {
     }
 
     /// Adds the totals of a run that converged `convergence_time` after the last fault was repaired.
-    pub(super) fn ended<T: Wire>(&mut self, cluster: &Cluster<T>, took: Duration) {
+    pub(super) fn add_run<T: Wire>(&mut self, cluster: &Cluster<T>, convergence_time: Duration) {
         let traffic = cluster.traffic();
         self.runs += 1;
-        self.slowest = self.slowest.max(took);
+        self.slowest = self.slowest.max(convergence_time);
         self.frames_lost += traffic.frames_lost;
         self.frames_doubled += traffic.frames_doubled;
         self.frames_reordered += traffic.frames_reordered;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::plan::{Act, Timed};
+use super::plan::{Act, TimedAct};
 
 /// The maximum number of replays while shrinking one run. A replay takes milliseconds.
-const REPLAYS: usize = 400;
+const MAX_REPLAYS: usize = 400;
 
 /// Returns the steps of a failing run without those that the failure does not need.
 ///
@@ -13,52 +13,52 @@ const REPLAYS: usize = 400;
 /// steps and returns whether that run fails in the same way.
 ///
 /// The repair at the end stays. Without it, a run could fail to converge only because of an unrepaired fault.
-pub(super) fn shorten(
+pub(super) fn shrink(
     nodes: usize,
-    mut acts: Vec<Timed>,
-    mut fails: impl FnMut(&[Timed]) -> bool,
-) -> Vec<Timed> {
-    let end: Vec<Timed> = acts.pop_if(|(_, act)| *act == Act::Repair).into_iter().collect();
-    let mut gone = Vec::new();
+    mut acts: Vec<TimedAct>,
+    mut fails: impl FnMut(&[TimedAct]) -> bool,
+) -> Vec<TimedAct> {
+    let end: Vec<TimedAct> = acts.pop_if(|(_, act)| *act == Act::Repair).into_iter().collect();
+    let mut removals = Vec::new();
     let mut replays = 0;
-    let mut fails = |gone: &[Timed], acts: &[Timed]| {
+    let mut fails = |removals: &[TimedAct], acts: &[TimedAct]| {
         replays += 1;
-        replays <= REPLAYS && fails(&[gone, acts, &end].concat())
+        replays <= MAX_REPLAYS && fails(&[removals, acts, &end].concat())
     };
     loop {
-        let before = (gone.len(), acts.len());
+        let before = (removals.len(), acts.len());
         for node in 0..nodes {
             let without = acts.iter().filter_map(|(at, act)| Some((*at, act.without(node)?)));
-            let without: Vec<Timed> = without.collect();
-            let leaves = [gone.as_slice(), &[(Duration::ZERO, Act::Gone { node })]].concat();
-            if !gone.contains(&(Duration::ZERO, Act::Gone { node })) && fails(&leaves, &without) {
-                gone = leaves;
+            let without: Vec<TimedAct> = without.collect();
+            let candidate = [removals.as_slice(), &[(Duration::ZERO, Act::Gone { node })]].concat();
+            if !removals.contains(&(Duration::ZERO, Act::Gone { node })) && fails(&candidate, &without) {
+                removals = candidate;
                 acts = without;
             }
         }
-        acts = leave_out(acts, |fewer| fails(&gone, fewer));
-        if (gone.len(), acts.len()) == before {
-            return [gone, acts, end].concat();
+        acts = minimize(acts, |fewer| fails(&removals, fewer));
+        if (removals.len(), acts.len()) == before {
+            return [removals, acts, end].concat();
         }
     }
 }
 
 /// Removes pieces of half the list, then of a quarter, down to single items, as long as the rest still fails.
 /// The method is known as delta debugging.
-fn leave_out<A: Clone>(mut items: Vec<A>, mut fails: impl FnMut(&[A]) -> bool) -> Vec<A> {
-    let mut piece = items.len().div_ceil(2);
-    while piece > 0 {
-        let mut at = 0;
-        while at < items.len() {
-            let rest = &items[items.len().min(at + piece)..];
-            let fewer = [&items[..at], rest].concat();
+fn minimize<A: Clone>(mut items: Vec<A>, mut fails: impl FnMut(&[A]) -> bool) -> Vec<A> {
+    let mut chunk_len = items.len().div_ceil(2);
+    while chunk_len > 0 {
+        let mut start = 0;
+        while start < items.len() {
+            let rest = &items[items.len().min(start + chunk_len)..];
+            let fewer = [&items[..start], rest].concat();
             if fails(&fewer) {
                 items = fewer;
             } else {
-                at += piece;
+                start += chunk_len;
             }
         }
-        piece /= 2;
+        chunk_len /= 2;
     }
     items
 }
@@ -67,7 +67,7 @@ fn leave_out<A: Clone>(mut items: Vec<A>, mut fails: impl FnMut(&[A]) -> bool) -
 mod tests {
     use super::*;
 
-    fn writes(nodes: &[usize]) -> Vec<Timed> {
+    fn writes(nodes: &[usize]) -> Vec<TimedAct> {
         let write = |(at, node): (usize, &usize)| {
             (Duration::from_secs(at as u64), Act::Write { node: *node, seed: at as u64 })
         };
@@ -81,7 +81,7 @@ mod tests {
         acts.push((Duration::from_secs(60), Act::Repair));
         let needed = [acts[11].clone(), acts[33].clone(), acts[58].clone()];
         let mut replays = 0;
-        let short = shorten(5, acts, |acts| {
+        let short = shrink(5, acts, |acts| {
             replays += 1;
             needed.iter().all(|act| acts.contains(act))
         });
@@ -94,8 +94,9 @@ mod tests {
     /// One of the two steps is enough for the failure. One of them is removed, but not both.
     #[test]
     fn a_failure_stays_a_failure() {
-        let either = |acts: &[Timed]| acts.iter().any(|(_, act)| matches!(act, Act::Write { node: 1, .. }));
-        let short = shorten(2, writes(&[0, 1, 0, 1]), either);
+        let either =
+            |acts: &[TimedAct]| acts.iter().any(|(_, act)| matches!(act, Act::Write { node: 1, .. }));
+        let short = shrink(2, writes(&[0, 1, 0, 1]), either);
         assert!(either(&short));
         assert_eq!(short.len(), 2, "{short:?}");
     }
@@ -104,11 +105,11 @@ mod tests {
     fn the_number_of_replays_is_bounded() {
         let acts = writes(&[0; 5_000]);
         let mut replays = 0;
-        let short = shorten(1, acts.clone(), |fewer| {
+        let short = shrink(1, acts.clone(), |fewer| {
             replays += 1;
             fewer == acts
         });
-        assert_eq!((short, replays), (acts, REPLAYS));
+        assert_eq!((short, replays), (acts, MAX_REPLAYS));
     }
 
     /// A partition remains without the removed node, unless its group would be empty.

@@ -55,18 +55,19 @@ impl Queue {
 
     /// Adds a frame, and returns the time of its arrival.
     pub(super) fn push(&mut self, bytes: usize, now: Duration) -> Duration {
-        self.empty_at = self.empty_at.max(now) + time_for(bytes, self.speed.bits_per_second);
+        self.empty_at = self.empty_at.max(now) + transmit_time(bytes, self.speed.bits_per_second);
         self.empty_at + self.speed.round_trip / 2
     }
 
     /// Returns when the queue accepts frames again, or `None` if it is not full.
     pub(super) fn full_until(&self, now: Duration) -> Option<Duration> {
-        let at = self.empty_at.saturating_sub(time_for(self.speed.queue_bytes, self.speed.bits_per_second));
+        let at =
+            self.empty_at.saturating_sub(transmit_time(self.speed.queue_bytes, self.speed.bits_per_second));
         (at > now).then_some(at)
     }
 }
 
 /// Returns the transmission delay of `bytes` at this bandwidth.
-pub(super) fn time_for(bytes: usize, bits_per_second: u64) -> Duration {
+pub(super) fn transmit_time(bytes: usize, bits_per_second: u64) -> Duration {
     Duration::from_nanos((bytes as u64).saturating_mul(8_000_000_000) / bits_per_second.max(1))
 }

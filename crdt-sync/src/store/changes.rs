@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{DeletionBatch, NamedBatch};
 
 /// The feed retains this many removals, or as many as it has documents if that is more.
-const REMOVALS: u64 = 10_000;
+const MIN_KEPT_REMOVALS: u64 = 10_000;
 /// The number of recent incarnations whose feed positions stay valid.
-const STARTS: usize = 256;
+const MAX_INCARNATIONS: usize = 256;
 /// The end marker of the running incarnation.
-const OPEN: u64 = u64::MAX;
+const RUNNING: u64 = u64::MAX;
 
 /// The last change of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,16 +45,16 @@ pub struct StoredChanges {
 
 /// A write that may add a row to the feed.
 #[derive(Clone, Copy)]
-pub(super) enum Note {
+pub(super) enum FeedEvent {
     Content,
     /// A batch without content. It adds a row only if it creates the document.
     Roster,
-    Deadline,
+    Expiry,
     Removal(ChangeKind),
 }
 
-impl Note {
-    pub(super) fn of_batches<'a>(
+impl FeedEvent {
+    pub(super) fn from_batches<'a>(
         batches: impl IntoIterator<Item = &'a NamedBatch>,
     ) -> impl Iterator<Item = (&'a str, Self)> {
         batches.into_iter().map(|NamedBatch { name, batch, .. }| {
@@ -63,15 +63,15 @@ impl Note {
         })
     }
 
-    pub(super) fn of_deletions(batch: &DeletionBatch) -> impl Iterator<Item = (&str, Self)> {
+    pub(super) fn from_deletions(batch: &DeletionBatch) -> impl Iterator<Item = (&str, Self)> {
         let removed = batch.documents.iter().map(|name| (name.as_str(), Self::Removal(ChangeKind::Deleted)));
-        removed.chain(batch.deadlines.iter().map(|name| (name.as_str(), Self::Deadline)))
+        removed.chain(batch.deadlines.iter().map(|name| (name.as_str(), Self::Expiry)))
     }
 
     /// Returns the kind of the new row of a name, or `None` if the old row stays.
     pub(super) fn kind(self, old: Option<ChangeKind>) -> Option<ChangeKind> {
         match (self, old == Some(ChangeKind::Changed)) {
-            (Self::Content, _) | (Self::Roster, false) | (Self::Deadline, true) => Some(ChangeKind::Changed),
+            (Self::Content, _) | (Self::Roster, false) | (Self::Expiry, true) => Some(ChangeKind::Changed),
             (Self::Removal(kind), true) => Some(kind),
             _ => None,
         }
@@ -79,27 +79,27 @@ impl Note {
 }
 
 /// Returns how many of the oldest removals to purge from a feed with this many rows.
-pub(super) fn surplus(rows: u64, removals: u64) -> u64 {
-    removals.saturating_sub(REMOVALS.max(rows.saturating_sub(removals)))
+pub(super) fn excess_removals(rows: u64, removals: u64) -> u64 {
+    removals.saturating_sub(MIN_KEPT_REMOVALS.max(rows.saturating_sub(removals)))
 }
 
 /// Returns whether `id` is the running incarnation.
-fn is_running(starts: &[(u64, u64)], start: u64) -> bool {
-    starts.last() == Some(&(start, OPEN))
+fn is_running(incarnations: &[(u64, u64)], id: u64) -> bool {
+    incarnations.last() == Some(&(id, RUNNING))
 }
 
 /// Ends the running incarnation at the sequence number `last`.
-pub(super) fn end_start(starts: &mut [(u64, u64)], last: u64) {
-    if let Some((_, end @ OPEN)) = starts.last_mut() {
+pub(super) fn end_incarnation(incarnations: &mut [(u64, u64)], last: u64) {
+    if let Some((_, end @ RUNNING)) = incarnations.last_mut() {
         *end = last;
     }
 }
 
 /// Ends the running incarnation at `last`, and begins a new one.
-pub(super) fn add_start(starts: &mut Vec<(u64, u64)>, start: u64, last: u64) {
-    end_start(starts, last);
-    starts.drain(..starts.len().saturating_sub(STARTS - 1));
-    starts.push((start, OPEN));
+pub(super) fn add_incarnation(incarnations: &mut Vec<(u64, u64)>, id: u64, last: u64) {
+    end_incarnation(incarnations, last);
+    incarnations.drain(..incarnations.len().saturating_sub(MAX_INCARNATIONS - 1));
+    incarnations.push((id, RUNNING));
 }
 
 /// The change feed of an in-memory store.
@@ -117,10 +117,10 @@ impl InMemory {
         self.rows.last_key_value().map_or(0, |(number, _)| *number)
     }
 
-    pub(super) fn record<'a>(&mut self, notes: impl IntoIterator<Item = (&'a str, Note)>) {
-        for (name, note) in notes {
+    pub(super) fn record<'a>(&mut self, events: impl IntoIterator<Item = (&'a str, FeedEvent)>) {
+        for (name, event) in events {
             let old = self.numbers.get(name).and_then(|number| self.rows.get(number));
-            let Some(kind) = note.kind(old.map(|(_, kind)| *kind)) else { continue };
+            let Some(kind) = event.kind(old.map(|(_, kind)| *kind)) else { continue };
             let number = self.last() + 1;
             if let Some(old) = self.numbers.insert(name.to_owned(), number) {
                 self.rows.remove(&old);
@@ -131,7 +131,7 @@ impl InMemory {
                 self.removals.insert(number);
             }
         }
-        for _ in 0..surplus(self.rows.len() as u64, self.removals.len() as u64) {
+        for _ in 0..excess_removals(self.rows.len() as u64, self.removals.len() as u64) {
             self.purged = self.removals.pop_first().unwrap_or(self.purged);
             if let Some((name, _)) = self.rows.remove(&self.purged) {
                 self.numbers.remove(&name);
@@ -139,10 +139,10 @@ impl InMemory {
         }
     }
 
-    pub(super) fn read(&mut self, start: u64, after: u64, limit: usize) -> StoredChanges {
+    pub(super) fn read(&mut self, incarnation: u64, after: u64, limit: usize) -> StoredChanges {
         let last = self.last();
-        if !is_running(&self.starts, start) {
-            add_start(&mut self.starts, start, last);
+        if !is_running(&self.starts, incarnation) {
+            add_incarnation(&mut self.starts, incarnation, last);
         }
         let rows = self.rows.range(after.saturating_add(1)..).take(limit);
         let rows = rows.map(|(number, (name, kind))| (*number, name.clone(), *kind)).collect();

@@ -33,7 +33,7 @@ impl StoreFile {
             let records = stored.records.iter().map(|record| record.bytes.len());
             let bytes = stored.state.iter().map(Vec::len).chain(records).sum::<usize>() as u64;
             let cluster = stored.cluster().ok().flatten();
-            if let Some(content) = content(document) {
+            if let Some(content) = load_content(document) {
                 let updates = content.as_ref().map_or(0, |(updates, _)| updates.len());
                 checks.push(DocumentCheck { name, cluster, bytes, updates, damage: content.err() });
             }
@@ -49,20 +49,20 @@ impl StoreFile {
     ///
     /// If one of the files cannot be read.
     pub fn compare(&mut self, other: &mut Self) -> Result<Vec<Difference>, StoreError> {
-        let mut theirs = BTreeMap::new();
+        let mut other_contents = BTreeMap::new();
         for document in other.documents() {
             let document = document?;
             let name = document.name.clone();
-            theirs.extend(content(document).map(|content| (name, content)));
+            other_contents.extend(load_content(document).map(|content| (name, content)));
         }
         let mut differences = Vec::new();
         for document in self.documents() {
             let document = document?;
             let name = document.name.clone();
-            let kind = difference(content(document), theirs.remove(&name));
+            let kind = difference(load_content(document), other_contents.remove(&name));
             differences.extend(kind.map(|kind| Difference { name, kind }));
         }
-        for (name, there) in theirs {
+        for (name, there) in other_contents {
             differences.extend(difference(None, Some(there)).map(|kind| Difference { name, kind }));
         }
         differences.sort_unstable_by(|one, other| one.name.cmp(&other.name));
@@ -88,7 +88,7 @@ fn difference(
 }
 
 /// Loads the content of a document. Returns `None` for an empty unnamed document, which every file has.
-fn content(document: StoredDocument) -> Option<Result<Content, RecoverError>> {
+fn load_content(document: StoredDocument) -> Option<Result<Content, RecoverError>> {
     if document.name.is_empty() {
         let updates = document.stored.updates();
         let is_empty = updates.as_ref().is_ok_and(CausalContext::is_empty);
@@ -109,7 +109,7 @@ fn load<T: Wire>(document: StoredDocument) -> Result<Content, RecoverError> {
     // Nothing is written, so the engine draws no replica id from the seed.
     let mut engine =
         Machine::<Typed<T>>::named(Config::new(cluster), [0; 32], Now::default(), !T::IS_STRUCT)?;
-    let engine = engine.any_mut();
+    let engine = engine.erased_mut();
     engine.recover_from(Now::default(), document.stored)?;
     engine.keep_roster("check", &document.members, true, Now::default())?;
     Ok((engine.token().updates().clone(), Some(engine.fingerprint())))

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::path::Path;
 
 use super::entry::Entry;
-use super::faults::{disk, guarded, opening};
-use super::file::{Found, Lock, guard_database};
+use super::faults::{catch_panic, io_error, open_error};
+use super::file::{FileKind, Lock, guard_database};
 use super::journal::{Journal, Recovered};
 use super::overlay::Overlay;
 use super::source::Source;
@@ -35,14 +35,14 @@ use crate::proto::Stored;
 /// # Ok::<(), crdt_sync::store::StoreError>(())
 /// ```
 pub struct StoreFile {
-    place: String,
+    location: String,
     source: Source,
     lacks_writes: bool,
 }
 
 impl fmt::Debug for StoreFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoreFile").field("path", &self.place).finish_non_exhaustive()
+        f.debug_struct("StoreFile").field("path", &self.location).finish_non_exhaustive()
     }
 }
 
@@ -64,9 +64,10 @@ impl StoreFile {
     /// [`StoreFault::InUse`] if a node has the file open. [`StoreFault::Disk`] with [`std::io::ErrorKind::NotFound`] if it is
     /// missing. Other faults if it is empty, damaged or neither a store nor a backup.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
-        let place = path.as_ref().display().to_string();
-        let (source, lacks_writes) = open(path.as_ref()).map_err(|fault| StoreError::new(&place, fault))?;
-        Ok(Self { place, source, lacks_writes })
+        let location = path.as_ref().display().to_string();
+        let (source, lacks_writes) =
+            open(path.as_ref()).map_err(|fault| StoreError::new(&location, fault))?;
+        Ok(Self { location, source, lacks_writes })
     }
 
     /// Returns whether the file's write-ahead log is empty or truncated. The last acknowledged writes before a crash
@@ -84,7 +85,7 @@ impl StoreFile {
 
     /// Returns the content of the file as a backup.
     pub fn into_backup(self) -> Backup {
-        Backup::new(self.place, self.source)
+        Backup::new(self.location, self.source)
     }
 
     /// Returns the data of one document for [`Engine::recover`](crate::proto::Engine::recover), or `None` if the file
@@ -105,24 +106,24 @@ impl StoreFile {
 
     /// Reads one document at a time, sorted by name. The caller stops at the first error.
     pub(super) fn documents(&mut self) -> impl Iterator<Item = Result<StoredDocument, StoreError>> {
-        let place = &self.place;
+        let location = &self.location;
         let mut entries = self.source.entries();
         let mut current: Option<StoredDocument> = None;
         std::iter::from_fn(move || {
             for entry in entries.by_ref() {
                 match (entry, &mut current) {
-                    (Err(fault), _) => return Some(Err(StoreError::new(place, fault))),
+                    (Err(fault), _) => return Some(Err(StoreError::new(location, fault))),
                     (Ok(Entry::Document { name, info }), current) => {
-                        if let Some(done) =
+                        if let Some(previous) =
                             current.replace(StoredDocument { name, info, ..Default::default() })
                         {
-                            return Some(Ok(done));
+                            return Some(Ok(previous));
                         }
                     }
                     (Ok(Entry::Piece(piece)), Some(document)) => document.stored.state.push(piece),
                     (Ok(Entry::Record(record)), Some(document)) => document.stored.records.push(record),
                     (Ok(Entry::Members(members)), Some(document)) => document.members = members,
-                    (Ok(Entry::Start { .. } | Entry::Tombstone(_)), _) | (Ok(_), None) => {}
+                    (Ok(Entry::Incarnation { .. } | Entry::Tombstone(_)), _) | (Ok(_), None) => {}
                 }
             }
             current.take().map(Ok)
@@ -132,24 +133,25 @@ impl StoreFile {
 
 /// Returns the content of a file, and whether its journal lacks writes.
 fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
-    let file = File::open(path).map_err(disk)?;
-    match Found::of(&file).map_err(disk)? {
-        Found::Nothing => Err(StoreFault::NotAStore { reason: "it is empty".to_owned() }),
-        Found::Backup => {
+    let file = File::open(path).map_err(io_error)?;
+    match FileKind::from_file(&file).map_err(io_error)? {
+        FileKind::Empty => Err(StoreFault::NotAStore { reason: "it is empty".to_owned() }),
+        FileKind::Backup => {
             let source = Source::Backup(file);
             source.entries().try_for_each(|entry| entry.map(drop))?;
             Ok((source, false))
         }
-        Found::Other => guarded(|| {
+        FileKind::Other => catch_panic(|| {
             // The locked handle lives as long as the database.
             let file = guard_database(path, Lock::Shared)?.unwrap_or(file);
-            let overlay = Overlay::new(file).map_err(opening)?;
-            let database = RedbOptions::default().database().create_with_backend(overlay).map_err(opening)?;
+            let overlay = Overlay::new(file).map_err(open_error)?;
+            let database =
+                RedbOptions::default().database().create_with_backend(overlay).map_err(open_error)?;
             root::check(&database)?;
-            let mut journal = Journal::beside(path);
+            let mut journal = Journal::for_store(path);
             let lacks_writes =
-                matches!(journal.recover(&database)?, Recovered::GivenUp | Recovered::CutShort);
-            Ok((Source::owning(database, journal.logged().clone())?, lacks_writes))
+                matches!(journal.recover(&database)?, Recovered::Discarded | Recovered::Truncated);
+            Ok((Source::owning(database, journal.batches_by_name().clone())?, lacks_writes))
         }),
     }
 }

@@ -10,30 +10,30 @@ use std::path::{Path, PathBuf};
 use redb::{Database, DatabaseError, Error, WriteTransaction};
 
 use super::StoreFault;
-use super::faults::{guarded, opening};
+use super::faults::{catch_panic, open_error};
 use super::file::{FileId, Lock, file_at, guard_database};
 use super::root;
 use super::watched_file::WatchedFile;
 use crate::proto::Batch;
 
 /// Opens the file at a path, or the simulated disk of a test.
-pub(super) type Open = Box<dyn Fn(&Path) -> Result<Opened, DatabaseError> + Send>;
+pub(super) type OpenFn = Box<dyn Fn(&Path) -> Result<OpenDatabase, DatabaseError> + Send>;
 
 /// An open database.
-pub(super) struct Opened {
+pub(super) struct OpenDatabase {
     pub(super) database: Database,
     /// `None` on a simulated disk.
     pub(super) file: Option<WatchedFile>,
 }
 
-impl Opened {
+impl OpenDatabase {
     fn is_overwritten(&self) -> bool {
         self.file.as_ref().is_some_and(WatchedFile::is_overwritten)
     }
 }
 
 enum State {
-    Open(Opened),
+    Open(OpenDatabase),
     /// An error has closed the database. Its file should still have all acknowledged data.
     Failed,
     /// The database is closed, and its path had no file with the acknowledged data at the last attempt. Only
@@ -51,7 +51,7 @@ pub(super) struct DatabaseFile {
     id: Option<FileId>,
     /// The number of acknowledged transactions, across all incarnations.
     commits: u64,
-    open: Open,
+    open: OpenFn,
 }
 
 /// The outcome of the transaction whose error closed the database.
@@ -64,7 +64,7 @@ pub(super) enum FailedCommit {
 }
 
 impl DatabaseFile {
-    pub(super) fn open(path: &Path, open: Open) -> Result<Self, StoreFault> {
+    pub(super) fn open(path: &Path, open: OpenFn) -> Result<Self, StoreFault> {
         let lock = guard_database(path, Lock::Exclusive)?;
         let (opened, commits) = open_verified(path, &open)?;
         let id = file_at(path);
@@ -74,7 +74,7 @@ impl DatabaseFile {
     /// Reopens the database after an error. Rejects a file that lacks acknowledged data.
     pub(super) fn reopen(&mut self) -> Result<FailedCommit, StoreFault> {
         // After a failed read, redb rejects each access to the file until it is opened again.
-        if let State::Open(Opened { file: Some(file), .. }) = &self.state
+        if let State::Open(OpenDatabase { file: Some(file), .. }) = &self.state
             && file.has_failed_read()
         {
             self.close();
@@ -102,10 +102,10 @@ impl DatabaseFile {
     pub(super) fn commit<R>(
         &mut self,
         batch: &Batch,
-        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+        extra_writes: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreFault> {
         let commits = self.next_commit();
-        let mut written = self.read(|database| root::write(database, batch, commits, also));
+        let mut written = self.read(|database| root::write(database, batch, commits, extra_writes));
         // The system lets a process write to a removed file. This check follows the write, so that a removal during the
         // write is noticed too.
         if !self.is_in_place() {
@@ -124,11 +124,11 @@ impl DatabaseFile {
         work: impl FnOnce(&mut Database) -> Result<R, StoreFault>,
     ) -> Result<R, StoreFault> {
         let State::Open(opened) = &mut self.state else { return Err(StoreFault::Replaced) };
-        let done = guarded(|| work(&mut opened.database));
-        if done.is_err() {
+        let result = catch_panic(|| work(&mut opened.database));
+        if result.is_err() {
             self.close();
         }
-        done
+        result
     }
 
     /// Runs work on the open database, and converts a panic into an error. Errors leave the database open.
@@ -141,7 +141,7 @@ impl DatabaseFile {
         if opened.is_overwritten() {
             return Err(StoreFault::Replaced);
         }
-        guarded(|| work(&opened.database))
+        catch_panic(|| work(&opened.database))
     }
 
     /// Returns whether the database is open, and a restart would open this same file.
@@ -173,7 +173,7 @@ impl DatabaseFile {
         let closed = if self.is_lost() { State::Replaced } else { State::Failed };
         let database = std::mem::replace(&mut self.state, closed);
         // Closing writes, so it can find damage and panic. That loses nothing, because all acknowledged data is committed.
-        let _ = guarded(|| {
+        let _ = catch_panic(|| {
             drop(database);
             Ok(())
         });
@@ -187,9 +187,9 @@ impl Drop for DatabaseFile {
 }
 
 /// Opens a database, checks that it is a store, and returns it with its number of transactions.
-fn open_verified(path: &Path, open: &Open) -> Result<(Opened, u64), StoreFault> {
-    guarded(|| {
-        let opened = open(path).map_err(opening)?;
+fn open_verified(path: &Path, open: &OpenFn) -> Result<(OpenDatabase, u64), StoreFault> {
+    catch_panic(|| {
+        let opened = open(path).map_err(open_error)?;
         let commits = root::check(&opened.database)?;
         Ok((opened, commits))
     })

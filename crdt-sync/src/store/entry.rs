@@ -5,7 +5,7 @@ use std::iter;
 use crdt_core::ReplicaId;
 use redb::{Error, Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
-use super::faults::reading;
+use super::faults::db_error;
 use super::{DocumentInfo, StoreFault, TombstoneRow};
 use crate::proto::Record;
 
@@ -21,7 +21,7 @@ pub(super) enum Entry {
     Record(Record),
     Members(Vec<u8>),
     /// A replica id of one incarnation of a document.
-    Start {
+    Incarnation {
         document: String,
         id: ReplicaId,
     },
@@ -43,6 +43,6 @@ pub(super) fn table<K: Key, V: Value>(
 ) -> Result<Option<ReadOnlyTable<K, V>>, StoreFault> {
     match read.open_table(table) {
         Err(TableError::TableDoesNotExist(_)) => Ok(None),
-        opened => opened.map(Some).map_err(|error| reading(Error::from(error))),
+        opened => opened.map(Some).map_err(|error| db_error(Error::from(error))),
     }
 }

@@ -9,17 +9,17 @@ use redb::{DatabaseError, Error, StorageError};
 use super::StoreFault;
 
 /// Calls the database, and converts a panic into an error. A corrupt file can make redb panic.
-pub(super) fn guarded<R>(work: impl FnOnce() -> Result<R, StoreFault>) -> Result<R, StoreFault> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(panicked(panic.as_ref())))
+pub(super) fn catch_panic<R>(work: impl FnOnce() -> Result<R, StoreFault>) -> Result<R, StoreFault> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(panic_error(panic.as_ref())))
 }
 
-fn panicked(panic: &(dyn Any + Send)) -> StoreFault {
-    let words = panic.downcast_ref::<String>().map(String::as_str);
-    let words = words.or(panic.downcast_ref::<&str>().copied());
-    StoreFault::Damaged { reason: words.unwrap_or("it contradicts itself").to_owned() }
+fn panic_error(panic: &(dyn Any + Send)) -> StoreFault {
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    let message = message.or(panic.downcast_ref::<&str>().copied());
+    StoreFault::Damaged { reason: message.unwrap_or("it contradicts itself").to_owned() }
 }
 
-pub(super) fn opening(error: DatabaseError) -> StoreFault {
+pub(super) fn open_error(error: DatabaseError) -> StoreFault {
     match error {
         DatabaseError::DatabaseAlreadyOpen => StoreFault::InUse,
         DatabaseError::UpgradeRequired(version) => {
@@ -28,11 +28,11 @@ pub(super) fn opening(error: DatabaseError) -> StoreFault {
         DatabaseError::Storage(StorageError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
             StoreFault::NotAStore { reason: error.to_string() }
         }
-        error => fault(error.into()),
+        error => redb_error(error.into()),
     }
 }
 
-pub(super) fn fault(error: Error) -> StoreFault {
+pub(super) fn redb_error(error: Error) -> StoreFault {
     match error {
         Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             StoreFault::Damaged { reason: "the file is cut short".to_owned() }
@@ -51,12 +51,12 @@ pub(super) fn fault(error: Error) -> StoreFault {
     }
 }
 
-pub(super) fn disk(error: io::Error) -> StoreFault {
+pub(super) fn io_error(error: io::Error) -> StoreFault {
     StoreFault::from(&error)
 }
 
-pub(super) fn reading(error: impl Into<Error>) -> StoreFault {
-    fault(error.into())
+pub(super) fn db_error(error: impl Into<Error>) -> StoreFault {
+    redb_error(error.into())
 }
 
 pub(super) fn damaged(reason: &str) -> StoreFault {

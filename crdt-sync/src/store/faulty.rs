@@ -54,7 +54,7 @@ struct Disk {
 }
 
 /// The number of earlier states that the disk keeps.
-const HISTORY: usize = 64;
+const MAX_HISTORY: usize = 64;
 
 impl FaultyStore {
     /// Returns a new disk with the content of this one before the last `commits_ago` commits. It stands for a
@@ -62,9 +62,9 @@ impl FaultyStore {
     #[must_use]
     pub fn as_of(&self, commits_ago: usize) -> Self {
         let disk = self.disk();
-        let place = disk.before.len().saturating_sub(commits_ago);
-        let now = disk.before.get(place).unwrap_or(&disk.now).clone();
-        let before = disk.before.iter().take(place).cloned().collect();
+        let index = disk.before.len().saturating_sub(commits_ago);
+        let now = disk.before.get(index).unwrap_or(&disk.now).clone();
+        let before = disk.before.iter().take(index).cloned().collect();
         Self(Arc::new(Mutex::new(Disk { now, before, ..Disk::default() })))
     }
 
@@ -126,7 +126,7 @@ impl Disk {
     }
 
     fn write(&mut self, write: impl FnOnce(&mut Content)) {
-        if self.before.len() == HISTORY {
+        if self.before.len() == MAX_HISTORY {
             self.before.pop_front();
         }
         self.before.push_back(self.now.clone());

@@ -13,32 +13,32 @@ use redb::backends::FileBackend;
 
 use super::StoreFault;
 use super::backup::{SIGNATURE, is_backup};
-use super::faults::{disk, opening};
+use super::faults::{io_error, open_error};
 
 /// The device and the inode of a file, or its volume and its index on Windows.
 pub(super) type FileId = (u64, u64);
 
 /// The kind of file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum FileKind {
     /// No file, or an empty one.
-    Nothing,
+    Empty,
     Backup,
     /// A database, or a file of another program.
     Other,
 }
 
-impl Found {
-    pub(super) fn at(path: &Path) -> io::Result<Self> {
+impl FileKind {
+    pub(super) fn from_path(path: &Path) -> io::Result<Self> {
         match File::open(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::Nothing),
-            opened => Self::of(&opened?),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::Empty),
+            opened => Self::from_file(&opened?),
         }
     }
 
-    pub(super) fn of(mut file: &File) -> io::Result<Self> {
-        let mut start = Vec::new();
-        match file.take(SIGNATURE.len() as u64).read_to_end(&mut start) {
+    pub(super) fn from_file(mut file: &File) -> io::Result<Self> {
+        let mut header = Vec::new();
+        match file.take(SIGNATURE.len() as u64).read_to_end(&mut header) {
             // On Windows, nobody can read a file that another process has locked. The database then reports this.
             Err(error) if cfg!(windows) && error.raw_os_error() == Some(LOCK_VIOLATION) => {
                 return Ok(Self::Other);
@@ -46,8 +46,8 @@ impl Found {
             read => read?,
         };
         file.rewind()?;
-        Ok(match &start[..] {
-            [] => Self::Nothing,
+        Ok(match &header[..] {
+            [] => Self::Empty,
             start if is_backup(start) => Self::Backup,
             _ => Self::Other,
         })
@@ -58,7 +58,7 @@ impl Found {
 const LOCK_VIOLATION: i32 = 33;
 
 /// Returns the options for writing a file. If they create it, only its owner can read it.
-pub(super) fn private() -> OpenOptions {
+pub(super) fn private_options() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true);
     #[cfg(unix)]
@@ -67,13 +67,13 @@ pub(super) fn private() -> OpenOptions {
 }
 
 /// Creates an empty database at a path with no file or an empty one.
-pub(super) fn make(path: &Path) -> Result<(), StoreFault> {
-    replace(path, Found::Nothing, &mut |_, new| create_database(new)).map(drop)
+pub(super) fn create_empty(path: &Path) -> Result<(), StoreFault> {
+    replace(path, FileKind::Empty, &mut |_, new| create_database(new)).map(drop)
 }
 
 fn create_database(file: File) -> Result<(), StoreFault> {
-    let backend = FileBackend::new(file).map_err(opening)?;
-    Database::builder().create_with_backend(backend).and_then(Database::close).map_err(opening)
+    let backend = FileBackend::new(file).map_err(open_error)?;
+    Database::builder().create_with_backend(backend).and_then(Database::close).map_err(open_error)
 }
 
 /// A callback that writes the new file. Its arguments are the old file and the new one.
@@ -84,64 +84,69 @@ pub(super) type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFau
 ///
 /// The process that locks the old file writes the new one, and discards any remains of an interrupted attempt. If an
 /// operator has prepared an empty file, the new one inherits its permissions. Otherwise only the owner has access.
-pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bool, StoreFault> {
-    if Found::at(path).map_err(disk)? != expected {
+pub(super) fn replace(path: &Path, expected: FileKind, fill: Fill<'_>) -> Result<bool, StoreFault> {
+    if FileKind::from_path(path).map_err(io_error)? != expected {
         return Ok(false);
     }
     let is_new = !path.exists();
     let old = match expected {
-        Found::Nothing => private().create(true).truncate(false).open(path),
+        FileKind::Empty => private_options().create(true).truncate(false).open(path),
         _ => File::open(path),
     };
-    let old = old.map_err(disk)?;
+    let old = old.map_err(io_error)?;
     match try_lock(&old, Lock::Exclusive) {
         Err(TryLockError::WouldBlock) => return Err(StoreFault::InUse),
         // On a file system without locks, the database cannot be locked either. NFS locks only writable files.
         Err(TryLockError::Error(error))
-            if error.kind() != ErrorKind::Unsupported && expected == Found::Nothing =>
+            if error.kind() != ErrorKind::Unsupported && expected == FileKind::Empty =>
         {
-            return Err(disk(error));
+            return Err(io_error(error));
         }
         _ => {}
     }
     // Follow a symbolic link, so that the rename does not replace it.
-    let path = path.canonicalize().map_err(disk)?;
-    let like = old.metadata().map_err(disk)?;
+    let path = path.canonicalize().map_err(io_error)?;
+    let metadata = old.metadata().map_err(io_error)?;
     // Check again under the lock, because another process may have replaced the file in the meantime.
-    if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&old) {
+    if FileKind::from_file(&old).map_err(io_error)? != expected || file_at(&path) != id(&old) {
         return Ok(false);
     }
-    if !like.is_file() {
+    if !metadata.is_file() {
         return Err(StoreFault::NotAStore { reason: "not a regular file".to_owned() });
     }
-    let beside = beside(&path, ".making");
-    let made = lay_out(&beside, &old, (expected == Found::Nothing).then_some(&like), fill);
+    let temp_path = with_suffix(&path, ".making");
+    let written = write_temp(&temp_path, &old, (expected == FileKind::Empty).then_some(&metadata), fill);
     // Keep the lock only on Unix, because other systems cannot replace an open file.
     let _lock = cfg!(unix).then_some(old);
-    if let Err(fault) = made.and_then(|()| fs::rename(&beside, &path).map_err(disk)) {
+    if let Err(fault) = written.and_then(|()| fs::rename(&temp_path, &path).map_err(io_error)) {
         // Cleanup is best effort. The original error is returned.
-        let _ = fs::remove_file(&beside);
+        let _ = fs::remove_file(&temp_path);
         if is_new {
             let _ = fs::remove_file(&path);
         }
-        return Err(named(fault, &beside));
+        return Err(with_temp_path(fault, &temp_path));
     }
-    sync_directory(&path).map_err(disk)?;
+    sync_directory(&path).map_err(io_error)?;
     Ok(true)
 }
 
 /// Writes and syncs the temporary file, with the permissions of `template`.
-fn lay_out(beside: &Path, old: &File, like: Option<&Metadata>, fill: Fill<'_>) -> Result<(), StoreFault> {
-    match fs::remove_file(beside) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(disk(error)),
+fn write_temp(
+    temp_path: &Path,
+    old: &File,
+    template: Option<&Metadata>,
+    fill: Fill<'_>,
+) -> Result<(), StoreFault> {
+    match fs::remove_file(temp_path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(io_error(error)),
         _ => {}
     }
-    let new = private().create_new(true).open(beside).map_err(disk)?;
-    fill(old, new.try_clone().map_err(disk)?)?;
-    if let Some(like) = like {
-        new.set_permissions(like.permissions()).map_err(disk)?;
+    let new = private_options().create_new(true).open(temp_path).map_err(io_error)?;
+    fill(old, new.try_clone().map_err(io_error)?)?;
+    if let Some(template) = template {
+        new.set_permissions(template.permissions()).map_err(io_error)?;
     }
-    new.sync_all().map_err(disk)
+    new.sync_all().map_err(io_error)
 }
 
 /// Returns a path that stays valid if the program changes its working directory.
@@ -151,17 +156,17 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
 }
 
 /// Appends a suffix to a path.
-pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
 /// Adds the path of the temporary file to an error of the disk.
-fn named(fault: StoreFault, beside: &Path) -> StoreFault {
+fn with_temp_path(fault: StoreFault, temp_path: &Path) -> StoreFault {
     match fault {
         StoreFault::Disk { kind, reason } => {
-            StoreFault::Disk { kind, reason: format!("making {}: {reason}", beside.display()) }
+            StoreFault::Disk { kind, reason: format!("making {}: {reason}", temp_path.display()) }
         }
         fault => fault,
     }

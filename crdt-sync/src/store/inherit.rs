@@ -5,7 +5,7 @@ use crate::proto::Now;
 use crate::proto::machine::Machine;
 
 /// If the store lists more ids than this, they are pruned after the takeover.
-const MANY_STARTS: usize = 64;
+const PRUNE_THRESHOLD: usize = 64;
 
 /// Registers this incarnation of a document in the store, and takes over the escrow rights of earlier ones. `is_struct`
 /// is for the [`DocumentInfo`] of a named document.
@@ -18,29 +18,24 @@ pub(crate) fn inherit(
     (document, is_struct): (&str, bool),
     now: Now,
 ) -> Result<(), StoreError> {
-    let Some(ids) = engine.escrow_mut().starting_ids(now) else { return Ok(()) };
-    let Some(earlier) = store.begin_start(document, &ids)? else { return Ok(()) };
-    let ended = (earlier.len() > MANY_STARTS).then(|| [&earlier[..], &ids[1..]].concat());
-    engine.escrow_mut().inherit(earlier, ids[1], store.is_moved(), now);
+    let Some(ids) = engine.escrow_mut().incarnation_ids(now) else { return Ok(()) };
+    let Some(predecessors) = store.begin_start(document, &ids)? else { return Ok(()) };
+    let prunable = (predecessors.len() > PRUNE_THRESHOLD).then(|| [&predecessors[..], &ids[1..]].concat());
+    engine.escrow_mut().inherit(predecessors, ids[1], store.is_moved(), now);
     if !document.is_empty() {
         engine.await_listing();
     }
-    if let Some(ended) = ended
-        && write_all(engine, store, (document, is_struct), now)
+    if let Some(prunable) = prunable
+        && flush(engine, store, (document, is_struct), now)
     {
         // The takeover is durable, so the rights of these ids sum to zero. On failure, they merely stay listed.
-        let _ = store.forget_starts(document, &ended);
+        let _ = store.forget_starts(document, &prunable);
     }
     Ok(())
 }
 
 /// Writes all data that the store lacks. Returns whether this succeeded.
-fn write_all(
-    engine: &mut Machine,
-    store: &mut dyn Store,
-    (document, is_struct): (&str, bool),
-    now: Now,
-) -> bool {
+fn flush(engine: &mut Machine, store: &mut dyn Store, (document, is_struct): (&str, bool), now: Now) -> bool {
     while let Some(mut batch) = engine.poll_persist() {
         while engine.extend_persist(&mut batch) {}
         let written = if document.is_empty() {

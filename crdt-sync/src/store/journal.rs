@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use redb::Database;
 
 use super::file::{self, FileId, file_at};
-use super::named::Logged;
+use super::named::JournalBatches;
 use super::{NamedBatch, StoreFault, root};
 
 /// The size of the file. It is fixed, so that truncation can be distinguished from a torn last entry. It also bounds
 /// the data that a checkpoint writes while commits wait.
-const MOST_BYTES: usize = 2 << 20;
+const FILE_BYTES: usize = 2 << 20;
 /// The offset of the first entry, which follows the id.
 const FIRST_ENTRY: usize = size_of::<u64>();
 
@@ -39,7 +39,7 @@ pub(super) struct Journal {
     /// The end of the last entry.
     end: usize,
     /// The acknowledged batches that the database lacks, by name.
-    batches: Logged,
+    batches: JournalBatches,
 }
 
 /// The result of [`Journal::recover`].
@@ -49,15 +49,23 @@ pub(super) enum Recovered {
     Nothing,
     Batches,
     /// An operator has put an empty file in place of the journal. The database is then like an older copy.
-    GivenUp,
+    Discarded,
     /// The end of the file is missing, and may have had further batches. This is like an older copy, too.
-    CutShort,
+    Truncated,
 }
 
 impl Journal {
-    pub(super) fn beside(store: &Path) -> Self {
-        let path = file::beside(&store.canonicalize().unwrap_or_else(|_| store.to_owned()), ".journal");
-        Self { path, is_open: false, file: None, id: random(), epoch: None, end: 0, batches: Logged::new() }
+    pub(super) fn for_store(store: &Path) -> Self {
+        let path = file::with_suffix(&store.canonicalize().unwrap_or_else(|_| store.to_owned()), ".journal");
+        Self {
+            path,
+            is_open: false,
+            file: None,
+            id: random(),
+            epoch: None,
+            end: 0,
+            batches: JournalBatches::new(),
+        }
     }
 
     /// Replays the entries that remain after a crash.
@@ -67,7 +75,7 @@ impl Journal {
         };
         let mut bytes = Vec::new();
         let path = self.path.display();
-        let refusal = |kind, cause: String| StoreFault::Disk {
+        let unusable = |kind, cause: String| StoreFault::Disk {
             kind,
             reason: format!(
                 "the last writes before a crash are in {path}, which {cause}; put the right file there, or an empty one to \
@@ -75,25 +83,25 @@ impl Journal {
             ),
         };
         let read =
-            File::open(&self.path).and_then(|file| file.take(MOST_BYTES as u64).read_to_end(&mut bytes));
-        if read.map_err(|error| refusal(error.kind(), format!("cannot be read: {error}")))? == 0 {
-            return Ok(Recovered::GivenUp);
+            File::open(&self.path).and_then(|file| file.take(FILE_BYTES as u64).read_to_end(&mut bytes));
+        if read.map_err(|error| unusable(error.kind(), format!("cannot be read: {error}")))? == 0 {
+            return Ok(Recovered::Discarded);
         }
         if !bytes.starts_with(&id.to_le_bytes()) {
-            return Err(refusal(
+            return Err(unusable(
                 ErrorKind::InvalidData,
                 "is the journal of another store or time".to_owned(),
             ));
         }
         let batches = encoding::read(&bytes, FIRST_ENTRY, epoch)
-            .map_err(|at| refusal(ErrorKind::InvalidData, format!("is damaged at byte {at}")))?;
+            .map_err(|at| unusable(ErrorKind::InvalidData, format!("is damaged at byte {at}")))?;
         for batch in &batches {
-            self.keep(batch);
+            self.coalesce(batch);
         }
         self.is_open = true;
         self.id = id;
-        Ok(if has_fixed_length && bytes.len() < MOST_BYTES {
-            Recovered::CutShort
+        Ok(if has_fixed_length && bytes.len() < FILE_BYTES {
+            Recovered::Truncated
         } else {
             Recovered::Batches
         })
@@ -103,7 +111,7 @@ impl Journal {
         self.is_open
     }
 
-    pub(super) fn logged(&self) -> &Logged {
+    pub(super) fn batches_by_name(&self) -> &JournalBatches {
         &self.batches
     }
 
@@ -114,7 +122,7 @@ impl Journal {
     /// Appends and syncs these batches. On `false`, the caller must write them in a transaction instead.
     pub(super) fn append(&mut self, batches: &[NamedBatch]) -> bool {
         let (Some(epoch), Some((file, id))) = (self.epoch, &mut self.file) else { return false };
-        let Some(entry) = encoding::entry(batches, epoch, self.end, MOST_BYTES - self.end) else {
+        let Some(entry) = encoding::entry(batches, epoch, self.end, FILE_BYTES - self.end) else {
             return false;
         };
         let written = file.seek(SeekFrom::Start(self.end as u64)).and_then(|_| file.write_all(&entry));
@@ -125,37 +133,37 @@ impl Journal {
         }
         self.end += entry.len();
         for batch in batches {
-            self.keep(batch);
+            self.coalesce(batch);
         }
         true
     }
 
     /// Coalesces a batch with the pending ones of its document, so that a checkpoint writes less.
-    fn keep(&mut self, new: &NamedBatch) {
-        let Some(known) = self.batches.get_mut(&new.name) else {
+    fn coalesce(&mut self, new: &NamedBatch) {
+        let Some(pending) = self.batches.get_mut(&new.name) else {
             self.batches.insert(new.name.clone(), vec![new.clone()]);
             return;
         };
         if let Some(keep_from) = new.batch.snapshot.as_ref().and_then(|snapshot| snapshot.keep_from) {
-            for old in known.iter_mut() {
+            for old in pending.iter_mut() {
                 old.batch.records.retain(|record| record.index >= keep_from);
             }
         }
-        match known.last_mut() {
+        match pending.last_mut() {
             Some(last) if new.batch.snapshot.is_none() => {
                 last.info = new.info;
                 last.batch.records.extend_from_slice(&new.batch.records);
                 last.batch.members = new.batch.members.clone().or(last.batch.members.take());
             }
-            _ => known.push(new.clone()),
+            _ => pending.push(new.clone()),
         }
     }
 
     /// Ends the epoch before a transaction. Pass `store_path` to continue journaling. Returns the id and the next epoch
     /// in that case, unless the file cannot be opened.
-    pub(super) fn begin_checkpoint(&mut self, wanted_for: Option<&Path>) -> Option<(u64, u64)> {
+    pub(super) fn begin_checkpoint(&mut self, store_path: Option<&Path>) -> Option<(u64, u64)> {
         self.epoch = None;
-        let store = wanted_for?;
+        let store = store_path?;
         if self.file.is_none() {
             self.is_open = true;
             self.file = self.open(store).ok();
@@ -166,7 +174,7 @@ impl Journal {
     /// Opens or creates the file. A file with the current id keeps its entries, which stay valid until the checkpoint
     /// commits.
     fn open(&mut self, store: &Path) -> io::Result<(File, Option<FileId>)> {
-        let mut file = file::private().create(true).truncate(false).open(&self.path)?;
+        let mut file = file::private_options().create(true).truncate(false).open(&self.path)?;
         let mut found = Vec::new();
         (&file).take(FIRST_ENTRY as u64).read_to_end(&mut found)?;
         if found != self.id.to_le_bytes() {
@@ -174,7 +182,7 @@ impl Journal {
         }
         file.rewind()?;
         file.write_all(&self.id.to_le_bytes())?;
-        file.set_len(MOST_BYTES as u64)?;
+        file.set_len(FILE_BYTES as u64)?;
         file.set_permissions(store.metadata()?.permissions())?;
         file.sync_all()?;
         file::sync_directory(&self.path)?;

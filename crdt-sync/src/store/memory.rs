@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::changes::{ChangeKind, InMemory, Note, StoredChanges};
+use super::changes::{ChangeKind, FeedEvent, InMemory, StoredChanges};
 use super::{DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, TombstoneRow};
 use crate::proto::{Batch, Stored};
 
@@ -59,14 +59,14 @@ impl Content {
         self.tombstones.clone().into_iter().collect()
     }
 
-    fn record<'a>(&mut self, notes: impl IntoIterator<Item = (&'a str, Note)>) {
+    fn record<'a>(&mut self, events: impl IntoIterator<Item = (&'a str, FeedEvent)>) {
         if let Some(changes) = &mut self.changes {
-            changes.record(notes);
+            changes.record(events);
         }
     }
 
     pub(super) fn delete(&mut self, batch: &DeletionBatch) {
-        self.record(Note::of_deletions(batch));
+        self.record(FeedEvent::from_deletions(batch));
         for name in &batch.documents {
             self.named.remove(name);
         }
@@ -79,7 +79,7 @@ impl Content {
     }
 
     pub(super) fn apply(&mut self, documents: &[NamedBatch]) {
-        self.record(Note::of_batches(documents));
+        self.record(FeedEvent::from_batches(documents));
         for document in documents {
             let named = self.named.entry(document.name.clone()).or_default();
             named.info = document.info;
@@ -148,18 +148,23 @@ impl Store for MemoryStore {
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
         let mut content = self.content();
         content.named.remove(name);
-        content.record([(name, Note::Removal(ChangeKind::Dropped))]);
+        content.record([(name, FeedEvent::Removal(ChangeKind::Dropped))]);
         Ok(())
     }
 
-    fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
+    fn changes(
+        &mut self,
+        incarnation: u64,
+        after: u64,
+        limit: usize,
+    ) -> Result<Option<StoredChanges>, StoreError> {
         let Content { named, changes, .. } = &mut *self.content();
         let changes = changes.get_or_insert_with(|| {
             let mut changes = InMemory::default();
-            changes.record(named.keys().map(|name| (name.as_str(), Note::Content)));
+            changes.record(named.keys().map(|name| (name.as_str(), FeedEvent::Content)));
             changes
         });
-        Ok(Some(changes.read(start, after, limit)))
+        Ok(Some(changes.read(incarnation, after, limit)))
     }
 
     fn last_change(&self) -> u64 {

@@ -62,6 +62,8 @@ mod faulty;
 mod feed;
 #[cfg(feature = "redb")]
 mod file;
+#[cfg(feature = "redb")]
+mod incarnations;
 #[cfg(any(feature = "quic", feature = "sim"))]
 mod inherit;
 #[cfg(feature = "redb")]
@@ -83,8 +85,6 @@ mod report;
 mod root;
 #[cfg(feature = "redb")]
 mod source;
-#[cfg(feature = "redb")]
-mod starts;
 #[cfg(feature = "redb")]
 mod summaries;
 #[cfg(feature = "redb")]

@@ -10,7 +10,7 @@ use std::ops::{Bound, RangeInclusive};
 use redb::{Error, ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, WriteTransaction};
 
 use super::entry::{Entries, Entry, or_fault, table};
-use super::faults::{fault, reading};
+use super::faults::{db_error, redb_error};
 use super::root::decode;
 use super::{DocumentInfo, NamedBatch, StoreFault};
 use crate::proto::{Batch, Record, Snapshot, Stored};
@@ -21,7 +21,7 @@ pub(super) const DOCUMENTS: TableDefinition<'_, &str, Row> = TableDefinition::ne
 /// Snapshot pieces, log records and membership lists.
 const PARTS: TableDefinition<'_, Key, &[u8]> = TableDefinition::new("parts");
 /// The number of the next document. Numbers are never used again.
-const NEXT: TableDefinition<'_, (), u64> = TableDefinition::new("next document");
+const NEXT_NUMBER: TableDefinition<'_, (), u64> = TableDefinition::new("next document");
 
 pub(super) type Row = (u64, u64, u64, bool);
 /// The document number, the kind, the generation (0 unless the kind is [`PIECE`]), and the index of the piece or
@@ -30,7 +30,7 @@ type Key = (u64, u8, u64, u64);
 
 /// The journal's batches, by name. They are durable, and newer than the tables. Reads overlay them instead of
 /// checkpointing, so reads work on a full disk.
-pub(super) type Logged = BTreeMap<String, Vec<NamedBatch>>;
+pub(super) type JournalBatches = BTreeMap<String, Vec<NamedBatch>>;
 
 const PIECE: u8 = 0;
 const RECORD: u8 = 1;
@@ -38,19 +38,19 @@ const RECORD: u8 = 1;
 const MEMBERS: u8 = 2;
 
 /// Returns the key range of all parts with this kind and generation.
-fn all(number: u64, kind: u8, generation: u64) -> RangeInclusive<Key> {
+fn key_range(number: u64, kind: u8, generation: u64) -> RangeInclusive<Key> {
     (number, kind, generation, 0)..=(number, kind, generation, u64::MAX)
 }
 
 /// Returns the names of all documents, with their metadata.
 pub(super) fn list(
     read: &ReadTransaction,
-    logged: &Logged,
+    logged: &JournalBatches,
 ) -> Result<BTreeMap<String, DocumentInfo>, StoreFault> {
     let rows =
-        table(read, DOCUMENTS)?.map(|documents| documents.range::<&str>(..)).transpose().map_err(reading)?;
+        table(read, DOCUMENTS)?.map(|documents| documents.range::<&str>(..)).transpose().map_err(db_error)?;
     let stored = rows.into_iter().flatten().map(|row| {
-        let (name, row) = row.map_err(reading)?;
+        let (name, row) = row.map_err(db_error)?;
         let (_, _, state, is_struct) = row.value();
         Ok((name.value().to_owned(), DocumentInfo { state, is_struct }))
     });
@@ -64,23 +64,30 @@ type Parts = ReadOnlyTable<Key, &'static [u8]>;
 /// Returns the row of a document, and the table with its parts.
 fn find(read: &ReadTransaction, name: &str) -> Result<Option<(Row, Parts)>, StoreFault> {
     let Some(documents) = table(read, DOCUMENTS)? else { return Ok(None) };
-    let Some(row) = documents.get(name).map_err(reading)? else { return Ok(None) };
-    Ok(Some((row.value(), read.open_table(PARTS).map_err(reading)?)))
+    let Some(row) = documents.get(name).map_err(db_error)? else { return Ok(None) };
+    Ok(Some((row.value(), read.open_table(PARTS).map_err(db_error)?)))
 }
 
 /// Returns the content of a document, or empty content if it does not exist.
-pub(super) fn load(read: &ReadTransaction, name: &str, logged: &Logged) -> Result<Stored, StoreFault> {
+pub(super) fn load(
+    read: &ReadTransaction,
+    name: &str,
+    logged: &JournalBatches,
+) -> Result<Stored, StoreFault> {
     let mut stored = Stored::default();
     if let Some(((number, generation, ..), parts)) = find(read, name)? {
         let pieces = |generation| -> Result<_, Error> {
-            parts.range(all(number, PIECE, generation))?.map(|piece| Ok(piece?.1.value().to_vec())).collect()
+            parts
+                .range(key_range(number, PIECE, generation))?
+                .map(|piece| Ok(piece?.1.value().to_vec()))
+                .collect()
         };
-        stored.state = pieces(generation).map_err(fault)?;
+        stored.state = pieces(generation).map_err(redb_error)?;
         if logged.contains_key(name) {
-            stored.unfinished = pieces(generation + 1).map_err(fault)?;
+            stored.unfinished = pieces(generation + 1).map_err(redb_error)?;
         }
-        for record in parts.range(all(number, RECORD, 0)).map_err(reading)? {
-            let (key, bytes) = record.map_err(reading)?;
+        for record in parts.range(key_range(number, RECORD, 0)).map_err(db_error)? {
+            let (key, bytes) = record.map_err(db_error)?;
             stored.records.push(decode(key.value().3, bytes.value())?);
         }
     }
@@ -91,19 +98,23 @@ pub(super) fn load(read: &ReadTransaction, name: &str, logged: &Logged) -> Resul
 }
 
 /// Returns the list of members of a document. It is empty if there is none.
-pub(super) fn members(read: &ReadTransaction, name: &str, logged: &Logged) -> Result<Vec<u8>, StoreFault> {
+pub(super) fn members(
+    read: &ReadTransaction,
+    name: &str,
+    logged: &JournalBatches,
+) -> Result<Vec<u8>, StoreFault> {
     if let Some(members) =
         logged.get(name).into_iter().flatten().rev().find_map(|named| named.batch.members.clone())
     {
         return Ok(members);
     }
     let Some(((number, ..), parts)) = find(read, name)? else { return Ok(Vec::new()) };
-    let members = parts.get((number, MEMBERS, 0, 0)).map_err(reading)?;
+    let members = parts.get((number, MEMBERS, 0, 0)).map_err(db_error)?;
     Ok(members.map_or_else(Vec::new, |members| members.value().to_vec()))
 }
 
 /// Returns the live data of all documents, sorted by name.
-pub(super) fn entries<'a>(read: &'a ReadTransaction, logged: &'a Logged) -> Entries<'a> {
+pub(super) fn entries<'a>(read: &'a ReadTransaction, logged: &'a JournalBatches) -> Entries<'a> {
     let mut after = Bound::Unbounded;
     Box::new(logged.keys().map(Some).chain([None]).flat_map(move |name| {
         let before = name.map_or(Bound::Unbounded, |name| Bound::Excluded(name.as_str()));
@@ -119,16 +130,18 @@ fn entries_between(
     let (Some(documents), Some(parts)) = (table(read, DOCUMENTS)?, table(read, PARTS)?) else {
         return Ok(Box::new(std::iter::empty()));
     };
-    let rows = documents.range::<&str>(names).map_err(reading)?;
+    let rows = documents.range::<&str>(names).map_err(db_error)?;
     Ok(Box::new(rows.flat_map(move |row| {
-        or_fault(row.map_err(reading).and_then(|(name, row)| entries_of(&parts, name.value(), row.value())))
+        or_fault(
+            row.map_err(db_error).and_then(|(name, row)| stored_entries(&parts, name.value(), row.value())),
+        )
     })))
 }
 
 fn logged_entries(
     read: &ReadTransaction,
     name: &str,
-    logged: &Logged,
+    logged: &JournalBatches,
 ) -> Result<Entries<'static>, StoreFault> {
     let Stored { state, records, .. } = load(read, name, logged)?;
     let members = members(read, name, logged)?;
@@ -138,14 +151,14 @@ fn logged_entries(
     Ok(Box::new(std::iter::once(Entry::Document { name: name.to_owned(), info }).chain(parts).map(Ok)))
 }
 
-fn entries_of(
+fn stored_entries(
     parts: &Parts,
     name: &str,
     (number, generation, state, is_struct): Row,
 ) -> Result<Entries<'static>, StoreFault> {
-    let range = |kind, generation| parts.range(all(number, kind, generation)).map_err(reading);
+    let range = |kind, generation| parts.range(key_range(number, kind, generation)).map_err(db_error);
     let live = range(PIECE, generation)?.chain(range(RECORD, 0)?).chain(range(MEMBERS, 0)?).map(|part| {
-        let (key, bytes) = part.map_err(reading)?;
+        let (key, bytes) = part.map_err(db_error)?;
         match key.value() {
             (_, PIECE, ..) => Ok(Entry::Piece(bytes.value().to_vec())),
             (_, RECORD, _, index) => decode(index, bytes.value()).map(Entry::Record),
@@ -175,7 +188,7 @@ pub(super) fn write<'a>(
             add_pieces(&mut parts, (number, generation + 1), snapshot)?;
             if let Some(keep_from) = snapshot.keep_from {
                 parts.retain_in((number, RECORD, 0, 0)..(number, RECORD, 0, keep_from), |_, _| false)?;
-                parts.retain_in(all(number, PIECE, generation), |_, _| false)?;
+                parts.retain_in(key_range(number, PIECE, generation), |_, _| false)?;
                 generation += 1;
             }
         }
@@ -192,7 +205,7 @@ pub(super) fn write<'a>(
 }
 
 fn next_number(write: &WriteTransaction) -> Result<u64, Error> {
-    let mut next = write.open_table(NEXT)?;
+    let mut next = write.open_table(NEXT_NUMBER)?;
     let number = next.get(())?.map_or(0, |number| number.value());
     next.insert((), number + 1)?;
     Ok(number)
@@ -204,24 +217,24 @@ fn add_pieces(
     (number, generation): (u64, u64),
     snapshot: &Snapshot,
 ) -> Result<(), Error> {
-    let pieces = all(number, PIECE, generation);
+    let pieces = key_range(number, PIECE, generation);
     if snapshot.first {
         parts.retain_in(pieces.clone(), |_, _| false)?;
     }
     let next = parts.range(pieces)?.next_back().transpose()?.map_or(0, |(key, _)| key.value().3 + 1);
-    for (place, piece) in (next..).zip(&snapshot.pieces) {
-        parts.insert((number, PIECE, generation, place), piece.as_slice())?;
+    for (index, piece) in (next..).zip(&snapshot.pieces) {
+        parts.insert((number, PIECE, generation, index), piece.as_slice())?;
     }
     Ok(())
 }
 
 /// Removes a document. Returns the size of its parts in bytes.
-pub(super) fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
+pub(super) fn remove(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
     let mut freed = 0;
     let row = write.open_table(DOCUMENTS)?.remove(name)?.map(|row| row.value());
     if let Some((number, ..)) = row {
-        let all = (number, PIECE, 0, 0)..=(number, MEMBERS, u64::MAX, u64::MAX);
-        write.open_table(PARTS)?.retain_in(all, |_, bytes| {
+        let keys = (number, PIECE, 0, 0)..=(number, MEMBERS, u64::MAX, u64::MAX);
+        write.open_table(PARTS)?.retain_in(keys, |_, bytes| {
             freed += (size_of::<Key>() + bytes.len()) as u64;
             false
         })?;

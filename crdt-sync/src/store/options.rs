@@ -6,8 +6,8 @@ use std::time::Duration;
 use redb::{Builder, Database};
 
 use super::backup::import_in_place;
-use super::database_file::Opened;
-use super::file::{self, Found};
+use super::database_file::OpenDatabase;
+use super::file::{self, FileKind};
 use super::watched_file::WatchedFile;
 use super::{RedbStore, StoreError, StoreFault};
 
@@ -37,7 +37,7 @@ pub struct RedbOptions {
 impl Default for RedbOptions {
     fn default() -> Self {
         Self {
-            longest_wait: LONGEST_WAIT,
+            longest_wait: DEFAULT_COMMIT_DELAY,
             cache_bytes: CACHE_BYTES,
             is_moved: false,
             has_clones: false,
@@ -46,7 +46,7 @@ impl Default for RedbOptions {
     }
 }
 
-const LONGEST_WAIT: Duration = Duration::from_secs(2);
+const DEFAULT_COMMIT_DELAY: Duration = Duration::from_secs(2);
 
 /// A small cache is enough: startup reads the file once, and a commit touches only a few pages.
 const CACHE_BYTES: usize = 8 << 20;
@@ -138,21 +138,24 @@ impl RedbOptions {
     ) -> Result<RedbStore, StoreError> {
         let options = self.clone();
         let open = move |_: &Path| {
-            Ok(Opened { database: options.database().create_with_backend(backend())?, file: None })
+            Ok(OpenDatabase { database: options.database().create_with_backend(backend())?, file: None })
         };
-        RedbStore::open_by(name.as_ref(), self, Box::new(open))
+        RedbStore::open_with(name.as_ref(), self, Box::new(open))
     }
 
     pub(super) fn open_existing(self, path: &Path) -> Result<RedbStore, StoreError> {
         let options = self.clone();
         let open = move |path: &Path| {
             let file = WatchedFile::open(path)?;
-            Ok(Opened { database: options.database().create_with_backend(file.clone())?, file: Some(file) })
+            Ok(OpenDatabase {
+                database: options.database().create_with_backend(file.clone())?,
+                file: Some(file),
+            })
         };
-        RedbStore::open_by(path, self, Box::new(open))
+        RedbStore::open_with(path, self, Box::new(open))
     }
 
-    pub(super) fn wait(&self) -> Duration {
+    pub(super) fn commit_delay(&self) -> Duration {
         self.longest_wait
     }
 
@@ -178,10 +181,10 @@ impl RedbOptions {
 
 /// Ensures that `path` is a database. Creates one if the file is missing or empty, and imports a backup in place.
 fn prepare(path: &Path) -> Result<(), StoreFault> {
-    match Found::at(path).map_err(|error| StoreFault::from(&error))? {
-        Found::Nothing => file::make(path),
-        Found::Backup => import_in_place(path),
+    match FileKind::from_path(path).map_err(|error| StoreFault::from(&error))? {
+        FileKind::Empty => file::create_empty(path),
+        FileKind::Backup => import_in_place(path),
         // The process that created the file may have crashed before it synced the directory.
-        Found::Other => file::sync_directory(path).map_err(|error| (&error).into()),
+        FileKind::Other => file::sync_directory(path).map_err(|error| (&error).into()),
     }
 }

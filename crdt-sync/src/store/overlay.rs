@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use redb::backends::FileBackend;
 use redb::{BackendError, DatabaseError, StorageBackend};
 
-const PAGE: u64 = 4096;
+const PAGE_SIZE: u64 = 4096;
 
 /// A file that looks writable. Its locks are shared: they exclude a node, but not other readers.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(super) struct Overlay {
 struct Changes {
     len: u64,
     /// The length of the file's prefix that was never truncated. Later bytes of the file read as zero.
-    kept: u64,
+    valid_len: u64,
     /// Written pages by their number.
     pages: BTreeMap<u64, Vec<u8>>,
 }
@@ -35,7 +35,7 @@ impl Overlay {
     pub(super) fn new(file: File) -> Result<Self, DatabaseError> {
         let file = FileBackend::new(file)?;
         let len = file.len()?;
-        Ok(Self { file, changes: Mutex::new(Changes { len, kept: len, pages: BTreeMap::new() }) })
+        Ok(Self { file, changes: Mutex::new(Changes { len, valid_len: len, pages: BTreeMap::new() }) })
     }
 
     fn changes(&self) -> MutexGuard<'_, Changes> {
@@ -43,10 +43,11 @@ impl Overlay {
     }
 
     /// Reads the unchanged bytes.
-    fn read_file(&self, kept: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let (found, cut) = out.split_at_mut(kept.saturating_sub(offset).min(out.len() as u64) as usize);
-        cut.fill(0);
-        self.file.read(offset, found)
+    fn read_file(&self, valid_len: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let (valid, truncated) =
+            out.split_at_mut(valid_len.saturating_sub(offset).min(out.len() as u64) as usize);
+        truncated.fill(0);
+        self.file.read(offset, valid)
     }
 }
 
@@ -54,11 +55,11 @@ impl Overlay {
 /// the buffer.
 fn pages(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let end = offset + len as u64;
-    (offset / PAGE..end.div_ceil(PAGE)).map(move |page| {
-        let from = offset.max(page * PAGE);
-        let to = end.min((page + 1) * PAGE);
-        let after = |start: u64| (from - start) as usize..(to - start) as usize;
-        (page, after(page * PAGE), after(offset))
+    (offset / PAGE_SIZE..end.div_ceil(PAGE_SIZE)).map(move |page| {
+        let from = offset.max(page * PAGE_SIZE);
+        let to = end.min((page + 1) * PAGE_SIZE);
+        let relative_to = |start: u64| (from - start) as usize..(to - start) as usize;
+        (page, relative_to(page * PAGE_SIZE), relative_to(offset))
     })
 }
 
@@ -72,7 +73,7 @@ impl StorageBackend for Overlay {
         if offset.saturating_add(out.len() as u64) > changes.len {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        self.read_file(changes.kept, offset, out)?;
+        self.read_file(changes.valid_len, offset, out)?;
         for (page, within, bytes) in pages(offset, out.len()) {
             if let Some(page) = changes.pages.get(&page) {
                 out[bytes].copy_from_slice(&page[within]);
@@ -84,10 +85,10 @@ impl StorageBackend for Overlay {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut changes = self.changes();
         changes.len = len;
-        changes.kept = changes.kept.min(len);
-        changes.pages.retain(|page, _| page * PAGE < len);
-        if let Some(last) = changes.pages.get_mut(&(len / PAGE)) {
-            last[(len % PAGE) as usize..].fill(0);
+        changes.valid_len = changes.valid_len.min(len);
+        changes.pages.retain(|page, _| page * PAGE_SIZE < len);
+        if let Some(last) = changes.pages.get_mut(&(len / PAGE_SIZE)) {
+            last[(len % PAGE_SIZE) as usize..].fill(0);
         }
         Ok(())
     }
@@ -98,15 +99,15 @@ impl StorageBackend for Overlay {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut changes = self.changes();
-        let kept = changes.kept;
+        let valid_len = changes.valid_len;
         changes.len = changes.len.max(offset + data.len() as u64);
         for (number, within, bytes) in pages(offset, data.len()) {
             let page = match changes.pages.entry(number) {
                 Entry::Occupied(page) => page.into_mut(),
-                Entry::Vacant(place) => {
-                    let mut page = vec![0; PAGE as usize];
-                    self.read_file(kept, number * PAGE, &mut page)?;
-                    place.insert(page)
+                Entry::Vacant(slot) => {
+                    let mut page = vec![0; PAGE_SIZE as usize];
+                    self.read_file(valid_len, number * PAGE_SIZE, &mut page)?;
+                    slot.insert(page)
                 }
             };
             page[within].copy_from_slice(&data[bytes]);

@@ -5,7 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::file::{Lock, absolute, file_at, id, private, sync_directory, try_lock};
+use super::file::{Lock, absolute, file_at, id, private_options, sync_directory, try_lock};
 
 /// A temporary file `.NAME.part` next to its target. It is removed on drop, or by the next attempt if the process was
 /// killed.
@@ -25,13 +25,13 @@ impl PartFile {
         check_absent(&target)?;
         let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".part".as_ref()];
         let path = target.with_file_name(OsString::from_iter(name));
-        if let Ok(rest) = private().open(&path) {
-            if matches!(try_lock(&rest, Lock::Exclusive), Err(TryLockError::WouldBlock)) {
+        if let Ok(stale) = private_options().open(&path) {
+            if matches!(try_lock(&stale, Lock::Exclusive), Err(TryLockError::WouldBlock)) {
                 return Err(busy());
             }
             fs::remove_file(&path)?;
         }
-        let file = private().create_new(true).open(&path)?;
+        let file = private_options().create_new(true).open(&path)?;
         if cfg!(unix) {
             // A shared lock lets the caller open the file to verify it. Without locks, `finish` detects a second
             // writer.

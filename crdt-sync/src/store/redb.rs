@@ -20,16 +20,16 @@ use std::time::Duration;
 use crdt_core::ReplicaId;
 use redb::{CompactionError, Database, Error, ReadTransaction, ReadableDatabase, WriteTransaction};
 
-use super::changes::{ChangeKind, Note, StoredChanges};
-use super::database_file::{DatabaseFile, FailedCommit, Open};
-use super::faults::{fault, reading};
-use super::file::{Found, absolute};
+use super::changes::{ChangeKind, FeedEvent, StoredChanges};
+use super::database_file::{DatabaseFile, FailedCommit, OpenFn};
+use super::faults::{db_error, redb_error};
+use super::file::{FileKind, absolute};
+use super::incarnations::{self, FileIdentity, PendingIds};
 use super::journal::{Journal, Recovered};
-use super::named::Logged;
+use super::named::JournalBatches;
 use super::options::RedbOptions;
-use super::root::{encode, load, members, name_journal};
+use super::root::{encode, load, members, register_journal};
 use super::source::Source;
-use super::starts::{self, FileIdentity, Unlisted};
 use super::{
     Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
     named, summaries, tombstones,
@@ -91,9 +91,9 @@ pub struct RedbStore {
     /// The commits of named documents since the last call of [`Store::checkpoint`].
     recent_commits: u32,
     /// Whether this process has incremented the incarnation count of the file.
-    has_counted_start: bool,
+    is_registered: bool,
     /// The replica ids that the next transaction registers, so that opening a document needs no separate transaction.
-    unlisted_starts: Unlisted,
+    pending_ids: PendingIds,
     /// The bytes of the documents that were removed since the last check of the free space.
     freed_bytes: u64,
     /// The last sequence number of the change feed. `None` until this process has committed or read the feed.
@@ -179,7 +179,7 @@ impl RedbStore {
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
         self.flush_journal()?;
-        self.maintain(|database| database.compact().map_err(reading))
+        self.maintain(|database| database.compact().map_err(db_error))
     }
 
     /// Compacts the file of a stopped node, like [`compact`](Self::compact). It works in place, so the file does not
@@ -191,11 +191,11 @@ impl RedbStore {
     /// created.
     pub fn compact_file(path: impl AsRef<Path>) -> Result<Compacted, StoreError> {
         let path = &absolute(path.as_ref());
-        let failed = |fault| StoreError::new(path.display().to_string(), fault);
-        let size = || path.metadata().map(|file| file.len()).map_err(|error| failed((&error).into()));
+        let store_error = |fault| StoreError::new(path.display().to_string(), fault);
+        let size = || path.metadata().map(|file| file.len()).map_err(|error| store_error((&error).into()));
         let before = size()?;
-        if Found::at(path).is_ok_and(|found| found == Found::Backup) {
-            return Err(failed(StoreFault::NotAStore {
+        if FileKind::from_path(path).is_ok_and(|found| found == FileKind::Backup) {
+            return Err(store_error(StoreFault::NotAStore {
                 reason: "a backup, which has no free space".to_owned(),
             }));
         }
@@ -204,18 +204,18 @@ impl RedbStore {
     }
 
     /// Opens the database with `open`, and replays the journal of a crashed process.
-    pub(super) fn open_by(path: &Path, options: RedbOptions, open: Open) -> Result<Self, StoreError> {
-        let failed = |fault| StoreError::new(path.display().to_string(), fault);
-        let file = DatabaseFile::open(path, open).map_err(failed)?;
-        let mut journal = Journal::beside(path);
-        let recovered = file.read(|database| journal.recover(database)).map_err(failed)?;
+    pub(super) fn open_with(path: &Path, options: RedbOptions, open: OpenFn) -> Result<Self, StoreError> {
+        let store_error = |fault| StoreError::new(path.display().to_string(), fault);
+        let file = DatabaseFile::open(path, open).map_err(store_error)?;
+        let mut journal = Journal::for_store(path);
+        let recovered = file.read(|database| journal.recover(database)).map_err(store_error)?;
         let mut store = Self {
             file,
             journal,
             options,
             recent_commits: 0,
-            has_counted_start: false,
-            unlisted_starts: Unlisted::new(),
+            is_registered: false,
+            pending_ids: PendingIds::new(),
             freed_bytes: 0,
             last_change: None,
             feed_reader: None,
@@ -232,16 +232,16 @@ impl RedbStore {
             Recovered::Batches => _ = self.end_journal(|_| Ok(())),
             // In the last two cases, acknowledged sales can be missing. The store must record that before the node starts,
             // or the node would take over rights that it has used already.
-            Recovered::GivenUp => {
-                self.end_journal(starts::note_loss)?;
+            Recovered::Discarded => {
+                self.end_journal(incarnations::record_data_loss)?;
                 #[cfg(feature = "quic")]
                 tracing::warn!(
                     file = self.place(),
                     "empty journal, the last writes before a crash are given up"
                 );
             }
-            Recovered::CutShort => {
-                self.end_journal(starts::note_loss)?;
+            Recovered::Truncated => {
+                self.end_journal(incarnations::record_data_loss)?;
                 #[cfg(feature = "quic")]
                 tracing::warn!(
                     file = self.place(),
@@ -257,9 +257,9 @@ impl RedbStore {
     fn transact<R>(
         &mut self,
         batch: &Batch,
-        notes: &[(&str, Note)],
+        events: &[(&str, FeedEvent)],
         journal_use: JournalUse,
-        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+        extra_writes: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
         self.reopen()?;
         let number = self.file.next_commit();
@@ -268,49 +268,49 @@ impl RedbStore {
 
         // This ends the epoch of the journal. After an error, the database may have the old epoch or the new one, so
         // the journal accepts no entry until a transaction has succeeded.
-        let wanted_for = (journal_use == JournalUse::Continue).then_some(self.file.path());
-        let next_journal = self.journal.begin_checkpoint(wanted_for);
+        let store_path = (journal_use == JournalUse::Continue).then_some(self.file.path());
+        let next_journal = self.journal.begin_checkpoint(store_path);
 
         let written = self.file.commit(batch, |write| {
-            starts::list(write, &self.unlisted_starts)?;
+            incarnations::register(write, &self.pending_ids)?;
 
             // The feed changes in the transaction of its documents, so a crash cannot hide a change from its readers.
             let has_feed = feed::maintain(write, number, is_first)?;
-            let notes = Note::of_batches(self.journal.batches()).chain(notes.iter().copied());
-            let last_change = if has_feed { feed::record(write, notes)? } else { 0 };
+            let events = FeedEvent::from_batches(self.journal.batches()).chain(events.iter().copied());
+            let last_change = if has_feed { feed::record(write, events)? } else { 0 };
 
             // The batches of the journal are older than `extra_writes`. In the other order, they would restore a
             // document that `extra_writes` removes.
-            if !self.journal.logged().is_empty() {
+            if !self.journal.batches_by_name().is_empty() {
                 named::write(write, self.journal.batches(), encode)?;
             }
             if let Some(journal) = next_journal {
-                name_journal(write, journal)?;
+                register_journal(write, journal)?;
             }
-            Ok((also(write)?, last_change))
+            Ok((extra_writes(write)?, last_change))
         });
 
         // After an error, the pending ids and the batches of the journal stay for the next transaction.
         let (result, last_change) = written.map_err(|fault| self.error(fault))?;
-        self.unlisted_starts.clear();
+        self.pending_ids.clear();
         self.last_change = Some(last_change);
         self.journal.end_checkpoint(next_journal.map(|(_, epoch)| epoch));
-        debug_assert!(self.journal.logged().is_empty(), "the database has all batches");
+        debug_assert!(self.journal.batches_by_name().is_empty(), "the database has all batches");
         Ok(result)
     }
 
     /// Runs a transaction that has only the changes of `work`.
     fn write<R>(
         &mut self,
-        notes: &[(&str, Note)],
+        events: &[(&str, FeedEvent)],
         work: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
-        self.transact(&Batch::default(), notes, self.journal_use(), work)
+        self.transact(&Batch::default(), events, self.journal_use(), work)
     }
 
     /// Moves the batches of the journal into the database. The journal continues.
     fn flush_journal(&mut self) -> Result<(), StoreError> {
-        if self.journal.logged().is_empty() {
+        if self.journal.batches_by_name().is_empty() {
             return Ok(());
         }
         self.commit(&Batch::default())
@@ -319,10 +319,10 @@ impl RedbStore {
     /// Moves the batches of the journal into the database, and removes the journal.
     fn end_journal(
         &mut self,
-        also: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
+        extra_writes: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), StoreError> {
         // Remove the file last, because the store cannot open while the database refers to a missing journal.
-        self.transact(&Batch::default(), &[], JournalUse::End, also)?;
+        self.transact(&Batch::default(), &[], JournalUse::End, extra_writes)?;
         self.journal.remove();
         Ok(())
     }
@@ -337,28 +337,31 @@ impl RedbStore {
 
     /// Reads tables that the journal does not cover.
     fn read<R>(&mut self, work: impl FnOnce(&ReadTransaction) -> Result<R, Error>) -> Result<R, StoreError> {
-        self.read_named(|read, _| work(read).map_err(fault))
+        self.read_named(|read, _| work(read).map_err(redb_error))
     }
 
     /// Reads named documents. `work` also gets their newer batches in the journal.
     fn read_named<R>(
         &mut self,
-        work: impl FnOnce(&ReadTransaction, &Logged) -> Result<R, StoreFault>,
+        work: impl FnOnce(&ReadTransaction, &JournalBatches) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
-        self.read_database(|database, logged| work(&database.begin_read().map_err(reading)?, logged))
+        self.read_database(|database, logged| work(&database.begin_read().map_err(db_error)?, logged))
     }
 
     fn read_database<R>(
         &mut self,
-        work: impl FnOnce(&Database, &Logged) -> Result<R, StoreFault>,
+        work: impl FnOnce(&Database, &JournalBatches) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
         self.reopen()?;
-        self.file.read(|database| work(database, self.journal.logged())).map_err(|fault| self.error(fault))
+        self.file
+            .read(|database| work(database, self.journal.batches_by_name()))
+            .map_err(|fault| self.error(fault))
     }
 
     /// Begins a read transaction over all committed data.
     fn backup(&mut self) -> Result<Backup, StoreError> {
-        let source = self.read_database(|database, logged| Source::of(database, logged.clone()))?;
+        let source =
+            self.read_database(|database, logged| Source::from_database(database, logged.clone()))?;
         Ok(Backup::new(self.place(), source))
     }
 
@@ -410,13 +413,13 @@ impl Store for RedbStore {
     }
 
     fn is_confirmed(&mut self) -> bool {
-        let identity = FileIdentity::of(self.file.path());
-        self.read(|read| starts::is_confirmed(read, identity)).unwrap_or(false)
+        let identity = FileIdentity::from_path(self.file.path());
+        self.read(|read| incarnations::is_confirmed(read, identity)).unwrap_or(false)
     }
 
     fn confirm(&mut self) -> Result<(), StoreError> {
-        let identity = FileIdentity::of(self.file.path());
-        self.write(&[], |write| starts::confirm(write, identity))
+        let identity = FileIdentity::from_path(self.file.path());
+        self.write(&[], |write| incarnations::confirm(write, identity))
     }
 
     fn check_presence(&mut self) -> Result<(), StoreError> {
@@ -428,7 +431,7 @@ impl Store for RedbStore {
     }
 
     fn longest_wait(&self) -> Duration {
-        self.options.wait()
+        self.options.commit_delay()
     }
 
     fn begin_start(
@@ -440,41 +443,41 @@ impl Store for RedbStore {
         if self.options.has_clones() {
             return Ok(None);
         }
-        if !self.has_counted_start {
+        if !self.is_registered {
             // If the file is a copy, this transaction gives up the escrow rights of earlier incarnations.
-            let identity = FileIdentity::of(self.file.path());
+            let identity = FileIdentity::from_path(self.file.path());
             let is_moved = self.options.is_moved();
-            let starts = self.write(&[], |write| starts::begin(write, identity, is_moved))?;
-            starts::count(self.file.path(), starts);
-            self.has_counted_start = true;
+            let count = self.write(&[], |write| incarnations::begin(write, identity, is_moved))?;
+            incarnations::update_sidecar(self.file.path(), count);
+            self.is_registered = true;
         }
 
         // If this process reopens a document, its predecessors include the ids that no transaction has registered yet.
-        let mut earlier = self.read(|read| starts::earlier(read, document))?;
-        let unlisted = self.unlisted_starts.entry(document.to_owned()).or_default();
-        earlier.extend(&*unlisted);
-        unlisted.extend(ids);
+        let mut predecessors = self.read(|read| incarnations::predecessors(read, document))?;
+        let pending = self.pending_ids.entry(document.to_owned()).or_default();
+        predecessors.extend(&*pending);
+        pending.extend(ids);
         // A transaction that reported a failure may still have registered some of them.
-        earlier.sort_unstable();
-        earlier.dedup();
+        predecessors.sort_unstable();
+        predecessors.dedup();
 
         // The ids of a named document can wait for its first commit. Those of the document without a name cannot.
         if document.is_empty()
             && let Err(error) = self.commit(&Batch::default())
         {
             // The node now sells without waiting for the store, so no later incarnation may take over its rights.
-            self.unlisted_starts.remove(document);
+            self.pending_ids.remove(document);
             return Err(error);
         }
-        Ok(Some(earlier))
+        Ok(Some(predecessors))
     }
 
     fn documents_with_starts(&mut self) -> Result<Vec<String>, StoreError> {
-        self.read(starts::documents)
+        self.read(incarnations::documents)
     }
 
     fn forget_starts(&mut self, document: &str, ids: &[ReplicaId]) -> Result<(), StoreError> {
-        self.write(&[], |write| starts::forget(write, document, ids))
+        self.write(&[], |write| incarnations::remove(write, document, ids))
     }
 
     fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
@@ -497,17 +500,17 @@ impl Store for RedbStore {
         self.recent_commits = self.recent_commits.saturating_add(1);
         // The journal format cannot hold incarnation ids, which must become durable with the first batch of their
         // document. The journal is also useless without its database.
-        let may_append = self.journal.is_open() && self.unlisted_starts.is_empty() && self.file.is_in_place();
+        let may_append = self.journal.is_open() && self.pending_ids.is_empty() && self.file.is_in_place();
         if may_append && self.journal.append(documents) {
             return Ok(());
         }
-        let notes: Vec<_> = Note::of_batches(documents).collect();
-        self.write(&notes, |write| named::write(write, documents, encode))
+        let events: Vec<_> = FeedEvent::from_batches(documents).collect();
+        self.write(&events, |write| named::write(write, documents, encode))
     }
 
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
-        let notes = [(name, Note::Removal(ChangeKind::Dropped))];
-        self.freed_bytes += self.write(&notes, |write| forget(write, name))?;
+        let events = [(name, FeedEvent::Removal(ChangeKind::Dropped))];
+        self.freed_bytes += self.write(&events, |write| remove_document(write, name))?;
         Ok(())
     }
 
@@ -517,7 +520,7 @@ impl Store for RedbStore {
 
     fn commit_summaries(&mut self, rows: &BTreeMap<String, Vec<u8>>) -> Result<(), StoreError> {
         // A read is much cheaper than a transaction that changes nothing.
-        if self.read(|read| summaries::has(read, rows))? {
+        if self.read(|read| summaries::contains_all(read, rows))? {
             return Ok(());
         }
         self.write(&[], |write| summaries::write(write, rows))
@@ -528,18 +531,23 @@ impl Store for RedbStore {
     }
 
     fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
-        let notes: Vec<_> = Note::of_deletions(batch).collect();
-        self.freed_bytes += self.write(&notes, |write| {
+        let events: Vec<_> = FeedEvent::from_deletions(batch).collect();
+        self.freed_bytes += self.write(&events, |write| {
             tombstones::write(write, &batch.tombstones)?;
-            batch.documents.iter().map(|name| forget(write, name)).sum::<Result<u64, _>>()
+            batch.documents.iter().map(|name| remove_document(write, name)).sum::<Result<u64, _>>()
         })?;
         Ok(())
     }
 
-    fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
-        if self.feed_reader != Some(start) {
-            self.write(&[], |write| feed::begin(write, start))?;
-            self.feed_reader = Some(start);
+    fn changes(
+        &mut self,
+        incarnation: u64,
+        after: u64,
+        limit: usize,
+    ) -> Result<Option<StoredChanges>, StoreError> {
+        if self.feed_reader != Some(incarnation) {
+            self.write(&[], |write| feed::begin(write, incarnation))?;
+            self.feed_reader = Some(incarnation);
         }
         // The batches of the journal get their numbers only in a transaction.
         self.flush_journal()?;
@@ -550,7 +558,7 @@ impl Store for RedbStore {
 
     fn last_change(&self) -> u64 {
         // Batches in the journal have no number yet, but must wake the readers of the feed.
-        self.last_change.unwrap_or(0) + u64::from(!self.journal.logged().is_empty())
+        self.last_change.unwrap_or(0) + u64::from(!self.journal.batches_by_name().is_empty())
     }
 
     fn checkpoint(&mut self) -> Result<bool, StoreError> {
@@ -589,17 +597,17 @@ impl Store for RedbStore {
 }
 
 /// Removes a document with its summary and its incarnation list. Returns its size in bytes.
-fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
-    starts::forget_all(write, name)?;
-    summaries::forget(write, name)?;
-    named::forget(write, name)
+fn remove_document(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
+    incarnations::remove_all(write, name)?;
+    summaries::remove(write, name)?;
+    named::remove(write, name)
 }
 
 /// Compacts a file of this size if it is half empty. Returns `false` if a backup prevents that.
 fn shrink(database: &mut Database, size: u64) -> Result<bool, StoreFault> {
-    let write = database.begin_write().map_err(reading)?;
-    let stats = write.stats().map_err(reading)?;
-    write.abort().map_err(reading)?;
+    let write = database.begin_write().map_err(db_error)?;
+    let stats = write.stats().map_err(db_error)?;
+    write.abort().map_err(db_error)?;
     let used = (stats.leaf_pages() + stats.branch_pages()) * stats.page_size() as u64;
     let used = used.max(stats.stored_bytes() + stats.metadata_bytes());
     if used > MAX_SHRINK_MOVED || size < 2 * used {
@@ -607,6 +615,6 @@ fn shrink(database: &mut Database, size: u64) -> Result<bool, StoreFault> {
     }
     match database.compact() {
         Err(CompactionError::TransactionInProgress) => Ok(false),
-        compacted => compacted.map(|_| true).map_err(reading),
+        compacted => compacted.map(|_| true).map_err(db_error),
     }
 }

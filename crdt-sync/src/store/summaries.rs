@@ -17,7 +17,7 @@ pub(super) fn list(read: &ReadTransaction) -> Result<Vec<(String, Vec<u8>)>, Err
 }
 
 /// Returns whether the table has all these rows.
-pub(super) fn has(read: &ReadTransaction, rows: &BTreeMap<String, Vec<u8>>) -> Result<bool, Error> {
+pub(super) fn contains_all(read: &ReadTransaction, rows: &BTreeMap<String, Vec<u8>>) -> Result<bool, Error> {
     let table = match read.open_table(SUMMARIES) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(rows.is_empty()),
         opened => opened?,
@@ -38,7 +38,7 @@ pub(super) fn write(write: &WriteTransaction, rows: &BTreeMap<String, Vec<u8>>) 
     Ok(())
 }
 
-pub(super) fn forget(write: &WriteTransaction, name: &str) -> Result<(), Error> {
+pub(super) fn remove(write: &WriteTransaction, name: &str) -> Result<(), Error> {
     write.open_table(SUMMARIES)?.remove(name)?;
     Ok(())
 }

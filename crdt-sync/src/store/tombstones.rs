@@ -3,7 +3,7 @@
 use redb::{Error, ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
 use super::entry::{Entries, Entry, table};
-use super::faults::reading;
+use super::faults::db_error;
 use super::{StoreFault, TombstoneRow};
 
 /// By a hash of the document's name.
@@ -20,9 +20,9 @@ pub(super) fn list(read: &ReadTransaction) -> Result<Vec<TombstoneRow>, Error> {
 
 pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
     let rows =
-        table(read, TOMBSTONES)?.map(|rows| rows.range::<[u8; 16]>(..)).transpose().map_err(reading)?;
+        table(read, TOMBSTONES)?.map(|rows| rows.range::<[u8; 16]>(..)).transpose().map_err(db_error)?;
     Ok(Box::new(rows.into_iter().flatten().map(|row| {
-        let (key, bytes) = row.map_err(reading)?;
+        let (key, bytes) = row.map_err(db_error)?;
         Ok(Entry::Tombstone((key.value(), bytes.value().to_vec())))
     })))
 }

@@ -25,8 +25,8 @@ pub(crate) fn code(file: &Path) -> String {
 
 /// `src/proto/log/mod.rs` is `[proto, log]`, and `src/net/env.rs` is `[net, env]`.
 fn module_path(src: &Path, file: &Path) -> Vec<String> {
-    let below = file.strip_prefix(src).expect("a source of this crate").with_extension("");
-    let parts = below.iter().map(|part| part.to_string_lossy().into_owned());
+    let relative = file.strip_prefix(src).expect("a source of this crate").with_extension("");
+    let parts = relative.iter().map(|part| part.to_string_lossy().into_owned());
     parts.filter(|part| part != "mod" && part != "lib").collect()
 }
 
@@ -37,11 +37,11 @@ pub(crate) fn modules(src: &Path, dir: &Path) -> Vec<(Vec<String>, String)> {
 }
 
 /// Adds the paths of the tree at the start of `code`, such as `super::{a::B, c}`. Returns the code after it.
-fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<String>>) -> &'a str {
+fn parse_use_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<String>>) -> &'a str {
     let code = code.trim_start();
     if let Some(mut rest) = code.strip_prefix('{') {
         loop {
-            rest = read_tree(rest, path.clone(), found).trim_start();
+            rest = parse_use_tree(rest, path.clone(), found).trim_start();
             match rest.strip_prefix(',') {
                 Some(more) => rest = more,
                 None => return rest.strip_prefix('}').unwrap_or(rest),
@@ -57,7 +57,7 @@ fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<
         name => path.push(name.to_owned()),
     }
     match rest.strip_prefix("::") {
-        Some(rest) => read_tree(rest, path, found),
+        Some(rest) => parse_use_tree(rest, path, found),
         None => {
             found.insert(path);
             rest
@@ -69,7 +69,7 @@ fn read_tree<'a>(code: &'a str, mut path: Vec<String>, found: &mut BTreeSet<Vec<
 pub(crate) fn used(module: &[String], mut code: &str) -> BTreeSet<Vec<String>> {
     let mut found = BTreeSet::new();
     while let Some(at) = ["crate::", "super::"].iter().filter_map(|start| code.find(start)).min() {
-        code = read_tree(&code[at..], module.to_vec(), &mut found);
+        code = parse_use_tree(&code[at..], module.to_vec(), &mut found);
     }
     found
 }
@@ -84,7 +84,7 @@ fn layers(file: &Path) -> Vec<String> {
 /// Asserts that each module uses only the layers above it, in each folder below `dir` that lists its layers.
 /// Returns these folders.
 pub(crate) fn check_layers(src: &Path, dir: &Path) -> BTreeSet<String> {
-    let (mut checked, mut wrong) = (BTreeSet::new(), Vec::new());
+    let (mut checked, mut violations) = (BTreeSet::new(), Vec::new());
     for list in rust_files(dir).iter().filter(|file| file.ends_with("mod.rs") || file.ends_with("lib.rs")) {
         let (folder, layers) = (module_path(src, list), layers(list));
         if layers.is_empty() {
@@ -98,10 +98,10 @@ pub(crate) fn check_layers(src: &Path, dir: &Path) -> BTreeSet<String> {
         for (module, code) in inside.iter().filter(|(path, _)| *path != folder) {
             assert!(layer(module).is_some(), "{} does not list {module:?}", list.display());
             let later = used(module, code).into_iter().filter(|path| layer(path) > layer(module));
-            wrong.extend(later.map(|path| format!("{} uses {}", module.join("::"), path.join("::"))));
+            violations.extend(later.map(|path| format!("{} uses {}", module.join("::"), path.join("::"))));
         }
         checked.insert(folder.join("/"));
     }
-    assert!(wrong.is_empty(), "uses of a later layer: {wrong:#?}");
+    assert!(violations.is_empty(), "uses of a later layer: {violations:#?}");
     checked
 }

@@ -14,7 +14,7 @@ static HEAP: Cap<System> = Cap::new(System, usize::MAX);
 /// Returns true in a process that runs this test alone. Otherwise runs the test in such a process, and returns false.
 ///
 /// The allocator counts all threads. A lock is not enough, because the harness allocates when other tests begin or end.
-fn is_alone() -> bool {
+fn run_isolated() -> bool {
     const ALONE: &str = "CRDT_SYNC_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
         return true;
@@ -41,7 +41,7 @@ fn seed(number: u64) -> [u8; 32] {
 /// Small documents are common, so the fixed overhead of an engine matters.
 #[test]
 fn an_engine_with_one_key_takes_a_few_kilobytes() {
-    if !is_alone() {
+    if !run_isolated() {
         return;
     }
     let (now, before) = (Now::default(), HEAP.allocated());
@@ -56,7 +56,7 @@ fn an_engine_with_one_key_takes_a_few_kilobytes() {
 type Set = Engine<OrSet<u64>>;
 
 /// Exchanges frames and datagrams between two engines for five simulated seconds.
-fn talk(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
+fn exchange(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
     for _ in 0..20 {
         let mut quiet = false;
         while !quiet {
@@ -69,11 +69,12 @@ fn talk(a: &mut Set, b: &mut Set, link: PeerId, now: &mut Now) {
                 a.handle_frame(link, &frame, *now).expect("an honest frame");
                 quiet = false;
             }
-            let (there, back) = (a.poll_datagram(link, *now), b.poll_datagram(link, *now));
-            there
+            let (a_to_b, b_to_a) = (a.poll_datagram(link, *now), b.poll_datagram(link, *now));
+            a_to_b
                 .into_iter()
                 .for_each(|bytes| b.handle_datagram(link, &bytes, *now).expect("an honest digest"));
-            back.into_iter()
+            b_to_a
+                .into_iter()
                 .for_each(|bytes| a.handle_datagram(link, &bytes, *now).expect("an honest digest"));
         }
         *now = now.after(Duration::from_millis(250));
@@ -109,8 +110,8 @@ fn short_log() -> Config {
 
 /// The document, the applied updates and the updates that the log has dropped each take about 22 bytes for an id.
 #[test]
-fn a_node_takes_little_for_replica_ids_that_are_quiet() {
-    if !is_alone() {
+fn inactive_replica_ids_use_little_memory_per_node() {
+    if !run_isolated() {
         return;
     }
     let (now, mut disk) = (Now::default(), Stored::default());
@@ -118,13 +119,13 @@ fn a_node_takes_little_for_replica_ids_that_are_quiet() {
     let mut old = old_node(&short_log());
     old.connected(PeerId(0), "new", now);
     new.connected(PeerId(0), "old", now);
-    talk(&mut old, &mut new, PeerId(0), &mut { now });
+    exchange(&mut old, &mut new, PeerId(0), &mut { now });
     while let Some(batch) = new.poll_persist() {
         disk.apply(&batch);
         new.persisted(now);
     }
-    let again = Set::recover(short_log(), seed(3), now, &disk).expect("its own store");
-    for (name, node) in [("a node that joined", new), ("the same after a start", again)] {
+    let restarted = Set::recover(short_log(), seed(3), now, &disk).expect("its own store");
+    for (name, node) in [("a node that joined", new), ("the same after a start", restarted)] {
         assert_eq!((node.status().replicas as u64, node.doc().sorted()), (IDS, vec![&7]), "{name}");
         let before = HEAP.allocated();
         drop(node);
@@ -135,8 +136,8 @@ fn a_node_takes_little_for_replica_ids_that_are_quiet() {
 
 /// Each incarnation that writes adds a replica id. The node stores the inactive ids once for all peers.
 #[test]
-fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
-    if !is_alone() {
+fn inactive_replica_ids_use_little_memory_per_peer() {
+    if !run_isolated() {
         return;
     }
     let mut now = Now::default();
@@ -145,7 +146,7 @@ fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
     let link = PeerId(IDS);
     node.connected(link, "peer", now);
     peer.connected(link, "node", now);
-    talk(&mut node, &mut peer, link, &mut now);
+    exchange(&mut node, &mut peer, link, &mut now);
     assert_eq!((node.status().replicas as u64, peer.vector()), (IDS, node.vector()));
     let before = HEAP.allocated();
     node.disconnected(link, now);
@@ -156,12 +157,12 @@ fn a_peer_takes_little_for_replica_ids_that_are_quiet() {
 
 /// A server has many documents, and few of them are in use.
 #[test]
-fn a_resting_document_takes_little_memory() {
+fn an_evicted_document_uses_little_memory() {
     use crdt_sync::store::{DocumentInfo, MemoryStore, NamedBatch, Store};
     use crdt_sync::{Host, certs::Ca};
 
     const DOCUMENTS: u64 = 100_000;
-    if !is_alone() {
+    if !run_isolated() {
         return;
     }
     let mut store = MemoryStore::default();
@@ -182,8 +183,8 @@ fn a_resting_document_takes_little_memory() {
 
 /// The peer receives nothing during the first writes, so the log grows far beyond its usual length.
 #[test]
-fn the_heap_of_a_node_follows_its_counters_and_not_their_additions() {
-    if !is_alone() {
+fn heap_usage_grows_with_the_number_of_counters_not_increments() {
+    if !run_isolated() {
         return;
     }
     let now = Now::default();

@@ -9,7 +9,7 @@ use crdt_sync::{Identity, LinkError};
 use super::support::{builder, until};
 
 #[tokio::test]
-async fn a_dial_to_another_version_of_ip_names_the_own_address() {
+async fn dialling_another_ip_version_fails_with_the_listen_address() {
     let ca = Ca::generate("test").unwrap();
     let node = builder(&ca, "a").peers([SocketAddr::from((Ipv6Addr::LOCALHOST, 9))]).start().await.unwrap();
     let error = || node.status().unwrap().peers.into_iter().find_map(|peer| peer.last_error);

@@ -7,8 +7,8 @@ use crdt_sync::{LinkError, Node};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 
-use crate::net::raw::{ALPN, Member, Speech, framed, length, showing};
-use crate::net::support::{LIMIT, Set, add, builder, eager, has, noise, refused, until};
+use crate::net::raw::{ALPN, FrameSource, Member, client_tls, framed, length};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, next_rejection, noise, until};
 
 const ALPN_DEFLATE: &[u8] = b"crdt-sync/1+deflate";
 
@@ -16,7 +16,7 @@ const ALPN_DEFLATE: &[u8] = b"crdt-sync/1+deflate";
 async fn pair(settings: [bool; 2]) -> [Node<Set>; 2] {
     let ca = Ca::generate("test").unwrap();
     let node = |name, compression| {
-        let mut net = eager();
+        let mut net = fast_net();
         net.compression = compression;
         builder(&ca, name).net(net)
     };
@@ -29,16 +29,16 @@ async fn open(nodes: &[Node<Set>; 2], name: &str) -> [Node<Set>; 2] {
     [nodes[0].host().open(name).await.unwrap(), nodes[1].host().open(name).await.unwrap()]
 }
 
-fn sent(node: &Node<Set>) -> usize {
+fn bytes_sent(node: &Node<Set>) -> usize {
     node.status().unwrap().traffic.bytes_sent as usize
 }
 
 /// Returns a member that has offered only this protocol, and its frame that adds the element.
 async fn member(ca: &Ca, node: &Node<Set>, alpn: &[u8], element: &str) -> (Member, Vec<u8>) {
-    let mut tls = showing(&ca.issue("raw").unwrap());
+    let mut tls = client_tls(&ca.issue("raw").unwrap());
     tls.alpn_protocols = vec![alpn.to_vec()];
     let mut member = Member::dial_with(tls, node.local_addr()).await;
-    let (mut speech, hello) = Speech::begin();
+    let (mut speech, hello) = FrameSource::begin();
     member.send(&framed(&hello)).await;
     member.receive.read_exact(&mut [0]).await.unwrap();
     let update = speech.update(&member.frame().await, element);
@@ -62,10 +62,10 @@ async fn long_frames_shrink_in_both_directions_unless_one_side_switches_that_off
         let named = open(&roots, "named").await;
         for (nodes, from) in [(&roots, 0), (&roots, 1), (&named, 0), (&named, 1)] {
             let element = format!("from {from}, ").repeat(50_000);
-            let before = sent(&roots[from]);
+            let before = bytes_sent(&roots[from]);
             nodes[1 - from].wait_for(&add(&nodes[from], &element), LIMIT).await.unwrap();
             assert!(has(&nodes[1 - from], &element));
-            let bytes = sent(&roots[from]) - before;
+            let bytes = bytes_sent(&roots[from]) - before;
             let expected =
                 if settings == [true, true] { 0..element.len() / 4 } else { element.len()..usize::MAX };
             assert!(expected.contains(&bytes), "{settings:?}: {bytes}");
@@ -74,7 +74,7 @@ async fn long_frames_shrink_in_both_directions_unless_one_side_switches_that_off
 }
 
 #[tokio::test]
-async fn a_secret_that_other_documents_repeat_takes_no_fewer_bytes() {
+async fn compression_does_not_leak_content_shared_between_documents() {
     let roots = pair([true, true]).await;
     let mut documents = Vec::new();
     for at in 0..20 {
@@ -83,25 +83,25 @@ async fn a_secret_that_other_documents_repeat_takes_no_fewer_bytes() {
         documents.push([here, there]);
     }
     let element = noise(0, 1_600) + &" ".repeat(1_600);
-    let before = sent(&roots[0]);
+    let before = bytes_sent(&roots[0]);
     // No task runs between the writes, so they share batches.
     let tokens: Vec<_> = documents.iter().map(|[here, _]| add(here, &element)).collect();
     for ([_, there], token) in documents.iter().zip(&tokens) {
         there.wait_for(token, LIMIT).await.unwrap();
     }
-    let bytes = (sent(&roots[0]) - before) / documents.len();
+    let bytes = (bytes_sent(&roots[0]) - before) / documents.len();
     assert!(bytes > 1_400, "{bytes} bytes cannot hold 1,600 times seven random bits");
 }
 
 #[tokio::test]
-async fn a_compressed_frame_counts_only_on_a_link_that_has_agreed_to_it() {
+async fn a_compressed_frame_is_rejected_unless_compression_was_negotiated() {
     let ca = Ca::generate("test").unwrap();
     let node = builder(&ca, "a").start().await.unwrap();
-    let mut told = node.subscribe();
+    let mut notices = node.subscribe();
     let element = "x".repeat(1_100);
     let (mut old, update) = member(&ca, &node, ALPN, &element).await;
     old.send(&compressed(update.len(), &deflate(&update))).await;
-    assert!(matches!(refused(&mut told).await.2, LinkError::Protocol(_)));
+    assert!(matches!(next_rejection(&mut notices).await.2, LinkError::Protocol(_)));
     assert!(!has(&node, &element));
 
     let (mut new, update) = member(&ca, &node, ALPN_DEFLATE, &element).await;
@@ -113,7 +113,7 @@ async fn a_compressed_frame_counts_only_on_a_link_that_has_agreed_to_it() {
 async fn a_compressed_frame_with_a_wrong_length_closes_its_link() {
     let ca = Ca::generate("test").unwrap();
     let node = builder(&ca, "a").start().await.unwrap();
-    let mut told = node.subscribe();
+    let mut notices = node.subscribe();
     let valid = deflate(&[7; 2_000]);
     let too_long = &LinkError::FrameTooLong { len: 17_825_793, allowed: 17_825_792 };
     let invalid = &LinkError::InvalidCompression;
@@ -130,7 +130,7 @@ async fn a_compressed_frame_with_a_wrong_length_closes_its_link() {
     for (what, bytes, expected) in cases {
         let (mut member, _) = member(&ca, &node, ALPN_DEFLATE, "unsent").await;
         member.send(&bytes).await;
-        assert_eq!(&refused(&mut told).await.2, expected, "{what}");
+        assert_eq!(&next_rejection(&mut notices).await.2, expected, "{what}");
         tokio::time::timeout(LIMIT, member.connection.closed()).await.expect(what);
     }
 }

@@ -6,7 +6,7 @@ use crdt_core::LwwRegister;
 use crdt_sync::certs::Ca;
 use crdt_sync::{Event, Host, Node, Notice};
 
-use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::proxy::{Conditions, IDEAL, Proxy};
 use crate::net::support::{add, builder, has, loopback, pace, until};
 
 type Value = Node<LwwRegister<String>>;
@@ -24,7 +24,7 @@ async fn start(ca: &Ca) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_gets_the_delta_of_each_event_in_its_queue_and_the_log_is_short_afterwards() {
+async fn the_log_retains_deltas_for_queued_events_and_then_shrinks() {
     let unnamed = start(&Ca::generate("test").unwrap()).await;
     let named: Value = unnamed.host().open("named").await.unwrap();
     for (node, bytes, kept) in [(&unnamed, 10_000, 4 << 20), (&named, 100, 8 << 10)] {
@@ -73,8 +73,8 @@ async fn new_nodes_that_meet_each_other_first_are_ready_only_with_the_data_of_th
     let mut new = Vec::new();
     let mut proxies = Vec::new();
     for name in ["a", "b", "c"] {
-        let far = Proxy::before(old.local_addr(), 1).await;
-        far.weather(Weather { distance: Duration::from_millis(200), ..FAIR });
+        let far = Proxy::start(old.local_addr(), 1).await;
+        far.set_conditions(Conditions { latency: Duration::from_millis(200), ..IDEAL });
         let near = new.iter().map(Node::local_addr).collect::<Vec<_>>();
         let node = builder(&ca, name).peers(near).peers([far.address]).start().await.unwrap();
         add(&node, name);
@@ -94,8 +94,8 @@ async fn new_nodes_that_each_know_only_the_one_before_are_ready_only_with_the_da
     let ca = Ca::generate("test").unwrap();
     let old = builder(&ca, "old").start().await.unwrap();
     add(&old, "data");
-    let far = Proxy::before(old.local_addr(), 1).await;
-    far.weather(Weather { distance: Duration::from_millis(500), ..FAIR });
+    let far = Proxy::start(old.local_addr(), 1).await;
+    far.set_conditions(Conditions { latency: Duration::from_millis(500), ..IDEAL });
     let mut chain = vec![builder(&ca, "a").peers([far.address]).start().await.unwrap()];
     for name in ["b", "c", "d"] {
         let previous = chain.last().unwrap().local_addr();

@@ -13,19 +13,19 @@ use crdt_sync::{
 };
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, refused, share, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, next_rejection, share, until};
 
 /// Configures a host that stores all documents, evicts them quickly, and purges tombstones after `retention_secs`.
-fn server(ca: &Ca, name: &str, peers: &[&Host], keep: u64) -> HostBuilder {
-    let mut net = eager();
-    (net.rest_after, net.keep_tombstones) = (Duration::from_millis(100), Duration::from_secs(keep));
+fn server(ca: &Ca, name: &str, peers: &[&Host], retention_secs: u64) -> HostBuilder {
+    let mut net = fast_net();
+    (net.rest_after, net.keep_tombstones) = (Duration::from_millis(100), Duration::from_secs(retention_secs));
     builder(ca, name, peers).net(net).keep_all()
 }
 
-async fn pair(keep: u64) -> (Host, Host) {
+async fn pair(retention_secs: u64) -> (Host, Host) {
     let ca = Ca::generate("test").unwrap();
-    let a = server(&ca, "a", &[], keep).store(FaultyStore::default()).start().await.unwrap();
-    let b = server(&ca, "b", &[&a], keep).store(FaultyStore::default()).start().await.unwrap();
+    let a = server(&ca, "a", &[], retention_secs).store(FaultyStore::default()).start().await.unwrap();
+    let b = server(&ca, "b", &[&a], retention_secs).store(FaultyStore::default()).start().await.unwrap();
     a.deletions_replicated(1, LIMIT).await.unwrap();
     b.deletions_replicated(1, LIMIT).await.unwrap();
     (a, b)
@@ -36,7 +36,7 @@ async fn elements(host: &Host, name: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn open_resting_and_volatile_documents_are_deleted_on_all_hosts() {
+async fn open_evicted_and_volatile_documents_are_deleted_on_all_hosts() {
     let (a, b) = pair(3_600).await;
     for name in ["resting", "volatile/resting", "open"] {
         share(&a, name, "old").await;
@@ -63,7 +63,7 @@ async fn open_resting_and_volatile_documents_are_deleted_on_all_hosts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_that_the_disk_has_refused_is_stored_later() {
+async fn a_deletion_is_persisted_after_the_disk_recovers() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let host = builder(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
     let cart = host.open::<Set>("cart").await.unwrap();
@@ -101,7 +101,7 @@ async fn an_expired_document_returns_if_an_absent_member_has_extended_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tombstone_goes_after_its_time_but_not_before_an_absent_member_has_it() {
+async fn an_expired_tombstone_is_purged_only_after_all_members_have_it() {
     let (a, b) = pair(1).await;
     share(&a, "cart", "old").await;
     a.cut(None);
@@ -115,7 +115,7 @@ async fn a_tombstone_goes_after_its_time_but_not_before_an_absent_member_has_it(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_store_that_is_older_than_a_purged_tombstone_is_refused() {
+async fn a_backup_older_than_a_purged_tombstone_is_rejected() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = server(&ca, "a", &[], 1).start().await.unwrap();
     let b = server(&ca, "b", &[&a], 1).store(disk.clone()).start().await.unwrap();
@@ -169,7 +169,7 @@ impl Store for OldStore {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_returns_without_tombstones_cannot_bring_its_deleted_copy() {
+async fn a_member_without_tombstones_cannot_resurrect_a_deleted_document() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = server(&ca, "a", &[], 3_600).start().await.unwrap();
     let b = server(&ca, "b", &[&a], 3_600).store(disk.clone()).start().await.unwrap();
@@ -179,15 +179,15 @@ async fn a_member_that_returns_without_tombstones_cannot_bring_its_deleted_copy(
     add(&a.open::<Set>("cart").await.unwrap(), "new");
     let b = server(&ca, "b", &[], 3_600).store(OldStore(disk)).start().await.unwrap();
     let cart = b.open::<Set>("cart").await.unwrap();
-    let mut told = cart.subscribe();
+    let mut notices = cart.subscribe();
     b.add_peer(a.local_addr()).unwrap();
-    assert!(refused(&mut told).await.2.to_string().contains("the document was deleted"));
+    assert!(next_rejection(&mut notices).await.2.to_string().contains("the document was deleted"));
     assert_eq!(elements(&a, "cart").await, ["new"]);
     assert_eq!(elements(&b, "cart").await, ["old"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_host_deletes_until_all_members_have_announced_tombstones_and_a_restart_remembers_them() {
+async fn deletion_needs_tombstone_support_on_all_members_and_a_restart_remembers_it() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = server(&ca, "a", &[], 3_600).store(disk.clone()).start().await.unwrap();
     add(&a.open::<Set>("cart").await.unwrap(), "old");
@@ -218,32 +218,36 @@ async fn a_peer_that_may_only_read_deletes_nothing_on_others() {
 }
 
 /// Sends a client replica's first message. Returns the pipe if the host accepts the message.
-async fn greet(host: &Host, guest: &mut Engine<Set>, mark: Option<DeletionMark>) -> Result<Pipe, PipeError> {
+async fn connect_client(
+    host: &Host,
+    client: &mut Engine<Set>,
+    mark: Option<DeletionMark>,
+) -> Result<Pipe, PipeError> {
     let pipe = host.open_draft::<Set>("cart").await.unwrap().attach("ann").unwrap();
     assert!(mark.is_none_or(|mark| pipe.resume(mark).is_some()));
-    guest.disconnected(PeerId(0), Now::default());
-    guest.connected(PeerId(0), "a", Now::default());
-    pipe.take(&guest.poll_message(PeerId(0), 1_200, Now::default()).unwrap()).await.map(|()| pipe)
+    client.disconnected(PeerId(0), Now::default());
+    client.connected(PeerId(0), "a", Now::default());
+    pipe.take(&client.poll_message(PeerId(0), 1_200, Now::default()).unwrap()).await.map(|()| pipe)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_guest_with_a_deleted_copy_is_refused_also_after_its_tombstone_is_gone() {
+async fn a_client_with_a_deleted_copy_is_rejected_even_after_the_tombstone_is_purged() {
     let host = server(&Ca::generate("test").unwrap(), "a", &[], 1).start().await.unwrap();
     let (cart, mark) = (host.open::<Set>("cart").await.unwrap(), host.deletion_mark("cart"));
     add(&cart, "old");
     let (link, now) = (PeerId(0), Now::default());
-    let mut guest = Engine::<Set>::new(Config::new("test"), [1; 32], now).unwrap();
-    let pipe = greet(&host, &mut guest, None).await.unwrap();
-    while !guest.doc().contains("old") {
-        guest.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
-        while let Some(message) = guest.poll_message(link, 1_200, now) {
+    let mut client = Engine::<Set>::new(Config::new("test"), [1; 32], now).unwrap();
+    let pipe = connect_client(&host, &mut client, None).await.unwrap();
+    while !client.doc().contains("old") {
+        client.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
+        while let Some(message) = client.poll_message(link, 1_200, now) {
             pipe.take(&message).await.unwrap();
         }
     }
     host.delete("cart").await.unwrap();
     assert_eq!(pipe.next().await, Err(PipeError::Deleted));
-    assert_eq!(greet(&host, &mut guest, Some(mark)).await.err(), Some(PipeError::Deleted));
+    assert_eq!(connect_client(&host, &mut client, Some(mark)).await.err(), Some(PipeError::Deleted));
     until("the tombstone is gone", || host.tombstone_count() == 0).await;
-    assert_eq!(greet(&host, &mut guest, Some(mark)).await.err(), Some(PipeError::Deleted));
+    assert_eq!(connect_client(&host, &mut client, Some(mark)).await.err(), Some(PipeError::Deleted));
     assert!(host.documents().is_empty());
 }

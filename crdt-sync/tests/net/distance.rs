@@ -10,24 +10,24 @@ use crdt_sync::store::{DiskFault, FaultyStore};
 use crdt_sync::{Access, Congestion, Host, HostBuilder};
 use tokio::time::{Instant, sleep};
 
-use crate::net::proxy::{FAIR, Proxy, Weather};
-use crate::net::support::{LIMIT, Set, add, builder, eager, has, loopback, noise, pace, until};
+use crate::net::proxy::{Conditions, IDEAL, Proxy};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, noise, pace, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND_TRIP: Duration = Duration::from_millis(200);
-const FAR: Weather = Weather { distance: Duration::from_millis(100), ..FAIR };
-const SLOW: Weather = Weather { bytes_per_second: 125_000.0, ..FAR };
+const HIGH_LATENCY: Conditions = Conditions { latency: Duration::from_millis(100), ..IDEAL };
+const LOW_BANDWIDTH: Conditions = Conditions { bytes_per_second: 125_000.0, ..HIGH_LATENCY };
 
 fn server(ca: &Ca, name: &str) -> HostBuilder {
     let mut config = Config::new("test");
     config.walk_timeout = 2 * SECOND;
     let host = Host::builder().listen(loopback()).identity(ca.issue(name).unwrap());
-    host.net(eager()).config(config).store(FaultyStore::default()).keep_all_as::<Set>()
+    host.net(fast_net()).config(config).store(FaultyStore::default()).keep_all_as::<Set>()
 }
 
-async fn join(new: HostBuilder, old: &Host, weather: Weather) -> (Host, Proxy) {
-    let proxy = Proxy::before(old.local_addr(), 1).await;
-    proxy.weather(weather);
+async fn join(new: HostBuilder, old: &Host, conditions: Conditions) -> (Host, Proxy) {
+    let proxy = Proxy::start(old.local_addr(), 1).await;
+    proxy.set_conditions(conditions);
     (new.peers([proxy.address]).start().await.unwrap(), proxy)
 }
 
@@ -38,27 +38,27 @@ async fn import(host: &Host, count: usize, size: usize) {
 }
 
 /// Returns the round trips until a peer has stored a write.
-async fn copy(host: &Host, name: &str) -> f64 {
-    let (begun, node) = (Instant::now(), host.open(name).await.unwrap());
+async fn round_trips_to_replicate(host: &Host, name: &str) -> f64 {
+    let (started_at, node) = (Instant::now(), host.open(name).await.unwrap());
     node.replicated(&add(&node, "tea"), 1, LIMIT).await.unwrap();
-    begun.elapsed().div_duration_f64(ROUND_TRIP)
+    started_at.elapsed().div_duration_f64(ROUND_TRIP)
 }
 
 /// Returns the time that a new node needs to fetch a document with `rows` elements of 10 kB.
-async fn fetch(rows: usize, weather: Weather, congestion: Congestion) -> Duration {
-    let (ca, mut net) = (Ca::generate("test").unwrap(), eager());
+async fn time_to_fetch(rows: usize, conditions: Conditions, congestion: Congestion) -> Duration {
+    let (ca, mut net) = (Ca::generate("test").unwrap(), fast_net());
     net.congestion = congestion;
     let old = builder(&ca, "old").net(net).start().await.unwrap();
     for at in 0..rows {
         add(&old, &noise(at, 10_000));
     }
-    let (begun, proxy) = (Instant::now(), Proxy::before(old.local_addr(), 1).await);
-    proxy.weather(weather);
+    let (started_at, proxy) = (Instant::now(), Proxy::start(old.local_addr(), 1).await);
+    proxy.set_conditions(conditions);
     let new = builder(&ca, "new").peers([proxy.address]).start().await.unwrap();
     new.wait_for(&old.token().unwrap(), LIMIT).await.unwrap();
     assert!((0..rows).all(|at| has(&new, &noise(at, 10_000))));
     assert_eq!(new.status().unwrap().connections.made, 1);
-    begun.elapsed()
+    started_at.elapsed()
 }
 
 #[tokio::test(start_paused = true)]
@@ -67,7 +67,7 @@ async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old").start().await.unwrap();
     import(&old, 12, 70_000).await;
-    let (new, proxy) = join(server(&ca, "new"), &old, Weather { lost: 0.01, ..SLOW }).await;
+    let (new, proxy) = join(server(&ca, "new"), &old, Conditions { loss_rate: 0.01, ..LOW_BANDWIDTH }).await;
     let progress = || Some(new.status().documents).map(|documents| (documents.missing, documents.expected));
     until("half has arrived", || matches!(progress(), Some((4..=8, 12)))).await;
     assert!(!new.readiness().is_ready());
@@ -81,12 +81,17 @@ async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
 
 /// The retransmission of a lost packet takes longer than `walk_timeout`.
 #[tokio::test(start_paused = true)]
-async fn a_loss_before_a_deep_queue_restarts_no_transfer() {
+async fn packet_loss_with_bufferbloat_does_not_restart_a_transfer() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old").start().await.unwrap();
     import(&old, 1, 200_000).await;
-    let deep = Weather { lost: 0.03, bytes_per_second: 12_500.0, queue: 15 * SECOND, ..FAR };
+    let deep = Conditions {
+        loss_rate: 0.03,
+        bytes_per_second: 12_500.0,
+        max_queue_delay: 15 * SECOND,
+        ..HIGH_LATENCY
+    };
     let (new, proxy) = join(server(&ca, "new"), &old, deep).await;
     until("it is ready", || new.readiness().is_ready()).await;
     assert!(has(&new.open("pages/0").await.unwrap(), &noise(0, 200_000)));
@@ -99,29 +104,29 @@ async fn an_empty_host_is_not_ready_while_its_new_link_stalls() {
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old").start().await.unwrap();
     import(&old, 20, 100).await;
-    let (new, proxy) = join(server(&ca, "new"), &old, FAR).await;
+    let (new, proxy) = join(server(&ca, "new"), &old, HIGH_LATENCY).await;
     until("the link is up", || new.status().links.len() == 1).await;
-    proxy.weather(Weather { cut_there: true, cut_back: true, ..FAR });
+    proxy.set_conditions(Conditions { drop_upstream: true, drop_downstream: true, ..HIGH_LATENCY });
     sleep(6 * SECOND).await;
     assert_eq!((new.readiness().is_ready(), new.document_count()), (false, 0));
-    proxy.weather(FAR);
+    proxy.set_conditions(HIGH_LATENCY);
     until("it is ready", || new.readiness().is_ready()).await;
     assert_eq!(new.document_count(), 20);
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_and_lists_pass_a_catch_up() {
+async fn a_catch_up_does_not_block_writes_and_listings() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old").start().await.unwrap();
     import(&old, 150, 20_000).await;
-    let (new, proxy) = (server(&ca, "new").start().await.unwrap(), Proxy::before(old.local_addr(), 1).await);
+    let (new, proxy) = (server(&ca, "new").start().await.unwrap(), Proxy::start(old.local_addr(), 1).await);
     sleep(SECOND).await;
-    proxy.weather(SLOW);
+    proxy.set_conditions(LOW_BANDWIDTH);
     new.add_peer(proxy.address).unwrap();
     sleep(5 * SECOND).await;
     for _ in 0..2 {
-        let rounds = copy(&old, "orders").await;
+        let rounds = round_trips_to_replicate(&old, "orders").await;
         assert!(rounds < 10.0, "{rounds} round trips");
     }
     let post = noise(0, 100_000);
@@ -130,19 +135,19 @@ async fn writes_and_lists_pass_a_catch_up() {
     assert!(has(&new.open("posts/1").await.unwrap(), &post));
     let busy = new.hear_links_below("pages/", 3 * SECOND).await.unwrap_err();
     assert_eq!(busy.names, ["old"]);
-    proxy.weather(Weather { cut_back: true, ..SLOW });
+    proxy.set_conditions(Conditions { drop_downstream: true, ..LOW_BANDWIDTH });
     new.hear_links_below("pages/", 4 * SECOND).await.expect("a silent link holds up no list");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_document_gets_its_copy_in_one_round_trip_if_the_writer_has_access() {
+async fn a_new_document_replicates_in_one_round_trip_if_the_writer_has_access() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let rule = |_: &str, name: &str| if name == "prices" { Access::Read } else { Access::Write };
     let old = server(&ca, "old").access(rule).start().await.unwrap();
-    let (new, _proxy) = join(server(&ca, "new"), &old, FAR).await;
+    let (new, _proxy) = join(server(&ca, "new"), &old, HIGH_LATENCY).await;
     sleep(2 * SECOND).await;
-    let rounds = copy(&new, "orders").await;
+    let rounds = round_trips_to_replicate(&new, "orders").await;
     assert!(rounds < 1.5, "{rounds} round trips");
     assert!(has(&old.open("orders").await.unwrap(), "tea"));
 
@@ -154,16 +159,24 @@ async fn a_new_document_gets_its_copy_in_one_round_trip_if_the_writer_has_access
 #[tokio::test(start_paused = true)]
 async fn late_packets_do_not_slow_a_node_down() {
     pace();
-    let took =
-        fetch(200, Weather { late: 0.02, bytes_per_second: 2_500_000.0, ..FAR }, Congestion::Cubic).await;
+    let took = time_to_fetch(
+        200,
+        Conditions { reorder_rate: 0.02, bytes_per_second: 2_500_000.0, ..HIGH_LATENCY },
+        Congestion::Cubic,
+    )
+    .await;
     assert!(took < 7 * SECOND, "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn bbr_keeps_its_rate_if_packets_are_lost() {
+async fn bbr_keeps_its_throughput_under_packet_loss() {
     pace();
-    let took =
-        fetch(300, Weather { lost: 0.01, bytes_per_second: 1_250_000.0, ..FAR }, Congestion::Bbr).await;
+    let took = time_to_fetch(
+        300,
+        Conditions { loss_rate: 0.01, bytes_per_second: 1_250_000.0, ..HIGH_LATENCY },
+        Congestion::Bbr,
+    )
+    .await;
     assert!(took < 12 * SECOND, "{took:?}");
 }
 
@@ -186,19 +199,19 @@ async fn a_frozen_host_confirms_a_catch_up_from_two_peers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sale_does_not_leave_as_early_data_before_its_store_has_it() {
+async fn an_escrow_decrement_is_not_sent_as_early_data_before_it_is_durable() {
     pace();
     let (ca, disk, mut config) = (Ca::generate("test").unwrap(), FaultyStore::default(), Config::new("test"));
     config.move_rights = false;
     let old = server(&ca, "old").keep_all_as::<BoundedCounter>().start().await.unwrap();
-    let mut net = eager();
+    let mut net = fast_net();
     net.rest_after = SECOND / 2;
     let shop = || server(&ca, "shop").net(net.clone()).config(config.clone()).store(disk.clone());
     let first = shop().start().await.unwrap();
     first.open::<BoundedCounter>("seats").await.unwrap().update(|seats| seats.add(5)).unwrap();
     assert!(first.shutdown().await);
 
-    let (second, _proxy) = join(shop(), &old, FAR).await;
+    let (second, _proxy) = join(shop(), &old, HIGH_LATENCY).await;
     let seats = second.open::<BoundedCounter>("seats").await.unwrap();
     seats.replicated(&seats.update(|seats| seats.add(5)).unwrap().token, 1, LIMIT).await.unwrap();
     until("the substream has ended", || seats.status().unwrap().engine.peers.is_empty()).await;

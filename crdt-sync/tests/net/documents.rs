@@ -9,7 +9,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::MemoryStore;
 use crdt_sync::{Access, Host, HostBuilder, LinkError, Node, NodeError, Notice, OpenError, UpdateError};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, pace, until};
 
 #[derive(Crdt)]
 pub(crate) struct Board {
@@ -20,7 +20,7 @@ pub(crate) struct Board {
 /// Configures a host that evicts idle documents after 300 ms, to keep the tests fast.
 pub(crate) fn builder(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
-    let mut net = eager();
+    let mut net = fast_net();
     net.rest_after = Duration::from_millis(300);
     Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).peers(peers).net(net)
 }
@@ -29,11 +29,11 @@ pub(crate) async fn host(ca: &Ca, name: &str, peers: &[&Host]) -> Host {
     builder(ca, name, peers).start().await.expect("a host starts on loopback")
 }
 
-pub(crate) fn put(board: &Node<Board>, card: &str) -> crdt_sync::Token {
+pub(crate) fn add_card(board: &Node<Board>, card: &str) -> crdt_sync::Token {
     board.update(|board| board.cards.insert(card.to_owned())).expect("a small update").token
 }
 
-pub(crate) fn cards(board: &Node<Board>) -> usize {
+pub(crate) fn card_count(board: &Node<Board>) -> usize {
     board.read(|board| board.cards.len()).expect("not from within")
 }
 
@@ -46,8 +46,8 @@ async fn documents_of_any_type_share_one_link_and_stay_apart() {
 
     let early = phone.open::<Set>("boards/1").await.unwrap();
     let token = add(&early, "written before the server has it");
-    let there = server.open::<Set>("boards/1").await.unwrap();
-    there.wait_for(&token, LIMIT).await.unwrap();
+    let remote = server.open::<Set>("boards/1").await.unwrap();
+    remote.wait_for(&token, LIMIT).await.unwrap();
     early.replicated(&token, 1, LIMIT).await.unwrap();
 
     let (other, votes) =
@@ -61,7 +61,7 @@ async fn documents_of_any_type_share_one_link_and_stay_apart() {
     assert_eq!(votes.read(|votes| votes.value()), Ok(7));
     assert!(!server.status().engine.frozen, "nobody has frozen the host");
 
-    assert_eq!(there.read(|set| set.len()), Ok(1), "a document has only its own data");
+    assert_eq!(remote.read(|set| set.len()), Ok(1), "a document has only its own data");
     assert!(other.status().unwrap().engine.peers.is_empty(), "the server never opened it");
     assert_eq!(votes.status().unwrap().links.len(), 1);
     assert_eq!(votes.status().unwrap().connections.made, 1);
@@ -72,16 +72,16 @@ async fn documents_continue_after_a_lost_link() {
     let ca = Ca::generate("test").unwrap();
     let server = host(&ca, "server", &[]).await;
     let phone = host(&ca, "phone", &[&server]).await;
-    let (here, there) = (phone.open::<Set>("a").await.unwrap(), server.open::<Set>("a").await.unwrap());
-    there.wait_for(&add(&here, "first"), LIMIT).await.unwrap();
-    here.cut(None);
-    until("the link is gone", || there.status().unwrap().links.is_empty()).await;
-    until("the conversation ended with it", || there.status().unwrap().engine.peers.is_empty()).await;
-    let (offline, online) = (add(&here, "offline"), add(&there, "online"));
-    here.heal();
-    there.wait_for(&offline, LIMIT).await.unwrap();
-    here.wait_for(&online, LIMIT).await.unwrap();
-    assert_eq!(here.fingerprint(), there.fingerprint());
+    let (local, remote) = (phone.open::<Set>("a").await.unwrap(), server.open::<Set>("a").await.unwrap());
+    remote.wait_for(&add(&local, "first"), LIMIT).await.unwrap();
+    local.cut(None);
+    until("the link is gone", || remote.status().unwrap().links.is_empty()).await;
+    until("the conversation ended with it", || remote.status().unwrap().engine.peers.is_empty()).await;
+    let (offline, online) = (add(&local, "offline"), add(&remote, "online"));
+    local.heal();
+    remote.wait_for(&offline, LIMIT).await.unwrap();
+    local.wait_for(&online, LIMIT).await.unwrap();
+    assert_eq!(local.fingerprint(), remote.fingerprint());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,13 +91,13 @@ async fn a_fault_in_one_document_stops_neither_the_link_nor_the_others() {
     let phone = host(&ca, "phone", &[&server]).await;
     let (good, there) = (phone.open::<Set>("good").await.unwrap(), server.open::<Set>("good").await.unwrap());
     let bad = phone.open::<LwwMap<String, u8>>("bad").await.unwrap();
-    let mut told = bad.subscribe();
+    let mut notices = bad.subscribe();
     let wrong = server.open::<OrSet<u64>>("bad").await.unwrap();
     bad.update(|map| map.insert("volume".to_owned(), 11)).unwrap();
     wrong.update(|set| set.insert(u64::MAX)).unwrap();
     let refused = async {
         loop {
-            if let Some(Notice::Refused { name, error, .. }) = told.next().await {
+            if let Some(Notice::Refused { name, error, .. }) = notices.next().await {
                 return (name, error);
             }
         }
@@ -114,8 +114,8 @@ async fn a_fault_in_one_document_stops_neither_the_link_nor_the_others() {
 async fn a_node_is_a_host_whose_first_document_has_no_name() {
     let ca = Ca::generate("test").unwrap();
     let start = |name: &str| Node::<Set>::builder().listen(loopback()).identity(ca.issue(name).unwrap());
-    let tokyo = start("tokyo").net(eager()).start().await.unwrap();
-    let paris = start("paris").net(eager()).peers([tokyo.local_addr()]).start().await.unwrap();
+    let tokyo = start("tokyo").net(fast_net()).start().await.unwrap();
+    let paris = start("paris").net(fast_net()).peers([tokyo.local_addr()]).start().await.unwrap();
     let (votes, there) = (
         tokyo.host().open::<PnCounter>("votes").await.unwrap(),
         paris.host().open::<PnCounter>("votes").await,
@@ -159,28 +159,28 @@ async fn opening_and_forgetting_have_clear_errors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn silent_documents_leave_memory_and_return_with_the_next_change() {
+async fn idle_documents_are_evicted_and_reloaded_by_the_next_change() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let server = host(&ca, "server", &[]).await;
     let phone = host(&ca, "phone", &[&server]).await;
     let here = phone.open::<Board>("a").await.unwrap();
     let there = server.open::<Board>("a").await.unwrap();
-    there.wait_for(&put(&here, "first"), LIMIT).await.unwrap();
-    put(&there, "second");
-    let own = there.status().unwrap().engine.replica;
+    there.wait_for(&add_card(&here, "first"), LIMIT).await.unwrap();
+    add_card(&there, "second");
+    let replica_id = there.status().unwrap().engine.replica;
     until("both are silent", || here.status().unwrap().engine.peers.is_empty()).await;
     drop(there);
     until("it rests", || server.resting() == 1).await;
 
     // A change on the phone makes the server load the document, without a call of `open`.
-    let token = put(&here, "third");
+    let token = add_card(&here, "third");
     here.replicated(&token, 1, LIMIT).await.unwrap();
     until("it rests again", || server.resting() == 1).await;
     let there = server.open::<Board>("a").await.unwrap();
-    assert_eq!(cards(&there), 3);
-    let later = put(&there, "fourth");
-    assert_eq!(there.status().unwrap().engine.replica, own, "the same id writes after a rest");
+    assert_eq!(card_count(&there), 3);
+    let later = add_card(&there, "fourth");
+    assert_eq!(there.status().unwrap().engine.replica, replica_id, "the same id writes after a rest");
     here.wait_for(&later, LIMIT).await.unwrap();
     assert_eq!(here.status().unwrap().engine.replicas, 2);
 }
@@ -196,7 +196,7 @@ async fn a_server_keeps_documents_without_their_type_for_devices_that_never_meet
     let board = phone.open::<Board>("a").await.unwrap();
     let plain = phone.open::<Set>("plain").await.unwrap();
     add(&plain, "x");
-    let token = put(&board, "tea");
+    let token = add_card(&board, "tea");
     board.replicated(&token, 1, LIMIT).await.unwrap();
     until("the other server has both", || two.documents() == ["a", "plain"]).await;
     phone.shutdown().await;
@@ -205,17 +205,17 @@ async fn a_server_keeps_documents_without_their_type_for_devices_that_never_meet
     let board = tablet.open::<Board>("a").await.unwrap();
     assert!(board.asked(LIMIT).await.unwrap());
     board.wait_for(&token, LIMIT).await.unwrap();
-    assert_eq!(cards(&board), 1);
+    assert_eq!(card_count(&board), 1);
 
     // A server that opens the document with its type continues with the same content.
     let typed = two.open::<Board>("a").await.unwrap();
-    assert_eq!(cards(&typed), 1);
-    typed.replicated(&put(&typed, "milk"), 2, LIMIT).await.unwrap();
-    assert_eq!(cards(&board), 2);
+    assert_eq!(card_count(&typed), 1);
+    typed.replicated(&add_card(&typed, "milk"), 2, LIMIT).await.unwrap();
+    assert_eq!(card_count(&board), 2);
 
     one.shutdown().await;
     let again = builder(&ca, "one", &[]).store(store).start().await.unwrap();
-    assert_eq!(cards(&again.open::<Board>("a").await.unwrap()), 2);
+    assert_eq!(card_count(&again.open::<Board>("a").await.unwrap()), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,26 +233,26 @@ async fn a_peer_reads_and_writes_only_permitted_documents() {
     let (anna, ben) = (host(&ca, "anna", &[&server]).await, host(&ca, "ben", &[&server]).await);
     let (public, secret) =
         (server.open::<Board>("public").await.unwrap(), server.open::<Board>("secret").await.unwrap());
-    let token = put(&public, "hello");
-    put(&secret, "password");
+    let token = add_card(&public, "hello");
+    add_card(&secret, "password");
 
     let seen = ben.open::<Board>("public").await.unwrap();
     seen.wait_for(&token, LIMIT).await.unwrap();
     let refused = seen.update(|board| board.cards.insert("no".to_owned())).unwrap_err();
     assert_eq!(refused, NodeError::Update(UpdateError::ReadOnly));
-    let curious = ben.open::<Board>("secret").await.unwrap();
-    assert!(!curious.asked(Duration::from_millis(300)).await.unwrap());
-    assert_eq!(cards(&curious), 0);
-    put(&curious, "mine");
+    let forbidden = ben.open::<Board>("secret").await.unwrap();
+    assert!(!forbidden.asked(Duration::from_millis(300)).await.unwrap());
+    assert_eq!(card_count(&forbidden), 0);
+    add_card(&forbidden, "mine");
 
     let trusted = anna.open::<Board>("secret").await.unwrap();
     assert!(trusted.asked(LIMIT).await.unwrap());
-    secret.wait_for(&put(&trusted, "new password"), LIMIT).await.unwrap();
-    assert_eq!((cards(&trusted), cards(&secret)), (2, 2), "nothing came from the other peer");
+    secret.wait_for(&add_card(&trusted, "new password"), LIMIT).await.unwrap();
+    assert_eq!((card_count(&trusted), card_count(&secret)), (2, 2), "nothing came from the other peer");
 
     is_anna_trusted.store(false, Ordering::Relaxed);
     server.recheck_access();
-    put(&secret, "the next password");
+    add_card(&secret, "the next password");
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!(cards(&trusted), 2, "nothing new goes to a peer without access");
+    assert_eq!(card_count(&trusted), 2, "nothing new goes to a peer without access");
 }

@@ -9,9 +9,9 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError, StoreFault};
 use crdt_sync::{Health, Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, peers, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, pace, peers, until};
 
-const SOON: Duration = Duration::from_millis(300);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 async fn try_start(
     identity: Identity,
@@ -19,7 +19,7 @@ async fn try_start(
     seeds: &[&Node<Set>],
 ) -> Result<Node<Set>, StartError> {
     let seeds: Vec<_> = seeds.iter().map(|node| node.local_addr()).collect();
-    let builder = Node::builder().listen(loopback()).identity(identity).peers(seeds).net(eager());
+    let builder = Node::builder().listen(loopback()).identity(identity).peers(seeds).net(fast_net());
     builder.store(store).start().await
 }
 
@@ -28,9 +28,9 @@ async fn start(identity: Identity, store: impl Store + 'static, seeds: &[&Node<S
 }
 
 /// A certificate authority that issues the identities of the test nodes.
-struct Names(Ca);
+struct TestCa(Ca);
 
-impl Names {
+impl TestCa {
     fn new() -> Self {
         Self(Ca::generate("test").expect("a name"))
     }
@@ -45,7 +45,7 @@ fn health(node: &Node<Set>) -> Health {
 }
 
 /// Returns the next change of health.
-async fn told(told: &mut Subscription<Set>) -> Health {
+async fn next_health(told: &mut Subscription<Set>) -> Health {
     let next = async {
         loop {
             if let Notice::Health(health) = told.next().await.expect("the node lives") {
@@ -57,12 +57,12 @@ async fn told(told: &mut Subscription<Set>) -> Health {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failing_store_is_told_and_everything_else_goes_on_until_it_works() {
+async fn a_store_failure_is_reported_and_replication_continues() {
     pace();
-    let names = Names::new();
+    let ca = TestCa::new();
     let disk = FaultyStore::default();
-    let a = start(names.issue("a"), disk.clone(), &[]).await;
-    let b = start(names.issue("b"), MemoryStore::default(), &[&a]).await;
+    let a = start(ca.issue("a"), disk.clone(), &[]).await;
+    let b = start(ca.issue("b"), MemoryStore::default(), &[&a]).await;
     let first = add(&a, "first");
     a.durable(&first, LIMIT).await.unwrap();
     assert_eq!(health(&a), Health::Healthy);
@@ -70,40 +70,40 @@ async fn a_failing_store_is_told_and_everything_else_goes_on_until_it_works() {
     let mut notices = a.subscribe();
     disk.fail(Some(DiskFault::Full));
     let second = add(&a, "second");
-    let failing = told(&mut notices).await;
+    let failing = next_health(&mut notices).await;
     let Health::StoreFailing { error, .. } = &failing else { panic!("{failing:?}") };
     assert!(matches!(error.fault, StoreFault::Disk { .. }) && error.to_string().contains("no space left"));
     assert!(matches!(health(&a), Health::StoreFailing { .. }));
     assert!(matches!(a.readiness().reasons[..], [Reason::StoreFailing { .. }]) && !a.readiness().is_ready());
-    let refused = a.durable(&second, SOON).await;
+    let refused = a.durable(&second, SHORT_TIMEOUT).await;
     assert!(
         matches!(refused, Err(WaitError::NotDurable { missing: 1, health: Health::StoreFailing { .. }, .. })),
         "{refused:?}"
     );
-    a.durable(&first, SOON).await.expect("what is there stays there");
+    a.durable(&first, SHORT_TIMEOUT).await.expect("what is there stays there");
     a.replicated(&second, 1, LIMIT).await.expect("gossip goes on");
     assert!(has(&b, "second") && has(&a, "second"));
-    assert!(a.durable(&add(&a, "third"), SOON).await.is_err());
+    assert!(a.durable(&add(&a, "third"), SHORT_TIMEOUT).await.is_err());
 
     disk.fail(None);
     let third = add(&a, "fourth");
     a.durable(&third, LIMIT).await.unwrap();
-    assert_eq!(told(&mut notices).await, Health::Healthy);
+    assert_eq!(next_health(&mut notices).await, Health::Healthy);
     assert_eq!(health(&a), Health::Healthy);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_with_a_store_counts_when_its_store_has_it() {
+async fn a_peer_with_a_store_acknowledges_only_durable_updates() {
     pace();
-    let names = Names::new();
+    let ca = TestCa::new();
     let disk = FaultyStore::default();
-    let a = start(names.issue("a"), MemoryStore::default(), &[]).await;
-    let b = start(names.issue("b"), disk.clone(), &[&a]).await;
+    let a = start(ca.issue("a"), MemoryStore::default(), &[]).await;
+    let b = start(ca.issue("b"), disk.clone(), &[&a]).await;
     until("they are linked", || peers(&a) == 1).await;
     disk.fail(Some(DiskFault::ReadOnly));
     let token = add(&a, "x");
     b.wait_for(&token, LIMIT).await.unwrap();
-    let refused = a.replicated(&token, 1, SOON).await;
+    let refused = a.replicated(&token, 1, SHORT_TIMEOUT).await;
     assert!(matches!(refused, Err(WaitError::NotReplicated { wanted: 1, replicas: 0, .. })), "{refused:?}");
     disk.fail(None);
     a.replicated(&token, 1, LIMIT).await.unwrap();
@@ -111,22 +111,22 @@ async fn a_peer_with_a_store_counts_when_its_store_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_store_says_at_once_that_nothing_is_durable() {
-    let names = Names::new();
-    let a = start(names.issue("a"), MemoryStore::default(), &[]).await;
+async fn waiting_for_durability_fails_immediately_without_a_store() {
+    let ca = TestCa::new();
+    let a = start(ca.issue("a"), MemoryStore::default(), &[]).await;
     assert_eq!(a.durable(&add(&a, "x"), LIMIT).await, Err(WaitError::Volatile));
-    let builder = Node::<Set>::builder().listen(loopback()).identity(names.issue("b"));
+    let builder = Node::<Set>::builder().listen(loopback()).identity(ca.issue("b"));
     let b = builder.start().await.unwrap();
     assert_eq!(b.durable(&add(&b, "x"), LIMIT).await, Err(WaitError::Volatile));
 }
 
 /// If a crash removes data from the store, peers that have it send it back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_loses_nothing_that_was_acknowledged_here_or_there() {
-    let names = Names::new();
+async fn a_crash_loses_no_durable_or_replicated_write() {
+    let ca = TestCa::new();
     let disk = FaultyStore::default();
-    let b = start(names.issue("b"), MemoryStore::default(), &[]).await;
-    let a = start(names.issue("a"), disk.clone(), &[&b]).await;
+    let b = start(ca.issue("b"), MemoryStore::default(), &[]).await;
+    let a = start(ca.issue("a"), disk.clone(), &[&b]).await;
     let durable = add(&a, "durable");
     a.durable(&durable, LIMIT).await.unwrap();
     disk.fail(Some(DiskFault::FsyncBeforeWrite));
@@ -136,19 +136,19 @@ async fn a_crash_loses_nothing_that_was_acknowledged_here_or_there() {
     until("a is gone", || peers(&b) == 0).await;
     // The last write of the dropped node may still run. It fails on the old disk.
     let disk = disk.as_of(0);
-    let a = start(names.issue("a"), disk.clone(), &[]).await;
+    let a = start(ca.issue("a"), disk.clone(), &[]).await;
     assert!(has(&a, "durable") && !has(&a, "replicated"), "before it meets anybody");
     a.shutdown().await;
-    let a = start(names.issue("a"), disk, &[&b]).await;
+    let a = start(ca.issue("a"), disk, &[&b]).await;
     until("its past is back", || has(&a, "replicated")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shutdown_that_left_something_unwritten_says_so() {
-    let (names, disk) = (Names::new(), FaultyStore::default());
-    let mut net = eager();
-    net.drain_timeout = SOON;
-    let builder = Node::<Set>::builder().listen(loopback()).identity(names.issue("a")).net(net);
+async fn shutdown_returns_false_if_writes_are_unsaved() {
+    let (ca, disk) = (TestCa::new(), FaultyStore::default());
+    let mut net = fast_net();
+    net.drain_timeout = SHORT_TIMEOUT;
+    let builder = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a")).net(net);
     let a = builder.store(disk.clone()).start().await.unwrap();
     disk.fail(Some(DiskFault::Full));
     add(&a, "x");
@@ -167,9 +167,9 @@ impl HungDisk {
 }
 
 /// Releases a disk when a test ends, even after a failure. The runtime waits for the disk.
-struct LetGo(HungDisk);
+struct ReleaseOnDrop(HungDisk);
 
-impl Drop for LetGo {
+impl Drop for ReleaseOnDrop {
     fn drop(&mut self) {
         self.0.hang(false);
     }
@@ -191,21 +191,21 @@ impl Store for HungDisk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_hangs_is_told_and_keeps_no_shutdown_from_its_end() {
-    let (names, disk) = (Names::new(), HungDisk::default());
-    let mut net = eager();
-    net.drain_timeout = SOON;
-    let builder = Node::<Set>::builder().listen(loopback()).identity(names.issue("a")).net(net);
+async fn a_hung_disk_is_reported_and_does_not_block_shutdown() {
+    let (ca, disk) = (TestCa::new(), HungDisk::default());
+    let mut net = fast_net();
+    net.drain_timeout = SHORT_TIMEOUT;
+    let builder = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a")).net(net);
     let a = builder.store(disk.clone()).start().await.unwrap();
     a.durable(&add(&a, "first"), LIMIT).await.unwrap();
-    let let_go = LetGo(disk.clone());
+    let release = ReleaseOnDrop(disk.clone());
     disk.hang(true);
     add(&a, "second");
     let is_blocked = || matches!(a.readiness().reasons[..], [Reason::StoreBlocked { .. }]);
     until("it is noticed", is_blocked).await;
     assert!(!a.readiness().is_ready() && has(&a, "second"));
     let stopped = tokio::time::timeout(LIMIT, a.shutdown()).await;
-    drop(let_go);
+    drop(release);
     assert_eq!(stopped, Ok(false), "it ends, and the second is not in the store");
 }
 
@@ -234,11 +234,11 @@ impl Drop for SlowClose {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shutdown_closes_a_slow_store_after_the_time_for_peers_is_over() {
-    let (names, is_closed) = (Names::new(), Arc::new(Mutex::new(false)));
-    let mut net = eager();
-    net.drain_timeout = SOON;
-    let builder = Node::<Set>::builder().listen(loopback()).identity(names.issue("a")).net(net);
+async fn shutdown_closes_a_slow_store_even_after_the_drain_timeout() {
+    let (ca, is_closed) = (TestCa::new(), Arc::new(Mutex::new(false)));
+    let mut net = fast_net();
+    net.drain_timeout = SHORT_TIMEOUT;
+    let builder = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a")).net(net);
     let a = builder.store(SlowClose(is_closed.clone())).start().await.unwrap();
     add(&a, "x");
     a.shutdown().await;
@@ -257,8 +257,8 @@ mod file {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_restart_shows_everything_at_once_and_writes_under_a_new_id() {
-        let (names, path) = (Names::new(), path("restart.redb"));
-        let a = start(names.issue("a"), open(&path), &[]).await;
+        let (ca, path) = (TestCa::new(), path("restart.redb"));
+        let a = start(ca.issue("a"), open(&path), &[]).await;
         for element in 0..200 {
             add(&a, &format!("element {element}"));
         }
@@ -266,13 +266,13 @@ mod file {
         a.durable(&written.token, LIMIT).await.unwrap();
         assert!(a.shutdown().await);
         drop(a);
-        let a = start(names.issue("a"), open(&path), &[]).await;
+        let a = start(ca.issue("a"), open(&path), &[]).await;
         assert_eq!(a.read(|set| set.len()), Ok(199));
         assert!(!has(&a, "element 7"));
-        a.durable(&written.token, SOON).await.expect("it still is");
+        a.durable(&written.token, SHORT_TIMEOUT).await.expect("it still is");
         let again = a.update(|set| set.insert("again".to_owned())).unwrap();
         assert_ne!(again.update.unwrap().replica, written.update.unwrap().replica);
-        let b = start(names.issue("b"), MemoryStore::default(), &[&a]).await;
+        let b = start(ca.issue("b"), MemoryStore::default(), &[&a]).await;
         b.wait_for(&again.token, LIMIT).await.unwrap();
         assert_eq!(b.fingerprint(), a.fingerprint());
     }
@@ -280,20 +280,20 @@ mod file {
     /// The test does not wait for the writes; `shutdown` does.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_shutdown_leaves_nothing_unwritten() {
-        let (names, path) = (Names::new(), path("shutdown.redb"));
-        let a = start(names.issue("a"), open(&path), &[]).await;
+        let (ca, path) = (TestCa::new(), path("shutdown.redb"));
+        let a = start(ca.issue("a"), open(&path), &[]).await;
         for element in 0..1_000 {
             add(&a, &format!("element {element}"));
         }
         assert!(a.shutdown().await);
-        let again = start(names.issue("a"), open(&path), &[]).await;
+        let again = start(ca.issue("a"), open(&path), &[]).await;
         assert_eq!(again.read(|set| set.len()), Ok(1_000), "while a handle of the old one is still there");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_file_of_another_cluster_or_type_stays_as_it_is() {
-        let (names, path) = (Names::new(), path("other.redb"));
-        let a = start(names.issue("a"), open(&path), &[]).await;
+    async fn a_file_of_another_cluster_or_type_is_rejected_and_unchanged() {
+        let (ca, path) = (TestCa::new(), path("other.redb"));
+        let a = start(ca.issue("a"), open(&path), &[]).await;
         add(&a, "x");
         assert!(a.shutdown().await);
         drop(a);
@@ -302,7 +302,7 @@ mod file {
         let refused = try_start(other, open(&path), &[]).await.map(|_| ()).expect_err("another cluster");
         let words = refused.to_string();
         assert!(words.contains("other.redb") && words.contains("\"test\""), "{words}");
-        let builder = Node::<crdt_core::PnCounter>::builder().listen(loopback()).identity(names.issue("a"));
+        let builder = Node::<crdt_core::PnCounter>::builder().listen(loopback()).identity(ca.issue("a"));
         let refused = builder.store(open(&path)).start().await.map(|_| ()).expect_err("another type");
         assert!(matches!(refused, StartError::Recover { .. }), "{refused}");
         assert_eq!(RedbStore::open(&path).unwrap().load(), Ok::<_, StoreError>(before));

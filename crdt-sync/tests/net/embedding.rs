@@ -12,7 +12,7 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 use crdt_sync::{GoneForGood, Identity, Node, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, builder, cluster, eager, has, loopback, peers, start, until};
+use crate::net::support::{LIMIT, Set, add, builder, cluster, fast_net, has, loopback, peers, start, until};
 
 struct Unpark(Thread);
 
@@ -36,7 +36,7 @@ fn block_on<F: Future>(future: F) -> F::Output {
 #[test]
 fn all_calls_work_on_a_plain_thread() {
     let (runtime, dir) = (tokio::runtime::Runtime::new().unwrap(), tempfile::tempdir().unwrap());
-    let (ca, moment) = (Ca::generate("test").unwrap(), Duration::from_millis(1));
+    let (ca, short_timeout) = (Ca::generate("test").unwrap(), Duration::from_millis(1));
     let a = runtime
         .block_on(builder(&ca, "a").store(RedbStore::open(dir.path().join("a")).unwrap()).start())
         .unwrap();
@@ -47,7 +47,7 @@ fn all_calls_work_on_a_plain_thread() {
         (Ok(()), Ok(()))
     );
     assert_eq!((block_on(b.wait_for(&token, LIMIT)), block_on(b.asked(LIMIT))), (Ok(()), Ok(true)));
-    assert!(matches!(block_on(a.replicated(&token, 2, moment)), Err(WaitError::NotReplicated { .. })));
+    assert!(matches!(block_on(a.replicated(&token, 2, short_timeout)), Err(WaitError::NotReplicated { .. })));
     assert_eq!(block_on(b.watch().next(|set, _| set.len())), Some(1));
 
     let cart = block_on(host.open::<Set>("cart")).unwrap();
@@ -103,9 +103,9 @@ async fn an_imported_file_reaches_all_nodes_and_undoes_no_removal() {
 }
 
 /// A store with only the required methods.
-struct Simple(Stored);
+struct MinimalStore(Stored);
 
-impl Store for Simple {
+impl Store for MinimalStore {
     fn place(&self) -> String {
         "simple".to_owned()
     }
@@ -127,8 +127,8 @@ async fn a_shutdown_is_not_safe_if_neither_the_store_nor_a_peer_keeps_the_rights
         let node = Node::<BoundedCounter>::builder()
             .listen(loopback())
             .identity(ca.issue(name).unwrap())
-            .net(eager());
-        let node = node.store(Simple(Stored::default())).start().await.unwrap();
+            .net(fast_net());
+        let node = node.store(MinimalStore(Stored::default())).start().await.unwrap();
         node.update(|stock| stock.add(100)).unwrap();
         node
     };

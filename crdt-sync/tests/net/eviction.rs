@@ -8,13 +8,13 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::FaultyStore;
 
 use crate::net::documents::builder;
-use crate::net::support::{Set, add, eager, has, pace, until};
+use crate::net::support::{Set, add, fast_net, has, pace, until};
 
 const DOCUMENT_BYTES: usize = 100_000;
 
 /// Returns a host with memory for at most ten documents.
 async fn small_host() -> Host {
-    let mut net = eager();
+    let mut net = fast_net();
     (net.rest_after, net.awake_bytes) = (Duration::from_secs(3_600), 10 * DOCUMENT_BYTES);
     builder(&Ca::generate("test").unwrap(), "a", &[])
         .net(net)
@@ -63,9 +63,9 @@ async fn the_log_of_a_busy_document_stays_short() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_its_program_keeps_full_still_gets_documents() {
+async fn a_host_receives_documents_while_open_handles_exceed_its_memory_limit() {
     pace();
-    let (ca, mut net) = (Ca::generate("test").unwrap(), eager());
+    let (ca, mut net) = (Ca::generate("test").unwrap(), fast_net());
     net.awake_bytes = DOCUMENT_BYTES;
     let full =
         builder(&ca, "full", &[]).net(net).keep_all().store(FaultyStore::default()).start().await.unwrap();

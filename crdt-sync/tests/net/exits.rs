@@ -9,7 +9,7 @@ use crdt_sync::store::{RedbStore, Store, StoreError};
 use crdt_sync::{Host, Node};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::net::support::{LIMIT, Set, add, builder, eager, loopback};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, loopback};
 
 fn runtime(has_workers: bool) -> Runtime {
     let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
@@ -55,7 +55,7 @@ const DROPS: [DropAll; 5] = [
 /// Starts a `Host` or a `Node`, and returns its documents.
 async fn documents(ca: &Ca, store: RedbStore, is_host: bool) -> Vec<Node<Set>> {
     if is_host {
-        let host = Host::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+        let host = Host::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
         return vec![host.store(store).start().await.unwrap().open("named").await.unwrap()];
     }
     let root = builder(ca, "a").store(store).start().await.unwrap();
@@ -71,12 +71,12 @@ fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns(
         let start =
             || runtime.block_on(documents(&ca, RedbStore::open(folder.path().join("a")).unwrap(), is_host));
         let mut nodes = start();
-        for (place, drop_there) in DROPS.iter().enumerate() {
+        for (place, drop_all) in DROPS.iter().enumerate() {
             for node in &nodes {
                 add(node, &format!("first {place}"));
                 add(node, &format!("second {place}"));
             }
-            drop_there(&runtime, nodes);
+            drop_all(&runtime, nodes);
             nodes = start();
             for node in &nodes {
                 assert_eq!(node.read(|set| set.len()), Ok(2 * place + 2), "{has_workers}, {is_host}");
@@ -108,7 +108,7 @@ fn a_drop_returns_while_its_disk_hangs() {
     let ca = Ca::generate("test").unwrap();
     let runtime = runtime(true);
     let (hold, held) = mpsc::channel();
-    let mut net = eager();
+    let mut net = fast_net();
     net.drain_timeout = Duration::ZERO;
     let node = runtime.block_on(builder(&ca, "a").net(net).store(HungDisk(held)).start()).unwrap();
     add(&node, "x");

@@ -11,9 +11,9 @@ use crdt_sync::store::{DiskFault, FaultyStore};
 use crdt_sync::{Builder, GoneForGood, NetConfig, Node, Reason};
 use tokio::time::{Instant, sleep};
 
-use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::proxy::{Conditions, IDEAL, Proxy};
 use crate::net::support::{
-    LIMIT, Set, add, builder, has, impatient, loopback, names_of, noise, pace, peers, until,
+    LIMIT, Set, add, builder, has, loopback, noise, pace, peers, reason_names, short_idle_net, until,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -35,8 +35,8 @@ async fn mesh(ca: &Ca, count: usize) -> Vec<Node<Set>> {
 async fn far_reader(builder: Builder<Set>, pods: &[Node<Set>]) -> (Node<Set>, Vec<Proxy>) {
     let mut proxies = Vec::new();
     for pod in pods {
-        proxies.push(Proxy::before(pod.local_addr(), 1).await);
-        proxies[proxies.len() - 1].weather(Weather { distance: SECOND / 25, ..FAIR });
+        proxies.push(Proxy::start(pod.local_addr(), 1).await);
+        proxies[proxies.len() - 1].set_conditions(Conditions { latency: SECOND / 25, ..IDEAL });
     }
     let mut net = NetConfig::default();
     net.dial_members = false;
@@ -46,7 +46,7 @@ async fn far_reader(builder: Builder<Set>, pods: &[Node<Set>]) -> (Node<Set>, Ve
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_succeeds_while_others_write_if_a_store_has_its_data() {
+async fn shutdown_under_load_succeeds_if_a_store_has_the_data() {
     pace();
     let cases = [(false, None), (true, None), (false, Some(DiskFault::Full))];
     for (name, (has_store, fault)) in
@@ -55,8 +55,8 @@ async fn a_stop_succeeds_while_others_write_if_a_store_has_its_data() {
         let ca = Ca::generate("test").unwrap();
         let disks: [FaultyStore; 2] = Default::default();
         let first = builder(&ca, "a").store(disks[0].clone()).start().await.unwrap();
-        let proxy = Proxy::before(first.local_addr(), 1).await;
-        proxy.weather(Weather { distance: SECOND / 25, ..FAIR });
+        let proxy = Proxy::start(first.local_addr(), 1).await;
+        proxy.set_conditions(Conditions { latency: SECOND / 25, ..IDEAL });
         let pods =
             [first, builder(&ca, "b").store(disks[1].clone()).peers([proxy.address]).start().await.unwrap()];
         let reader = builder(&ca, "reader");
@@ -66,7 +66,7 @@ async fn a_stop_succeeds_while_others_write_if_a_store_has_its_data() {
             if name.is_empty() { node.clone() } else { node.host().open(name).await.unwrap() }
         };
         let documents = [open(&pods[0]).await, open(&pods[1]).await];
-        let own = open(&reader).await;
+        let local = open(&reader).await;
         let load = async {
             for count in 0..usize::MAX {
                 add(&documents[count % 2], &count.to_string());
@@ -74,9 +74,9 @@ async fn a_stop_succeeds_while_others_write_if_a_store_has_its_data() {
             }
         };
         let stop = async {
-            until("the load has arrived", || has(&own, "60")).await;
+            until("the load has arrived", || has(&local, "60")).await;
             disks.iter().for_each(|disk| disk.fail(fault));
-            add(&own, "last");
+            add(&local, "last");
             reader.host().drain().await
         };
         let report = tokio::select! { report = stop => report, () = load => unreachable!() };
@@ -102,7 +102,7 @@ async fn a_node_departs_although_one_peer_hangs() {
     let first = builder(&ca, "a").start().await.unwrap();
     let pods = [builder(&ca, "b").peers([first.local_addr()]).start().await.unwrap(), first];
     let (reader, proxies) = far_reader(builder(&ca, "reader"), &pods).await;
-    proxies[1].weather(Weather { lost: 1.0, ..FAIR });
+    proxies[1].set_conditions(Conditions { loss_rate: 1.0, ..IDEAL });
     add(&reader, "last");
     assert!(reader.shutdown().await, "the other peer has the write");
     until("the link has ended", || peers(&pods[0]) == 1).await;
@@ -111,7 +111,7 @@ async fn a_node_departs_although_one_peer_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_beside_a_dead_peer_succeeds_only_if_another_store_has_the_data() {
+async fn shutdown_with_a_dead_peer_succeeds_only_if_another_store_has_the_data() {
     pace();
     for (name, has_copy) in [("", true), ("", false), ("board", true), ("board", false)] {
         let ca = Ca::generate("test").unwrap();
@@ -130,7 +130,7 @@ async fn a_stop_beside_a_dead_peer_succeeds_only_if_another_store_has_the_data()
             });
         }
         documents[0].replicated(&add(&documents[0], "first"), 2, LIMIT).await.unwrap();
-        proxies[1].weather(Weather { lost: 1.0, ..FAIR });
+        proxies[1].set_conditions(Conditions { loss_rate: 1.0, ..IDEAL });
         disk.fail((!has_copy).then_some(DiskFault::Full));
         add(&documents[0], "last");
         assert_eq!(documents[0].shutdown().await, has_copy, "{name:?}");
@@ -139,27 +139,27 @@ async fn a_stop_beside_a_dead_peer_succeeds_only_if_another_store_has_the_data()
 
 #[test]
 fn an_idle_node_wakes_up_once_a_second_for_all_its_periodic_tasks() {
-    let moments = Arc::new(Mutex::new(BTreeSet::new()));
-    let noted = moments.clone();
+    let wakeups = Arc::new(Mutex::new(BTreeSet::new()));
+    let recorder = wakeups.clone();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.on_thread_unpark(move || _ = noted.lock().unwrap().insert(Instant::now()));
+    runtime.on_thread_unpark(move || _ = recorder.lock().unwrap().insert(Instant::now()));
     runtime.enable_all().start_paused(true).build().unwrap().block_on(async {
         let steps = pace();
         let pods = mesh(&Ca::generate("test").unwrap(), 10).await;
         sleep(SECOND).await;
         steps.abort();
         sleep(30 * SECOND).await;
-        moments.lock().unwrap().clear();
+        wakeups.lock().unwrap().clear();
         sleep(30 * SECOND).await;
         // Nine links add about two keep-alives a second, and their acknowledgements.
-        let each = moments.lock().unwrap().len() as f64 / 30.0 / 10.0;
+        let each = wakeups.lock().unwrap().len() as f64 / 30.0 / 10.0;
         assert!(each <= 7.0, "{each} wake-ups a second");
         assert!(pods.iter().all(|pod| peers(pod) == 9));
     });
 }
 
 #[tokio::test(start_paused = true)]
-async fn stopped_members_are_missed_at_once_and_their_dials_are_rare_and_counted() {
+async fn stopped_members_become_unreachable_at_once_and_redials_cost_little_traffic() {
     pace();
     let mut pods = mesh(&Ca::generate("test").unwrap(), 7).await;
     sleep(SECOND).await;
@@ -209,18 +209,18 @@ async fn a_node_that_must_join_is_ready_only_with_the_data_of_its_seed() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let silent = UdpSocket::bind(loopback()).unwrap();
-    let proxy = Proxy::before(silent.local_addr().unwrap(), 1).await;
+    let proxy = Proxy::start(silent.local_addr().unwrap(), 1).await;
     let first = builder(&ca, "a").peers([proxy.address]).must_join().start().await.unwrap();
     let second =
         builder(&ca, "b").peers([proxy.address, first.local_addr()]).must_join().start().await.unwrap();
     add(&first, "a new pod proves nothing");
     sleep(7 * SECOND).await;
     for new in [&first, &second] {
-        assert_eq!(names_of(&new.readiness()), ["joining"]);
+        assert_eq!(reason_names(&new.readiness()), ["joining"]);
     }
     let seed = builder(&ca, "seed").start().await.unwrap();
     add(&seed, "data");
-    proxy.lead_to(seed.local_addr());
+    proxy.redirect(seed.local_addr());
     for new in [&first, &second] {
         until("it is ready", || new.readiness().is_ready()).await;
         assert!(has(new, "data"));
@@ -234,12 +234,12 @@ async fn a_join_outlasts_a_restart_and_ends_with_the_data_or_the_retirement_of_t
         let ca = Ca::generate("test").unwrap();
         let donor = builder(&ca, "donor").start().await.unwrap();
         (0..200).for_each(|seed| _ = add(&donor, &noise(seed, 1000)));
-        let proxy = Proxy::before(donor.local_addr(), 1).await;
-        proxy.weather(Weather { bytes_back: 60_000, ..FAIR });
+        let proxy = Proxy::start(donor.local_addr(), 1).await;
+        proxy.set_conditions(Conditions { downstream_budget: 60_000, ..IDEAL });
         let disk = FaultyStore::default();
         let start = async || {
             builder(&ca, "new")
-                .net(impatient())
+                .net(short_idle_net())
                 .store(disk.clone())
                 .peers([proxy.address])
                 .start()
@@ -254,22 +254,22 @@ async fn a_join_outlasts_a_restart_and_ends_with_the_data_or_the_retirement_of_t
 
         let new = start().await;
         sleep(7 * SECOND).await;
-        assert_eq!(names_of(&new.readiness()), ["joining", "isolated"]);
+        assert_eq!(reason_names(&new.readiness()), ["joining", "isolated"]);
         if is_lost {
             new.retire("donor", GoneForGood).unwrap()
         } else {
-            proxy.weather(FAIR)
+            proxy.set_conditions(IDEAL)
         }
         until("it is ready", || new.readiness().is_ready()).await;
         assert_eq!(has(&new, &noise(199, 1000)), !is_lost);
         new.shutdown().await;
-        proxy.weather(Weather { lost: 1.0, ..FAIR });
+        proxy.set_conditions(Conditions { loss_rate: 1.0, ..IDEAL });
         assert!(is_lost || start().await.readiness().is_ready(), "a finished join needs no peer");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_replace_each_other_without_a_pause_retire_all_former_ones() {
+async fn a_continuous_rolling_update_retires_all_replaced_pods() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let mut pods = Vec::new();
@@ -286,7 +286,7 @@ async fn pods_that_replace_each_other_without_a_pause_retire_all_former_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_seed_names_few_links_which_lets_all_nodes_join() {
+async fn a_seed_at_its_peer_limit_suggests_few_links_which_lets_all_nodes_join() {
     pace();
     for (few_links, max_peers) in [(false, 2), (true, 12)] {
         let ca = Ca::generate("test").unwrap();
@@ -315,7 +315,7 @@ async fn a_full_seed_names_few_links_which_lets_all_nodes_join() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retired_nodes_refuse_writes_although_they_have_a_link_to_each_other() {
+async fn retired_nodes_reject_writes_even_if_linked_to_each_other() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let mut config = Config::new("test");
@@ -327,18 +327,20 @@ async fn retired_nodes_refuse_writes_although_they_have_a_link_to_each_other() {
     }
     until("all are linked", || pods.iter().all(|pod| peers(pod) == 4)).await;
     sleep(2 * SECOND).await;
-    let (most, few) = pods.split_at(3);
-    for (pod, other) in few.iter().flat_map(|pod| most.iter().map(move |other| (pod, other))) {
+    let (majority, minority) = pods.split_at(3);
+    for (pod, other) in minority.iter().flat_map(|pod| majority.iter().map(move |other| (pod, other))) {
         pod.cut(Some(other.name()));
     }
-    until("both are retired", || most.iter().all(|pod| pod.status().unwrap().members.len() == 2)).await;
+    until("both are retired", || majority.iter().all(|pod| pod.status().unwrap().members.len() == 2)).await;
     sleep(5 * SECOND).await;
     let blocked = Reason::RetirementBlocked { members: ["a", "b", "c"].map(str::to_owned).into() };
-    assert!(few.iter().all(|pod| pod.readiness().is_ready() && pod.readiness().reasons.contains(&blocked)));
-    assert!(most.iter().all(|pod| !names_of(&pod.readiness()).contains(&blocked.name())));
-    for pod in few {
+    assert!(
+        minority.iter().all(|pod| pod.readiness().is_ready() && pod.readiness().reasons.contains(&blocked))
+    );
+    assert!(majority.iter().all(|pod| !reason_names(&pod.readiness()).contains(&blocked.name())));
+    for pod in minority {
         pod.heal();
         until("it refuses writes", || pod.update(|_| ()) == Err(crdt_sync::NodeError::Retired)).await;
     }
-    assert!(most.iter().all(|pod| pod.readiness().is_ready()));
+    assert!(majority.iter().all(|pod| pod.readiness().is_ready()));
 }

@@ -13,23 +13,23 @@ use rustls::client::{
 };
 use rustls::pki_types::ServerName;
 
-use crate::net::raw::{self, ALPN, Member, Shown, alert, server};
-use crate::net::support::{Set, eager, loopback, peers, start, until};
+use crate::net::raw::{self, ALPN, CountingVerifier, Member, alert, server};
+use crate::net::support::{Set, fast_net, loopback, peers, start, until};
 
 /// Keeps session tickets like any client, and counts them.
 #[derive(Debug)]
 struct Tickets {
-    kept: ClientSessionMemoryCache,
-    taken: AtomicUsize,
+    cache: ClientSessionMemoryCache,
+    received: AtomicUsize,
 }
 
 impl ClientSessionStore for Tickets {
     fn set_kx_hint(&self, server: ServerName<'static>, group: NamedGroup) {
-        self.kept.set_kx_hint(server, group);
+        self.cache.set_kx_hint(server, group);
     }
 
     fn kx_hint(&self, server: &ServerName<'_>) -> Option<NamedGroup> {
-        self.kept.kx_hint(server)
+        self.cache.kx_hint(server)
     }
 
     fn set_tls12_session(&self, _: ServerName<'static>, _: Tls12ClientSessionValue) {}
@@ -41,21 +41,22 @@ impl ClientSessionStore for Tickets {
     fn remove_tls12_session(&self, _: &ServerName<'static>) {}
 
     fn insert_tls13_ticket(&self, server: ServerName<'static>, ticket: Tls13ClientSessionValue) {
-        self.taken.fetch_add(1, Ordering::Relaxed);
-        self.kept.insert_tls13_ticket(server, ticket);
+        self.received.fetch_add(1, Ordering::Relaxed);
+        self.cache.insert_tls13_ticket(server, ticket);
     }
 
     fn take_tls13_ticket(&self, server: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
-        self.kept.take_tls13_ticket(server)
+        self.cache.take_tls13_ticket(server)
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_gives_nobody_a_ticket_nor_takes_early_data() {
+async fn a_node_issues_no_session_tickets_and_accepts_no_0rtt_data() {
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
-    let tickets = Arc::new(Tickets { kept: ClientSessionMemoryCache::new(8), taken: AtomicUsize::new(0) });
-    let mut tls = raw::showing(&ca.issue("mallory").unwrap());
+    let tickets =
+        Arc::new(Tickets { cache: ClientSessionMemoryCache::new(8), received: AtomicUsize::new(0) });
+    let mut tls = raw::client_tls(&ca.issue("mallory").unwrap());
     tls.resumption = Resumption::store(tickets.clone());
     tls.enable_early_data = true;
     for connections in 1..=2 {
@@ -66,23 +67,23 @@ async fn a_node_gives_nobody_a_ticket_nor_takes_early_data() {
         drop(mallory);
         until("it is gone", || a.status().unwrap().links.is_empty()).await;
     }
-    assert_eq!(tickets.taken.load(Ordering::Relaxed), 0);
+    assert_eq!(tickets.received.load(Ordering::Relaxed), 0);
     let endpoint = raw::endpoint(tls);
     let early = endpoint.connect(a.local_addr(), "node.crdt").unwrap().into_0rtt();
     assert!(early.is_err(), "there is nothing to resume");
 }
 
-async fn dialling(ca: &Ca, address: SocketAddr) -> Node<Set> {
-    let a = Node::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+async fn start_dialler(ca: &Ca, address: SocketAddr) -> Node<Set> {
+    let a = Node::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
     a.peers([address]).start().await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_sends_its_certificate_in_every_handshake() {
     let ca = Ca::generate("test").unwrap();
-    let shown = Arc::new(Shown::default());
+    let shown = Arc::new(CountingVerifier::default());
     let server = server(&ca.issue("server").unwrap(), shown.clone(), ALPN);
-    let _a = dialling(&ca, server.local_addr().unwrap()).await;
+    let _a = start_dialler(&ca, server.local_addr().unwrap()).await;
     for connections in 1..=4 {
         let connection = server.accept().await.unwrap().await.unwrap();
         let (mut send, mut receive) = connection.accept_bi().await.unwrap();
@@ -99,7 +100,7 @@ async fn a_node_sends_its_certificate_in_every_handshake() {
 async fn a_client_with_another_protocol_gets_no_connection() {
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
-    let mut tls = raw::showing(&ca.issue("b").unwrap());
+    let mut tls = raw::client_tls(&ca.issue("b").unwrap());
     for alpn in [vec![b"crdt-sync/2".to_vec()], vec![b"h3".to_vec(), b"crdt-sync".to_vec()], vec![]] {
         tls.alpn_protocols = alpn;
         let connection = raw::endpoint(tls.clone()).connect(a.local_addr(), "node.crdt").unwrap().await;
@@ -107,25 +108,25 @@ async fn a_client_with_another_protocol_gets_no_connection() {
         assert_eq!(alert(&refused), Some(120), "no application protocol: {refused}");
     }
     let other = server(&ca.issue("server").unwrap(), Arc::default(), b"crdt-sync/2");
-    let dials = dialling(&ca, other.local_addr().unwrap()).await;
+    let dialler = start_dialler(&ca, other.local_addr().unwrap()).await;
     let accepting = other.clone();
     tokio::spawn(async move {
         while let Some(incoming) = accepting.accept().await {
             drop(incoming.await);
         }
     });
-    let told = || match dials.status().unwrap().peers[0].last_error.clone() {
+    let has_alpn_error = || match dialler.status().unwrap().peers[0].last_error.clone() {
         Some(LinkError::Handshake { reason }) => reason.contains("error 120"),
         _ => false,
     };
-    until("it is told: no application protocol", told).await;
-    assert_eq!(dials.status().unwrap().connections.made, 0);
+    until("it is told: no application protocol", has_alpn_error).await;
+    assert_eq!(dialler.status().unwrap().connections.made, 0);
 }
 
 /// A program that enables two providers in `rustls` has no default provider. Another program may install any
 /// provider.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_do_not_use_the_cryptography_that_the_program_has_installed() {
+async fn nodes_ignore_the_default_crypto_provider() {
     let mut useless = raw::provider();
     useless.cipher_suites.clear();
     useless.kx_groups.clear();

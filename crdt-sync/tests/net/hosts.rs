@@ -9,12 +9,12 @@ use crdt_sync::proto::{PeerState, PeerStatus};
 use crdt_sync::store::FaultyStore;
 use crdt_sync::{GoneForGood, Host, Node, Replicated};
 
-use crate::net::documents::{Board, builder, cards, host, put};
-use crate::net::raw::{Member, Speech, framed};
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, noise, pace, until};
+use crate::net::documents::{Board, add_card, builder, card_count, host};
+use crate::net::raw::{FrameSource, Member, framed};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, noise, pace, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retired_host_is_refused_after_all_others_restarted() {
+async fn a_retired_host_is_rejected_after_all_others_restarted() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = builder(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
     let b = host(&ca, "b", &[&a]).await;
@@ -28,21 +28,21 @@ async fn a_retired_host_is_refused_after_all_others_restarted() {
 
     let a = builder(&ca, "a", &[]).store(disk).start().await.unwrap();
     let b = host(&ca, "b", &[&a]).await;
-    let is_told = || {
+    let has_retired_error = || {
         let errors = b.status().peers.into_iter().filter_map(|peer| peer.last_error);
         errors.map(|error| error.to_string()).any(|error| error.contains("retired for good"))
     };
-    until("it is told why", is_told).await;
+    until("it is told why", has_retired_error).await;
     until("the link is closed", || a.status().links.is_empty()).await;
 }
 
 /// A successor takes over the retired host's escrow rights in each document.
 #[tokio::test(start_paused = true)]
-async fn the_units_in_named_documents_of_a_retired_host_are_sold_by_others() {
+async fn a_successor_spends_the_rights_of_a_retired_host_in_named_documents() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let slow = |name, peers: &[&Host]| {
-        let mut net = eager();
+        let mut net = fast_net();
         net.rest_after = Duration::from_secs(5);
         builder(&ca, name, peers).net(net).store(FaultyStore::default())
     };
@@ -67,15 +67,15 @@ async fn the_units_in_named_documents_of_a_retired_host_are_sold_by_others() {
 
 /// Writes a document on a phone, and reads it on a tablet. They never meet, and the server knows no type.
 async fn relay<T: Replicated>(hosts: (&Host, &Host), name: &str, write: impl Fn(&Node<T>)) -> [Node<T>; 2] {
-    let here = hosts.0.open::<T>(name).await.unwrap();
-    write(&here);
-    write(&here);
-    let token = here.token().unwrap();
-    here.replicated(&token, 1, LIMIT).await.unwrap();
-    let there = hosts.1.open::<T>(name).await.unwrap();
-    there.wait_for(&token, LIMIT).await.unwrap();
-    assert_eq!(here.fingerprint(), there.fingerprint());
-    [here, there]
+    let writer = hosts.0.open::<T>(name).await.unwrap();
+    write(&writer);
+    write(&writer);
+    let token = writer.token().unwrap();
+    writer.replicated(&token, 1, LIMIT).await.unwrap();
+    let reader = hosts.1.open::<T>(name).await.unwrap();
+    reader.wait_for(&token, LIMIT).await.unwrap();
+    assert_eq!(writer.fingerprint(), reader.fingerprint());
+    [writer, reader]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -131,21 +131,21 @@ async fn a_change_after_a_new_link_reaches_the_other_server_too() {
     let two = builder(&ca, "two", &[&one]).keep_all().start().await.unwrap();
     let phone = host(&ca, "phone", &[&one]).await;
     let board = phone.open::<Board>("a").await.unwrap();
-    put(&board, "first");
+    add_card(&board, "first");
     until("both servers have it", || two.documents() == ["a"]).await;
     one.cut(Some("two"));
     until("the link is gone", || two.status().links.is_empty()).await;
     one.heal();
     until("the link is back", || !two.status().links.is_empty()).await;
     // The phone keeps the document in the memory of the first server.
-    let token = put(&board, "second");
+    let token = add_card(&board, "second");
     board.replicated(&token, 1, LIMIT).await.unwrap();
     tokio::time::sleep(Duration::from_millis(500)).await;
     drop(one);
     let tablet = host(&ca, "tablet", &[&two]).await;
     let there = tablet.open::<Board>("a").await.unwrap();
     there.wait_for(&token, LIMIT).await.unwrap();
-    assert_eq!(cards(&there), 2);
+    assert_eq!(card_count(&there), 2);
 }
 
 /// A backup brings the old state of each document, and peers have newer ones. The host has memory for few of them.
@@ -156,7 +156,7 @@ async fn a_restored_backup_of_many_documents_needs_little_memory() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let server = builder(&ca, "server", &[]).keep_all().start().await.unwrap();
     let start = |disk: FaultyStore, peers: &[&Host]| {
-        let mut net = eager();
+        let mut net = fast_net();
         (net.rest_after, net.awake_bytes) = (Duration::from_millis(300), LIMIT_BYTES);
         builder(&ca, "other", peers).net(net).keep_all().store(disk).start()
     };
@@ -164,7 +164,7 @@ async fn a_restored_backup_of_many_documents_needs_little_memory() {
     let names: Vec<String> = (0..DOCUMENTS).map(|at| format!("boards/{at}")).collect();
     for host in [&server, &other] {
         for name in &names {
-            put(&host.open::<Board>(name).await.unwrap(), host.name());
+            add_card(&host.open::<Board>(name).await.unwrap(), host.name());
         }
     }
     until("the store has all", || other.resting() == DOCUMENTS).await;
@@ -177,7 +177,7 @@ async fn a_restored_backup_of_many_documents_needs_little_memory() {
         async move {
             let (one, two) =
                 (server.open::<Board>(&name).await.unwrap(), other.open::<Board>(&name).await.unwrap());
-            (cards(&one), cards(&two)) != (2, 2)
+            (card_count(&one), card_count(&two)) != (2, 2)
         }
     };
     let done = async {
@@ -207,7 +207,7 @@ async fn small_documents_overtake_a_large_one_on_the_same_link() {
     for at in 0..50 {
         let name = format!("boards/{at}");
         let pair = [phone.open::<Board>(&name).await.unwrap(), server.open::<Board>(&name).await.unwrap()];
-        pair[1].wait_for(&put(&pair[0], "first"), LIMIT).await.unwrap();
+        pair[1].wait_for(&add_card(&pair[0], "first"), LIMIT).await.unwrap();
         small.insert(name, pair);
     }
     let large = phone.open::<OrSet<String>>("large").await.unwrap();
@@ -221,7 +221,7 @@ async fn small_documents_overtake_a_large_one_on_the_same_link() {
             .unwrap()
             .token;
     }
-    let tokens = small.values().map(|[here, _]| put(here, "second"));
+    let tokens = small.values().map(|[here, _]| add_card(here, "second"));
     let tokens: Vec<_> = tokens.collect();
     for ([_, there], token) in small.values().zip(&tokens) {
         there.wait_for(token, LIMIT).await.unwrap();
@@ -239,19 +239,19 @@ async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
     const TAKES_GROUPS: u8 = 2;
     let ca = Ca::generate("test").unwrap();
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap());
-    let a = a.net(eager()).start().await.unwrap();
+    let a = a.net(fast_net()).start().await.unwrap();
     let board = a.host().open::<Board>("boards/1").await.unwrap();
-    put(&board, "not for the old node");
+    add_card(&board, "not for the old node");
     add(&a, "before");
 
     let mut old = Member::dial(&ca.issue("old").unwrap(), a.local_addr()).await;
-    let (mut speech, mut hello) = Speech::begin();
+    let (mut speech, mut hello) = FrameSource::begin();
     let continued = hello[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
     hello.splice(FEATURES..=FEATURES + continued, [TAKES_GROUPS]);
     old.send(&framed(&hello)).await;
     old.receive.read_exact(&mut [0]).await.unwrap();
-    let answer = old.frame().await;
-    old.send(&framed(&speech.update(&answer, "from the old node"))).await;
+    let response = old.frame().await;
+    old.send(&framed(&speech.update(&response, "from the old node"))).await;
     until("its update is here", || has(&a, "from the old node")).await;
 
     let mut updates = 0;
@@ -262,7 +262,7 @@ async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
         // An earlier write could share a frame with the first update.
         if is_update && updates == 1 {
             add(&a, "after");
-            put(&board, "also not");
+            add_card(&board, "also not");
         }
         assert!(is_update || (1..=19).contains(&frame[1]), "a frame of kind {}", frame[1]);
     }

@@ -8,13 +8,13 @@ use crdt_sync::store::FaultyStore;
 use crdt_sync::{Host, HostBuilder, OpenError};
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, share, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, pace, reserved, share, until};
 
 /// The timeout of a wait that is expected to fail.
-const MOMENT: Duration = Duration::from_millis(200);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
-    builder(ca, name, peers).net(eager()).keep_all().store(FaultyStore::default())
+    builder(ca, name, peers).net(fast_net()).keep_all().store(FaultyStore::default())
 }
 
 async fn join(server: HostBuilder, first: &Host) -> Host {
@@ -24,19 +24,19 @@ async fn join(server: HostBuilder, first: &Host) -> Host {
     host
 }
 
-async fn cut(host: &Host) {
+async fn partition(host: &Host) {
     host.cut(None);
     until("the link is gone", || host.status().links.is_empty()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_has_missed_an_extension_erases_nothing() {
+async fn a_partitioned_host_does_not_delete_a_document_whose_expiry_was_extended() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = server(&ca, "a", &[]).start().await.unwrap();
     let b = join(server(&ca, "b", &[&a]), &a).await;
     share(&a, "post", "draft").await;
-    cut(&b).await;
+    partition(&b).await;
     assert!(a.expire("post", None).await.unwrap());
     for after in [Duration::from_secs(60), Duration::ZERO] {
         assert!(b.expire("post", Some(after)).await.unwrap());
@@ -57,7 +57,7 @@ async fn a_host_that_has_missed_an_extension_erases_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wait_for_all_finds_the_document_that_follows_a_deletion() {
+async fn try_catch_up_finds_a_document_recreated_after_deletion() {
     let ca = Ca::generate("test").unwrap();
     let a = server(&ca, "a", &[]).start().await.unwrap();
     let b = join(server(&ca, "b", &[&a]), &a).await;
@@ -72,18 +72,18 @@ async fn the_wait_for_all_finds_the_document_that_follows_a_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wait_for_all_needs_a_former_holder() {
+async fn try_catch_up_waits_for_a_former_replica_host() {
     let ca = Ca::generate("test").unwrap();
     let placed = |name, peers: &[&Host]| server(&ca, name, peers).placement("eu/ = a b".parse().unwrap());
     let a = placed("a", &[]).start().await.unwrap();
     let b = join(placed("b", &[&a]), &a).await;
     share(&a, "eu/1", "old").await;
-    cut(&a).await;
+    partition(&a).await;
     add(&a.open::<Set>("eu/1").await.unwrap(), "late");
     for host in [&a, &b] {
         host.place("eu/ = b".parse().unwrap()).unwrap();
     }
-    assert_eq!(b.try_catch_up("eu/1", MOMENT).await.unwrap_err().names, ["a"]);
+    assert_eq!(b.try_catch_up("eu/1", SHORT_TIMEOUT).await.unwrap_err().names, ["a"]);
     a.heal();
     b.try_catch_up("eu/1", LIMIT).await.unwrap();
     assert!(has(&b.open::<Set>("eu/1").await.unwrap(), "late"));
@@ -94,7 +94,9 @@ async fn two_empty_hosts_wait_for_their_third_peer() {
     let (ca, third) = (Ca::generate("test").unwrap(), reserved());
     let a = server(&ca, "a", &[]).peers([third]).must_join().start().await.unwrap();
     let b = join(server(&ca, "b", &[&a]).peers([third]).must_join(), &a).await;
-    for result in [b.wait_until_sure("cart", MOMENT).await, b.try_catch_up("cart", MOMENT).await] {
+    for result in
+        [b.wait_until_sure("cart", SHORT_TIMEOUT).await, b.try_catch_up("cart", SHORT_TIMEOUT).await]
+    {
         assert!(result.unwrap_err().names.contains(&third.to_string()));
     }
     assert!(!b.readiness().is_ready());

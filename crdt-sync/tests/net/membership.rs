@@ -7,11 +7,11 @@ use crdt_sync::proto::MemberState::{self, Here, Missed};
 use crdt_sync::store::FaultyStore;
 use crdt_sync::{GoneForGood, Host};
 
-use crate::net::support::{eager, loopback, pace, reserved, until};
+use crate::net::support::{fast_net, loopback, pace, reserved, until};
 
 /// Starts a host that dials discovered members, and has no unnamed document.
 async fn start(ca: &Ca, name: &str, listen: SocketAddr, seeds: &[SocketAddr], disk: &FaultyStore) -> Host {
-    let mut net = eager();
+    let mut net = fast_net();
     net.dial_members = true;
     let mut config = crdt_sync::proto::Config::new("test");
     config.missed_after = std::time::Duration::from_secs(2);
@@ -26,13 +26,13 @@ async fn stop(host: Host) {
     until("the port is free", || std::net::UdpSocket::bind(address).is_ok()).await;
 }
 
-fn lists(host: &Host, expected: &[(&str, SocketAddr, MemberState)]) -> bool {
+fn has_members(host: &Host, expected: &[(&str, SocketAddr, MemberState)]) -> bool {
     let members = host.status().members.into_iter().map(|it| (it.name, it.addresses, it.state));
     members.eq(expected.iter().map(|(name, at, state)| ((*name).to_owned(), vec![at.to_string()], *state)))
 }
 
 #[tokio::test(start_paused = true)]
-async fn restarted_hosts_find_each_other_without_their_seed_and_miss_it_until_it_is_retired() {
+async fn restarted_hosts_reconnect_without_their_seed_and_list_it_until_it_is_retired() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let [at_seed, at_a, at_b] = [reserved(), reserved(), reserved()];
@@ -46,16 +46,16 @@ async fn restarted_hosts_find_each_other_without_their_seed_and_miss_it_until_it
     }
 
     let a = start(&ca, "a", at_a, &[at_seed], &disks[1]).await;
-    assert!(lists(&a, &[("b", at_b, Here), ("seed", at_seed, Here)]), "{:?}", a.status().members);
-    until("both are missed", || lists(&a, &[("b", at_b, Missed), ("seed", at_seed, Missed)])).await;
+    assert!(has_members(&a, &[("b", at_b, Here), ("seed", at_seed, Here)]), "{:?}", a.status().members);
+    until("both are missed", || has_members(&a, &[("b", at_b, Missed), ("seed", at_seed, Missed)])).await;
     // Only the stored address of `a` can link the two, because `b` has moved.
     let b = start(&ca, "b", loopback(), &[at_seed], &disks[2]).await;
     let at_b = b.local_addr();
-    until("b is back", || lists(&a, &[("b", at_b, Here), ("seed", at_seed, Missed)])).await;
-    until("b misses the seed", || lists(&b, &[("a", at_a, Here), ("seed", at_seed, Missed)])).await;
+    until("b is back", || has_members(&a, &[("b", at_b, Here), ("seed", at_seed, Missed)])).await;
+    until("b misses the seed", || has_members(&b, &[("a", at_a, Here), ("seed", at_seed, Missed)])).await;
 
     a.retire("seed", GoneForGood).unwrap();
     stop(a).await;
     let a = start(&ca, "a", at_a, &[], &disks[1]).await;
-    assert!(lists(&a, &[("b", at_b, Here)]), "{:?}", a.status().members);
+    assert!(has_members(&a, &[("b", at_b, Here)]), "{:?}", a.status().members);
 }

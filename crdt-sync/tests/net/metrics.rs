@@ -13,44 +13,44 @@ use crate::net::support::{LIMIT, add, loopback, pace, peers, start, until};
 
 /// A recorder that stores the values by metric and node, and the names of all metrics with a description.
 #[derive(Clone, Default)]
-struct Figures(Arc<Mutex<BTreeMap<(String, String), f64>>>, Arc<Mutex<BTreeSet<String>>>);
+struct TestRecorder(Arc<Mutex<BTreeMap<(String, String), f64>>>, Arc<Mutex<BTreeSet<String>>>);
 
-impl Figures {
+impl TestRecorder {
     fn get(&self, name: &str, node: &str) -> Option<f64> {
         self.0.lock().unwrap().get(&(name.to_owned(), node.to_owned())).copied()
     }
 
-    fn figure(&self, key: &Key) -> Arc<Figure> {
+    fn handle(&self, key: &Key) -> Arc<MetricHandle> {
         let nodes: Vec<&str> = key.labels().map(|label| label.value()).collect();
         let key = (key.name().to_owned(), nodes.concat());
-        Arc::new(Figure { figures: self.clone(), key })
+        Arc::new(MetricHandle { recorder: self.clone(), key })
     }
 }
 
-struct Figure {
-    figures: Figures,
+struct MetricHandle {
+    recorder: TestRecorder,
     key: (String, String),
 }
 
-impl Figure {
+impl MetricHandle {
     fn put(&self, value: f64) {
-        self.figures.0.lock().unwrap().insert(self.key.clone(), value);
+        self.recorder.0.lock().unwrap().insert(self.key.clone(), value);
     }
 }
 
-impl CounterFn for Figure {
+impl CounterFn for MetricHandle {
     fn increment(&self, _: u64) {
         unreachable!("counters are set to sums");
     }
 
     fn absolute(&self, value: u64) {
-        let mut figures = self.figures.0.lock().unwrap();
-        let sum = figures.entry(self.key.clone()).or_default();
+        let mut values = self.recorder.0.lock().unwrap();
+        let sum = values.entry(self.key.clone()).or_default();
         *sum = sum.max(value as f64);
     }
 }
 
-impl GaugeFn for Figure {
+impl GaugeFn for MetricHandle {
     fn increment(&self, _: f64) {
         unreachable!("gauges are set");
     }
@@ -64,7 +64,7 @@ impl GaugeFn for Figure {
     }
 }
 
-impl Recorder for Figures {
+impl Recorder for TestRecorder {
     fn describe_counter(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
         self.1.lock().unwrap().insert(name.as_str().to_owned());
     }
@@ -76,11 +76,11 @@ impl Recorder for Figures {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(self.figure(key))
+        Counter::from_arc(self.handle(key))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(self.figure(key))
+        Gauge::from_arc(self.handle(key))
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
@@ -90,36 +90,36 @@ impl Recorder for Figures {
 
 /// Like the Prometheus exporter, the recorder keeps the highest value of a counter.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_starts_again_in_the_same_process_counts_on() {
+async fn counters_continue_after_a_restart_in_the_same_process() {
     pace();
-    let figures = Figures::default();
-    let _recording = metrics::set_default_local_recorder(&figures);
+    let recorder = TestRecorder::default();
+    let _recording = metrics::set_default_local_recorder(&recorder);
     let ca = Ca::generate("test").unwrap();
-    let written = || figures.get("crdt_sync_updates_written_total", "phoenix");
-    for before in 0..3 {
+    let written = || recorder.get("crdt_sync_updates_written_total", "phoenix");
+    for restarts in 0..3 {
         let node = start(ca.issue("phoenix").unwrap(), loopback(), &[]).await;
         for element in 0..10 {
             add(&node, &element.to_string());
         }
-        let expected = f64::from(12 * before + 10);
+        let expected = f64::from(12 * restarts + 10);
         until("it counts on", || written() == Some(expected)).await;
-        assert_eq!(figures.get("crdt_sync_ready", "phoenix"), Some(1.0));
-        let ends = figures.get("crdt_sync_certificate_end_timestamp_seconds", "phoenix").unwrap();
+        assert_eq!(recorder.get("crdt_sync_ready", "phoenix"), Some(1.0));
+        let ends = recorder.get("crdt_sync_certificate_end_timestamp_seconds", "phoenix").unwrap();
         assert!(ends > 1_700_000_000.0);
         add(&node, "the last second counts too");
         add(&node, "the last second counts too, twice");
         node.shutdown().await;
-        until("it is stopped", || figures.get("crdt_sync_ready", "phoenix") == Some(0.0)).await;
+        until("it is stopped", || recorder.get("crdt_sync_ready", "phoenix") == Some(0.0)).await;
         assert_eq!(written(), Some(expected + 2.0));
     }
 }
 
 /// Runs on one thread, because the recorder is set for one thread.
 #[tokio::test(start_paused = true)]
-async fn a_recorder_is_given_the_figures_of_every_node() {
+async fn a_recorder_receives_the_metrics_of_every_node() {
     pace();
-    let figures = Figures::default();
-    let _recording = metrics::set_default_local_recorder(&figures);
+    let recorder = TestRecorder::default();
+    let _recording = metrics::set_default_local_recorder(&recorder);
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
@@ -132,12 +132,12 @@ async fn a_recorder_is_given_the_figures_of_every_node() {
         connection.closed().await;
     }
     add(&a, "held");
-    let is = |name: &str, node: &str, value: f64| figures.get(name, node) == Some(value);
+    let is = |name: &str, node: &str, value: f64| recorder.get(name, node) == Some(value);
     until("written", || is("crdt_sync_updates_written_total", "a", 4.0)).await;
     until("applied", || is("crdt_sync_updates_applied_total", "b", 3.0)).await;
     until("connected", || is("crdt_sync_connections", "a", 1.0)).await;
     until("held", || is("crdt_sync_held_updates", "b", 1.0) && is("crdt_sync_frozen", "b", 1.0)).await;
-    assert!(figures.get("crdt_sync_held_bytes", "b").unwrap() > 4.0, "more than the element");
+    assert!(recorder.get("crdt_sync_held_bytes", "b").unwrap() > 4.0, "more than the element");
     assert!(is("crdt_sync_held_bytes", "a", 0.0) && is("crdt_sync_frozen", "a", 0.0));
     assert!(is("crdt_sync_updates_not_held_total", "b", 0.0));
     until("turned down", || is("crdt_sync_handshakes_failed_total", "a", 1.0)).await;
@@ -145,7 +145,8 @@ async fn a_recorder_is_given_the_figures_of_every_node() {
     assert!(is("crdt_sync_handshakes_turned_away_total", "a", 0.0));
     until("caught up", || is("crdt_sync_peer_lag_updates_max", "a", 0.0)).await;
     assert!(is("crdt_sync_updates_applied_total", "a", 0.0) && is("crdt_sync_store_healthy", "a", 1.0));
-    assert!(figures.get("crdt_sync_sent_bytes_total", "a").unwrap() > 1_000.0);
-    let given: BTreeSet<String> = figures.0.lock().unwrap().keys().map(|(name, _)| name.clone()).collect();
-    assert_eq!(given, *figures.1.lock().unwrap(), "each has a description");
+    assert!(recorder.get("crdt_sync_sent_bytes_total", "a").unwrap() > 1_000.0);
+    let recorded: BTreeSet<String> =
+        recorder.0.lock().unwrap().keys().map(|(name, _)| name.clone()).collect();
+    assert_eq!(recorded, *recorder.1.lock().unwrap(), "each has a description");
 }

@@ -11,10 +11,10 @@ use crdt_sync::{NetConfig, Node, NodeError, Notice, Reason, StartError, TryError
 use tokio::time::timeout;
 
 use crate::net::support::{
-    LIMIT, Set, add, cluster, eager, has, loopback, peers, start, start_mortal, until,
+    LIMIT, Set, add, cluster, fast_net, has, loopback, peers, start, start_killable, until,
 };
 
-const MULTI: Duration = Duration::from_millis(300);
+const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_show_every_write_and_every_removal() {
@@ -34,29 +34,32 @@ async fn three_nodes_show_every_write_and_every_removal() {
         until("three are left", || node.read(|set| set.len()) == Ok(3)).await;
         assert!((0..3).all(|at| has(node, &format!("from {at}"))));
     }
-    let prints: Vec<_> = nodes.iter().map(|node| node.fingerprint().unwrap()).collect();
-    assert!(prints.windows(2).all(|pair| pair[0] == pair[1]));
+    let fingerprints: Vec<_> = nodes.iter().map(|node| node.fingerprint().unwrap()).collect();
+    assert!(fingerprints.windows(2).all(|pair| pair[0] == pair[1]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_waits_here_and_counts_there() {
+async fn a_token_supports_read_your_writes_and_replication_waits() {
     let nodes = cluster(&["a", "b", "c"]).await;
     let token = add(&nodes[0], "x");
     nodes[1].wait_for(&token, LIMIT).await.unwrap();
     assert!(has(&nodes[1], "x"));
     nodes[0].replicated(&token, 2, LIMIT).await.unwrap();
-    let refused = nodes[0].replicated(&token, 3, MULTI).await;
-    assert_eq!(refused, Err(WaitError::NotReplicated { waited: MULTI, wanted: 3, replicas: 2, linked: 2 }));
+    let refused = nodes[0].replicated(&token, 3, SHORT_WAIT).await;
+    assert_eq!(
+        refused,
+        Err(WaitError::NotReplicated { waited: SHORT_WAIT, wanted: 3, replicas: 2, linked: 2 })
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiting_across_a_cut_returns_the_number_of_missing_updates() {
+async fn waiting_across_a_partition_returns_the_number_of_missing_updates() {
     let nodes = cluster(&["a", "b"]).await;
     nodes[0].cut(None);
     until("the link is gone", || nodes[1].status().unwrap().links.is_empty()).await;
     let token = add(&nodes[0], "x");
-    let waited = nodes[1].wait_for(&token, MULTI).await;
-    assert_eq!(waited, Err(WaitError::Timeout { waited: MULTI, missing: 1 }));
+    let waited = nodes[1].wait_for(&token, SHORT_WAIT).await;
+    assert_eq!(waited, Err(WaitError::Timeout { waited: SHORT_WAIT, missing: 1 }));
     nodes[0].heal();
     nodes[1].wait_for(&token, LIMIT).await.unwrap();
 }
@@ -108,7 +111,7 @@ async fn calling_a_node_from_within_itself_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_panic_or_an_error_in_a_closure_leaves_the_node_whole() {
+async fn a_panic_or_an_error_in_a_closure_rolls_the_update_back() {
     let node = cluster(&["a"]).await.remove(0);
     let panicking = node.clone();
     let panicked = tokio::task::spawn_blocking(move || {
@@ -134,7 +137,7 @@ async fn a_panic_or_an_error_in_a_closure_leaves_the_node_whole() {
 }
 
 #[tokio::test]
-async fn an_update_that_is_too_large_is_refused_where_it_is_written() {
+async fn an_oversized_update_is_rejected_by_the_writing_node() {
     let ca = Ca::generate("test").unwrap();
     let mut config = Config::new("test");
     config.max_update_bytes = 1024;
@@ -146,7 +149,7 @@ async fn an_update_that_is_too_large_is_refused_where_it_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_subscriber_is_told_and_can_resume() {
+async fn a_slow_subscriber_gets_a_lag_notice_and_can_resume() {
     let ca = Ca::generate("test").unwrap();
     let mut net = NetConfig::default();
     net.subscriber_events = 4;
@@ -178,7 +181,7 @@ async fn a_write_right_before_shutdown_reaches_a_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shutdown_that_leaves_data_nowhere_says_so() {
+async fn shutdown_returns_false_if_no_store_or_peer_has_the_data() {
     let nodes = cluster(&["a", "b"]).await;
     let token = add(&nodes[0], "x");
     nodes[1].wait_for(&token, LIMIT).await.unwrap();
@@ -190,10 +193,10 @@ async fn a_shutdown_that_leaves_data_nowhere_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_runtime_is_gone_refuses_writes_and_can_be_shut_down() {
+async fn a_node_without_its_runtime_rejects_writes_and_can_be_shut_down() {
     let ca = Ca::generate("test").unwrap();
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let (runtime, a) = start_mortal(ca.issue("a").unwrap(), nobody.local_addr().unwrap(), eager());
+    let black_hole = std::net::UdpSocket::bind(loopback()).unwrap();
+    let (runtime, a) = start_killable(ca.issue("a").unwrap(), black_hole.local_addr().unwrap(), fast_net());
     let token = add(&a, "x");
     let waits = {
         let (a, token) = (a.clone(), token.clone());
@@ -211,19 +214,19 @@ async fn a_node_whose_runtime_is_gone_refuses_writes_and_can_be_shut_down() {
     let shut = std::thread::spawn(move || {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         let mut shutdown = std::pin::pin!(a.shutdown());
-        (shutdown.as_mut().poll(&mut context), refusal(&a))
+        (shutdown.as_mut().poll(&mut context), write_error(&a))
     });
     assert_eq!(shut.join().unwrap(), (std::task::Poll::Ready(false), NodeError::Stopped));
 }
 
-fn refusal(node: &Node<Set>) -> NodeError {
+fn write_error(node: &Node<Set>) -> NodeError {
     node.update(|set| set.clear()).unwrap_err()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_limit_that_no_clock_can_tell_is_none() {
+async fn a_timeout_of_duration_max_means_no_timeout() {
     let ca = Ca::generate("test").unwrap();
-    let mut net = eager();
+    let mut net = fast_net();
     (net.subscriber_events, net.drain_timeout) = (usize::MAX, Duration::MAX);
     let mut config = Config::new("test");
     (config.hello_timeout, config.max_drift) = (Duration::MAX, Duration::MAX);
@@ -240,7 +243,7 @@ async fn a_limit_that_no_clock_can_tell_is_none() {
 }
 
 #[test]
-fn a_certificate_can_be_valid_for_as_long_as_years_have_four_digits() {
+fn certificate_validity_is_clamped_to_the_year_9999() {
     let (ca, now) = (Ca::generate("test").unwrap(), SystemTime::now());
     let last = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
     let centuries = Duration::from_secs(100_000 * 365 * 24 * 3600);
@@ -256,10 +259,10 @@ fn a_certificate_can_be_valid_for_as_long_as_years_have_four_digits() {
 
 /// Tokyo creates all escrow rights. After its shutdown, London can spend the remaining ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_shut_down_leaves_its_rights_to_another() {
+async fn shutdown_transfers_escrow_rights_to_a_peer() {
     let ca = Ca::generate("test").unwrap();
     let builder = |name: &str| {
-        Node::<BoundedCounter>::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager())
+        Node::<BoundedCounter>::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(fast_net())
     };
     let tokyo = builder("tokyo").start().await.unwrap();
     let london = builder("london").peers([tokyo.local_addr()]).start().await.unwrap();
@@ -276,7 +279,7 @@ async fn a_node_that_is_shut_down_leaves_its_rights_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_from_another_network_gets_no_answer() {
+async fn a_client_outside_the_allowed_networks_gets_no_response() {
     let ca = Ca::generate("test").unwrap();
     let builder = |name: &str| Node::<Set>::builder().listen(loopback()).identity(ca.issue(name).unwrap());
     let shut = builder("a").allow_from(["192.0.2.0/24"]).start().await.unwrap();
@@ -307,7 +310,7 @@ async fn methods_that_do_not_wait_work_on_any_thread() {
 }
 
 #[test]
-fn an_error_that_holds_another_gives_it_as_its_source() {
+fn wrapping_errors_expose_their_source() {
     let refused = InsufficientRights { asked: 6, held: 5 };
     let error = TryError::Closure(refused);
     assert_eq!(error.source().and_then(|source| source.downcast_ref()), Some(&refused));
@@ -319,20 +322,20 @@ fn an_error_that_holds_another_gives_it_as_its_source() {
 
 /// Programs keep these handles in structs that derive `Debug`, and share them between threads.
 #[tokio::test]
-async fn handles_are_shown_and_shared() {
-    fn shown(handle: &(impl Send + Debug)) -> String {
+async fn handles_implement_debug_and_are_thread_safe() {
+    fn debug_text(handle: &(impl Send + Debug)) -> String {
         format!("{handle:?}")
     }
-    fn is_shared(_: &(impl Sync + Clone)) {}
+    fn assert_sync_clone(_: &(impl Sync + Clone)) {}
 
     let ca = Ca::generate("test").unwrap();
     let builder = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap());
-    assert!(shown(&builder).contains("crdt://test/a"));
+    assert!(debug_text(&builder).contains("crdt://test/a"));
     let node = builder.start().await.unwrap();
-    is_shared(&node);
-    let within = node.update(|_| shown(&node)).unwrap().value;
+    assert_sync_clone(&node);
+    let within = node.update(|_| debug_text(&node)).unwrap().value;
     assert!(within.contains(r#"name: "a""#), "{within}");
-    assert!(shown(&node.subscribe()).contains(r#""a""#));
+    assert!(debug_text(&node.subscribe()).contains(r#""a""#));
 }
 
 #[tokio::test]
@@ -389,7 +392,7 @@ async fn many_changes_wake_a_subscriber_once() {
     let mut changes = node.subscribe();
     (0..5).for_each(|n| drop(add(&node, &n.to_string())));
     assert!(changes.changed().await);
-    assert!(timeout(MULTI, changes.changed()).await.is_err(), "all five were told");
+    assert!(timeout(SHORT_WAIT, changes.changed()).await.is_err(), "all five were told");
     add(&node, "one more");
     assert!(changes.changed().await);
 }
@@ -397,13 +400,13 @@ async fn many_changes_wake_a_subscriber_once() {
 #[tokio::test]
 async fn a_subscription_ends_with_the_shutdown_though_its_reader_holds_the_node() {
     let node = cluster(&["a"]).await.remove(0);
-    let mut told = node.subscribe();
+    let mut notices = node.subscribe();
     add(&node, "x");
     node.shutdown().await;
-    assert!(matches!(told.next().await, Some(Notice::Event(Event::Applied { .. }))), "it came before");
-    let end = async { while told.next().await.is_some() {} };
+    assert!(matches!(notices.next().await, Some(Notice::Event(Event::Applied { .. }))), "it came before");
+    let end = async { while notices.next().await.is_some() {} };
     assert!(timeout(LIMIT, end).await.is_ok(), "it waits for ever");
-    assert!(!told.changed().await);
+    assert!(!notices.changed().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -429,14 +432,14 @@ async fn a_subscriber_sees_updates_in_the_order_of_their_numbers() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the locked engine can block all threads of the runtime")]
-fn a_write_that_gets_the_engine_after_a_shutdown_has_begun_is_refused() {
+fn a_write_that_acquires_the_lock_after_shutdown_began_is_rejected() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(cluster(&["a"])).remove(0);
     std::thread::scope(|scope| {
         let writer = node.read(|_| {
             let writer = scope.spawn(|| node.update(|set| set.insert("late".to_owned())).map(drop));
             // The write passes its first check, and waits for this read.
-            std::thread::sleep(MULTI);
+            std::thread::sleep(SHORT_WAIT);
             scope.spawn(|| runtime.block_on(node.shutdown()));
             while node.add_peer("") != Err(NodeError::Stopped) {
                 std::thread::sleep(Duration::from_millis(1));

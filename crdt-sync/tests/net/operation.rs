@@ -9,12 +9,12 @@ use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, names_of, pace, reserved, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, pace, reason_names, reserved, until};
 
 type Prices = LwwMap<String, u32>;
 
 /// The number of documents. They do not fit into a single range of a hash comparison.
-const COUNT: usize = 40;
+const DOCUMENTS: usize = 40;
 
 fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
     builder(ca, name, peers).keep_all().store(FaultyStore::default())
@@ -22,7 +22,7 @@ fn server(ca: &Ca, name: &str, peers: &[&Host]) -> HostBuilder {
 
 /// Writes one element to each document, and waits until all of them are evicted.
 async fn fill(host: &Host, element: &str) {
-    for at in 0..COUNT {
+    for at in 0..DOCUMENTS {
         add(&host.open::<Set>(&format!("d/{at}")).await.unwrap(), element);
     }
     until("all documents rest", || host.resting() == host.document_count()).await;
@@ -39,15 +39,15 @@ async fn count(host: &Host, element: &str) -> usize {
 }
 
 fn problems(host: &Host) -> Vec<&'static str> {
-    names_of(&host.readiness())
+    reason_names(&host.readiness())
 }
 
 fn peer(host: &Host, name: &str) -> KnownPeer {
     host.status().peers.into_iter().find(|peer| peer.name.as_deref() == Some(name)).expect("a known peer")
 }
 
-fn with_limit(drain_timeout: Duration) -> NetConfig {
-    let mut net = eager();
+fn with_drain_timeout(drain_timeout: Duration) -> NetConfig {
+    let mut net = fast_net();
     (net.rest_after, net.drain_timeout) = (Duration::from_millis(300), drain_timeout);
     net
 }
@@ -64,15 +64,15 @@ async fn a_host_is_not_ready_until_it_has_the_documents_of_its_peers() {
     let new = server(&ca, "new", &[&empty, &old]).store(disk.clone()).start().await.unwrap();
     assert_eq!((problems(&new)[0], new.readiness().is_ready()), ("joining", false));
     until("it has joined", || new.readiness().is_ready()).await;
-    assert_eq!(count(&new, "early").await, COUNT);
+    assert_eq!(count(&new, "early").await, DOCUMENTS);
     new.shutdown().await;
 
     fill(&old, "late").await;
-    let back = server(&ca, "new", &[&old]).store(disk.clone()).start().await.unwrap();
-    assert_eq!((problems(&back)[0], back.readiness().is_ready()), ("catching_up", false));
-    until("it has caught up", || back.readiness().is_ready()).await;
-    assert_eq!(count(&back, "late").await, COUNT);
-    back.shutdown().await;
+    let restarted = server(&ca, "new", &[&old]).store(disk.clone()).start().await.unwrap();
+    assert_eq!((problems(&restarted)[0], restarted.readiness().is_ready()), ("catching_up", false));
+    until("it has caught up", || restarted.readiness().is_ready()).await;
+    assert_eq!(count(&restarted, "late").await, DOCUMENTS);
+    restarted.shutdown().await;
 
     let alone = server(&ca, "new", &[]).peers([reserved()]).store(disk).start().await.unwrap();
     until("it continues without its peer", || alone.readiness().is_ready()).await;
@@ -80,7 +80,7 @@ async fn a_host_is_not_ready_until_it_has_the_documents_of_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_empty_host_is_the_first_one_only_if_no_peer_answers() {
+async fn an_empty_host_bootstraps_a_cluster_only_if_no_peer_responds() {
     pace();
     let (ca, other) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
     let old = server(&ca, "old", &[]).start().await.unwrap();
@@ -99,7 +99,7 @@ async fn an_empty_host_is_the_first_one_only_if_no_peer_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_host_is_not_ready_while_it_refuses_a_document() {
+async fn a_new_host_is_not_ready_while_it_rejects_a_document() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old", &[]).start().await.unwrap();
@@ -118,7 +118,7 @@ async fn a_new_host_is_not_ready_while_it_refuses_a_document() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_hands_over_resting_documents() {
+async fn a_drain_hands_over_evicted_documents() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let old = server(&ca, "old", &[]).start().await.unwrap();
@@ -127,14 +127,14 @@ async fn a_stop_hands_over_resting_documents() {
     until("they are linked", || !old.status().links.is_empty()).await;
     let report = old.drain().await;
     assert_eq!((report.is_complete, report.only_here, report.unsaved), (true, 0, 0));
-    assert_eq!(count(&new, "x").await, COUNT);
+    assert_eq!(count(&new, "x").await, DOCUMENTS);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_counts_the_documents_that_no_peer_and_no_disk_has() {
+async fn a_drain_counts_unreplicated_and_unsaved_documents() {
     pace();
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
-    let a = server(&ca, "a", &[]).net(with_limit(Duration::from_millis(200))).store(disk.clone());
+    let a = server(&ca, "a", &[]).net(with_drain_timeout(Duration::from_millis(200))).store(disk.clone());
     let a = a.start().await.unwrap();
     fill(&a, "x").await;
     let b = server(&ca, "b", &[&a]).start().await.unwrap();
@@ -152,12 +152,13 @@ async fn a_stop_counts_the_documents_that_no_peer_and_no_disk_has() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_counts_no_copy_that_a_peer_has_in_memory_only() {
+async fn a_drain_ignores_copies_that_a_peer_has_not_persisted() {
     pace();
-    let (ca, own, theirs) = (Ca::generate("test").unwrap(), FaultyStore::default(), FaultyStore::default());
-    let b = server(&ca, "b", &[]).store(theirs.clone()).start().await.unwrap();
+    let (ca, disk_a, disk_b) =
+        (Ca::generate("test").unwrap(), FaultyStore::default(), FaultyStore::default());
+    let b = server(&ca, "b", &[]).store(disk_b.clone()).start().await.unwrap();
     let start = async || {
-        let a = server(&ca, "a", &[&b]).net(with_limit(Duration::from_secs(8))).store(own.clone());
+        let a = server(&ca, "a", &[&b]).net(with_drain_timeout(Duration::from_secs(8))).store(disk_a.clone());
         let a = a.start().await.unwrap();
         until("it has joined", || a.readiness().is_ready() && a.status().links.len() == 1).await;
         a
@@ -168,20 +169,20 @@ async fn a_stop_counts_no_copy_that_a_peer_has_in_memory_only() {
     };
     let a = start().await;
     write(&a, "stored").await;
-    theirs.fail(Some(DiskFault::Full));
+    disk_b.fail(Some(DiskFault::Full));
     write(&a, "received").await;
     assert_eq!(a.drain().await.only_here, 1);
     let a = start().await;
     assert_eq!(a.drain().await.only_here, 1, "the comparison confirms no such copy");
     let a = start().await;
     until("all documents rest", || a.resting() == 2).await;
-    theirs.fail(None);
+    disk_b.fail(None);
     let report = a.drain().await;
     assert_eq!((report.is_complete, report.only_here), (true, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
+async fn the_status_includes_writes_lag_and_conflicts_of_evicted_documents() {
     async fn set(host: &Host, price: u32) {
         for name in ["a", "b", "c"] {
             let prices = host.open::<Prices>(name).await.unwrap();
@@ -198,7 +199,7 @@ async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
         .await;
     until("it has joined", || b.readiness().is_ready()).await;
     a.cut(None);
-    let cut = Instant::now();
+    let partitioned_at = Instant::now();
     set(&a, 2).await;
     set(&a, 3).await;
     set(&b, 4).await;
@@ -211,7 +212,7 @@ async fn the_status_sums_up_writes_lag_and_conflicts_of_resting_documents() {
         (9, 9, Some(9))
     );
     assert_eq!((lag.lag_documents, lag.lag_updates), (Some(3), Some(6)));
-    assert!((Duration::from_secs(1)..=cut.elapsed()).contains(&lag.lag.unwrap()), "{lag:?}");
+    assert!((Duration::from_secs(1)..=partitioned_at.elapsed()).contains(&lag.lag.unwrap()), "{lag:?}");
 
     a.heal();
     until("the conflicts are counted", || a.status().conflicts.open == 3 && a.resting() == 3).await;
@@ -250,7 +251,7 @@ async fn open_conflicts_count_after_a_restart_and_in_documents_that_nobody_has_o
     until("one is settled", || has(&relay, 1)).await;
 
     let a = server(&ca, "a", &[]).store(disk).count_conflicts::<Prices>();
-    let mut net = eager();
+    let mut net = fast_net();
     net.dial_members = false;
     let a = a.net(net).start().await.unwrap();
     until("the store is counted", || has(&a, 2)).await;
@@ -281,7 +282,7 @@ async fn a_restarted_host_knows_the_lag_of_an_absent_peer() {
     let lag = peer(&a, "b");
     assert_eq!((a.status().peers.len(), lag.lag_documents, lag.lag.is_some()), (1, Some(2), true));
     fill(&a, "z").await;
-    assert_eq!(peer(&a, "b").lag_documents, Some(COUNT));
+    assert_eq!(peer(&a, "b").lag_documents, Some(DOCUMENTS));
     b.heal();
     until("it has caught up", || peer(&a, "b").lag_documents == Some(0) && peer(&a, "b").lag.is_none()).await;
 }
@@ -313,7 +314,7 @@ async fn a_draft_reaches_no_store_and_no_peer_until_somebody_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_fails_until_it_has_all_accepted_writes() {
+async fn a_store_stays_unhealthy_until_all_accepted_writes_are_durable() {
     pace();
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let host = server(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
@@ -340,7 +341,7 @@ async fn a_store_fails_until_it_has_all_accepted_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_of_a_resting_document_needs_no_second_request() {
+async fn replicating_an_evicted_document_needs_no_retry() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = server(&ca, "a", &[]).start().await.unwrap();
@@ -357,9 +358,9 @@ async fn a_copy_of_a_resting_document_needs_no_second_request() {
 
 /// Other threads run the tasks of a host while it starts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_starting_host_never_takes_itself_for_the_first_one() {
+async fn a_host_with_a_pending_dial_does_not_bootstrap_a_cluster() {
     let (ca, silent) = (Ca::generate("test").unwrap(), reserved());
-    let mut net = eager();
+    let mut net = fast_net();
     net.handshake_timeout = LIMIT;
     for _ in 0..20 {
         let host = server(&ca, "a", &[]).net(net.clone()).peers([silent]).start().await.unwrap();

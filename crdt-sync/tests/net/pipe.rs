@@ -51,7 +51,7 @@ impl Browser {
 const LINK: PeerId = PeerId(0);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_guest_exchanges_data_with_the_cluster_and_does_not_count_as_a_copy() {
+async fn a_client_syncs_with_the_cluster_but_does_not_count_towards_replication() {
     let nodes = cluster(&["a", "b"]).await;
     let (mut browser, pipe) = (Browser::new(1), nodes[0].attach("alice").unwrap());
     browser.connect(LINK, &nodes[0]);
@@ -83,25 +83,25 @@ async fn a_guest_exchanges_data_with_the_cluster_and_does_not_count_as_a_copy() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_keeps_its_own_writes_and_is_refused_if_it_sends_them() {
+async fn a_read_only_client_keeps_its_writes_local_and_is_rejected_if_it_sends_them() {
     let node = cluster(&["a"]).await.remove(0);
-    let (reads, writes) = (node.attach_reader("eve").unwrap(), node.attach("bob").unwrap());
+    let (read_pipe, write_pipe) = (node.attach_reader("eve").unwrap(), node.attach("bob").unwrap());
     let (mut browser, other) = (Browser::new(1), PeerId(1));
     browser.connect(LINK, &node);
     browser.connect(other, &node);
     browser.add("scribble");
     add(&node, "news");
-    browser.sync_until("news", LINK, &reads).await;
+    browser.sync_until("news", LINK, &read_pipe).await;
     assert!(!has(&node, "scribble"));
     assert_eq!(browser.engine.may_write_at(LINK), Some(false));
 
     // The replica ignores its access: it sends an update that it made for a link with write access.
-    browser.send(other, &writes).await.unwrap();
-    browser.engine.handle_message(other, &writes.next().await.unwrap(), browser.now).unwrap();
+    browser.send(other, &write_pipe).await.unwrap();
+    browser.engine.handle_message(other, &write_pipe.next().await.unwrap(), browser.now).unwrap();
     let refused = Err(PipeError::Refused(PeerError::ReadOnly));
-    assert_eq!(browser.send(other, &reads).await, refused);
+    assert_eq!(browser.send(other, &read_pipe).await, refused);
     assert!(!has(&node, "scribble"));
-    assert_eq!(reads.next().await.map(|_| ()), refused, "the link has ended");
+    assert_eq!(read_pipe.next().await.map(|_| ()), refused, "the link has ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,18 +130,18 @@ async fn a_state_transfer_outlasts_its_timeout_while_the_transport_reports_progr
     // A new client must not see a removed value, so it gets a state transfer instead of the log.
     node.update(|set| set.remove(&"0".repeat(10_000))).unwrap();
     let (pipe, link, now) = (node.attach("ann").unwrap(), PeerId(0), Now::default());
-    let mut guest = Engine::<Set>::new(Config::new(node.cluster()), [1; 32], now).unwrap();
-    guest.connected(link, node.name(), now);
-    while !guest.covers(&node.token().unwrap()) {
-        while let Some(message) = guest.poll_message(link, 1_200, now) {
+    let mut client = Engine::<Set>::new(Config::new(node.cluster()), [1; 32], now).unwrap();
+    client.connected(link, node.name(), now);
+    while !client.covers(&node.token().unwrap()) {
+        while let Some(message) = client.poll_message(link, 1_200, now) {
             pipe.take(&message).await.unwrap();
         }
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_secs(4)).await;
             pipe.note_progress();
         }
-        guest.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
-        assert!(guest.status().counters.frames_in < 40, "the transfer has stopped");
+        client.handle_message(link, &pipe.next().await.unwrap(), now).unwrap();
+        assert!(client.status().counters.frames_in < 40, "the transfer has stopped");
     }
-    assert_eq!((guest.doc().len(), guest.status().counters.walks_in), (9, 1));
+    assert_eq!((client.doc().len(), client.status().counters.walks_in), (9, 1));
 }

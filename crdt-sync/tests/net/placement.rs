@@ -26,7 +26,7 @@ fn is_handing_over(host: &Host) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_document_stays_while_the_disk_of_its_holder_fails_or_a_program_uses_it() {
+async fn a_handover_waits_for_the_new_hosts_disk_and_for_open_handles() {
     pace();
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let a = start(&ca, "a", "eu/ = a", &[], &FaultyStore::default()).await;
@@ -52,7 +52,7 @@ async fn a_document_stays_while_the_disk_of_its_holder_fails_or_a_program_uses_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_former_holder_blocks_agreements_only_while_it_has_a_copy() {
+async fn a_former_replica_host_blocks_stability_only_while_it_has_a_copy() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(&ca, "a", "eu/ = a b", &[], &FaultyStore::default()).await;
@@ -75,7 +75,7 @@ async fn a_former_holder_blocks_agreements_only_while_it_has_a_copy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gained_name_is_arriving_until_it_has_content() {
+async fn a_newly_assigned_document_is_arriving_until_it_has_content() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(&ca, "a", "eu/ = a", &[], &FaultyStore::default()).await;
@@ -93,7 +93,7 @@ async fn a_gained_name_is_arriving_until_it_has_content() {
 }
 
 #[tokio::test]
-async fn a_placement_needs_all_links_and_all_documents() {
+async fn placement_requires_a_full_mesh_and_keep_all() {
     let ca = Ca::generate("test").unwrap();
     let started = builder(&ca, "a", &[]).few_links().placement("* = a".parse().unwrap()).start().await;
     assert!(matches!(started, Err(StartError::Placement(PlacementError::Unsupported))));

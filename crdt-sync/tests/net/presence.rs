@@ -18,17 +18,17 @@ async fn a_peer_gets_the_presence_of_the_documents_that_it_may_see() {
     let rule = |_: &str, document: &str| if document == "public" { Access::Read } else { Access::None };
     let server = builder(&ca, "server", &[]).access(rule).start().await.unwrap();
     let phone = host(&ca, "phone", &[&server]).await;
-    let mut guests = Vec::new();
+    let mut clients = Vec::new();
     for name in ["secret", "public"] {
         let ann = server.open::<Set>(name).await.unwrap().presence("ann");
         ann.set(Some(name)).unwrap();
-        guests.push((ann, phone.open::<Set>(name).await.unwrap().presence("bob")));
+        clients.push((ann, phone.open::<Set>(name).await.unwrap().presence("bob")));
     }
-    let ((ann, bob), (_, outsider)) = (guests.pop().unwrap(), &guests[0]);
+    let ((ann, bob), (_, outsider)) = (clients.pop().unwrap(), &clients[0]);
     assert_eq!(changes(&bob).await, [("ann".to_owned(), Some("public".to_owned()))]);
     // The secret value was set first, so it would be here by now.
-    let own = phone.open::<Set>("secret").await.unwrap().presence("cy");
-    own.set(Some("here")).unwrap();
+    let local = phone.open::<Set>("secret").await.unwrap().presence("cy");
+    local.set(Some("here")).unwrap();
     assert_eq!(changes(outsider).await, [("cy".to_owned(), Some("here".to_owned()))]);
 
     let largest = "x".repeat(Presence::MAX_BYTES);

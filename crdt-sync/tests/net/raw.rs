@@ -67,7 +67,7 @@ impl ServerCertVerifier for AnyServer {
     }
 }
 
-fn trusting_anybody() -> ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
+fn without_server_verification() -> ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
@@ -77,37 +77,37 @@ fn trusting_anybody() -> ConfigBuilder<ClientConfig, rustls::client::WantsClient
 
 /// Returns a client TLS configuration without a certificate.
 pub(crate) fn anonymous() -> ClientConfig {
-    let mut tls = trusting_anybody().with_no_client_auth();
+    let mut tls = without_server_verification().with_no_client_auth();
     tls.alpn_protocols = vec![ALPN.to_vec()];
     tls
 }
 
 /// Returns a client TLS configuration that presents the certificate of `identity`.
-pub(crate) fn showing(identity: &Identity) -> ClientConfig {
-    let (chain, key) = shown_by(identity);
-    let mut tls = trusting_anybody().with_client_auth_cert(chain, key).unwrap();
+pub(crate) fn client_tls(identity: &Identity) -> ClientConfig {
+    let (chain, key) = chain_and_key(identity);
+    let mut tls = without_server_verification().with_client_auth_cert(chain, key).unwrap();
     tls.alpn_protocols = vec![ALPN.to_vec()];
     tls
 }
 
-fn shown_by(identity: &Identity) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+fn chain_and_key(identity: &Identity) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
     let cert = CertificateDer::from_pem_slice(identity.cert_pem().as_bytes()).unwrap();
     (vec![cert], PrivateKeyDer::from_pem_slice(identity.key_pem().as_bytes()).unwrap())
 }
 
 /// Returns a client endpoint with the default transport settings.
 pub(crate) fn endpoint(tls: ClientConfig) -> Endpoint {
-    dialling(tls, TransportConfig::default())
+    client_endpoint(tls, TransportConfig::default())
 }
 
 /// An endpoint that accepts 64 MiB of unread data, and has no idle timeout.
-pub(crate) fn roomy(tls: ClientConfig) -> Endpoint {
+pub(crate) fn large_window_endpoint(tls: ClientConfig) -> Endpoint {
     let mut transport = TransportConfig::default();
     transport.stream_receive_window((64u32 << 20).into()).max_idle_timeout(None);
-    dialling(tls, transport)
+    client_endpoint(tls, transport)
 }
 
-fn dialling(tls: ClientConfig, transport: TransportConfig) -> Endpoint {
+fn client_endpoint(tls: ClientConfig, transport: TransportConfig) -> Endpoint {
     let mut endpoint = Endpoint::client(loopback()).unwrap();
     let quic = QuicClientConfig::try_from(tls).unwrap();
     let mut config = quinn::ClientConfig::new(Arc::new(quic));
@@ -118,9 +118,9 @@ fn dialling(tls: ClientConfig, transport: TransportConfig) -> Endpoint {
 
 /// Accepts every client certificate, and counts them.
 #[derive(Debug, Default)]
-pub(crate) struct Shown(pub(crate) AtomicUsize);
+pub(crate) struct CountingVerifier(pub(crate) AtomicUsize);
 
-impl ClientCertVerifier for Shown {
+impl ClientCertVerifier for CountingVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -159,12 +159,12 @@ impl ClientCertVerifier for Shown {
 }
 
 /// A server that is not a node. It sends session tickets, and would resume sessions.
-pub(crate) fn server(identity: &Identity, shown: Arc<Shown>, alpn: &[u8]) -> Endpoint {
-    let (chain, key) = shown_by(identity);
+pub(crate) fn server(identity: &Identity, verifier: Arc<CountingVerifier>, alpn: &[u8]) -> Endpoint {
+    let (chain, key) = chain_and_key(identity);
     let mut tls = ServerConfig::builder_with_provider(Arc::new(provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
-        .with_client_cert_verifier(shown)
+        .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)
         .unwrap();
     tls.alpn_protocols = vec![alpn.to_vec()];
@@ -183,7 +183,7 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) async fn dial(identity: &Identity, address: SocketAddr) -> Self {
-        Self::dial_with(showing(identity), address).await
+        Self::dial_with(client_tls(identity), address).await
     }
 
     pub(crate) async fn dial_with(tls: ClientConfig, address: SocketAddr) -> Self {
@@ -204,13 +204,13 @@ impl Member {
 
     /// Returns the next frame from the node.
     pub(crate) async fn frame(&mut self) -> Vec<u8> {
-        let mut announced = vec![0x80];
-        while announced.last().is_some_and(|byte| byte & 0x80 != 0) {
+        let mut prefix = vec![0x80];
+        while prefix.last().is_some_and(|byte| byte & 0x80 != 0) {
             let mut byte = [0];
             self.receive.read_exact(&mut byte).await.unwrap();
-            announced.push(byte[0]);
+            prefix.push(byte[0]);
         }
-        let len = announced[1..].iter().rev().fold(0, |len, byte| len << 7 | usize::from(byte & 0x7f));
+        let len = prefix[1..].iter().rev().fold(0, |len, byte| len << 7 | usize::from(byte & 0x7f));
         let mut frame = vec![0; len];
         self.receive.read_exact(&mut frame).await.unwrap();
         frame
@@ -240,22 +240,22 @@ pub(crate) fn framed(frame: &[u8]) -> Vec<u8> {
 }
 
 /// Uses a real engine to produce valid frames for a node named `a`.
-pub(crate) struct Speech {
+pub(crate) struct FrameSource {
     engine: Engine<Set>,
 }
 
-impl Speech {
+impl FrameSource {
     const PEER: PeerId = PeerId(0);
 
     /// Returns a new sender and its hello. Each sender has another replica id.
     pub(crate) fn begin() -> (Self, Vec<u8>) {
-        static SPEECHES: AtomicU8 = AtomicU8::new(0);
-        let seed = [SPEECHES.fetch_add(1, Ordering::Relaxed); 32];
+        static NEXT_SEED: AtomicU8 = AtomicU8::new(0);
+        let seed = [NEXT_SEED.fetch_add(1, Ordering::Relaxed); 32];
         let mut engine = Engine::<Set>::new(Config::new("test"), seed, Now::default()).unwrap();
         engine.connected(Self::PEER, "a", Now::default());
-        let mut speech = Self { engine };
-        let hello = speech.next();
-        (speech, hello)
+        let mut source = Self { engine };
+        let hello = source.next();
+        (source, hello)
     }
 
     /// Returns the first update, for a node that has sent this hello.

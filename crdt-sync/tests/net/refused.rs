@@ -12,24 +12,25 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::net::raw::{self, alert};
 use crate::net::support::{
-    LIMIT, Set, add, eager, has, known, loopback, names_of, pace, peers, refused, start, until,
+    LIMIT, Set, add, fast_net, has, known_peer, loopback, next_rejection, pace, peers, reason_names, start,
+    until,
 };
 
 /// Asserts that no data is exchanged with a node of this identity, whichever side dials.
-async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {
+async fn assert_rejected(stranger: impl Fn(&Ca) -> Identity) {
     let ca = Ca::generate("test").unwrap();
     let dialled = start(stranger(&ca), loopback(), &[]).await;
     let a = start(ca.issue("a").unwrap(), loopback(), &[dialled.local_addr()]).await;
-    let dials = start(stranger(&ca), loopback(), &[a.local_addr()]).await;
+    let dialler = start(stranger(&ca), loopback(), &[a.local_addr()]).await;
     add(&a, "secret");
-    add(&dials, "poison");
+    add(&dialler, "poison");
     add(&dialled, "poison");
     let failed = |node: &Node<Set>| node.status().unwrap().connections.dials_failed;
-    until("each was tried a few times", || failed(&a) >= 3 && failed(&dials) >= 3).await;
+    until("each was tried a few times", || failed(&a) >= 3 && failed(&dialler) >= 3).await;
     until("a was told", || a.status().unwrap().connections.incoming_failed >= 3).await;
     let error = a.status().unwrap().peers[0].last_error.clone();
     assert!(matches!(&error, Some(LinkError::Handshake { .. })), "{error:?}");
-    for node in [&a, &dials, &dialled] {
+    for node in [&a, &dialler, &dialled] {
         let status = node.status().unwrap();
         // The engines learned of no connection. They received no hello and no update.
         assert_eq!((status.connections.made, status.engine.counters.frames_in), (0, 0));
@@ -37,36 +38,38 @@ async fn is_refused(stranger: impl Fn(&Ca) -> Identity) {
     }
     let member = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     until("a member is in", || has(&member, "secret")).await;
-    assert!(!has(&a, "poison") && !has(&dials, "secret") && !has(&dialled, "secret"));
+    assert!(!has(&a, "poison") && !has(&dialler, "secret") && !has(&dialled, "secret"));
 }
 
-fn of_another_authority(_: &Ca) -> Identity {
+fn foreign_ca_identity(_: &Ca) -> Identity {
     Ca::generate("test").unwrap().issue("x").unwrap()
 }
 
-fn expired(ca: &Ca) -> Identity {
+fn expired_identity(ca: &Ca) -> Identity {
     let past = SystemTime::now() - Duration::from_secs(30 * 24 * 3600);
     ca.issue_for("x", past, Duration::from_secs(24 * 3600)).unwrap()
 }
 
-fn of_another_cluster(ca: &Ca) -> Identity {
+fn foreign_cluster_identity(ca: &Ca) -> Identity {
     Ca::from_pem("other", ca.cert_pem(), &ca.key_pem()).unwrap().issue("x").unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_of_another_authority_is_refused() {
-    is_refused(of_another_authority).await;
+async fn a_certificate_of_another_authority_is_rejected() {
+    assert_rejected(foreign_ca_identity).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_an_untrusted_certificate_does_not_start_and_names_the_cause() {
     let (ca, other) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
-    let shown = other.issue("x").unwrap();
-    let strange = Identity::from_pem(ca.cert_pem(), shown.cert_pem(), shown.key_pem()).unwrap();
+    let foreign = other.issue("x").unwrap();
+    let untrusted = Identity::from_pem(ca.cert_pem(), foreign.cert_pem(), foreign.key_pem()).unwrap();
     let mixed_up = ca.issue("x").unwrap();
-    let mixed_up = Identity::from_pem(ca.cert_pem(), mixed_up.cert_pem(), shown.key_pem()).unwrap();
-    let cases =
-        [(strange, "no trusted authority has signed"), (mixed_up, "the key is not that of the certificate")];
+    let mixed_up = Identity::from_pem(ca.cert_pem(), mixed_up.cert_pem(), foreign.key_pem()).unwrap();
+    let cases = [
+        (untrusted, "no trusted authority has signed"),
+        (mixed_up, "the key is not that of the certificate"),
+    ];
     for (identity, why) in cases {
         let refused = Node::<Set>::builder().listen(loopback()).identity(identity).start().await;
         let refused = refused.map(|_| ()).expect_err(why);
@@ -77,15 +80,17 @@ async fn a_node_with_an_untrusted_certificate_does_not_start_and_names_the_cause
 
 /// A node can always use its own data. Only links need a valid certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_an_ended_or_future_certificate_starts_alone_and_names_the_cause() {
+async fn a_node_with_an_expired_or_future_certificate_starts_isolated_and_reports_why() {
     let ca = Ca::generate("test").unwrap();
     let tomorrow = SystemTime::now() + Duration::from_secs(24 * 3600);
     let early = ca.issue_for("x", tomorrow, Duration::from_secs(24 * 3600)).unwrap();
-    for (identity, why) in [(expired(&ca), "certificate_ended"), (early, "certificate_not_yet_valid")] {
+    for (identity, why) in
+        [(expired_identity(&ca), "certificate_ended"), (early, "certificate_not_yet_valid")]
+    {
         let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
         let x = start(identity, loopback(), &[a.local_addr()]).await;
         add(&x, "own");
-        let reasons = || names_of(&x.readiness());
+        let reasons = || reason_names(&x.readiness());
         until("nobody takes it", || reasons() == ["isolated", why]).await;
         assert!(x.readiness().is_ready() && has(&x, "own"));
         assert_eq!(a.status().unwrap().connections.made, 0);
@@ -95,19 +100,19 @@ async fn a_node_with_an_ended_or_future_certificate_starts_alone_and_names_the_c
     }
     // No node has ever accepted this certificate.
     let other = Ca::generate("test").unwrap();
-    let shown = expired(&other);
-    let strange = Identity::from_pem(ca.cert_pem(), shown.cert_pem(), shown.key_pem()).unwrap();
-    let refused = Node::<Set>::builder().listen(loopback()).identity(strange).start().await;
+    let foreign = expired_identity(&other);
+    let untrusted = Identity::from_pem(ca.cert_pem(), foreign.cert_pem(), foreign.key_pem()).unwrap();
+    let refused = Node::<Set>::builder().listen(loopback()).identity(untrusted).start().await;
     assert!(matches!(refused, Err(StartError::Identity { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_another_cluster_of_the_same_authority_is_refused() {
-    is_refused(of_another_cluster).await;
+async fn a_node_of_another_cluster_of_the_same_authority_is_rejected() {
+    assert_rejected(foreign_cluster_identity).await;
 }
 
 /// Returns the alert for a client that trusts every server and continues after the handshake.
-async fn told_by(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64> {
+async fn rejection_alert(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64> {
     let endpoint = raw::endpoint(tls);
     // In TLS 1.3, the client finishes its handshake first, so the rejection can arrive after `connect` succeeds.
     let refused = match endpoint.connect(a.local_addr(), "node.crdt").unwrap().await {
@@ -123,7 +128,7 @@ async fn told_by(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_trusts_anybody_is_refused_for_its_own_certificate() {
+async fn an_invalid_client_certificate_is_rejected_with_the_matching_alert() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).revoked(["bad"]);
@@ -131,47 +136,47 @@ async fn a_client_that_trusts_anybody_is_refused_for_its_own_certificate() {
     // The first authority has the same name as the real one, so the alert is "bad signature". The others are
     // "expired", "access denied" and "revoked". A missing certificate gives "certificate required".
     for (identity, expected) in [
-        (of_another_authority(&ca), 51),
-        (expired(&ca), 45),
-        (of_another_cluster(&ca), 49),
+        (foreign_ca_identity(&ca), 51),
+        (expired_identity(&ca), 45),
+        (foreign_cluster_identity(&ca), 49),
         (ca.issue("bad").unwrap(), 44),
     ] {
-        assert_eq!(told_by(&a, raw::showing(&identity)).await, Some(expected), "{identity:?}");
+        assert_eq!(rejection_alert(&a, raw::client_tls(&identity)).await, Some(expected), "{identity:?}");
     }
-    assert_eq!(told_by(&a, raw::anonymous()).await, Some(116));
+    assert_eq!(rejection_alert(&a, raw::anonymous()).await, Some(116));
     until("a knows of all", || a.status().unwrap().connections.incoming_failed == 5).await;
     let status = a.status().unwrap();
     assert_eq!((status.connections.made, status.engine.counters.frames_in), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_client_authentication_is_refused_before_it_sees_a_certificate() {
+async fn an_untrusted_server_is_rejected_before_it_sees_the_client_certificate() {
     let ca = Ca::generate("test").unwrap();
     for (identity, expected) in
-        [(of_another_authority(&ca), 51), (expired(&ca), 45), (of_another_cluster(&ca), 49)]
+        [(foreign_ca_identity(&ca), 51), (expired_identity(&ca), 45), (foreign_cluster_identity(&ca), 49)]
     {
-        let shown = Arc::new(raw::Shown::default());
-        let server = raw::server(&identity, shown.clone(), raw::ALPN);
+        let verifier = Arc::new(raw::CountingVerifier::default());
+        let server = raw::server(&identity, verifier.clone(), raw::ALPN);
         let _a = start(ca.issue("a").unwrap(), loopback(), &[server.local_addr().unwrap()]).await;
         let refused = server.accept().await.unwrap().await.expect_err("it is taken for a node");
         assert_eq!(alert(&refused), Some(expected), "{identity:?}: {refused}");
-        assert_eq!(shown.0.load(Ordering::Relaxed), 0, "a showed its certificate");
+        assert_eq!(verifier.0.load(Ordering::Relaxed), 0, "a showed its certificate");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unexpected_member_at_an_address_is_refused() {
+async fn an_unexpected_member_at_an_address_is_rejected() {
     let ca = Ca::generate("test").unwrap();
     let paris = start(ca.issue("paris").unwrap(), loopback(), &[]).await;
-    let mut told_paris = paris.subscribe();
-    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+    let mut paris_notices = paris.subscribe();
+    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
     let a = a.peer(paris.local_addr(), "london").start().await.unwrap();
-    let mut told = a.subscribe();
+    let mut notices = a.subscribe();
     let wrong = LinkError::WrongName { expected: "london".to_owned(), found: "paris".to_owned() };
-    assert_eq!(refused(&mut told).await, ("paris".to_owned(), paris.local_addr(), wrong.clone()));
+    assert_eq!(next_rejection(&mut notices).await, ("paris".to_owned(), paris.local_addr(), wrong.clone()));
     let seed = a.status().unwrap().peers[0].clone();
     assert_eq!((seed.name.as_deref(), seed.last_error), (Some("london"), Some(wrong)));
-    let (name, _, error) = refused(&mut told_paris).await;
+    let (name, _, error) = next_rejection(&mut paris_notices).await;
     assert_eq!(name, "a");
     assert!(matches!(&error, LinkError::RefusedByPeer { reason } if reason.contains("london")), "{error}");
     assert_eq!((a.status().unwrap().connections.made, paris.status().unwrap().connections.made), (0, 0));
@@ -182,21 +187,21 @@ async fn an_unexpected_member_at_an_address_is_refused() {
 async fn the_expected_member_at_an_address_is_linked() {
     let ca = Ca::generate("test").unwrap();
     let london = start(ca.issue("london").unwrap(), loopback(), &[]).await;
-    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
     let a = a.peer(london.local_addr(), "london").start().await.unwrap();
     until("linked", || peers(&a) == 1 && peers(&london) == 1).await;
-    assert_eq!(known(&a, "london").unwrap().last_error, None);
+    assert_eq!(known_peer(&a, "london").unwrap().last_error, None);
 }
 
 #[test]
-fn names_and_files_that_cannot_work_are_refused() {
+fn invalid_names_and_pem_files_are_rejected() {
     assert!(matches!(Ca::generate("a/b"), Err(CertError::Name { .. })));
     assert!(matches!(Ca::generate(""), Err(CertError::Name { .. })));
     let ca = Ca::generate("test").unwrap();
     assert!(matches!(ca.issue("münchen"), Err(CertError::Name { .. })));
     let node = ca.issue("a").unwrap();
-    let back = Identity::from_pem(ca.cert_pem(), node.cert_pem(), node.key_pem()).unwrap();
-    assert_eq!((back.cluster(), back.name()), ("test", "a"));
+    let parsed = Identity::from_pem(ca.cert_pem(), node.cert_pem(), node.key_pem()).unwrap();
+    assert_eq!((parsed.cluster(), parsed.name()), ("test", "a"));
     let swapped = Identity::from_pem(ca.cert_pem(), node.key_pem(), node.cert_pem());
     assert!(matches!(swapped, Err(CertError::Pem { .. })));
     let authority = Identity::from_pem(ca.cert_pem(), ca.cert_pem(), &ca.key_pem());

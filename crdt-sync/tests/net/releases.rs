@@ -11,7 +11,7 @@ use crdt_sync::store::{FaultyStore, RedbStore};
 use crdt_sync::{Blocker, Builder, Config, Node, NodeError, Notice, Replicated, UpdateError};
 use tokio::time::{sleep, timeout};
 
-use crate::net::support::{LIMIT, eager, loopback, pace, until};
+use crate::net::support::{LIMIT, fast_net, loopback, pace, until};
 
 #[derive(Crdt)]
 struct Shop {
@@ -28,7 +28,7 @@ struct Moved {
 }
 
 fn builder<T: Replicated>(ca: &Ca, name: &str) -> Builder<T> {
-    Node::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager())
+    Node::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(fast_net())
 }
 
 async fn shop(ca: &Ca, name: &str, peers: &[&Node<Shop>]) -> Node<Shop> {
@@ -44,7 +44,7 @@ fn blockers(node: &Node<Shop>) -> Vec<Blocker> {
 }
 
 #[tokio::test]
-async fn a_peer_with_a_moved_field_is_refused_unless_the_check_is_off() {
+async fn a_peer_with_a_moved_field_is_rejected_unless_the_type_check_is_off() {
     let ca = Ca::generate("test").unwrap();
     let old = shop(&ca, "a", &[]).await;
     let token = old.update(|shop| shop.banned.insert(7)).unwrap().token;
@@ -96,7 +96,7 @@ async fn a_moved_field_stops_only_its_named_document() {
 }
 
 #[tokio::test]
-async fn a_store_that_has_only_received_refuses_a_moved_field() {
+async fn a_store_with_only_remote_updates_rejects_a_moved_field() {
     for writes_first in [true, false] {
         let (ca, folder) = (Ca::generate("test").unwrap(), tempfile::tempdir().unwrap());
         let store = || RedbStore::open(folder.path().join("b")).unwrap();
@@ -211,7 +211,7 @@ async fn a_removed_count_stays_removed_if_the_importing_node_cannot_read_its_key
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fork_needs_no_tombstone_and_adds_no_stock() {
+async fn a_fork_needs_no_tombstone_and_cannot_increment_a_bounded_counter() {
     let node = shop(&Ca::generate("test").unwrap(), "a", &[]).await;
     for added in [5, 1] {
         let mut draft = node.read(Fork::of).unwrap();
@@ -255,20 +255,21 @@ async fn a_migration_of_different_data_counts_once_on_three_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removed_keys_are_freed_after_a_node_without_a_store_has_stopped() {
+async fn tombstones_are_collected_after_a_node_without_a_store_shuts_down() {
     pace();
     let ca = Ca::generate("test").unwrap();
-    let stays = shop(&ca, "b", &[]).await;
-    let goes = shop(&ca, "a", &[&stays]).await;
-    let named = stays.host().open::<Shop>("named").await.unwrap();
-    for (here, there) in [(&stays, &goes), (&named, &goes.host().open("named").await.unwrap())] {
+    let survivor = shop(&ca, "b", &[]).await;
+    let leaver = shop(&ca, "a", &[&survivor]).await;
+    let named = survivor.host().open::<Shop>("named").await.unwrap();
+    for (here, there) in [(&survivor, &leaver), (&named, &leaver.host().open("named").await.unwrap())] {
         here.wait_for(&there.update(|shop| shop.cart.entry(&1).add(1)).unwrap().token, LIMIT).await.unwrap();
     }
-    assert!(goes.shutdown().await);
-    for node in [&stays, &named] {
+    assert!(leaver.shutdown().await);
+    for node in [&survivor, &named] {
         node.update(|shop| shop.cart.clear()).unwrap();
     }
-    until("both are freed", || [&stays, &named].iter().all(|node| node.read(Doc::live_len) == Ok(0))).await;
+    until("both are freed", || [&survivor, &named].iter().all(|node| node.read(Doc::live_len) == Ok(0)))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]

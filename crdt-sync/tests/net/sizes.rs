@@ -10,7 +10,7 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DocumentInfo, FaultyStore, NamedBatch, Store, StoreError};
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, pace, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, pace, until};
 
 #[derive(Crdt)]
 struct Shop {
@@ -46,7 +46,7 @@ async fn a_server_keeps_its_type_compactly_and_other_types_too() {
 fn a_long_change_does_not_stall_other_documents() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (host, busy, other) = runtime.block_on(async {
-        let mut net = eager();
+        let mut net = fast_net();
         net.block_in_place = true;
         let host = builder(&Ca::generate("test").unwrap(), "a", &[]).net(net).store(FaultyStore::default());
         let host = host.start().await.unwrap();
@@ -69,12 +69,12 @@ fn a_long_change_does_not_stall_other_documents() {
 }
 
 /// A store that discards all data. Each document commit signals `begins`, and then blocks until `gate` is unlocked.
-struct Gated {
+struct GatedStore {
     begins: mpsc::Sender<()>,
     gate: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Store for Gated {
+impl Store for GatedStore {
     fn place(&self) -> String {
         "gated".to_owned()
     }
@@ -102,19 +102,19 @@ impl Store for Gated {
 fn a_long_change_that_begins_during_a_commit_does_not_stall_the_store() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let ((begins, has_begun), gate) = (mpsc::channel(), Arc::new(tokio::sync::Mutex::new(())));
-    let mut net = eager();
+    let mut net = fast_net();
     net.block_in_place = true;
-    let store = Gated { begins, gate: gate.clone() };
+    let store = GatedStore { begins, gate: gate.clone() };
     let host = builder(&Ca::generate("test").unwrap(), "a", &[]).net(net).store(store);
     let host = runtime.block_on(host.start()).unwrap();
-    let closed = gate.blocking_lock();
+    let gate_guard = gate.blocking_lock();
     let busy = runtime.block_on(host.open::<Set>("busy")).unwrap();
     let first = add(&busy, "is in the commit");
     has_begun.recv_timeout(LIMIT).unwrap();
 
     let ((done, is_done), same_host) = (mpsc::channel(), host.clone());
     let change = busy.update(|_| {
-        drop(closed);
+        drop(gate_guard);
         runtime.spawn(async move {
             let other = same_host.open::<Set>("other").await.unwrap();
             done.send(other.durable(&add(&other, "x"), LIMIT).await)

@@ -8,7 +8,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::{RedbStore, StoreFile};
 use crdt_sync::{GoneForGood, Node, Reason};
 
-use crate::net::support::{LIMIT, Set, add, builder, has, names_of, pace, peers, until};
+use crate::net::support::{LIMIT, Set, add, builder, has, pace, peers, reason_names, until};
 
 async fn start(ca: &Ca, name: &str, dir: Option<&Path>, others: &[Node<Set>]) -> Node<Set> {
     let mut node = builder(ca, name).peers(others.iter().map(Node::local_addr));
@@ -28,31 +28,31 @@ async fn retire(side: &[Node<Set>], others: &[Node<Set>]) {
 
 /// Returns two nodes, and three that they have retired. Each node has written its name since then.
 async fn split(ca: &Ca, dir: Option<&Path>, is_mutual: bool) -> [Vec<Node<Set>>; 2] {
-    let mut few = Vec::new();
+    let mut minority = Vec::new();
     for name in ["a", "b", "c", "d", "e"] {
-        few.push(start(ca, name, dir, &few).await);
+        minority.push(start(ca, name, dir, &minority).await);
     }
-    until("all are linked", || few.iter().all(|node| peers(node) == 4)).await;
-    few[0].replicated(&add(&few[0], "removed"), 4, LIMIT).await.unwrap();
+    until("all are linked", || minority.iter().all(|node| peers(node) == 4)).await;
+    minority[0].replicated(&add(&minority[0], "removed"), 4, LIMIT).await.unwrap();
     // A retired node stays in service only if one of its links is this old.
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let most = few.split_off(2);
-    for node in &few {
-        most.iter().for_each(|other| node.cut(Some(other.name())));
+    let majority = minority.split_off(2);
+    for node in &minority {
+        majority.iter().for_each(|other| node.cut(Some(other.name())));
     }
-    retire(&few, &most).await;
+    retire(&minority, &majority).await;
     if is_mutual {
-        retire(&most, &few).await;
+        retire(&majority, &minority).await;
     }
-    most[0].update(|set| set.remove("removed")).unwrap();
-    for node in few.iter().chain(&most) {
+    majority[0].update(|set| set.remove("removed")).unwrap();
+    for node in minority.iter().chain(&majority) {
         add(node, node.name());
     }
-    few.iter().for_each(Node::heal);
-    [few, most]
+    minority.iter().for_each(Node::heal);
+    [minority, majority]
 }
 
-fn warns_of(node: &Node<Set>, others: &[Node<Set>]) -> bool {
+fn reports_split(node: &Node<Set>, others: &[Node<Set>]) -> bool {
     let members = others.iter().map(|other| other.name().to_owned()).collect();
     let reasons = node.readiness().reasons;
     reasons.contains(&Reason::Split { members })
@@ -66,8 +66,8 @@ async fn both_sides_of_a_split_warn_and_reunite_with_all_writes() {
         let folder = tempfile::tempdir().unwrap();
         let dir = has_stores.then_some(folder.path());
         let [mut nodes, retired] = split(&ca, dir, is_mutual).await;
-        until("the retiring side warns", || nodes.iter().all(|node| warns_of(node, &retired))).await;
-        until("the retired side warns", || retired.iter().all(|node| warns_of(node, &nodes))).await;
+        until("the retiring side warns", || nodes.iter().all(|node| reports_split(node, &retired))).await;
+        until("the retired side warns", || retired.iter().all(|node| reports_split(node, &nodes))).await;
 
         for node in &retired {
             if !has_stores {
@@ -86,7 +86,7 @@ async fn both_sides_of_a_split_warn_and_reunite_with_all_writes() {
         for node in &nodes {
             until("it has all writes", || ["a", "b", "c", "d", "e"].iter().all(|name| has(node, name))).await;
             assert!(!has(node, "removed"));
-            until("its warnings have ended", || names_of(&node.readiness()).is_empty()).await;
+            until("its warnings have ended", || reason_names(&node.readiness()).is_empty()).await;
         }
     }
 }

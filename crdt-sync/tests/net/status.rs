@@ -7,10 +7,10 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::{ConflictKind, KnownPeer, LinkError, LinkState, Node, Reason, Replicated};
 
-use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::proxy::{Conditions, IDEAL, Proxy};
 use crate::net::support::{
-    LIMIT, Set, add, builder, cluster, eager, impatient, known, loopback, names_of, pace, peers, reserved,
-    start, start_when_free, until,
+    LIMIT, Set, add, builder, cluster, fast_net, known_peer, loopback, pace, peers, reason_names, reserved,
+    short_idle_net, start, start_when_free, until,
 };
 
 #[tokio::test(start_paused = true)]
@@ -18,12 +18,12 @@ async fn the_status_has_the_state_and_the_last_error_of_each_peer() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let own = reserved();
-    let mut net = eager();
+    let black_hole = std::net::UdpSocket::bind(loopback()).unwrap();
+    let local_address = reserved();
+    let mut net = fast_net();
     net.handshake_timeout = Duration::from_millis(100);
-    let seeds = [a.local_addr(), nobody.local_addr().unwrap(), own];
-    let b = || builder(&ca, "b").listen(own).net(net.clone()).peers(seeds).peers(["no address:1"]);
+    let seeds = [a.local_addr(), black_hole.local_addr().unwrap(), local_address];
+    let b = || builder(&ca, "b").listen(local_address).net(net.clone()).peers(seeds).peers(["no address:1"]);
     let b = start_when_free(&b).await;
     let seed = |at: usize| b.status().unwrap().peers[at].clone();
     until("a is up", || seed(0).state == LinkState::Up && seed(0).lag_updates == Some(0)).await;
@@ -36,35 +36,35 @@ async fn the_status_has_the_state_and_the_last_error_of_each_peer() {
     assert_eq!((address, reconnects, last_error), (Some(a.local_addr()), 0, None));
     assert!(matches!(seed(1).state, LinkState::Dialling | LinkState::Pausing));
     assert!(seed(1).name.is_none() && seed(1).since_heard.is_none() && seed(1).since_error.is_some());
-    let seen = known(&a, "b").unwrap();
-    assert_eq!((seen.state, seen.configured, seen.address), (LinkState::Up, None, Some(own)));
+    let seen = known_peer(&a, "b").unwrap();
+    assert_eq!((seen.state, seen.configured, seen.address), (LinkState::Up, None, Some(local_address)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_is_cut_and_healed_counts_as_a_reconnect_of_both() {
+async fn a_healed_partition_counts_as_a_reconnect_on_both_sides() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     until("linked", || peers(&a) == 1 && peers(&b) == 1).await;
     a.cut(Some("b"));
-    until("cut", || known(&a, "b").unwrap().state == LinkState::Cut).await;
-    until("b was told", || known(&b, "a").unwrap().last_error == Some(LinkError::Cut)).await;
-    let cut = known(&a, "b").unwrap();
+    until("cut", || known_peer(&a, "b").unwrap().state == LinkState::Cut).await;
+    until("b was told", || known_peer(&b, "a").unwrap().last_error == Some(LinkError::Cut)).await;
+    let cut = known_peer(&a, "b").unwrap();
     assert!(cut.lag_updates == Some(0) && cut.since_heard.is_some(), "{cut:?}");
     for element in ["x", "y", "z"] {
         add(&a, element);
     }
-    assert_eq!(known(&a, "b").unwrap().lag_updates, Some(3), "it grows while there is no link");
+    assert_eq!(known_peer(&a, "b").unwrap().lag_updates, Some(3), "it grows while there is no link");
     let absent = a.status().unwrap().engine.absent;
     assert!(absent[0].name == "b" && absent[0].lag_bytes.is_some_and(|bytes| bytes > 0), "{absent:?}");
     until("it grows older", || a.status().unwrap().engine.absent[0].lag > Some(Duration::from_millis(100)))
         .await;
     a.heal();
     until("healed", || peers(&a) == 1 && peers(&b) == 1).await;
-    until("b has them", || known(&a, "b").unwrap().lag_updates == Some(0)).await;
+    until("b has them", || known_peer(&a, "b").unwrap().lag_updates == Some(0)).await;
     assert!(a.status().unwrap().engine.absent.is_empty());
-    assert_eq!((known(&a, "b").unwrap().reconnects, known(&b, "a").unwrap().reconnects), (1, 1));
+    assert_eq!((known_peer(&a, "b").unwrap().reconnects, known_peer(&b, "a").unwrap().reconnects), (1, 1));
     let (a, b) = (a.status().unwrap().connections, b.status().unwrap().connections);
     assert_eq!((a.open, a.made, b.open, b.made), (1, 2, 1, 2));
     assert!(b.dialled >= 1 && a.incoming >= 1 && a.dialled + b.dialled >= 2, "{a:?} {b:?}");
@@ -75,31 +75,33 @@ async fn a_silent_peer_shows_before_its_connection_is_lost() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
-    let proxy = Proxy::before(a.local_addr(), 1).await;
-    let b = builder(&ca, "b").net(impatient()).peers([proxy.address]).start().await.unwrap();
+    let proxy = Proxy::start(a.local_addr(), 1).await;
+    let b = builder(&ca, "b").net(short_idle_net()).peers([proxy.address]).start().await.unwrap();
     let token = add(&b, "x");
     a.wait_for(&token, LIMIT).await.unwrap();
     let silent = |a: &Node<Set>| a.status().unwrap().links.first().map(|link| link.since_heard);
     until("nothing came for a moment", || silent(&a).unwrap() > Duration::from_millis(300)).await;
     until("it keeps the link alive", || silent(&a).unwrap() < Duration::from_millis(100)).await;
-    proxy.weather(Weather { cut_there: true, cut_back: true, ..FAIR });
+    proxy.set_conditions(Conditions { drop_upstream: true, drop_downstream: true, ..IDEAL });
     until("it is silent", || silent(&a).is_some_and(|silent| silent > Duration::from_millis(1_200))).await;
-    assert_eq!(known(&a, "b").unwrap().state, LinkState::Up, "it sent something twice a second");
-    until("it is lost", || matches!(known(&a, "b").unwrap().last_error, Some(LinkError::Lost { .. }))).await;
-    until("it is down, since a does not dial it", || known(&a, "b").unwrap().state == LinkState::Down).await;
-    let lost = known(&a, "b").unwrap();
+    assert_eq!(known_peer(&a, "b").unwrap().state, LinkState::Up, "it sent something twice a second");
+    until("it is lost", || matches!(known_peer(&a, "b").unwrap().last_error, Some(LinkError::Lost { .. })))
+        .await;
+    until("it is down, since a does not dial it", || known_peer(&a, "b").unwrap().state == LinkState::Down)
+        .await;
+    let lost = known_peer(&a, "b").unwrap();
     assert!(lost.since_heard.unwrap() > Duration::from_millis(1_500), "{lost:?}");
 }
 
 /// Returns the names of all current problems.
 fn reasons(node: &Node<Set>) -> Vec<&'static str> {
-    names_of(&node.readiness())
+    reason_names(&node.readiness())
 }
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_peers_is_ready_and_says_so() {
+async fn a_node_that_lost_its_peers_stays_ready_and_reports_isolation() {
     let nodes = cluster(&["a", "b"]).await;
     assert_eq!((reasons(&nodes[0]), reasons(&nodes[1])), (vec![], vec![]));
     nodes[1].shutdown().await;
@@ -119,14 +121,14 @@ async fn a_node_that_lost_its_peers_is_ready_and_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_node_is_not_ready_before_it_has_asked_its_peers() {
+async fn a_new_node_is_not_ready_before_it_has_tried_its_peers() {
     pace();
     let ca = Ca::generate("test").unwrap();
-    let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
-    let mut net = eager();
+    let black_hole = std::net::UdpSocket::bind(loopback()).unwrap();
+    let mut net = fast_net();
     net.handshake_timeout = Duration::from_millis(500);
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
-    let a = a.peers([nobody.local_addr().unwrap()]).start().await.unwrap();
+    let a = a.peers([black_hole.local_addr().unwrap()]).start().await.unwrap();
     assert_eq!(reasons(&a), ["joining", "isolated"]);
     assert!(!a.readiness().is_ready());
     until("nobody answers, so it is on its own", || reasons(&a) == ["isolated"]).await;
@@ -136,7 +138,7 @@ async fn a_new_node_is_not_ready_before_it_has_asked_its_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_certificate_is_told_weeks_ahead_and_after() {
+async fn certificate_expiry_is_reported_weeks_ahead_and_afterwards() {
     let ca = Ca::generate("test").unwrap();
     let now = SystemTime::now();
     let node = async |life: Duration| start(ca.issue_for("a", now, life).unwrap(), loopback(), &[]).await;
@@ -161,7 +163,7 @@ async fn the_end_of_a_certificate_is_told_weeks_ahead_and_after() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_document_that_is_kept_or_frozen_and_a_limit_that_is_near_are_told() {
+async fn readiness_reports_a_locked_or_frozen_document_and_a_nearly_reached_limit() {
     let ca = Ca::generate("test").unwrap();
     let mut config = Config::new("test");
     config.max_replicas = 1;
@@ -178,7 +180,7 @@ async fn a_document_that_is_kept_or_frozen_and_a_limit_that_is_near_are_told() {
 }
 
 /// Starts two nodes that write before they are linked.
-async fn meet<T: Replicated>(write: impl Fn(&Node<T>, &str)) -> [Node<T>; 2] {
+async fn write_concurrently<T: Replicated>(write: impl Fn(&Node<T>, &str)) -> [Node<T>; 2] {
     let ca = Ca::generate("test").unwrap();
     let builder = |name: &str| Node::<T>::builder().listen(loopback()).identity(ca.issue(name).unwrap());
     let a = builder("a").start().await.unwrap();
@@ -194,12 +196,12 @@ async fn meet<T: Replicated>(write: impl Fn(&Node<T>, &str)) -> [Node<T>; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conflicts_are_counted_by_kind_and_kept_until_and_after_they_are_settled() {
+async fn conflicts_are_counted_by_kind_and_stay_listed_after_resolution() {
     type Map = LwwMap<String, String>;
     let set = |node: &Node<Map>, value: &str| {
         node.update(|map| map.insert("title".to_owned(), value.to_owned())).map(|_| ()).unwrap();
     };
-    let [a, b] = meet::<Map>(set).await;
+    let [a, b] = write_concurrently::<Map>(set).await;
     let counts = |node: &Node<Map>| node.status().unwrap().conflicts;
     until("both have noticed", || counts(&a).replaced == 1 && counts(&b).outdone == 1).await;
     assert_eq!((counts(&a).open, counts(&a).most_siblings, counts(&a).settled), (1, 2, 0));
@@ -217,8 +219,8 @@ async fn conflicts_are_counted_by_kind_and_kept_until_and_after_they_are_settled
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_that_all_show_are_a_conflict_for_people() {
-    let [a, b] = meet::<MvRegister<String>>(|node, value| {
+async fn siblings_in_a_multi_value_register_count_as_a_conflict() {
+    let [a, b] = write_concurrently::<MvRegister<String>>(|node, value| {
         node.update(|register| register.set(value.to_owned())).map(|_| ()).unwrap();
     })
     .await;
@@ -230,7 +232,7 @@ async fn writes_that_all_show_are_a_conflict_for_people() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_list_of_conflicts_has_a_bound_and_their_count_does_not() {
     type Map = LwwMap<u32, String>;
-    let [a, _b] = meet::<Map>(|node, value| {
+    let [a, _b] = write_concurrently::<Map>(|node, value| {
         node.update(|map| (0..1_000).for_each(|key| map.insert(key, value.to_owned()))).map(|_| ()).unwrap();
     })
     .await;
@@ -240,7 +242,7 @@ async fn the_list_of_conflicts_has_a_bound_and_their_count_does_not() {
     assert_eq!((a.conflicts().len(), counts().open), (256, 256));
 
     // Each value has 100 kB, so that ten of them fit.
-    let [a, _b] = meet::<Map>(|node, value| {
+    let [a, _b] = write_concurrently::<Map>(|node, value| {
         for key in 0..20 {
             node.update(|map| map.insert(key, value.repeat(10_000))).map(|_| ()).unwrap();
         }

@@ -66,9 +66,9 @@ async fn all_writes_and_removals_arrive_over_tcp_that_breaks_at_any_byte() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_link_with_tiny_buffers_compares_the_states_and_lasts_until_a_stop() {
     let (a, b) = (node("a").await, node("b").await);
-    let (here, there) = duplex(1);
-    let at_a = tokio::spawn(a.attach("b").unwrap().run(here));
-    let at_b = tokio::spawn(b.attach("a").unwrap().run(there));
+    let (stream_a, stream_b) = duplex(1);
+    let at_a = tokio::spawn(a.attach("b").unwrap().run(stream_a));
+    let at_b = tokio::spawn(b.attach("a").unwrap().run(stream_b));
     sleep(LIMIT * 3).await;
     assert!(a.status().unwrap().engine.counters.datagrams_in > 0);
     add(&a, "from a");
@@ -81,7 +81,7 @@ async fn an_idle_link_with_tiny_buffers_compares_the_states_and_lasts_until_a_st
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_bytes_and_silence_end_a_link_with_their_cause() {
+async fn invalid_bytes_and_timeouts_end_a_link_with_the_matching_error() {
     let a = node("a").await;
     let cases: [(&[u8], _, _); 5] = [
         (b"", true, None),
@@ -92,11 +92,11 @@ async fn wrong_bytes_and_silence_end_a_link_with_their_cause() {
     ];
     for (bytes, closes, expected) in cases {
         // The hello does not fit, so the node can never finish a write.
-        let (here, mut there) = duplex(16);
-        there.write_all(bytes).await.unwrap();
+        let (local, mut remote) = duplex(16);
+        remote.write_all(bytes).await.unwrap();
         if closes {
-            there.shutdown().await.unwrap();
+            remote.shutdown().await.unwrap();
         }
-        assert_eq!(a.attach("b").unwrap().run(here).await.err().map(|error| error.kind()), expected);
+        assert_eq!(a.attach("b").unwrap().run(local).await.err().map(|error| error.kind()), expected);
     }
 }

@@ -72,14 +72,14 @@ pub(crate) fn pace() -> tokio::task::AbortHandle {
 
 /// Returns the names of the readiness reasons, except `ClockStepped`. A node reports that one if the paused clock
 /// stands still for a minute of real time.
-pub(crate) fn names_of(readiness: &Readiness) -> Vec<&'static str> {
+pub(crate) fn reason_names(readiness: &Readiness) -> Vec<&'static str> {
     let reasons = readiness.reasons.iter().filter(|reason| !matches!(reason, Reason::ClockStepped { .. }));
     reasons.map(Reason::name).collect()
 }
 
 /// Returns settings with a short dial backoff, so that tests are fast. The timeouts outlast the stalls of a busy
 /// machine.
-pub(crate) fn eager() -> NetConfig {
+pub(crate) fn fast_net() -> NetConfig {
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);
     net.dial_backoff_max = Duration::from_millis(200);
@@ -91,19 +91,19 @@ pub(crate) fn eager() -> NetConfig {
 }
 
 /// Settings with which a silent connection ends after two seconds.
-pub(crate) fn impatient() -> NetConfig {
-    let mut net = eager();
+pub(crate) fn short_idle_net() -> NetConfig {
+    let mut net = fast_net();
     net.idle_timeout = Duration::from_secs(2);
     net
 }
 
 /// Returns a builder for a node with the settings of [`fast_net`].
 pub(crate) fn builder(ca: &Ca, name: &str) -> Builder<Set> {
-    Node::builder().listen(loopback()).identity(ca.issue(name).expect("a name")).net(eager())
+    Node::builder().listen(loopback()).identity(ca.issue(name).expect("a name")).net(fast_net())
 }
 
 pub(crate) async fn start(identity: Identity, listen: SocketAddr, peers: &[SocketAddr]) -> Node<Set> {
-    let builder = Node::builder().listen(listen).identity(identity).peers(peers).net(eager());
+    let builder = Node::builder().listen(listen).identity(identity).peers(peers).net(fast_net());
     builder.start().await.expect("a node starts on loopback")
 }
 
@@ -123,7 +123,7 @@ pub(crate) async fn cluster(names: &[&str]) -> Vec<Node<Set>> {
 
 /// Starts a node on its own runtime, at a [`reserved`] address. Dropping the runtime simulates a crash, because the
 /// node sends no close frame.
-pub(crate) fn start_mortal(
+pub(crate) fn start_killable(
     identity: Identity,
     peer: SocketAddr,
     net: NetConfig,
@@ -136,16 +136,16 @@ pub(crate) fn start_mortal(
 }
 
 /// Returns the status of the peer with this name.
-pub(crate) fn known(node: &Node<Set>, name: &str) -> Option<KnownPeer> {
+pub(crate) fn known_peer(node: &Node<Set>, name: &str) -> Option<KnownPeer> {
     let peers = node.status().expect("not from within").peers;
     peers.into_iter().find(|peer| peer.name.as_deref() == Some(name))
 }
 
 /// Waits until the node rejects a peer or is rejected by one. Returns the peer's name and address, and the error.
-pub(crate) async fn refused(told: &mut Subscription<Set>) -> (String, SocketAddr, LinkError) {
+pub(crate) async fn next_rejection(notices: &mut Subscription<Set>) -> (String, SocketAddr, LinkError) {
     let next = async {
         loop {
-            let notice = told.next().await.expect("the node lives");
+            let notice = notices.next().await.expect("the node lives");
             if let Notice::Refused { name, address, error } = notice {
                 return (name, address, error);
             }
@@ -193,10 +193,10 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// A separate function, so that it is compiled once and not for every condition.
 async fn wait(what: &str, condition: &mut dyn FnMut() -> bool) {
-    let held = async {
+    let poll = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    assert!(tokio::time::timeout(LIMIT, held).await.is_ok(), "in vain: {what}");
+    assert!(tokio::time::timeout(LIMIT, poll).await.is_ok(), "in vain: {what}");
 }

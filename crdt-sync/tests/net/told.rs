@@ -13,7 +13,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::net::support::{Set, add, eager, has, loopback, pace, peers, until};
+use crate::net::support::{Set, add, fast_net, has, loopback, pace, peers, until};
 
 /// Log lines with the fields of their spans.
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ struct Log(Arc<Mutex<Lines>>);
 
 #[derive(Default)]
 struct Lines {
-    told: Vec<String>,
+    events: Vec<String>,
     spans: Vec<String>,
     entered: Vec<usize>,
 }
@@ -41,14 +41,14 @@ impl Log {
     }
 
     /// Waits until at least `times` lines contain all of these words.
-    async fn tells(&self, times: usize, words: &[&str]) {
-        until(&format!("{words:?}"), || self.with(words) >= times).await;
+    async fn wait_for(&self, times: usize, words: &[&str]) {
+        until(&format!("{words:?}"), || self.count(words) >= times).await;
     }
 
     /// Returns the number of lines that contain all of these words.
-    fn with(&self, words: &[&str]) -> usize {
+    fn count(&self, words: &[&str]) -> usize {
         let has_all = |line: &&String| words.iter().all(|word| line.contains(word));
-        self.lines().told.iter().filter(has_all).count()
+        self.lines().events.iter().filter(has_all).count()
     }
 }
 
@@ -72,7 +72,7 @@ impl Subscriber for Log {
         println!("{line}");
         let mut lines = self.lines();
         let spans: Vec<String> = lines.entered.iter().map(|span| lines.spans[*span].clone()).collect();
-        lines.told.push(line + &spans.concat());
+        lines.events.push(line + &spans.concat());
     }
 
     fn enter(&self, span: &Id) {
@@ -93,7 +93,7 @@ impl Subscriber for Log {
 fn builder(identity: Identity, seeds: &[SocketAddr]) -> Builder<Set> {
     let mut config = Config::new(identity.cluster());
     (config.max_update_bytes, config.log_bytes) = (1_024, 1_500);
-    Node::builder().listen(loopback()).identity(identity).peers(seeds).net(eager()).config(config)
+    Node::builder().listen(loopback()).identity(identity).peers(seeds).net(fast_net()).config(config)
 }
 
 /// Runs on one thread, because the subscriber is set for one thread.
@@ -108,43 +108,43 @@ async fn the_log_has_the_documented_events() {
     let (ca, other, disk) =
         (Ca::generate("test").unwrap(), Ca::generate("test").unwrap(), FaultyStore::default());
     let a = builder(ca.issue("a").unwrap(), &[]).store(disk.clone()).start().await.unwrap();
-    assert_eq!(log.with(&["INFO started", "node=a", &a.local_addr().to_string()]), 1);
+    assert_eq!(log.count(&["INFO started", "node=a", &a.local_addr().to_string()]), 1);
     disk.fail(Some(DiskFault::Full));
     for element in 0..100 {
         add(&a, &element.to_string());
     }
-    log.tells(1, &["ERROR store failing, writes are not durable", "no space left", "node=a"]).await;
+    log.wait_for(1, &["ERROR store failing, writes are not durable", "no space left", "node=a"]).await;
     disk.fail(None);
-    log.tells(1, &["INFO the store works again", "node=a"]).await;
+    log.wait_for(1, &["INFO the store works again", "node=a"]).await;
 
     let b = builder(ca.issue("b").unwrap(), &[a.local_addr()]).start().await.unwrap();
     until("b has everything", || has(&b, "0") && peers(&a) == 1).await;
-    assert_eq!(log.with(&["INFO peer up", "peer=b", "node=a"]), 1);
+    assert_eq!(log.count(&["INFO peer up", "peer=b", "node=a"]), 1);
     for (name, side) in [("a", "Donor"), ("b", "Receiver")] {
         let node = format!("node={name}");
-        assert_eq!(log.with(&["INFO state transfer started", side, &node]), 1);
-        log.tells(1, &["INFO state transfer finished", side, "Complete", &node]).await;
+        assert_eq!(log.count(&["INFO state transfer started", side, &node]), 1);
+        log.wait_for(1, &["INFO state transfer finished", side, "Complete", &node]).await;
     }
     a.freeze().unwrap();
     a.thaw().await.unwrap();
-    assert_eq!((log.with(&["INFO frozen", "node=a"]), log.with(&["INFO thawed", "node=a"])), (1, 1));
+    assert_eq!((log.count(&["INFO frozen", "node=a"]), log.count(&["INFO thawed", "node=a"])), (1, 1));
     a.revoke("b");
-    log.tells(1, &["WARN refused", "peer=b", "node=a", "Revoked"]).await;
-    log.tells(1, &["WARN refused", "peer=a", "node=b"]).await;
-    log.tells(1, &["INFO peer down", "peer=b", "node=a"]).await;
+    log.wait_for(1, &["WARN refused", "peer=b", "node=a", "Revoked"]).await;
+    log.wait_for(1, &["WARN refused", "peer=a", "node=b"]).await;
+    log.wait_for(1, &["INFO peer down", "peer=b", "node=a"]).await;
 
-    let begun = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let before = a.status().unwrap().connections.incoming_failed;
     let stranger = builder(other.issue("x").unwrap(), &[a.local_addr()]).start().await.unwrap();
-    let turned_away = || a.status().unwrap().connections.incoming_failed - before;
-    until("the stranger came often", || turned_away() >= 6).await;
+    let failed_handshakes = || a.status().unwrap().connections.incoming_failed - before;
+    until("the stranger came often", || failed_handshakes() >= 6).await;
     let (told, seconds) =
-        (log.with(&["WARN incoming handshake failed", "node=a"]), begun.elapsed().as_secs() as usize);
+        (log.count(&["WARN incoming handshake failed", "node=a"]), started_at.elapsed().as_secs() as usize);
     assert!(told >= 1 && told <= 2 + seconds, "{told} lines in {seconds} s");
-    assert_eq!(log.with(&["WARN peer unreachable, retrying", "node=x"]), 1, "it is the same each time");
+    assert_eq!(log.count(&["WARN peer unreachable, retrying", "node=x"]), 1, "it is the same each time");
     stranger.shutdown().await;
-    assert_eq!(log.with(&["INFO stopped", "node=x"]), 1);
-    assert_eq!(log.with(&["peer up", "node=x"]), 0);
+    assert_eq!(log.count(&["INFO stopped", "node=x"]), 1);
+    assert_eq!(log.count(&["peer up", "node=x"]), 0);
 }
 
 /// Returns the messages of all calls of a `tracing` macro: the last quoted text of each call.
@@ -156,7 +156,7 @@ fn messages(code: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_line_that_a_node_writes_is_in_the_documentation() {
+fn every_log_message_is_documented() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src");
     let documentation = std::fs::read_to_string(src.join("../../docs/reference/troubleshooting.md")).unwrap();
     let mut found = 0;

@@ -8,7 +8,8 @@ use quinn::ConnectionError;
 
 use crate::net::raw;
 use crate::net::support::{
-    LIMIT, Set, add, builder, eager, has, impatient, known, loopback, pace, peers, refused, start, until,
+    LIMIT, Set, add, builder, fast_net, has, known_peer, loopback, next_rejection, pace, peers,
+    short_idle_net, start, until,
 };
 
 /// The time limit for closing a link after a change of trust.
@@ -26,23 +27,23 @@ async fn within_a_second(what: &str, condition: impl Fn() -> bool) {
 }
 
 /// An identity with this certificate that trusts these authorities.
-fn trusting(authorities: &[&Ca], shown: &Identity) -> Identity {
+fn trusting(authorities: &[&Ca], identity: &Identity) -> Identity {
     let trusted: String = authorities.iter().map(|ca| ca.cert_pem()).collect();
-    Identity::from_pem(&trusted, shown.cert_pem(), shown.key_pem()).unwrap()
+    Identity::from_pem(&trusted, identity.cert_pem(), identity.key_pem()).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_revoked_peer_is_out_within_a_second_and_stays_out_until_it_is_reinstated() {
+async fn a_revoked_peer_is_disconnected_within_a_second_and_rejected_until_reinstated() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let (a, b) = pair(&ca).await;
-    let mut told = a.subscribe();
+    let mut notices = a.subscribe();
     assert!(a.revoke("b"));
     within_a_second("b is out", || a.status().unwrap().links.is_empty() && peers(&b) == 0).await;
-    let (name, _, error) = refused(&mut told).await;
+    let (name, _, error) = next_rejection(&mut notices).await;
     assert_eq!(name, "b");
     assert!(matches!(&error, LinkError::Untrusted { reason } if reason.contains("Revoked")), "{error}");
-    assert_eq!(known(&a, "b").unwrap().state, LinkState::Revoked);
+    assert_eq!(known_peer(&a, "b").unwrap().state, LinkState::Revoked);
     let before = a.status().unwrap();
     until("b knocks again", || {
         a.status().unwrap().connections.incoming_failed >= before.connections.incoming_failed + 3
@@ -62,26 +63,26 @@ async fn a_revoked_peer_is_out_within_a_second_and_stays_out_until_it_is_reinsta
 async fn a_revoked_member_is_neither_accepted_nor_dialled() {
     let ca = Ca::generate("test").unwrap();
     let b = start(ca.issue("b").unwrap(), loopback(), &[]).await;
-    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
     let a = a.peer(b.local_addr(), "b").revoked(["b"]).start().await.unwrap();
-    let dials = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
+    let dialler = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     until("it knocks", || a.status().unwrap().connections.incoming_failed >= 3).await;
     assert_eq!(a.status().unwrap().connections.dialled, 0);
-    assert_eq!(known(&a, "b").unwrap().state, LinkState::Revoked);
-    assert_eq!((peers(&a), peers(&dials), a.status().unwrap().engine.counters.frames_in), (0, 0, 0));
+    assert_eq!(known_peer(&a, "b").unwrap().state, LinkState::Revoked);
+    assert_eq!((peers(&a), peers(&dialler), a.status().unwrap().engine.counters.frames_in), (0, 0, 0));
     a.reinstate("b");
     until("dialled at once", || peers(&a) == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_whose_name_is_revoked_before_it_is_kept_is_not_kept() {
+async fn a_peer_revoked_during_the_preface_is_rejected() {
     let ca = Ca::generate("test").unwrap();
-    let mut net = eager();
+    let mut net = fast_net();
     // The regular check for expired certificates runs only after the test.
     net.idle_timeout = 3 * LIMIT;
     let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(net);
     let a = a.start().await.unwrap();
-    let endpoint = raw::endpoint(raw::showing(&ca.issue("mallory").unwrap()));
+    let endpoint = raw::endpoint(raw::client_tls(&ca.issue("mallory").unwrap()));
     let connection = endpoint.connect(a.local_addr(), "node.crdt").unwrap().await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
     send.write_all(&[1]).await.unwrap();
@@ -126,13 +127,13 @@ async fn the_authority_of_a_running_cluster_is_replaced_in_three_rounds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_whose_authority_is_not_trusted_any_more_is_out_within_a_second() {
+async fn a_peer_whose_authority_loses_trust_is_disconnected_within_a_second() {
     pace();
     let (old, new) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
     let (a, b) = pair(&old).await;
     a.reload(new.issue("a").unwrap()).unwrap();
     within_a_second("b is out", || a.status().unwrap().links.is_empty() && peers(&b) == 0).await;
-    assert!(matches!(known(&a, "b").unwrap().last_error, Some(LinkError::Untrusted { .. })));
+    assert!(matches!(known_peer(&a, "b").unwrap().last_error, Some(LinkError::Untrusted { .. })));
     let failed = || a.status().unwrap().connections.incoming_failed;
     let before = failed();
     until("b knocks again", || failed() >= before + 2).await;
@@ -146,16 +147,16 @@ async fn a_certificate_that_expires_ends_its_connections_until_it_is_renewed() {
     pace();
     let ca = Ca::generate("test").unwrap();
     // A node checks the certificates of its peers once in each idle timeout.
-    let a = builder(&ca, "a").net(impatient()).start().await.unwrap();
+    let a = builder(&ca, "a").net(short_idle_net()).start().await.unwrap();
     // Certificates follow the clock of the system. The link must exist before this one expires.
     let short = ca.issue_for("b", SystemTime::now(), Duration::from_secs(6)).unwrap();
     let b = start(short, loopback(), &[a.local_addr()]).await;
     until("linked", || peers(&a) == 1).await;
-    let ends = b.status().unwrap().certificate_ends.unwrap();
+    let expires_at = b.status().unwrap().certificate_ends.unwrap();
     // The paused clock stands still during this sleep.
-    std::thread::sleep((ends + SECOND).duration_since(SystemTime::now()).unwrap_or_default());
+    std::thread::sleep((expires_at + SECOND).duration_since(SystemTime::now()).unwrap_or_default());
     until("it expires", || a.status().unwrap().links.is_empty()).await;
-    let Some(LinkError::Untrusted { reason }) = known(&a, "b").unwrap().last_error else {
+    let Some(LinkError::Untrusted { reason }) = known_peer(&a, "b").unwrap().last_error else {
         panic!("it was not told")
     };
     assert!(reason.contains("expired"), "{reason}");
@@ -164,7 +165,7 @@ async fn a_certificate_that_expires_ends_its_connections_until_it_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_that_would_isolate_the_node_is_not_taken() {
+async fn reload_rejects_a_certificate_that_would_isolate_the_node() {
     let (ca, other) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
     let (a, b) = pair(&ca).await;
     let named = a.reload(ca.issue("c").unwrap());
@@ -179,7 +180,7 @@ async fn a_certificate_that_would_isolate_the_node_is_not_taken() {
     assert!(matches!(strange, Err(ReloadError::Identity { .. })), "{strange:?}");
     let late = start(ca.issue("late").unwrap(), loopback(), &[a.local_addr()]).await;
     until("a goes on as it was", || peers(&a) == 2 && peers(&late) == 1).await;
-    assert_eq!((peers(&b), known(&a, "b").unwrap().reconnects), (1, 0));
+    assert_eq!((peers(&b), known_peer(&a, "b").unwrap().reconnects), (1, 0));
     a.shutdown().await;
     assert_eq!(a.reload(ca.issue("a").unwrap()), Err(ReloadError::Stopped));
 }

@@ -10,14 +10,14 @@ use tokio::time::timeout;
 use crate::net::support::{LIMIT, Set, add, builder, cluster};
 
 /// Formats the changed elements in sorted order, with `+` if the set contains them and `-` otherwise.
-fn signed(set: &Doc<Set>, changes: &Changes<Set>) -> String {
+fn format_changes(set: &Doc<Set>, changes: &Changes<Set>) -> String {
     let mut names = changes.keys(|_, name| Some(name));
     names.sort();
     names.iter().map(|name| format!("{}{name}", if set.contains(*name) { '+' } else { '-' })).collect()
 }
 
 async fn next(watch: &mut Watch<Set>) -> Option<String> {
-    timeout(LIMIT, watch.next(signed)).await.expect("no change is reported")
+    timeout(LIMIT, watch.next(format_changes)).await.expect("no change is reported")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -30,7 +30,10 @@ async fn each_watch_gets_the_net_changes_since_its_last_report() {
         (next(&mut quick).await.unwrap(), next(&mut slow).await.unwrap()),
         ("+pump".into(), "+pump".into())
     );
-    assert!(timeout(Duration::ZERO, quick.next(signed)).await.is_err(), "a cancelled call loses nothing");
+    assert!(
+        timeout(Duration::ZERO, quick.next(format_changes)).await.is_err(),
+        "a cancelled call loses nothing"
+    );
     add(&nodes[1], "valve");
     assert_eq!(next(&mut quick).await.unwrap(), "+valve");
     nodes[0].wait_for(&nodes[1].token().unwrap(), LIMIT).await.unwrap();
@@ -40,11 +43,14 @@ async fn each_watch_gets_the_net_changes_since_its_last_report() {
     for _ in 0..3_000 {
         add(&nodes[1], "fan");
     }
-    assert_eq!((slow.try_next(signed), slow.try_next(signed)), (Ok(Some("+fan-pump".into())), Ok(None)));
-    assert_eq!(nodes[1].read(|_| slow.try_next(signed)), Ok(Err(NodeError::Reentrant)));
+    assert_eq!(
+        (slow.try_next(format_changes), slow.try_next(format_changes)),
+        (Ok(Some("+fan-pump".into())), Ok(None))
+    );
+    assert_eq!(nodes[1].read(|_| slow.try_next(format_changes)), Ok(Err(NodeError::Reentrant)));
     nodes[1].shutdown().await;
     assert_eq!((next(&mut quick).await, next(&mut quick).await), (Some("+fan".into()), None));
-    assert_eq!(slow.try_next(signed), Err(NodeError::Stopped));
+    assert_eq!(slow.try_next(format_changes), Err(NodeError::Stopped));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,10 +85,13 @@ async fn a_watch_ends_with_the_shutdown_of_its_named_document() {
     let mut watch = parts.watch();
     assert_eq!(next(&mut watch).await.unwrap(), "");
     assert_eq!(tokio::join!(next(&mut watch), parts.shutdown()).0, None);
-    assert_eq!(watch.try_next(signed), Err(NodeError::Stopped));
+    assert_eq!(watch.try_next(format_changes), Err(NodeError::Stopped));
 
     let parts = host.open::<Set>("parts").await.unwrap();
     let mut again = parts.watch();
     add(&parts, "pump");
-    assert_eq!((again.try_next(signed), again.try_next(signed)), (Ok(Some("+pump".into())), Ok(None)));
+    assert_eq!(
+        (again.try_next(format_changes), again.try_next(format_changes)),
+        (Ok(Some("+pump".into())), Ok(None))
+    );
 }

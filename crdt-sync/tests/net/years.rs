@@ -9,7 +9,7 @@ use crdt_sync::store::RedbStore;
 use crdt_sync::{Builder, Config, GoneForGood, Host, Node, Readiness, Reason, Replicated};
 use serde::{Deserialize, Serialize};
 
-use crate::net::support::{LIMIT, loopback, names_of, pace, until};
+use crate::net::support::{LIMIT, loopback, pace, reason_names, until};
 
 type Hits = OrMap<u64, GCounter>;
 
@@ -77,7 +77,7 @@ async fn readiness_names_the_member_that_blocks_many_tombstones() {
     a.replicated(&written.token, 1, LIMIT).await.unwrap();
     a.cut(None);
     drop(crashed);
-    let warns = || names_of(&a.readiness()).contains(&"gc_blocked");
+    let warns = || reason_names(&a.readiness()).contains(&"gc_blocked");
     a.update(|hits| hits.retain(|key, _| *key >= 4_000)).unwrap();
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert!(!warns());
@@ -107,7 +107,7 @@ async fn readiness_warns_of_old_counter_entries_until_they_are_gone() {
         until("the warning", || root.readiness().reasons.contains(&warning)).await;
         assert!(root.readiness().is_ready() && warning.to_string().contains("reuse_replica_ids"));
         node.update(|hits| hits.clear()).unwrap();
-        until("its end", || !names_of(&root.readiness()).contains(&"counters_bloated")).await;
+        until("its end", || !reason_names(&root.readiness()).contains(&"counters_bloated")).await;
     }
 }
 

@@ -9,7 +9,7 @@ use crate::proto::lab::{SetLab, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn all(ranges: impl IntoIterator<Item = Range<u64>>) -> Vec<u64> {
+fn flatten(ranges: impl IntoIterator<Item = Range<u64>>) -> Vec<u64> {
     ranges.into_iter().flatten().collect()
 }
 
@@ -17,14 +17,14 @@ fn all(ranges: impl IntoIterator<Item = Range<u64>>) -> Vec<u64> {
 fn sync(lab: &mut SetLab, a: &'static str, b: &'static str) {
     lab.link(a, b);
     lab.run_for(MINUTE);
-    lab.cut(a, b);
+    lab.disconnect(a, b);
 }
 
 /// Interrupts a state transfer to "new" after this many chunks.
-fn cut_after(lab: &mut SetLab, donor: &'static str, chunks: usize) {
+fn interrupt_after(lab: &mut SetLab, donor: &'static str, chunks: usize) {
     lab.link(donor, "new");
-    lab.pass_chunks(donor, "new", chunks);
-    lab.cut(donor, "new");
+    lab.deliver_chunks(donor, "new", chunks);
+    lab.disconnect(donor, "new");
     lab.wait(2 * short_log().walk_retry);
 }
 
@@ -33,21 +33,21 @@ fn cut_after(lab: &mut SetLab, donor: &'static str, chunks: usize) {
 fn finish(lab: &mut SetLab, donor: &'static str) -> u64 {
     let counters = |lab: &mut SetLab| lab.engine("new").status().counters;
     let before = counters(lab);
-    let shown = lab.shown("new");
+    let shown = lab.elements("new");
     while counters(lab).walks_in_complete == before.walks_in_complete {
-        assert_eq!(lab.shown("new"), shown);
-        assert!(lab.one(donor, "new") | lab.one("new", donor));
+        assert_eq!(lab.elements("new"), shown);
+        assert!(lab.send_one(donor, "new") | lab.send_one("new", donor));
     }
     counters(lab).frames_in - before.frames_in
 }
 
 /// Runs a transfer until "new" rejects a frame. Returns the error.
-fn refusal(lab: &mut SetLab, donor: &'static str) -> PeerError {
+fn run_until_rejected(lab: &mut SetLab, donor: &'static str) -> PeerError {
     loop {
-        while lab.one("new", donor) {}
+        while lab.send_one("new", donor) {}
         let frame = lab.lose(donor, "new");
-        if let Err(error) = lab.forge(donor, "new", &frame) {
-            lab.cut(donor, "new");
+        if let Err(error) = lab.inject(donor, "new", &frame) {
+            lab.disconnect(donor, "new");
             lab.wait(2 * short_log().walk_retry);
             return error;
         }
@@ -64,15 +64,15 @@ fn additions_and_removals_appear_together_beside_local_writes() {
         lab.remove_all("donor", 0..10);
         lab.insert_all("donor", 100..end);
         lab.link("donor", "new");
-        lab.pass_chunks("donor", "new", 5);
+        lab.deliver_chunks("donor", "new", 5);
         assert!(lab.engine("new").status().partial, "programs poll this field to await a transfer");
         lab.insert("new", 1_000);
         lab.remove("new", 50);
-        assert_eq!(lab.shown("new"), all([0..50, 51..100, 1_000..1_001]));
+        assert_eq!(lab.elements("new"), flatten([0..50, 51..100, 1_000..1_001]));
         lab.events("new");
         lab.engine("new").take_journal();
         finish(&mut lab, "donor");
-        assert_eq!(lab.shown("new"), all([10..50, 51..end, 1_000..1_001]));
+        assert_eq!(lab.elements("new"), flatten([10..50, 51..end, 1_000..1_001]));
         assert!(!lab.engine("new").status().partial);
         let merges = lab.events("new").into_iter().filter(|event| matches!(event, Event::WalkMerged { .. }));
         assert_eq!(merges.count(), 1);
@@ -80,7 +80,7 @@ fn additions_and_removals_appear_together_beside_local_writes() {
         let changes = journal.changes(lab.engine("new").doc());
         let mut changed: Vec<u64> = changes.keys(|_, element| Some(element)).into_iter().copied().collect();
         changed.sort_unstable();
-        assert_eq!(changed, all([0..10, 100..end]));
+        assert_eq!(changed, flatten([0..10, 100..end]));
     }
 }
 
@@ -90,13 +90,13 @@ fn another_donor_continues_and_brings_only_its_own_state() {
     lab.insert_all("first", 0..30);
     sync(&mut lab, "first", "second");
     lab.insert_all("first", 30..100);
-    cut_after(&mut lab, "first", 90);
+    interrupt_after(&mut lab, "first", 90);
     lab.link("second", "new");
     assert!(finish(&mut lab, "second") < 10, "all entries of the second donor were there");
-    assert_eq!(lab.shown("new"), Vec::from_iter(0..30));
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..30));
     lab.link("first", "new");
     assert!(finish(&mut lab, "first") < 20, "ten entries were missing");
-    assert_eq!(lab.shown("new"), Vec::from_iter(0..100));
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..100));
     assert_eq!(lab.pending_bytes("new"), 0);
 }
 
@@ -107,100 +107,100 @@ fn entries_that_are_removed_between_two_attempts_do_not_appear() {
     config.walk_ranges = 4;
     let mut lab = SetLab::new(&["donor", "new"], &config);
     lab.insert_all("donor", 0..1_000);
-    cut_after(&mut lab, "donor", 900);
+    interrupt_after(&mut lab, "donor", 900);
     for element in (0..1_000).step_by(10) {
         lab.remove("donor", element);
     }
     lab.link("donor", "new");
     finish(&mut lab, "donor");
     assert!(lab.engine("new").status().counters.walk_questions_in > 0);
-    assert_eq!(lab.shown("new"), Vec::from_iter((0..1_000).filter(|element| element % 10 != 0)));
+    assert_eq!(lab.elements("new"), Vec::from_iter((0..1_000).filter(|element| element % 10 != 0)));
 }
 
 #[test]
-fn the_removals_of_a_cut_transfer_do_not_count_for_the_next_donor() {
+fn removals_of_an_interrupted_transfer_do_not_affect_the_next_donor() {
     let mut lab = SetLab::new(&["first", "second", "new"], &short_log());
     lab.insert_all("first", 0..30);
     sync(&mut lab, "first", "second");
     lab.remove_all("first", 0..10);
-    cut_after(&mut lab, "first", 21);
+    interrupt_after(&mut lab, "first", 21);
     lab.link("second", "new");
     finish(&mut lab, "second");
-    assert_eq!(lab.shown("new"), Vec::from_iter(0..30));
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..30));
 }
 
 #[test]
-fn pending_chunks_go_after_ten_minutes_but_never_during_a_request() {
+fn pending_chunks_expire_after_ten_minutes_but_never_during_a_request() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.insert_all("donor", 0..100);
-    cut_after(&mut lab, "donor", 50);
+    interrupt_after(&mut lab, "donor", 50);
     assert!(!lab.engine("new").status().partial, "without a donor, there is nothing to await");
     lab.wait(10 * MINUTE);
     assert_eq!(lab.pending_bytes("new"), 0);
 
-    cut_after(&mut lab, "donor", 50);
+    interrupt_after(&mut lab, "donor", 50);
     lab.wait(10 * MINUTE - Duration::from_secs(3));
     lab.link("donor", "new");
     lab.until("donor", "new", |lab| lab.engine("donor").status().donor_walks > 0);
     lab.wait(Duration::from_secs(2));
     assert!(finish(&mut lab, "donor") < 60);
-    assert_eq!(lab.shown("new"), Vec::from_iter(0..100));
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..100));
 }
 
 #[test]
-fn pending_chunks_go_when_a_log_has_brought_their_updates() {
+fn pending_chunks_are_dropped_when_their_updates_arrive_from_a_log() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.start("writer", &crate::proto::lab::config());
     lab.insert_all("writer", 0..100);
     sync(&mut lab, "writer", "donor");
-    cut_after(&mut lab, "donor", 50);
+    interrupt_after(&mut lab, "donor", 50);
     sync(&mut lab, "writer", "new");
     assert_eq!(lab.engine("new").status().counters.walks_in_complete, 0);
-    assert_eq!(lab.shown("new"), Vec::from_iter(0..100));
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..100));
     assert_eq!(lab.pending_bytes("new"), 0);
 }
 
-fn with_room(bytes: usize) -> Config {
+fn with_pending_limit(bytes: usize) -> Config {
     let mut config = short_log();
     config.max_pending_bytes = bytes;
     config
 }
 
 #[test]
-fn a_member_beyond_the_limit_is_refused_and_leaves_room_for_others() {
-    let mut lab = SetLab::new(&["large", "small", "new"], &with_room(8_000));
+fn a_member_over_the_pending_limit_is_rejected_without_blocking_others() {
+    let mut lab = SetLab::new(&["large", "small", "new"], &with_pending_limit(8_000));
     lab.insert_all("large", 0..100);
     lab.fill("small");
     lab.link("large", "new");
-    let error = refusal(&mut lab, "large");
+    let error = run_until_rejected(&mut lab, "large");
     assert!(
         matches!(error, PeerError::LimitExceeded { limit: "max_pending_bytes", allowed: 8_000, .. }),
         "{error}"
     );
     assert_eq!(lab.pending_bytes("new"), 0);
     sync(&mut lab, "small", "new");
-    assert_eq!(lab.shown("new"), Vec::from_iter(100..120));
+    assert_eq!(lab.elements("new"), Vec::from_iter(100..120));
 }
 
 #[test]
-fn guests_have_a_quarter_of_the_limit_and_discard_no_chunks_of_a_member() {
-    let mut lab = SetLab::new(&["member", "small", "large", "new"], &with_room(80_000));
+fn clients_get_a_quarter_of_the_limit_and_evict_no_member_chunks() {
+    let mut lab = SetLab::new(&["member", "small", "large", "new"], &with_pending_limit(80_000));
     lab.insert_all("member", 0..60);
     lab.fill("small");
     lab.insert_all("large", 200..400);
-    cut_after(&mut lab, "member", 50);
+    interrupt_after(&mut lab, "member", 50);
     lab.attach("small", "new");
     finish(&mut lab, "small");
     lab.attach("large", "new");
-    let error = refusal(&mut lab, "large");
+    let error = run_until_rejected(&mut lab, "large");
     assert!(
         matches!(error, PeerError::LimitExceeded { limit: "max_pending_bytes", allowed: 20_000, .. }),
         "{error}"
     );
-    assert_eq!(lab.shown("new"), Vec::from_iter(100..120));
+    assert_eq!(lab.elements("new"), Vec::from_iter(100..120));
     lab.link("member", "new");
     assert!(finish(&mut lab, "member") < 30, "ten entries were missing");
-    assert_eq!(lab.shown("new"), all([0..60, 100..120]));
+    assert_eq!(lab.elements("new"), flatten([0..60, 100..120]));
 }
 
 /// An older snapshot can be under way when the transfer ends.
@@ -223,17 +223,17 @@ fn the_store_gets_no_later_update_before_the_state_of_a_transfer() {
         lab.fill("donor");
         sync(&mut lab, "donor", "new");
         lab.insert("new", 120);
-        let states = [Vec::new(), Vec::from_iter(0..5), all([0..5, 100..121])];
+        let states = [Vec::new(), Vec::from_iter(0..5), flatten([0..5, 100..121])];
         while commit(&mut lab, &mut stored).is_some() {
             lab.recover("restarted", &config, &stored);
-            assert!(states.contains(&lab.shown("restarted")), "{:?}", lab.shown("restarted"));
+            assert!(states.contains(&lab.elements("restarted")), "{:?}", lab.elements("restarted"));
         }
-        assert_eq!(lab.shown("restarted"), states[2]);
+        assert_eq!(lab.elements("restarted"), states[2]);
     }
 }
 
 #[test]
-fn after_a_failed_batch_an_own_write_is_stored_together_with_the_state_of_a_transfer() {
+fn after_a_failed_batch_a_local_write_is_stored_with_the_transferred_state() {
     let mut config = short_log();
     config.store_batch_bytes = 60;
     let mut lab = SetLab::new(&["donor"], &config);
@@ -244,13 +244,13 @@ fn after_a_failed_batch_an_own_write_is_stored_together_with_the_state_of_a_tran
     }
     lab.fill("donor");
     sync(&mut lab, "donor", "new");
-    let own = lab.insert("new", 1);
+    let local_update = lab.insert("new", 1);
     let now = lab.now;
     assert!(lab.engine("new").poll_persist().unwrap().records.is_empty());
     lab.engine("new").persist_failed(now);
     while let Some(batch) = lab.engine("new").poll_persist() {
         let ends_the_state = batch.snapshot.is_some_and(|snapshot| snapshot.keep_from.is_some());
-        assert_eq!(batch.records.iter().any(|record| record.number == own), ends_the_state);
+        assert_eq!(batch.records.iter().any(|record| record.number == local_update), ends_the_state);
         lab.engine("new").persisted(now);
     }
     let token = lab.engine("new").token();
@@ -264,10 +264,10 @@ fn a_fragment_of_an_old_store_passes_to_a_peer_and_completes_on_both() {
     sync(&mut lab, "old", "new");
     for name in ["old", "new"] {
         assert!(lab.engine(name).is_partial());
-        assert_eq!(lab.shown(name), [100, 101, 102]);
+        assert_eq!(lab.elements(name), [100, 101, 102]);
         sync(&mut lab, "donor", name);
         assert!(!lab.engine(name).is_partial());
-        assert_eq!(lab.shown(name), Vec::from_iter(100..120));
+        assert_eq!(lab.elements(name), Vec::from_iter(100..120));
     }
 }
 
@@ -278,15 +278,15 @@ fn only_a_link_that_has_lost_a_frame_gets_a_short_timeout() {
         let mut lab = SetLab::new(&["donor", "new"], &short_log());
         lab.fill("donor");
         lab.link("donor", "new");
-        lab.pass_chunks("donor", "new", 1);
+        lab.deliver_chunks("donor", "new", 1);
         lab.lose("donor", "new");
         lab.settle();
         if !is_same_link {
-            lab.cut("donor", "new");
+            lab.disconnect("donor", "new");
             lab.link("donor", "new");
         }
         lab.wait(2 * retry);
-        lab.pass_chunks("donor", "new", 1);
+        lab.deliver_chunks("donor", "new", 1);
         lab.wait(retry);
         assert_eq!(lab.engine("new").status().receiving_walk.is_none(), is_same_link);
     }

@@ -16,7 +16,7 @@ type Counter = Lab<PnCounter>;
 type Settings = Lab<LwwMap<u64, u64>>;
 
 /// A log for about 90 small updates. Half of it consists of groups of about 20 updates.
-fn full() -> Config {
+fn compacting_config() -> Config {
     let mut config = config();
     (config.max_update_bytes, config.log_bytes) = (1024, 8 * 1024);
     config
@@ -42,20 +42,20 @@ fn counters<T: Wire>(lab: &mut Lab<T>, name: &str) -> Counters {
 }
 
 /// Returns how often each update was reported as applied.
-fn told<T: Wire>(lab: &mut Lab<T>, name: &str) -> BTreeMap<Dot, u64> {
-    let mut told = BTreeMap::new();
+fn applied_counts<T: Wire>(lab: &mut Lab<T>, name: &str) -> BTreeMap<Dot, u64> {
+    let mut counts = BTreeMap::new();
     for event in lab.events(name) {
         if let Event::Applied { update, .. } = event {
-            *told.entry(update).or_default() += 1;
+            *counts.entry(update).or_default() += 1;
         }
     }
-    told
+    counts
 }
 
 /// Returns the kinds of the next frames from one node to another. The frames are lost.
-fn kinds<T: Wire>(lab: &mut Lab<T>, from: &'static str, to: &'static str) -> Vec<u8> {
-    let frames = lab.take(from, to, 100);
-    (0..frames).map(|_| lab.unwire(from, to)[1]).collect()
+fn frame_kinds<T: Wire>(lab: &mut Lab<T>, from: &'static str, to: &'static str) -> Vec<u8> {
+    let frames = lab.enqueue(from, to, 100);
+    (0..frames).map(|_| lab.dequeue(from, to)[1]).collect()
 }
 
 const UPDATES: u8 = 2;
@@ -63,36 +63,39 @@ const OFFER: u8 = 6;
 const GROUP: u8 = 19;
 
 #[test]
-fn a_log_of_counters_or_of_overwritten_values_reaches_back_ten_times_as_far() {
-    let (mut counter, mut settings, mut set) =
-        (Counter::new(&["a"], &full()), Settings::new(&["a"], &full()), SetLab::new(&["a"], &full()));
+fn a_compacted_log_retains_several_times_as_many_updates() {
+    let (mut counter, mut settings, mut set) = (
+        Counter::new(&["a"], &compacting_config()),
+        Settings::new(&["a"], &compacting_config()),
+        SetLab::new(&["a"], &compacting_config()),
+    );
     let now = counter.now;
     add(&mut counter, "a", 5_000);
     for write in 0..5_000 {
         settings.engine("a").update(now, |map| map.insert(write % 4, write)).expect("a small write");
     }
     set.insert_all("a", 0..5_000);
-    let reach = [status(&mut counter, "a"), status(&mut settings, "a"), status(&mut set, "a")];
-    for status in &reach {
+    let statuses = [status(&mut counter, "a"), status(&mut settings, "a"), status(&mut set, "a")];
+    for status in &statuses {
         assert!(status.log_bytes <= 8 * 1024, "{status:?}");
         assert_eq!(status.log_len + status.counters.trimmed, 5_000, "{status:?}");
     }
-    let [counter, settings, set] = reach.map(|status| status.log_len);
+    let [counter, settings, set] = statuses.map(|status| status.log_len);
     // An update costs 64 bytes and its own size, which is at least 26 bytes.
     let plain = 8 * 1024 / 90;
     assert!(counter > 5 * plain && settings > 4 * plain && set > 3 * plain, "{counter} {settings} {set}");
 }
 
 #[test]
-fn a_newcomer_gets_everything_in_groups_without_a_walk_and_passes_them_on() {
-    let mut lab = Counter::new(&["a", "b", "c"], &full());
-    let numbers = add(&mut lab, "a", 400);
+fn a_new_node_catches_up_from_groups_and_forwards_them() {
+    let mut lab = Counter::new(&["a", "b", "c"], &compacting_config());
+    let update_ids = add(&mut lab, "a", 400);
     for (from, to) in [("a", "b"), ("b", "c")] {
         lab.link(from, to);
         lab.settle();
         assert_eq!(value(&mut lab, to), 400);
-        let once: BTreeMap<Dot, u64> = numbers.iter().map(|number| (*number, 1)).collect();
-        assert_eq!(told(&mut lab, to), once);
+        let once: BTreeMap<Dot, u64> = update_ids.iter().map(|number| (*number, 1)).collect();
+        assert_eq!(applied_counts(&mut lab, to), once);
         let Counters { walks_in, in_groups, applied, duplicates, .. } = counters(&mut lab, to);
         assert_eq!((walks_in, applied, duplicates), (0, 400, 0));
         assert!(in_groups > 300, "{in_groups}");
@@ -101,19 +104,19 @@ fn a_newcomer_gets_everything_in_groups_without_a_walk_and_passes_them_on() {
 }
 
 #[test]
-fn a_group_of_which_part_is_known_is_taken_whole_and_told_once() {
-    let mut lab = SetLab::new(&["a", "b"], &full());
+fn a_partly_known_group_is_applied_with_one_event_per_update() {
+    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
     lab.link("a", "b");
     lab.insert_all("a", 0..30);
     lab.settle();
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.insert_all("a", 30..150);
     lab.remove_all("a", 20..40);
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.shown("b"), (0..20).chain(40..150).collect::<Vec<_>>());
-    let told = told(&mut lab, "b");
-    assert!(told.len() == 170 && told.values().all(|times| *times == 1), "{told:?}");
+    assert_eq!(lab.elements("b"), (0..20).chain(40..150).collect::<Vec<_>>());
+    let counts = applied_counts(&mut lab, "b");
+    assert!(counts.len() == 170 && counts.values().all(|times| *times == 1), "{counts:?}");
     let Counters { walks_in, in_groups, duplicates, .. } = counters(&mut lab, "b");
     assert_eq!(walks_in, 0);
     assert!(in_groups > 50 && (1..30).contains(&duplicates), "{in_groups} {duplicates}");
@@ -122,16 +125,16 @@ fn a_group_of_which_part_is_known_is_taken_whole_and_told_once() {
 
 /// A lost group leaves all its updates missing, and the next exchange brings the whole group.
 #[test]
-fn a_group_that_is_lost_is_not_claimed_and_comes_again() {
-    let mut lab = SetLab::new(&["a", "b"], &full());
+fn a_lost_group_is_not_marked_applied_and_is_resent() {
+    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
     lab.insert_all("a", 0..200);
     lab.link("a", "b");
     assert_eq!(lab.lose("a", "b")[1], GROUP);
     lab.settle();
-    let (shown, vector) = (lab.shown("b"), lab.engine("b").vector().clone());
+    let (shown, vector) = (lab.elements("b"), lab.engine("b").vector().clone());
     assert!(shown.len() < 200 && shown.len() as u64 == vector.len(), "{shown:?} {vector:?}");
     lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.shown("b"), (0..200).collect::<Vec<_>>());
+    assert_eq!(lab.elements("b"), (0..200).collect::<Vec<_>>());
     assert_eq!(counters(&mut lab, "b").walks_in, 0);
 }
 
@@ -139,17 +142,17 @@ fn a_group_that_is_lost_is_not_claimed_and_comes_again() {
 #[test]
 fn a_peer_that_has_half_of_a_group_misses_nothing() {
     for frames in 0..12 {
-        let mut lab = SetLab::new(&["a", "b"], &full());
+        let mut lab = SetLab::new(&["a", "b"], &compacting_config());
         lab.budget = 100;
         lab.link("a", "b");
         lab.settle();
         lab.insert_all("a", 0..60);
-        lab.take("a", "b", frames);
-        lab.pass("a", "b", frames);
+        lab.enqueue("a", "b", frames);
+        lab.deliver("a", "b", frames);
         lab.insert_all("a", 60..200);
         lab.remove_all("a", 50..70);
         lab.run_for(Duration::from_millis(50));
-        assert_eq!(lab.shown("b"), (0..50).chain(70..200).collect::<Vec<_>>(), "{frames}");
+        assert_eq!(lab.elements("b"), (0..50).chain(70..200).collect::<Vec<_>>(), "{frames}");
         let Counters { walks_in, in_groups, .. } = counters(&mut lab, "b");
         assert!(walks_in == 0 && in_groups > 50, "{walks_in} {in_groups}");
         assert_eq!(status(&mut lab, "a").peers[0].lag_updates, Some(0), "{frames}");
@@ -160,7 +163,7 @@ fn a_peer_that_has_half_of_a_group_misses_nothing() {
 #[test]
 fn groups_of_many_writers_keep_the_order_in_which_they_were_applied() {
     let names = ["a", "b", "c", "d"];
-    let mut lab = SetLab::new(&names, &full());
+    let mut lab = SetLab::new(&names, &compacting_config());
     for (first, second) in [("a", "b"), ("b", "c"), ("a", "c")] {
         lab.link(first, second);
     }
@@ -174,20 +177,20 @@ fn groups_of_many_writers_keep_the_order_in_which_they_were_applied() {
     lab.connect("a", "d");
     lab.until("a", "d", |lab| counters(lab, "d").in_groups > 0);
     let mut frames = 0;
-    while lab.take("a", "d", 1) + lab.take("d", "a", 1) > 0 {
-        lab.pass("a", "d", 1);
-        lab.pass("d", "a", 1);
+    while lab.enqueue("a", "d", 1) + lab.enqueue("d", "a", 1) > 0 {
+        lab.deliver("a", "d", 1);
+        lab.deliver("d", "a", 1);
         frames += 1;
-        let (shown, applied) = (lab.shown("d"), lab.engine("d").vector().len());
+        let (shown, applied) = (lab.elements("d"), lab.engine("d").vector().len());
         assert_eq!(shown.len() as u64, applied % 2, "{shown:?}");
     }
     assert!(frames > 5 && lab.engine("d").vector().len() == 300, "{frames}");
 }
 
 #[test]
-fn groups_are_kept_by_a_store_and_a_restart_passes_them_on() {
-    let (mut lab, disk) = (Counter::new(&["a", "c"], &full()), FaultyStore::default());
-    lab.start_from("b", &full(), &disk);
+fn groups_are_persisted_and_forwarded_after_a_restart() {
+    let (mut lab, disk) = (Counter::new(&["a", "c"], &compacting_config()), FaultyStore::default());
+    lab.start_from("b", &compacting_config(), &disk);
     add(&mut lab, "a", 400);
     lab.link("a", "b");
     lab.settle();
@@ -199,7 +202,7 @@ fn groups_are_kept_by_a_store_and_a_restart_passes_them_on() {
     let grouped = disk.content().records.iter().filter(|record| record.bytes[0] == 0).count();
     assert!(grouped > 10, "{grouped}");
 
-    lab.start_from("b", &full(), &disk);
+    lab.start_from("b", &compacting_config(), &disk);
     assert_eq!((value(&mut lab, "b"), lab.engine("b").vector().len()), (400, 400));
     assert!(lab.engine("b").covers_durably(&token));
     lab.link("b", "c");
@@ -211,8 +214,8 @@ fn groups_are_kept_by_a_store_and_a_restart_passes_them_on() {
 /// A record must stay the same if it is written again. Updates are therefore merged only after they are durable.
 #[test]
 fn updates_that_the_store_lacks_are_not_merged_into_groups() {
-    let (mut lab, disk) = (Counter::new(&[], &full()), FaultyStore::default());
-    let mut config = full();
+    let (mut lab, disk) = (Counter::new(&[], &compacting_config()), FaultyStore::default());
+    let mut config = compacting_config();
     config.store_log_bytes = 1024;
     lab.start_from("a", &config, &disk);
     add(&mut lab, "a", 10);
@@ -224,8 +227,8 @@ fn updates_that_the_store_lacks_are_not_merged_into_groups() {
     let Counters { compacted, trimmed, .. } = counters(&mut lab, "a");
     assert!(compacted == 0 && (1..10).contains(&trimmed), "the log is full: {compacted} {trimmed}");
     lab.engine("a").persist_failed(now);
-    let again = lab.engine("a").poll_persist().expect("there still is");
-    assert_eq!((lost.records.len(), &again.records[..60]), (60, &lost.records[..]));
+    let retry = lab.engine("a").poll_persist().expect("there still is");
+    assert_eq!((lost.records.len(), &retry.records[..60]), (60, &lost.records[..]));
     lab.engine("a").persist_failed(now);
     lab.persist("a", &disk);
     for _ in 0..50 {
@@ -240,13 +243,13 @@ fn updates_that_the_store_lacks_are_not_merged_into_groups() {
 }
 
 #[test]
-fn a_frozen_node_holds_groups_passes_them_on_and_applies_them_when_it_thaws() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &full());
+fn a_frozen_node_defers_and_forwards_groups_and_applies_them_on_thaw() {
+    let mut lab = SetLab::new(&["a", "b", "c"], &compacting_config());
     lab.link("a", "b");
     lab.link("b", "c");
     lab.insert_all("a", 0..10);
     lab.settle();
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     let now = lab.now;
     lab.engine("b").freeze(now);
     lab.insert_all("a", 10..150);
@@ -254,13 +257,13 @@ fn a_frozen_node_holds_groups_passes_them_on_and_applies_them_when_it_thaws() {
     lab.link("a", "b");
     lab.settle();
     let all: Vec<u64> = (0..5).chain(15..150).collect();
-    assert_eq!((lab.shown("b"), lab.shown("c")), ((0..10).collect(), all.clone()));
+    assert_eq!((lab.elements("b"), lab.elements("c")), ((0..10).collect(), all.clone()));
     let status = status(&mut lab, "b");
     assert_eq!((status.updates, status.counters.held, status.counters.walks_in), (10, 150, 0));
     assert!(status.counters.in_groups > 50, "{status:?}");
     lab.events("b");
     while lab.engine("b").thaw(now) {}
-    assert_eq!((lab.shown("b"), told(&mut lab, "b").len()), (all, 150));
+    assert_eq!((lab.elements("b"), applied_counts(&mut lab, "b").len()), (all, 150));
     lab.settle();
     assert_eq!(lab.engine("a").fingerprint(), lab.engine("b").fingerprint());
     let vector = lab.engine("a").vector().clone();
@@ -270,23 +273,23 @@ fn a_frozen_node_holds_groups_passes_them_on_and_applies_them_when_it_thaws() {
 /// Connects two nodes. The hello of the second one lacks support for groups, as in older versions.
 fn link_older<T: Wire>(lab: &mut Lab<T>, a: &'static str, older: &'static str) {
     lab.connect(a, older);
-    lab.take(a, older, 1);
-    lab.take(older, a, 1);
-    let mut hello = lab.unwire(older, a);
+    lab.enqueue(a, older, 1);
+    lab.enqueue(older, a, 1);
+    let mut hello = lab.dequeue(older, a);
     hello[3] &= !2;
-    lab.forge(older, a, &hello).expect("an honest hello");
-    lab.pass(a, older, 1);
+    lab.inject(older, a, &hello).expect("an honest hello");
+    lab.deliver(a, older, 1);
 }
 
 #[test]
-fn an_older_peer_gets_a_walk_in_the_place_of_groups_and_none_are_made_while_it_is_there() {
-    let mut lab = SetLab::new(&["a", "b"], &full());
+fn an_older_peer_gets_a_state_transfer_and_suspends_compaction() {
+    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
     lab.insert_all("a", 0..200);
     link_older(&mut lab, "a", "b");
-    let said = kinds(&mut lab, "a", "b");
-    assert!(said.contains(&OFFER) && !said.contains(&GROUP) && !said.contains(&UPDATES), "{said:?}");
+    let sent = frame_kinds(&mut lab, "a", "b");
+    assert!(sent.contains(&OFFER) && !sent.contains(&GROUP) && !sent.contains(&UPDATES), "{sent:?}");
     lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.shown("b"), (0..200).collect::<Vec<_>>());
+    assert_eq!(lab.elements("b"), (0..200).collect::<Vec<_>>());
     let Counters { walks_in_complete, in_groups, .. } = counters(&mut lab, "b");
     assert_eq!((walks_in_complete, in_groups), (1, 0));
 
@@ -296,9 +299,9 @@ fn an_older_peer_gets_a_walk_in_the_place_of_groups_and_none_are_made_while_it_i
     lab.insert_all("a", 270..340);
     lab.settle();
     assert_eq!(counters(&mut lab, "a").compacted, before);
-    assert_eq!(lab.shown("b"), (0..340).collect::<Vec<_>>());
+    assert_eq!(lab.elements("b"), (0..340).collect::<Vec<_>>());
     assert_eq!(counters(&mut lab, "b").walks_in, 1, "the log served it as ever");
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.insert_all("a", 340..500);
     assert!(counters(&mut lab, "a").compacted > before);
 }
@@ -306,13 +309,13 @@ fn an_older_peer_gets_a_walk_in_the_place_of_groups_and_none_are_made_while_it_i
 /// A node that receives a group has no individual updates to forward to an older peer.
 #[test]
 fn a_group_that_comes_later_is_a_gap_for_an_older_peer() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &full());
+    let mut lab = SetLab::new(&["a", "b", "c"], &compacting_config());
     lab.insert_all("a", 0..150);
     link_older(&mut lab, "b", "c");
     lab.settle();
     lab.link("a", "b");
     lab.run_for(Duration::from_secs(5));
-    assert_eq!((lab.shown("b"), lab.shown("c")), ((0..150).collect(), (0..150).collect()));
+    assert_eq!((lab.elements("b"), lab.elements("c")), ((0..150).collect(), (0..150).collect()));
     assert!(counters(&mut lab, "b").in_groups > 0);
     let Counters { walks_in_complete, in_groups, .. } = counters(&mut lab, "c");
     assert!(walks_in_complete > 0 && in_groups == 0, "{walks_in_complete} {in_groups}");
@@ -320,17 +323,17 @@ fn a_group_that_comes_later_is_a_gap_for_an_older_peer() {
 
 /// Updates written during a state transfer follow after it. By then, some of them are in groups.
 #[test]
-fn groups_follow_a_walk() {
-    let mut config = full();
+fn groups_follow_a_state_transfer() {
+    let mut config = compacting_config();
     config.walk_entries = 8;
     let mut lab = SetLab::new(&["a", "b"], &config);
     lab.insert_all("a", 0..2_000);
     lab.link("a", "b");
-    lab.pass_chunks("a", "b", 1);
+    lab.deliver_chunks("a", "b", 1);
     lab.insert_all("a", 2_000..2_300);
     lab.remove_all("a", 1_900..2_100);
     lab.settle();
-    assert_eq!(lab.shown("b"), (0..1_900).chain(2_100..2_300).collect::<Vec<_>>());
+    assert_eq!(lab.elements("b"), (0..1_900).chain(2_100..2_300).collect::<Vec<_>>());
     let Counters { walks_in, walks_in_complete, in_groups, .. } = counters(&mut lab, "b");
     assert_eq!((walks_in, walks_in_complete), (1, 1));
     assert!(in_groups > 300, "{in_groups}");
@@ -338,8 +341,8 @@ fn groups_follow_a_walk() {
 }
 
 #[test]
-fn a_conflict_in_a_group_is_told_once_and_names_an_update_that_was_told() {
-    let mut lab = Settings::new(&["a", "b"], &full());
+fn a_conflict_in_a_group_is_reported_once_and_names_an_applied_update() {
+    let mut lab = Settings::new(&["a", "b"], &compacting_config());
     let now = lab.now;
     let write = |lab: &mut Settings, name: &str, keys: std::ops::Range<u64>| {
         for key in keys {
@@ -350,7 +353,7 @@ fn a_conflict_in_a_group_is_told_once_and_names_an_update_that_was_told() {
     write(&mut lab, "a", 0..10);
     lab.link("a", "b");
     lab.settle();
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     assert_eq!(counters(&mut lab, "b").conflicts, 1);
     write(&mut lab, "b", 50..51);
     write(&mut lab, "a", 10..200);
@@ -367,8 +370,9 @@ fn a_conflict_in_a_group_is_told_once_and_names_an_update_that_was_told() {
         .collect();
     assert!(counters(&mut lab, "b").in_groups > 50);
     assert_eq!(conflicts.len(), 1, "the first was told before: {conflicts:?}");
-    let told = |event: &Event| matches!(event, Event::Applied { update, .. } if *update == conflicts[0]);
-    assert!(events.iter().any(told));
+    let is_applied =
+        |event: &Event| matches!(event, Event::Applied { update, .. } if *update == conflicts[0]);
+    assert!(events.iter().any(is_applied));
 }
 
 /// Returns a pseudorandom number.
@@ -383,7 +387,7 @@ fn blob(number: u64) -> String {
 
 #[test]
 fn a_log_without_superseded_data_is_not_compacted_in_vain() {
-    let mut config = full();
+    let mut config = compacting_config();
     config.max_update_bytes = 8 * 1024;
     let mut lab = Lab::<OrSet<String>>::new(&["a"], &config);
     let now = lab.now;
@@ -401,8 +405,8 @@ fn a_log_without_superseded_data_is_not_compacted_in_vain() {
 
 /// An update can be too large for a group. The updates after it must still be merged.
 #[test]
-fn a_large_update_goes_by_itself_and_others_in_groups() {
-    let mut config = full();
+fn a_large_update_stays_separate_while_others_are_grouped() {
+    let mut config = compacting_config();
     (config.max_update_bytes, config.log_bytes) = (8 * 1024, 16 * 1024);
     let mut lab = Lab::<LwwMap<u64, String>>::new(&["a", "b"], &config);
     let now = lab.now;
@@ -423,31 +427,31 @@ fn a_large_update_goes_by_itself_and_others_in_groups() {
 }
 
 #[test]
-fn a_group_that_is_no_delta_or_claims_too_much_is_refused_and_counts_for_nothing() {
-    let mut lab = SetLab::new(&["a", "b"], &full());
+fn a_truncated_group_or_one_with_too_many_ids_is_rejected_without_effect() {
+    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
     lab.insert_all("a", 0..200);
     lab.link("a", "b");
     let group = lab.lose("a", "b");
     assert_eq!(group[1], GROUP);
     // The group starts after the version and the kind: a count, an id, the number of runs, and a run.
-    let mut more = group.clone();
-    more.splice(21..22, [0xff, 0x7f]);
-    for wrong in [group[..group.len() - 1].to_vec(), group[..10].to_vec(), more] {
-        lab.forge("a", "b", &wrong).expect_err("it is wrong");
+    let mut too_many_ids = group.clone();
+    too_many_ids.splice(21..22, [0xff, 0x7f]);
+    for wrong in [group[..group.len() - 1].to_vec(), group[..10].to_vec(), too_many_ids] {
+        lab.inject("a", "b", &wrong).expect_err("it is wrong");
         assert_eq!(lab.engine("b").vector().len(), 0);
-        lab.cut("a", "b");
+        lab.disconnect("a", "b");
         lab.link("a", "b");
     }
     let delta = Delta::<OrSet<u64>>::decode(&group[22..], &Default::default());
     assert!(delta.is_ok_and(|delta| delta.entries().len() > 10), "the rest of it is a delta");
-    lab.forge("a", "b", &group).expect("it is right");
+    lab.inject("a", "b", &group).expect("it is right");
     assert!(lab.engine("b").vector().len() > 10);
 }
 
 /// Together, the updates of a group can exceed the size limit of an update.
 #[test]
-fn a_group_that_no_peer_would_take_is_not_made() {
-    let mut config = full();
+fn no_group_exceeds_the_update_size_limit() {
+    let mut config = compacting_config();
     config.log_bytes = 64 * 1024;
     let mut lab = SetLab::new(&["a", "b"], &config);
     for number in 1..=2_000 {
@@ -457,13 +461,13 @@ fn a_group_that_no_peer_would_take_is_not_made() {
     assert!(compacted == 0 && trimmed > 1_000, "{compacted} {trimmed}");
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 2_000);
+    assert_eq!(lab.elements("b").len(), 2_000);
 }
 
 /// A node that lacks an update merges others. These groups must not include the id of the missing one.
 #[test]
-fn a_group_with_a_gap_does_not_claim_the_missing_updates() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &full());
+fn a_group_with_a_gap_does_not_mark_the_missing_updates_applied() {
+    let mut lab = SetLab::new(&["a", "b", "c"], &compacting_config());
     lab.link("a", "b");
     lab.insert("a", 0);
     lab.settle();
@@ -474,22 +478,22 @@ fn a_group_with_a_gap_does_not_claim_the_missing_updates() {
         lab.settle();
     }
     assert!(counters(&mut lab, "b").compacted > 50);
-    let some: Vec<u64> = (0..150).filter(|element| *element != 1).collect();
-    lab.cut("a", "b");
+    let expected: Vec<u64> = (0..150).filter(|element| *element != 1).collect();
+    lab.disconnect("a", "b");
     lab.link("b", "c");
     lab.settle();
-    assert_eq!((lab.shown("c"), counters(&mut lab, "c").walks_in), (some, 0));
+    assert_eq!((lab.elements("c"), counters(&mut lab, "c").walks_in), (expected, 0));
     assert!(!lab.engine("c").vector().contains(missing));
     lab.link("a", "c");
     lab.settle();
-    assert_eq!((lab.shown("c"), lab.shown("b")), ((0..150).collect(), (0..150).collect()));
+    assert_eq!((lab.elements("c"), lab.elements("b")), ((0..150).collect(), (0..150).collect()));
     assert_eq!(counters(&mut lab, "c").walks_in, 0);
 }
 
 /// Deferred updates are applied one by one, in their original form.
 #[test]
 fn deferred_updates_are_not_merged_into_groups() {
-    let mut lab = SetLab::new(&["a", "b"], &full());
+    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
     lab.link("a", "b");
     lab.insert_all("a", 0..20);
     lab.settle();
@@ -503,6 +507,6 @@ fn deferred_updates_are_not_merged_into_groups() {
     assert!(b.counters.compacted == 0 && b.log_bytes > 8 * 1024 && b.held == 180, "{b:?}");
     lab.events("b");
     while lab.engine("b").thaw(now) {}
-    assert_eq!((lab.shown("b"), told(&mut lab, "b").len()), ((0..200).collect(), 180));
+    assert_eq!((lab.elements("b"), applied_counts(&mut lab, "b").len()), ((0..200).collect(), 180));
     assert!(counters(&mut lab, "b").compacted > 100);
 }

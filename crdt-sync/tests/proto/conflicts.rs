@@ -14,7 +14,7 @@ fn write(lab: &mut Settings, name: &str, key: &str, value: u64) {
 
 /// Returns the reported conflicts of a node, each as the concurrent values, with the visible one first.
 /// Conflicts that the node can no longer find are omitted.
-fn told(lab: &mut Settings, name: &str) -> Vec<Vec<Option<u64>>> {
+fn take_conflicts(lab: &mut Settings, name: &str) -> Vec<Vec<Option<u64>>> {
     let dots = lab.events(name).into_iter().filter_map(|event| match event {
         Event::Conflict { dot, .. } => Some(dot),
         _ => None,
@@ -30,21 +30,21 @@ fn told(lab: &mut Settings, name: &str) -> Vec<Vec<Option<u64>>> {
 }
 
 #[test]
-fn both_sides_of_a_conflict_are_told_and_see_the_same() {
+fn both_nodes_report_the_same_conflict() {
     let mut lab = Settings::new(&["a", "b"], &config());
     write(&mut lab, "a", "volume", 1);
     write(&mut lab, "b", "volume", 2);
     write(&mut lab, "b", "light", 3);
     lab.link("a", "b");
     lab.settle();
-    let seen = told(&mut lab, "a");
+    let seen = take_conflicts(&mut lab, "a");
     assert!(seen == [[Some(1), Some(2)]] || seen == [[Some(2), Some(1)]], "{seen:?}");
-    assert_eq!(told(&mut lab, "b"), seen);
+    assert_eq!(take_conflicts(&mut lab, "b"), seen);
     assert_eq!(lab.engine("a").status().counters.conflicts, 1);
 }
 
 #[test]
-fn a_write_that_has_seen_the_one_before_is_no_conflict_and_settles_those_there_are() {
+fn a_causally_later_write_causes_no_conflict_and_resolves_existing_ones() {
     let mut lab = Settings::new(&["a", "b"], &config());
     lab.link("a", "b");
     for value in 0..5 {
@@ -52,7 +52,7 @@ fn a_write_that_has_seen_the_one_before_is_no_conflict_and_settles_those_there_a
         lab.settle();
     }
     assert_eq!(lab.engine("a").status().counters.conflicts, 0);
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     write(&mut lab, "a", "volume", 10);
     write(&mut lab, "b", "volume", 20);
     lab.link("a", "b");
@@ -60,7 +60,7 @@ fn a_write_that_has_seen_the_one_before_is_no_conflict_and_settles_those_there_a
     assert_eq!(lab.engine("b").status().counters.conflicts, 1);
     write(&mut lab, "a", "volume", 30);
     lab.settle();
-    assert!(told(&mut lab, "b").is_empty(), "it is settled");
+    assert!(take_conflicts(&mut lab, "b").is_empty(), "it is settled");
     assert_eq!(lab.engine("b").status().counters.conflicts, 1, "and its settlement is none");
 }
 
@@ -74,8 +74,8 @@ fn a_conflict_with_a_deferred_update_is_reported_when_it_is_applied() {
     lab.engine("b").freeze(now);
     lab.link("a", "b");
     lab.settle();
-    assert!(told(&mut lab, "b").is_empty());
+    assert!(take_conflicts(&mut lab, "b").is_empty());
     while lab.engine("b").thaw(now) {}
-    assert_eq!(told(&mut lab, "b").len(), 1);
+    assert_eq!(take_conflicts(&mut lab, "b").len(), 1);
     assert_eq!(lab.engine("b").status().counters.conflicts, 1);
 }

@@ -12,7 +12,7 @@ type Map = LwwMap<u64, String>;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The bytes of delivered updates that a log keeps.
-const DELIVERED: usize = 4 << 20;
+const RETAINED_BYTES: usize = 4 << 20;
 /// A thousand values of this size are more than the log keeps.
 const LARGE: usize = 8 << 10;
 
@@ -30,7 +30,7 @@ fn flood(lab: &mut Lab<Map>, name: &str) {
     }
 }
 
-fn absent(lab: &mut Lab<Map>, name: &str) -> AbsentPeer {
+fn absent_peer(lab: &mut Lab<Map>, name: &str) -> AbsentPeer {
     lab.engine(name).status().absent.remove(0)
 }
 
@@ -47,7 +47,7 @@ fn no_log_keeps_more_than_a_few_megabytes_of_delivered_updates() {
         cluster.converge(10 * SECOND).expect("they converge");
         for (node, engine) in cluster.engines() {
             let status = engine.status();
-            assert!(status.log_bytes <= DELIVERED, "{node} of {nodes}: {} bytes", status.log_bytes);
+            assert!(status.log_bytes <= RETAINED_BYTES, "{node} of {nodes}: {} bytes", status.log_bytes);
             assert_eq!(status.counters.walks_in, 0, "{node} of {nodes}");
         }
     }
@@ -61,11 +61,11 @@ fn the_log_keeps_the_updates_that_a_linked_peer_lacks() {
     assert_eq!(lab.engine("a").status().log_len, 1_000);
     lab.run_for(5 * SECOND);
     assert_eq!(lab.engine("slow").status().counters.applied, 1_000);
-    assert!(lab.engine("a").status().log_bytes <= DELIVERED);
+    assert!(lab.engine("a").status().log_bytes <= RETAINED_BYTES);
 }
 
 #[test]
-fn the_log_keeps_the_updates_whose_events_wait() {
+fn the_log_keeps_updates_with_unpolled_events() {
     let mut lab = Lab::<Map>::new(&["a"], &config());
     let updates: Vec<Dot> = (0..1_000).map(|_| put(&mut lab, "a", 0, LARGE)).collect();
     assert!(updates.iter().all(|update| lab.engine("a").delta_of(*update).is_some()));
@@ -85,7 +85,7 @@ fn bytes_to_catch_up(peers: usize, writes: u64, is_empty: bool) -> usize {
     lab.link("a", "back");
     put(&mut lab, "a", 0, 100);
     lab.run_for(SECOND);
-    lab.cut("a", "back");
+    lab.disconnect("a", "back");
     if is_empty {
         lab.start("back", &config());
     }
@@ -103,7 +103,7 @@ fn bytes_to_catch_up(peers: usize, writes: u64, is_empty: bool) -> usize {
             bytes += (0..100).map(|_| lab.send(name, "back", 1 << 20)).sum::<usize>();
         }
         for name in names {
-            while lab.one("back", name) {}
+            while lab.send_one("back", name) {}
         }
         lab.wait(SECOND / 100);
     }
@@ -112,7 +112,7 @@ fn bytes_to_catch_up(peers: usize, writes: u64, is_empty: bool) -> usize {
 }
 
 #[test]
-fn a_return_costs_about_one_state_whatever_the_number_of_writes_and_peers() {
+fn a_rejoin_costs_about_one_state_regardless_of_writes_and_peers() {
     let state = 50 * 100;
     for (peers, writes) in [(1, 1_000), (2, 100), (8, 100), (8, 1_000)] {
         for is_empty in [false, true] {
@@ -131,7 +131,7 @@ fn a_short_backlog_and_that_of_a_frozen_node_come_from_the_log() {
         lab.link("a", "back");
         put(&mut lab, "a", 0, 100);
         lab.run_for(SECOND);
-        lab.cut("a", "back");
+        lab.disconnect("a", "back");
         for _ in 0..writes {
             put(&mut lab, "a", 0, 100);
         }
@@ -153,19 +153,19 @@ fn the_lag_of_an_absent_peer_keeps_its_age_when_the_log_drops_its_updates() {
     lab.link("a", "b");
     put(&mut lab, "a", 0, 100);
     lab.run_for(SECOND);
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.run_for(60 * SECOND);
-    let peer = absent(&mut lab, "a");
+    let peer = absent_peer(&mut lab, "a");
     assert_eq!((peer.lag_updates, peer.lag_bytes, peer.lag), (0, Some(0), None));
     let mut bytes = 0;
     for key in 0..200 {
         let update = put(&mut lab, "a", key, key as usize);
         bytes += lab.engine("a").delta_of(update).unwrap().encode().unwrap().len() as u64;
     }
-    assert_eq!(absent(&mut lab, "a").lag_bytes, Some(bytes));
+    assert_eq!(absent_peer(&mut lab, "a").lag_bytes, Some(bytes));
     lab.run_for(7 * SECOND);
     flood(&mut lab, "a");
-    let peer = absent(&mut lab, "a");
+    let peer = absent_peer(&mut lab, "a");
     assert_eq!((peer.lag_updates, peer.lag_bytes, peer.lag), (1_200, None, Some(7 * SECOND)));
 }
 
@@ -174,14 +174,14 @@ fn an_absent_peer_does_not_lack_its_own_updates_that_arrive_by_another_one() {
     let mut lab = Lab::<Map>::new(&["a", "b", "c"], &config());
     put(&mut lab, "b", 0, 100);
     lab.link("a", "b");
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.link("b", "c");
     lab.link("a", "c");
     lab.run_for(60 * SECOND);
     assert_eq!(lab.engine("a").doc().len(), 1);
-    let peer = absent(&mut lab, "a");
+    let peer = absent_peer(&mut lab, "a");
     assert_eq!((peer.lag_updates, peer.lag), (0, None));
     put(&mut lab, "a", 1, 100);
-    let peer = absent(&mut lab, "a");
+    let peer = absent_peer(&mut lab, "a");
     assert_eq!((peer.lag_updates, peer.lag), (1, Some(Duration::ZERO)));
 }

@@ -17,28 +17,28 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The wrong design reduces an update to its new content when it forwards it. A node can then have the id of
 /// the update without its content.
 #[test]
-fn an_update_of_which_nothing_was_new_is_passed_on_whole() {
+fn a_fully_superseded_update_is_forwarded_unchanged() {
     let mut lab = Lab::<LwwRegister<u64>>::new(&["o", "q", "a", "c"], &config());
     lab.budget = 1; // one update a frame
     let now = lab.now;
     lab.engine("o").update(now, |register| register.set(1)).expect("a small write");
     lab.link("o", "q");
-    lab.one("o", "q");
+    lab.send_one("o", "q");
     lab.engine("q").update(now, |register| register.set(2)).expect("a small write");
 
     // a gets (q,1) first, and then (o,1), which it replaced. Nothing in (o,1) is new.
     lab.link("q", "a");
     lab.lose("q", "a");
-    lab.one("q", "a");
+    lab.send_one("q", "a");
     assert_eq!(lab.engine("a").doc().get(), Some(&2));
     lab.link("o", "a");
-    lab.one("o", "a");
+    lab.send_one("o", "a");
     assert_eq!(lab.engine("a").vector().len(), 2);
 
     // c gets (o,1) from a, but not (q,1). Then q and a stop.
     lab.link("a", "c");
     lab.lose("a", "c");
-    lab.one("a", "c");
+    lab.send_one("a", "c");
     lab.stop("a");
     lab.stop("q");
     lab.link("o", "c");
@@ -53,30 +53,30 @@ fn an_update_of_which_nothing_was_new_is_passed_on_whole() {
 /// The wrong design marks the donor's vector at the end of a state transfer as applied. Elements removed in
 /// the meantime then stay visible forever.
 #[test]
-fn a_walk_claims_the_vector_at_its_start_not_at_its_end() {
+fn a_transfer_marks_only_its_initial_vector_applied() {
     let mut lab = SetLab::new(&["donor", "p", "receiver"], &short_log());
     lab.insert("donor", X);
     lab.link("donor", "p");
     lab.settle();
     lab.fill("donor");
     lab.link("donor", "receiver");
-    lab.pass_chunks("donor", "receiver", 1);
+    lab.deliver_chunks("donor", "receiver", 1);
 
     let removal = lab.remove("p", X);
-    lab.until("p", "donor", |lab| !lab.shows("donor", X));
+    lab.until("p", "donor", |lab| !lab.contains("donor", X));
     let complete = |lab: &mut SetLab| lab.engine("receiver").status().counters.walks_in_complete == 1;
     lab.until("donor", "receiver", complete);
     assert!(!lab.engine("receiver").vector().contains(removal), "the walk began before it");
-    assert!(lab.shows("receiver", X));
+    assert!(lab.contains("receiver", X));
 
     lab.settle();
     assert!(lab.engine("receiver").vector().contains(removal));
-    assert!(!lab.shows("receiver", X));
+    assert!(!lab.contains("receiver", X));
 }
 
 /// Returns a donor on which b has inserted x again. This replaced the insertion by a, which is all that the
 /// receiver has.
-fn readded() -> SetLab {
+fn with_reinserted_element() -> SetLab {
     let mut lab = SetLab::new(&["a", "b", "donor", "receiver"], &short_log());
     lab.insert("a", X);
     lab.link("a", "b");
@@ -88,7 +88,7 @@ fn readded() -> SetLab {
     lab.link("b", "donor");
     lab.settle();
     lab.stop("b");
-    assert!(lab.shows("donor", X) && lab.shows("receiver", X));
+    assert!(lab.contains("donor", X) && lab.contains("receiver", X));
     lab.link("donor", "receiver");
     lab
 }
@@ -96,58 +96,59 @@ fn readded() -> SetLab {
 /// The wrong design sends a range of dots with the whole range as causal context. x is then missing until its
 /// new dot arrives.
 #[test]
-fn common_data_stays_visible_during_a_walk_and_after_every_cut() {
-    let mut whole = readded();
+fn common_data_stays_visible_after_every_frame_of_a_transfer() {
+    let mut lab = with_reinserted_element();
     let mut frames = 0;
-    while whole.one("receiver", "donor") | whole.one("donor", "receiver") {
+    while lab.send_one("receiver", "donor") | lab.send_one("donor", "receiver") {
         frames += 1;
-        assert!(whole.shows("receiver", X), "after {frames} frames");
+        assert!(lab.contains("receiver", X), "after {frames} frames");
     }
-    assert_eq!(whole.engine("receiver").status().counters.walks_in_complete, 1);
-    assert_eq!(whole.engine("receiver").fingerprint(), whole.engine("donor").fingerprint());
+    assert_eq!(lab.engine("receiver").status().counters.walks_in_complete, 1);
+    assert_eq!(lab.engine("receiver").fingerprint(), lab.engine("donor").fingerprint());
     assert!(frames > 10, "the walk has many chunks");
 }
 
 /// The wrong design sends entries first and removed dots last, both as they are at that time. The entry that
 /// replaces x is then behind the cursor, and the old x is removed.
 #[test]
-fn an_element_put_in_again_during_a_walk_survives_the_donor() {
+fn an_element_reinserted_during_a_transfer_survives_the_donor() {
     for moment in 0..40 {
-        let mut lab = readded();
+        let mut lab = with_reinserted_element();
         lab.start("c", &short_log());
         lab.link("donor", "c");
-        lab.until("donor", "c", |lab| lab.shows("c", X));
+        lab.until("donor", "c", |lab| lab.contains("c", X));
         lab.insert("c", X);
         for _ in 0..moment {
-            let _said = lab.one("receiver", "donor") | lab.one("donor", "receiver");
+            let _sent = lab.send_one("receiver", "donor") | lab.send_one("donor", "receiver");
         }
         // The donor receives c's insertion in the middle of its state transfer to the receiver.
-        while lab.one("c", "donor") {}
-        let over = |lab: &mut SetLab| {
-            let walk = |event: &Event| matches!(event, Event::WalkFinished { role: WalkRole::Receiver, .. });
-            assert!(lab.shows("receiver", X), "the donor heard of it after {moment} frames");
-            lab.events("receiver").iter().any(walk) || moment > 30
+        while lab.send_one("c", "donor") {}
+        let is_done = |lab: &mut SetLab| {
+            let is_finish =
+                |event: &Event| matches!(event, Event::WalkFinished { role: WalkRole::Receiver, .. });
+            assert!(lab.contains("receiver", X), "the donor heard of it after {moment} frames");
+            lab.events("receiver").iter().any(is_finish) || moment > 30
         };
-        lab.until("donor", "receiver", over);
+        lab.until("donor", "receiver", is_done);
         lab.stop("c");
         lab.stop("donor");
-        assert!(lab.shows("receiver", X), "the donor heard of it after {moment} frames");
+        assert!(lab.contains("receiver", X), "the donor heard of it after {moment} frames");
     }
 }
 
 /// With two donors, only the vector that one donor had at the start of one state transfer can be marked as
 /// applied.
 #[test]
-fn a_walk_cut_with_one_donor_starts_again_with_another_and_claims_only_that_vector() {
+fn an_interrupted_transfer_restarts_with_another_donor_and_applies_only_its_vector() {
     let mut lab = SetLab::new(&["p", "q", "receiver"], &short_log());
     lab.fill("p");
     lab.insert("p", X);
     lab.fill("q");
     let only_p = lab.insert("p", 1);
     lab.link("p", "receiver");
-    lab.pass_chunks("p", "receiver", 1);
-    lab.cut("p", "receiver");
-    assert!(lab.shown("receiver").is_empty());
+    lab.deliver_chunks("p", "receiver", 1);
+    lab.disconnect("p", "receiver");
+    assert!(lab.elements("receiver").is_empty());
     assert!(lab.engine("receiver").vector().is_empty(), "nothing of a cut walk is claimed");
 
     lab.wait(config().walk_retry);
@@ -167,51 +168,55 @@ fn a_walk_cut_with_one_donor_starts_again_with_another_and_claims_only_that_vect
 /// The first phase comes from p, and the second one from q. x@d0 is then removed without q's insertion that
 /// replaced it.
 #[test]
-fn the_second_donor_of_a_cut_walk_sends_live_entries_before_removals() {
+fn the_second_donor_of_an_interrupted_transfer_sends_live_entries_before_removals() {
     for moment in 0..30 {
         let mut lab = SetLab::new(&["p", "q", "receiver"], &short_log());
         lab.insert("p", X);
         lab.fill("p");
         lab.link("p", "q");
         lab.settle();
-        lab.cut("p", "q");
+        lab.disconnect("p", "q");
         lab.insert("q", X);
         lab.fill("q");
 
         lab.link("p", "receiver");
-        lab.pass_chunks("p", "receiver", 1);
+        lab.deliver_chunks("p", "receiver", 1);
         for _ in 0..moment {
-            let _said = lab.one("receiver", "p") | lab.one("p", "receiver");
+            let _sent = lab.send_one("receiver", "p") | lab.send_one("p", "receiver");
         }
         lab.stop("p");
         lab.wait(config().walk_retry);
         lab.link("q", "receiver");
         let mut frames = 0;
-        while lab.one("receiver", "q") | lab.one("q", "receiver") {
+        while lab.send_one("receiver", "q") | lab.send_one("q", "receiver") {
             frames += 1;
             let has_state = !lab.engine("receiver").vector().is_empty();
-            assert_eq!(lab.shows("receiver", X), has_state, "cut after {moment}, then after {frames} frames");
+            assert_eq!(
+                lab.contains("receiver", X),
+                has_state,
+                "cut after {moment}, then after {frames} frames"
+            );
         }
         lab.stop("q");
-        assert!(lab.shows("receiver", X));
+        assert!(lab.contains("receiver", X));
     }
 }
 
 /// The wrong design reads only the entries that are live when the cursor passes. It then sends nothing for x,
 /// and the receiver marks its insertion as applied. The node that removed x forgets the removal.
 #[test]
-fn entries_removed_during_a_walk_are_sent_because_its_vector_claims_them() {
+fn entries_removed_during_a_transfer_are_sent_because_its_vector_covers_them() {
     let mut lab = SetLab::new(&["donor", "receiver"], &short_log());
     lab.fill("donor");
     let addition = lab.insert("donor", X);
     lab.link("donor", "receiver");
-    lab.pass_chunks("donor", "receiver", 1);
+    lab.deliver_chunks("donor", "receiver", 1);
     lab.remove("donor", X);
     let complete = |lab: &mut SetLab| lab.engine("receiver").status().counters.walks_in_complete == 1;
     lab.until("donor", "receiver", complete);
     lab.stop("donor");
     assert!(lab.engine("receiver").vector().contains(addition));
-    assert!(lab.shows("receiver", X), "its addition is claimed, and nobody has removed it");
+    assert!(lab.contains("receiver", X), "its addition is claimed, and nobody has removed it");
 }
 
 /// Returns a frame with the first update of a writer. The update has dots of another replica.
@@ -220,14 +225,14 @@ fn update_frame(origin: ReplicaId, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Gives a and b different content under the same update id.
-fn lie(lab: &mut SetLab) {
+fn inject_divergence(lab: &mut SetLab) {
     for (victim, element) in [("a", 1u32), ("b", 2)] {
-        let mut me = Replica::new(ReplicaId::from_u128(element.into()));
+        let mut replica = Replica::new(ReplicaId::from_u128(element.into()));
         let mut set = Doc::<OrSet<u64>>::default();
-        let delta = set.update(&mut me, |set| set.insert(element.into()));
+        let delta = set.update(&mut replica, |set| set.insert(element.into()));
         let bytes = delta.encode().expect("numbers have bytes");
         let frame = update_frame(ReplicaId::from_u128(99), &bytes);
-        lab.forge("liar", victim, &frame).expect("a well-formed frame");
+        lab.inject("liar", victim, &frame).expect("a well-formed frame");
     }
 }
 
@@ -244,7 +249,7 @@ fn the_repair_of_unequal_states_survives_a_restart() {
     };
     lab.link("liar", "a");
     lab.link("liar", "b");
-    lie(&mut lab);
+    inject_divergence(&mut lab);
     lab.stop("liar");
     store(&mut lab);
     lab.link("a", "b");
@@ -252,7 +257,7 @@ fn the_repair_of_unequal_states_survives_a_restart() {
     store(&mut lab);
     lab.stop("a");
     lab.start_from("a", &config(), &disk);
-    assert_eq!(lab.shown("a"), [1, 2]);
+    assert_eq!(lab.elements("a"), [1, 2]);
 }
 
 /// The vectors are equal, but the states are not. No exchange of vectors can find this, and no update id is
@@ -262,7 +267,7 @@ fn equal_vectors_with_unequal_states_are_reported_and_repaired() {
     let mut lab = SetLab::new(&["liar", "a", "b"], &config());
     lab.link("liar", "a");
     lab.link("liar", "b");
-    lie(&mut lab);
+    inject_divergence(&mut lab);
     lab.stop("liar");
     lab.link("a", "b");
     lab.run_for(MINUTE);
@@ -271,45 +276,45 @@ fn equal_vectors_with_unequal_states_are_reported_and_repaired() {
         let diverged = events.iter().filter(|event| matches!(event, Event::Diverged { .. }));
         assert_eq!(diverged.count(), 1, "{name} says so once");
         assert_eq!(lab.engine(name).status().counters.diverged, 1);
-        assert_eq!(lab.shown(name), [1, 2], "{name} has both");
+        assert_eq!(lab.elements(name), [1, 2], "{name} has both");
     }
     assert_eq!(lab.engine("a").fingerprint(), lab.engine("b").fingerprint());
 }
 
 /// Returns the encoded removal of every dot that the replica can ever create: the version, one id without
 /// entries, and one run of removed dots.
-fn claim_of_all(id: ReplicaId) -> Vec<u8> {
-    let mut me = Replica::new(id);
+fn removal_of_all_dots(id: ReplicaId) -> Vec<u8> {
+    let mut replica = Replica::new(id);
     let mut set = Doc::<OrSet<u64>>::default();
-    let _ = set.update(&mut me, |set| set.insert(1));
-    let removal = set.update(&mut me, |set| set.remove(&1)).encode().expect("it has bytes");
+    let _ = set.update(&mut replica, |set| set.insert(1));
+    let removal = set.update(&mut replica, |set| set.remove(&1)).encode().expect("it has bytes");
     // The last number of the run is its length beyond the first dot. Here it is zero.
     let (last, rest) = removal.split_last().expect("it is not empty");
     assert_eq!(*last, 0);
     let mut all = rest.to_vec();
-    let mut beyond = (1u64 << 62) - 1;
-    while beyond >= 128 {
-        all.push((beyond & 0x7f) as u8 | 0x80);
-        beyond >>= 7;
+    let mut extra_len = (1u64 << 62) - 1;
+    while extra_len >= 128 {
+        all.push((extra_len & 0x7f) as u8 | 0x80);
+        extra_len >>= 7;
     }
-    all.push(beyond as u8);
+    all.push(extra_len as u8);
     all
 }
 
 /// Members are trusted, but a faulty member must not stop the writes of another.
 #[test]
-fn a_writer_whose_numbers_somebody_claims_goes_on_under_another_id() {
+fn a_writer_switches_ids_when_a_peer_removes_its_future_dots() {
     let mut lab = SetLab::new(&["liar", "a", "b"], &config());
     let first = lab.insert("a", 1);
     lab.link("liar", "a");
     lab.link("a", "b");
-    let frame = update_frame(ReplicaId::from_u128(99), &claim_of_all(first.replica));
-    lab.forge("liar", "a", &frame).expect("a well-formed frame");
-    assert!(lab.shown("a").is_empty(), "the claim removes what it covers");
+    let frame = update_frame(ReplicaId::from_u128(99), &removal_of_all_dots(first.replica));
+    lab.inject("liar", "a", &frame).expect("a well-formed frame");
+    assert!(lab.elements("a").is_empty(), "the claim removes what it covers");
     let second = lab.insert("a", 2);
     assert_ne!(second.replica, first.replica);
     lab.run_for(MINUTE);
-    assert_eq!((lab.shown("a"), lab.shown("b")), (vec![2], vec![2]));
+    assert_eq!((lab.elements("a"), lab.elements("b")), (vec![2], vec![2]));
 }
 
 /// If two nodes diverge while they are connected, their periodic exchange finds it.
@@ -319,17 +324,17 @@ fn the_periodic_exchange_finds_unequal_states_under_equal_vectors() {
     lab.link("a", "b");
     lab.link("liar", "a");
     lab.link("liar", "b");
-    lie(&mut lab);
+    inject_divergence(&mut lab);
     lab.stop("liar");
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("a"), [1, 2]);
-    assert_eq!(lab.shown("b"), [1, 2]);
+    assert_eq!(lab.elements("a"), [1, 2]);
+    assert_eq!(lab.elements("b"), [1, 2]);
     assert!(lab.engine("a").status().counters.diverged > 0);
 }
 
 /// A node with parts of a state transfer can have another state with an equal vector. This is not an error.
 #[test]
-fn parts_of_a_cut_walk_are_no_divergence_but_do_not_stay_unequal() {
+fn a_transfer_fragment_is_reconciled_without_counting_as_divergence() {
     let mut lab = SetLab::new(&["other"], &short_log());
     lab.start_with_fragment("receiver", "donor");
     lab.stop("donor"); // its updates are lost with it
@@ -341,13 +346,13 @@ fn parts_of_a_cut_walk_are_no_divergence_but_do_not_stay_unequal() {
         assert_eq!(lab.engine(name).status().counters.diverged, 0, "{name}");
     }
     assert_eq!(lab.engine("receiver").fingerprint(), lab.engine("other").fingerprint());
-    assert!(lab.shows("other", 100));
+    assert!(lab.contains("other", 100));
 }
 
 /// The wrong design uses one replica id for two incarnations. If peers already know an update id, they drop the new
 /// update with that id.
 #[test]
-fn a_node_that_starts_again_writes_under_a_new_id_and_pulls_its_own_past() {
+fn a_restarted_node_uses_a_new_id_and_recovers_its_earlier_writes() {
     let mut lab = SetLab::new(&["i", "peer"], &config());
     lab.link("i", "peer");
     let before: Vec<_> = (0..10).map(|element| lab.insert("i", element)).collect();
@@ -364,8 +369,8 @@ fn a_node_that_starts_again_writes_under_a_new_id_and_pulls_its_own_past() {
     lab.link("i", "peer");
     lab.settle();
     let all: Vec<u64> = (0..20).collect();
-    assert_eq!(lab.shown("peer"), all);
-    assert_eq!(lab.shown("i"), all, "an earlier start is one more origin");
+    assert_eq!(lab.elements("peer"), all);
+    assert_eq!(lab.elements("i"), all, "an earlier start is one more origin");
 }
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -414,7 +419,7 @@ fn a_stamp_within_the_bound_moves_the_clock_also_before_the_first_write() {
 
 /// Timestamps in a state transfer are checked in the same way.
 #[test]
-fn a_stamp_far_ahead_in_a_walk_is_merged_and_reported() {
+fn a_future_timestamp_in_a_transfer_is_merged_and_reported() {
     let mut lab = Lab::<LwwMap<u64, u64>>::new(&["a", "b"], &short_log());
     let now = lab.now;
     let ahead = Now { wall_ms: now.after(DAY).wall_ms, ..now };

@@ -4,7 +4,7 @@ use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 
 #[test]
-fn a_record_with_the_last_index_is_refused() {
+fn a_record_with_the_maximum_index_is_rejected() {
     let (mut stored, now) = (Stored::default(), Now::default());
     let recover = |stored: &Stored| Engine::<OrSet<u8>>::recover(Config::new("shop"), [1; 32], now, stored);
     let mut engine = recover(&stored).unwrap();

@@ -26,11 +26,11 @@ fn persist(lab: &mut SetLab, name: &str, disk: &FaultyStore) -> usize {
     written
 }
 
-fn token(number: crdt_core::Dot) -> Token {
-    Token::new(CausalContext::from_iter([number]))
+fn token(update: crdt_core::Dot) -> Token {
+    Token::new(CausalContext::from_iter([update]))
 }
 
-fn all(elements: impl IntoIterator<Item = u64>) -> Vec<u64> {
+fn to_vec(elements: impl IntoIterator<Item = u64>) -> Vec<u64> {
     elements.into_iter().collect()
 }
 
@@ -52,42 +52,42 @@ fn a_restart_keeps_durable_data_and_peers_return_the_rest() {
     assert!(!lab.engine("kept").covers_durably(&token(second)));
     lab.settle();
     lab.start_from("kept", &config(), &disk);
-    assert_eq!(lab.shown("kept"), [1]);
+    assert_eq!(lab.elements("kept"), [1]);
     assert!(lab.engine("kept").covers_durably(&token(first)));
     let third = lab.insert("kept", 3);
     assert_ne!(third.replica, first.replica, "an id for each start");
     lab.link("kept", "peer");
     lab.settle();
-    assert_eq!((lab.shown("kept"), lab.shown("peer")), (all(1..=3), all(1..=3)));
+    assert_eq!((lab.elements("kept"), lab.elements("peer")), (to_vec(1..=3), to_vec(1..=3)));
     assert_eq!(lab.engine("kept").fingerprint(), lab.engine("peer").fingerprint());
 }
 
 /// Restores an old backup. The node then makes other writes without any peer.
 #[test]
-fn an_old_backup_reuses_no_number_and_gets_its_past_back() {
+fn a_restored_node_reuses_no_update_id_and_recovers_its_later_writes() {
     let (mut lab, disk) = pair(&config());
-    let mut numbers = BTreeSet::new();
+    let mut update_ids = BTreeSet::new();
     for element in 0..10 {
-        numbers.insert(lab.insert("kept", element));
+        update_ids.insert(lab.insert("kept", element));
         persist(&mut lab, "kept", &disk);
     }
     lab.settle();
     let backup = disk.as_of(7);
     lab.start_from("kept", &config(), &backup);
-    assert_eq!(lab.shown("kept"), all(0..3), "as it was then");
+    assert_eq!(lab.elements("kept"), to_vec(0..3), "as it was then");
     for element in 100..110 {
-        assert!(numbers.insert(lab.insert("kept", element)), "a number used twice");
+        assert!(update_ids.insert(lab.insert("kept", element)), "a number used twice");
     }
     persist(&mut lab, "kept", &backup);
     lab.link("kept", "peer");
     lab.settle();
-    assert_eq!(lab.shown("peer"), all((0..10).chain(100..110)));
-    assert_eq!(lab.shown("kept"), lab.shown("peer"));
+    assert_eq!(lab.elements("peer"), to_vec((0..10).chain(100..110)));
+    assert_eq!(lab.elements("kept"), lab.elements("peer"));
     assert_eq!(lab.engine("kept").fingerprint(), lab.engine("peer").fingerprint());
 }
 
 #[test]
-fn two_starts_from_one_disk_and_a_lost_disk_lose_nothing() {
+fn a_cloned_disk_and_a_lost_disk_lose_no_update() {
     let (mut lab, disk) = pair(&config());
     lab.insert_all("kept", 0..5);
     persist(&mut lab, "kept", &disk);
@@ -103,43 +103,43 @@ fn two_starts_from_one_disk_and_a_lost_disk_lose_nothing() {
     }
     lab.settle();
     for name in ["kept", "twin", "empty", "peer"] {
-        assert_eq!(lab.shown(name), [0, 1, 2, 3, 4, 10, 11, 12], "{name}");
+        assert_eq!(lab.elements(name), [0, 1, 2, 3, 4, 10, 11, 12], "{name}");
     }
 }
 
 #[test]
-fn a_peer_counts_when_its_store_has_it_and_one_without_a_store_when_it_shows_it() {
+fn a_peer_counts_as_a_replica_once_durable_or_without_a_store_once_applied() {
     let (mut lab, disk) = pair(&config());
-    let number = token(lab.insert("peer", 1));
+    let written = token(lab.insert("peer", 1));
     lab.run_for(Duration::from_millis(50));
-    assert!(lab.shows("kept", 1), "applied there");
-    assert_eq!(lab.engine("peer").replicas_covering(&number), 0, "and not durable");
+    assert!(lab.contains("kept", 1), "applied there");
+    assert_eq!(lab.engine("peer").replicas_covering(&written), 0, "and not durable");
     persist(&mut lab, "kept", &disk);
     lab.settle();
-    assert_eq!(lab.engine("peer").replicas_covering(&number), 1);
-    let number = token(lab.insert("kept", 2));
+    assert_eq!(lab.engine("peer").replicas_covering(&written), 1);
+    let written = token(lab.insert("kept", 2));
     lab.run_for(Duration::from_millis(50));
-    assert_eq!(lab.engine("kept").replicas_covering(&number), 1, "a peer without a store");
+    assert_eq!(lab.engine("kept").replicas_covering(&written), 1, "a peer without a store");
 }
 
 #[test]
-fn durable_updates_are_reported_to_later_peers_and_again_after_a_loss() {
+fn durable_updates_are_acked_to_later_peers_and_again_after_a_loss() {
     let (mut lab, disk) = pair(&config());
-    let number = token(lab.insert("kept", 1));
+    let written = token(lab.insert("kept", 1));
     persist(&mut lab, "kept", &disk);
     lab.settle();
     lab.start("late", &config());
     lab.link("late", "kept");
     lab.settle();
-    assert_eq!(lab.engine("late").replicas_covering(&number), 1);
+    assert_eq!(lab.engine("late").replicas_covering(&written), 1);
 
-    let number = token(lab.insert("peer", 2));
+    let written = token(lab.insert("peer", 2));
     lab.run_for(Duration::from_millis(50));
     persist(&mut lab, "kept", &disk);
     lab.lose("kept", "peer");
-    assert_eq!(lab.engine("peer").replicas_covering(&number), 0, "the report was lost");
+    assert_eq!(lab.engine("peer").replicas_covering(&written), 0, "the report was lost");
     lab.run_for(Duration::from_secs(60));
-    assert_eq!(lab.engine("peer").replicas_covering(&number), 1, "an exchange repairs it");
+    assert_eq!(lab.engine("peer").replicas_covering(&written), 1, "an exchange repairs it");
 }
 
 /// A failing disk costs neither memory nor availability. It gets all data when it works again.
@@ -161,64 +161,64 @@ fn while_the_disk_fails_nothing_becomes_durable_and_nothing_piles_up() {
         let engine = lab.engine("kept");
         assert!(engine.covers_durably(&kept) && !engine.covers_durably(&last), "{fault:?}");
         assert!(engine.status().log_bytes <= short_log().log_bytes, "{fault:?}");
-        assert_eq!(lab.shown("kept").len(), 101, "it goes on");
+        assert_eq!(lab.elements("kept").len(), 101, "it goes on");
         disk.fail(None);
         persist(&mut lab, "kept", &disk);
         assert!(lab.engine("kept").covers_durably(&last), "{fault:?}");
         lab.start_from("kept", &short_log(), &disk);
-        assert_eq!(lab.shown("kept").len(), 101, "{fault:?}");
+        assert_eq!(lab.elements("kept").len(), 101, "{fault:?}");
     }
 }
 
 /// The entries of a state transfer and the donor's vector become durable together or not at all.
 #[test]
-fn a_walk_is_durable_whole_or_not_at_all() {
+fn a_state_transfer_becomes_durable_atomically() {
     let (mut lab, disk) = (SetLab::new(&["donor"], &short_log()), FaultyStore::default());
     lab.fill("donor");
     lab.start_from("kept", &short_log(), &disk);
     lab.insert("kept", 1);
     persist(&mut lab, "kept", &disk);
     lab.link("donor", "kept");
-    lab.pass_chunks("donor", "kept", 6);
+    lab.deliver_chunks("donor", "kept", 6);
     lab.insert("kept", 2);
     persist(&mut lab, "kept", &disk);
     lab.start_from("half", &short_log(), &disk.as_of(0));
     assert_eq!(lab.engine("half").vector().len(), 2, "nothing of the walk is claimed");
-    assert_eq!(lab.shown("half"), [1, 2]);
+    assert_eq!(lab.elements("half"), [1, 2]);
     lab.settle();
-    let whole = lab.shown("kept");
+    let whole = lab.elements("kept");
     assert_eq!(whole.len(), 22);
     persist(&mut lab, "kept", &disk);
     lab.start_from("kept", &short_log(), &disk);
-    assert_eq!(lab.shown("kept"), whole);
+    assert_eq!(lab.elements("kept"), whole);
     let donor = lab.engine("donor").vector().clone();
     assert_eq!(lab.engine("kept").vector(), &donor);
     assert!(!lab.engine("kept").is_partial());
 }
 
 #[test]
-fn records_give_way_to_a_snapshot_and_a_restart_shows_the_same() {
+fn a_snapshot_replaces_records_and_recovers_the_same_state() {
     let mut config = short_log();
     config.store_log_bytes = 2_000;
     let (mut lab, disk) = (SetLab::new(&[], &config), FaultyStore::default());
     lab.start_from("kept", &config, &disk);
-    let mut most = 0;
+    let mut max_records = 0;
     for round in 0..500u64 {
         lab.insert("kept", round % 10);
         persist(&mut lab, "kept", &disk);
-        most = most.max(disk.content().records.len());
+        max_records = max_records.max(disk.content().records.len());
     }
-    assert!(most < 100, "{most} records of 500 updates");
-    let (shown, print) = (lab.shown("kept"), lab.engine("kept").fingerprint());
+    assert!(max_records < 100, "{max_records} records of 500 updates");
+    let (shown, fingerprint) = (lab.elements("kept"), lab.engine("kept").fingerprint());
     lab.start_from("kept", &config, &disk);
-    assert_eq!((lab.shown("kept"), lab.engine("kept").fingerprint()), (shown, print));
+    assert_eq!((lab.elements("kept"), lab.engine("kept").fingerprint()), (shown, fingerprint));
     assert_eq!(lab.engine("kept").vector().len(), 500);
 }
 
 /// Records that stay in the store for peers are older than the snapshot. They are no reason for another
 /// snapshot.
 #[test]
-fn a_start_alone_writes_nothing() {
+fn a_restart_alone_writes_nothing() {
     let mut config = config();
     config.store_log_bytes = 500;
     let (mut lab, disk) = pair(&config);
@@ -250,10 +250,10 @@ fn after_a_restart_only_a_peer_that_is_far_behind_needs_a_state_transfer() {
         lab.insert_all("kept", 200 - behind..200);
         persist(&mut lab, "kept", &disk);
         lab.start_from("kept", &config, &disk);
-        assert_eq!(lab.shown("peer"), all(0..200 - behind));
+        assert_eq!(lab.elements("peer"), to_vec(0..200 - behind));
         lab.link("kept", "peer");
         lab.settle();
-        assert_eq!(lab.shown("peer"), all(0..200));
+        assert_eq!(lab.elements("peer"), to_vec(0..200));
         assert_eq!(lab.engine("peer").status().counters.walks_in, transfers, "{behind} updates behind");
     }
 }
@@ -279,7 +279,7 @@ fn a_state_with_an_unknown_result_leaves_no_gap_in_the_records() {
         }
         if has_failed {
             lab.start_from("restarted", &config, &disk.as_of(0));
-            assert_eq!(lab.shown("restarted"), all(0..300));
+            assert_eq!(lab.elements("restarted"), to_vec(0..300));
         }
     }
     assert!(has_failed);
@@ -294,7 +294,7 @@ fn a_restart_serves_its_peers_from_the_log() {
     lab.start_from("kept", &config(), &disk);
     lab.link("kept", "peer");
     lab.settle();
-    assert_eq!(lab.shown("peer"), all(0..50));
+    assert_eq!(lab.elements("peer"), to_vec(0..50));
     assert_eq!(lab.engine("peer").status().counters.walks_in, 0);
 }
 
@@ -319,7 +319,7 @@ fn writes_after_a_restart_have_later_stamps_than_the_stored_data() {
 }
 
 #[test]
-fn a_store_of_another_cluster_or_type_is_refused() {
+fn a_corrupt_store_or_one_of_another_cluster_is_rejected() {
     let (mut lab, disk) = pair(&config());
     lab.insert_all("kept", 0..5);
     persist(&mut lab, "kept", &disk);
@@ -327,24 +327,24 @@ fn a_store_of_another_cluster_or_type_is_refused() {
     persist(&mut lab, "kept", &disk);
     let good = disk.content();
     assert_eq!(good.records.len(), 9, "five came with the snapshot");
-    let refused = |stored: &Stored, cluster: &str| {
+    let recover_error = |stored: &Stored, cluster: &str| {
         let mut config = config();
         config.cluster = cluster.to_owned();
         Engine::<OrSet<u64>>::recover(config, [1; 32], Now::default(), stored)
             .map(|_| ())
             .expect_err("refused")
     };
-    assert_eq!(refused(&good, "other"), RecoverError::OtherCluster { found: "lab".to_owned() });
+    assert_eq!(recover_error(&good, "other"), RecoverError::OtherCluster { found: "lab".to_owned() });
     let changed = |change: &dyn Fn(&mut Stored)| {
         let mut stored = good.clone();
         change(&mut stored);
-        refused(&stored, "lab")
+        recover_error(&stored, "lab")
     };
-    let head =
+    let with_header =
         |change: &dyn Fn(&mut Vec<u8>)| changed(&|stored| change(stored.state.first_mut().expect("a state")));
-    assert_eq!(head(&|bytes| bytes[0] = 9), RecoverError::Version { found: 9 });
-    assert!(matches!(head(&|bytes| bytes.truncate(20)), RecoverError::Corrupt { .. }));
-    assert!(matches!(head(&Vec::clear), RecoverError::Corrupt { .. }));
+    assert_eq!(with_header(&|bytes| bytes[0] = 9), RecoverError::Version { found: 9 });
+    assert!(matches!(with_header(&|bytes| bytes.truncate(20)), RecoverError::Corrupt { .. }));
+    assert!(matches!(with_header(&Vec::clear), RecoverError::Corrupt { .. }));
     assert!(matches!(changed(&|stored| stored.state.clear()), RecoverError::Corrupt { .. }));
     assert!(matches!(changed(&|stored| drop(stored.records.remove(7))), RecoverError::Corrupt { .. }));
     assert!(matches!(
@@ -352,6 +352,6 @@ fn a_store_of_another_cluster_or_type_is_refused() {
         RecoverError::Corrupt { .. }
     ));
     let mut other = Lab::<OrSet<u64>>::new(&["x"], &config());
-    let stranger = other.insert("x", 1);
-    assert!(matches!(changed(&|stored| stored.records[0].number = stranger), RecoverError::Corrupt { .. }));
+    let foreign_id = other.insert("x", 1);
+    assert!(matches!(changed(&|stored| stored.records[0].number = foreign_id), RecoverError::Corrupt { .. }));
 }

@@ -6,21 +6,21 @@ use crdt_sync::proto::{Config, Event, PeerError, WalkOutcome};
 
 use crate::proto::lab::{SetLab, config, short_log};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const FLOOD_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn strict() -> Config {
     let mut strict = config();
-    (strict.max_chatter, strict.chatter_patience) = (100, PATIENCE);
+    (strict.max_chatter, strict.chatter_patience) = (100, FLOOD_TIMEOUT);
     strict
 }
 
 /// Floods b, no faster than b reads, until it rejects the peer. Returns the number of frames sent and the elapsed time.
 fn flood(lab: &mut SetLab, mut send: impl FnMut(&mut SetLab) -> Result<(), PeerError>) -> (u64, Duration) {
-    let (peer, begun) = (lab.peer("b", "a"), lab.now.mono);
+    let (peer, start) = (lab.peer("b", "a"), lab.now.mono);
     for sent in 1..10_000 {
         if let Err(error) = send(lab) {
-            assert_eq!(error, PeerError::Flood { allowed: 100, patience: PATIENCE });
-            return (sent, lab.now.mono - begun);
+            assert_eq!(error, PeerError::Flood { allowed: 100, patience: FLOOD_TIMEOUT });
+            return (sent, lab.now.mono - start);
         }
         let (now, other) = (lab.now, lab.peer("b", "c"));
         assert_eq!(lab.engine("b").pause(other, now), None, "others are read as before");
@@ -32,12 +32,12 @@ fn flood(lab: &mut SetLab, mut send: impl FnMut(&mut SetLab) -> Result<(), PeerE
 }
 
 #[test]
-fn a_peer_that_sends_only_redundant_frames_is_slowed_and_then_refused() {
+fn a_peer_that_sends_only_redundant_frames_is_throttled_and_then_rejected() {
     let digest = [&[1, 16, 1][..], &[0; 24]].concat();
     let mut known = SetLab::line(&strict());
     known.insert("a", 1);
-    known.take("a", "b", 1);
-    let known = known.unwire("a", "b");
+    known.enqueue("a", "b", 1);
+    let known = known.dequeue("a", "b");
     let frames: [(&str, &[u8]); 5] = [
         ("questions", &[1, 4, 7]),
         ("reports", &[1, 3, 0]),
@@ -47,10 +47,10 @@ fn a_peer_that_sends_only_redundant_frames_is_slowed_and_then_refused() {
     ];
     for (what, frame) in frames {
         let mut lab = SetLab::line(&strict());
-        let (sent, took) = flood(&mut lab, |lab| lab.forge("a", "b", frame));
+        let (sent, elapsed) = flood(&mut lab, |lab| lab.inject("a", "b", frame));
         assert!((500..=1_000).contains(&sent), "{what}: {sent}");
-        assert!((PATIENCE..PATIENCE * 2).contains(&took), "{what}: {took:?}");
-        lab.cut("a", "b");
+        assert!((FLOOD_TIMEOUT..FLOOD_TIMEOUT * 2).contains(&elapsed), "{what}: {elapsed:?}");
+        lab.disconnect("a", "b");
         let number = lab.insert("c", 9);
         lab.run_for(Duration::from_secs(1));
         assert!(lab.engine("b").vector().contains(number), "{what}: others are served as before");
@@ -86,7 +86,7 @@ fn a_peer_that_sends_new_data_is_not_slowed() {
     lab.settle();
     let (peer, now) = (lab.peer("b", "a"), lab.now);
     assert_eq!(lab.engine("b").pause(peer, now), None);
-    assert_eq!(lab.shown("b").len(), 2_000);
+    assert_eq!(lab.elements("b").len(), 2_000);
     let counters = lab.engine("b").status().counters;
     assert!(counters.frames_in > 2_000 && counters.chatter_in < 20, "{counters:?}");
 }
@@ -94,7 +94,7 @@ fn a_peer_that_sends_new_data_is_not_slowed() {
 /// Each range hash request costs a scan of the document. The receiver must abandon a donor that sends endless requests
 /// and no data.
 #[test]
-fn a_donor_that_asks_without_end_is_given_up() {
+fn a_donor_that_sends_endless_requests_is_abandoned() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
@@ -102,7 +102,7 @@ fn a_donor_that_asks_without_end_is_given_up() {
     lab.events("new");
     for index in 0..65 {
         assert!(lab.engine("new").status().receiving_walk.is_some(), "after {index} questions");
-        lab.forge("donor", "new", &[1, 14, 1, index, 0]).expect("a well-formed frame");
+        lab.inject("donor", "new", &[1, 14, 1, index, 0]).expect("a well-formed frame");
     }
     let finished = |event: &Event| matches!(event, Event::WalkFinished { outcome: WalkOutcome::Cut, .. });
     assert!(lab.events("new").iter().any(finished));

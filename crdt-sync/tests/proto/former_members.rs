@@ -10,7 +10,7 @@ use crate::proto::lab::{BUDGET, Lab, named};
 
 type MapLab = Lab<LwwMap<u64, u64>>;
 
-fn number(mut value: u64) -> Vec<u8> {
+fn varint(mut value: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while value >= 128 {
         bytes.push(value as u8 | 128);
@@ -21,16 +21,16 @@ fn number(mut value: u64) -> Vec<u8> {
 }
 
 fn with_len(bytes: &[u8]) -> Vec<u8> {
-    [&number(bytes.len() as u64), bytes].concat()
+    [&varint(bytes.len() as u64), bytes].concat()
 }
 
 /// Starts a node whose stored roster has these pods. Each tenth one is retired, and the others have departed.
 fn start(lab: &mut MapLab, name: &'static str, pods: Range<u64>) {
     let mut stored =
-        [vec![2, 0], with_len(name.as_bytes()), vec![0, 0], number(pods.end - pods.start)].concat();
+        [vec![2, 0], with_len(name.as_bytes()), vec![0, 0], varint(pods.end - pods.start)].concat();
     for pod in pods {
         let state =
-            if pod % 10 == 0 { b"\0\0\x03\x01a\0".to_vec() } else { [number(1 << 32), vec![0, 0]].concat() };
+            if pod % 10 == 0 { b"\0\0\x03\x01a\0".to_vec() } else { [varint(1 << 32), vec![0, 0]].concat() };
         stored.extend(with_len(&[with_len(format!("pod-{pod}").as_bytes()), state].concat()));
     }
     lab.start(name, &named(name));
@@ -49,7 +49,7 @@ fn join(lab: &mut MapLab, name: &'static str, others: &[&'static str]) -> usize 
     bytes
 }
 
-fn collects(lab: &mut MapLab, name: &str) -> bool {
+fn collects_garbage(lab: &mut MapLab, name: &str) -> bool {
     let now = lab.now;
     lab.engine(name).update(now, |map| map.insert(1, 1)).expect("a small write");
     lab.engine(name).update(now, |map| map.remove(&1)).expect("a small write");
@@ -76,16 +76,16 @@ fn a_hundred_thousand_former_members_stop_no_collection_and_stay_out_of_handshak
     let second = join(&mut lab, "c", &["a", "b"]);
     assert!(second < first + 5_000, "{first} bytes with one link, and {second} with two");
     assert!(rejects(&mut lab, "c", "pod-99990"));
-    assert!(collects(&mut lab, "c"));
+    assert!(collects_garbage(&mut lab, "c"));
 
-    lab.cut("b", "a");
-    lab.cut("b", "c");
+    lab.disconnect("b", "a");
+    lab.disconnect("b", "c");
     lab.until("a", "c", |lab| lab.engine("c").depart());
     lab.stop("c");
     let rejoin = join(&mut lab, "b", &["a"]);
     assert!(rejoin < 10_000, "{rejoin} bytes for one missed departure");
     assert_eq!(lab.engine("b").status().blockers, []);
-    assert!(collects(&mut lab, "b"));
+    assert!(collects_garbage(&mut lab, "b"));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn archives_that_overlap_reach_each_node_of_a_line() {
         join(&mut lab, "b", &["c"]);
         assert!(rejects(&mut lab, "a", "pod-990") && rejects(&mut lab, "c", "pod-0"));
         join(&mut lab, "a", &["c"]);
-        assert!(collects(&mut lab, "b"));
+        assert!(collects_garbage(&mut lab, "b"));
     }
 }
 
@@ -113,7 +113,7 @@ fn half_pulled() -> MapLab {
     lab.connect("c", "a");
     lab.until("c", "a", |lab| rejects(lab, "c", "pod-0"));
     lab.connect("c", "b");
-    while lab.one("c", "b") | lab.one("b", "c") {}
+    while lab.send_one("c", "b") | lab.send_one("b", "c") {}
     assert!(!rejects(&mut lab, "c", "pod-9990"));
     lab
 }
@@ -121,21 +121,21 @@ fn half_pulled() -> MapLab {
 #[test]
 fn another_peer_completes_an_interrupted_pull() {
     let mut lab = half_pulled();
-    lab.cut("c", "a");
+    lab.disconnect("c", "a");
     lab.settle();
     assert!(rejects(&mut lab, "c", "pod-9990"));
 }
 
 #[test]
-fn a_source_that_hangs_lets_no_retired_member_stay() {
+fn retired_members_are_rejected_even_if_the_archive_source_hangs() {
     let mut lab = half_pulled();
     lab.start("pod-9980", &named("pod-9980"));
     lab.link("c", "pod-9980");
-    while lab.one("c", "b") | lab.one("b", "c") {}
+    while lab.send_one("c", "b") | lab.send_one("b", "c") {}
     assert!(matches!(lab.engine("c").poll_refused(), Some((_, PeerError::Retired { .. }))));
     for _ in 0..15 {
         lab.wait(Duration::from_secs(1));
-        while lab.one("c", "b") | lab.one("b", "c") {}
+        while lab.send_one("c", "b") | lab.send_one("b", "c") {}
     }
     assert!(rejects(&mut lab, "c", "pod-9990"));
 }
@@ -148,5 +148,5 @@ fn a_departed_member_that_returns_counts_again() {
     join(&mut lab, "pod-7", &["a"]);
     lab.stop("pod-7");
     assert_eq!(lab.engine("a").status().blockers, [Blocker::Away { name: "pod-7".to_owned() }]);
-    assert!(!collects(&mut lab, "a"));
+    assert!(!collects_garbage(&mut lab, "a"));
 }

@@ -23,16 +23,20 @@ fn thaw(lab: &mut SetLab, name: &str) {
     while lab.engine(name).thaw(now) {}
 }
 
-fn token(numbers: &[Dot]) -> Token {
-    Token::new(numbers.iter().copied().collect::<CausalContext>())
+fn token(updates: &[Dot]) -> Token {
+    Token::new(updates.iter().copied().collect::<CausalContext>())
 }
 
 fn assert_equal(lab: &mut SetLab, names: &[&str]) {
     let vector = lab.engine(names[0]).vector().clone();
-    let (shown, print) = (lab.shown(names[0]), lab.engine(names[0]).fingerprint());
+    let (shown, fingerprint) = (lab.elements(names[0]), lab.engine(names[0]).fingerprint());
     for name in names {
         assert_eq!(lab.engine(name).vector(), &vector, "{name}");
-        assert_eq!((lab.shown(name), lab.engine(name).fingerprint()), (shown.clone(), print), "{name}");
+        assert_eq!(
+            (lab.elements(name), lab.engine(name).fingerprint()),
+            (shown.clone(), fingerprint),
+            "{name}"
+        );
     }
 }
 
@@ -49,7 +53,7 @@ fn write(lab: &mut SetLab, name: &str, inserted: Range<u64>, removed: Range<u64>
 }
 
 /// Returns the number of state transfers and divergences on all nodes.
-fn alarms(lab: &SetLab) -> u64 {
+fn repair_count(lab: &SetLab) -> u64 {
     let counters = lab.engines.iter().map(|(_, engine)| engine.status().counters);
     counters.map(|sums| sums.walks_in + sums.walks_out + sums.diverged).sum()
 }
@@ -62,13 +66,17 @@ fn a_frozen_node_defers_and_forwards_updates() {
     freeze(&mut lab, "b");
     lab.events("b");
     let written = [lab.insert("a", 2), lab.insert("c", 3)];
-    assert!(lab.one("a", "b"));
+    assert!(lab.send_one("a", "b"));
     let peers = lab.engine("b").status().peers;
     let to_c = peers.iter().find(|peer| peer.name == "c").expect("they are linked");
     assert_eq!(to_c.lag_updates, Some(1), "it is on its way");
     lab.settle();
-    assert_eq!((lab.shown("a"), lab.shown("c")), (vec![1, 2, 3], vec![1, 2, 3]), "through the frozen one");
-    assert_eq!(lab.shown("b"), [1]);
+    assert_eq!(
+        (lab.elements("a"), lab.elements("c")),
+        (vec![1, 2, 3], vec![1, 2, 3]),
+        "through the frozen one"
+    );
+    assert_eq!(lab.elements("b"), [1]);
 
     let (now, token) = (lab.now, token(&written));
     let b = lab.engine("b");
@@ -94,14 +102,14 @@ fn a_frozen_node_defers_and_forwards_updates() {
 
 /// A removal creates no dot. Only its update id shows that there is something to defer.
 #[test]
-fn a_removal_alone_is_held() {
+fn a_lone_removal_is_deferred() {
     let mut lab = SetLab::line(&config());
     lab.insert("a", 1);
     lab.settle();
     freeze(&mut lab, "b");
     lab.remove("a", 1);
     lab.settle();
-    assert!(lab.shows("b", 1) && !lab.shows("c", 1));
+    assert!(lab.contains("b", 1) && !lab.contains("c", 1));
     thaw(&mut lab, "b");
     assert_equal(&mut lab, &["a", "b", "c"]);
 }
@@ -113,7 +121,7 @@ fn a_repeated_update_is_deferred_once() {
     lab.insert("a", 1);
     let frame = lab.lose("a", "b");
     for _ in 0..2 {
-        lab.forge("a", "b", &frame).expect("an honest frame");
+        lab.inject("a", "b", &frame).expect("an honest frame");
     }
     let status = lab.engine("b").status();
     assert_eq!((status.held, status.counters.duplicates), (1, 1));
@@ -122,16 +130,16 @@ fn a_repeated_update_is_deferred_once() {
 /// Deferred updates count as received. They are not sent again, and their writer does not have to wait for
 /// the thaw.
 #[test]
-fn deferred_updates_are_reported_and_count_as_replicated() {
+fn deferred_updates_are_acked_and_count_as_replicated() {
     let mut lab = SetLab::line(&config());
     freeze(&mut lab, "b");
-    let number = lab.insert("a", 1);
+    let update = lab.insert("a", 1);
     lab.run_for(config().ack_delay);
-    assert_eq!(lab.engine("a").replicas_covering(&token(&[number])), 1);
-    lab.cut("a", "b");
+    assert_eq!(lab.engine("a").replicas_covering(&token(&[update])), 1);
+    lab.disconnect("a", "b");
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.engine("a").replicas_covering(&token(&[number])), 1, "also by a new connection");
+    assert_eq!(lab.engine("a").replicas_covering(&token(&[update])), 1, "also by a new connection");
     lab.run_for(MINUTE);
     assert!(lab.engine("a").status().counters.sent <= 2, "no exchange brings it again");
     let status = lab.engine("a").status();
@@ -145,18 +153,18 @@ fn a_frozen_node_is_not_taken_for_one_that_diverged() {
     freeze(&mut lab, "b");
     lab.insert_all("a", 0..3);
     lab.settle();
-    lab.cut("b", "c");
+    lab.disconnect("b", "c");
     lab.link("b", "c");
     lab.run_for(MINUTE);
     lab.insert("c", 7);
     freeze(&mut lab, "a");
     lab.run_for(MINUTE);
-    assert_eq!(alarms(&lab), 0);
+    assert_eq!(repair_count(&lab), 0);
     thaw(&mut lab, "b");
     thaw(&mut lab, "a");
     lab.run_for(MINUTE);
     assert_equal(&mut lab, &["a", "b", "c"]);
-    assert_eq!(alarms(&lab), 0);
+    assert_eq!(repair_count(&lab), 0);
 }
 
 /// The state transfer brings the applied updates of the donor, and only these are marked as applied. The
@@ -173,7 +181,7 @@ fn a_frozen_donor_sends_its_applied_state_and_then_the_deferred_updates() {
     lab.start("c", &short_log());
     lab.link("b", "c");
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("c"), (20..60).collect::<Vec<u64>>());
+    assert_eq!(lab.elements("c"), (20..60).collect::<Vec<u64>>());
     assert_equal(&mut lab, &["a", "c"]);
     assert_eq!(lab.engine("c").status().counters.applied, 50, "from the log");
 
@@ -187,7 +195,7 @@ fn a_frozen_donor_sends_its_applied_state_and_then_the_deferred_updates() {
 
 /// The node defers the first updates without a gap. Exchanges do not bring the others again and again.
 #[test]
-fn updates_without_room_to_defer_them_arrive_again_after_the_thaw() {
+fn updates_over_the_deferral_limit_are_resent_after_the_thaw() {
     let mut small = config();
     small.held_bytes = 400;
     let mut lab = SetLab::line(&small);
@@ -198,7 +206,7 @@ fn updates_without_room_to_defer_them_arrive_again_after_the_thaw() {
     let large = lab.engine("a").update(now, |set| (100..300).for_each(|element| set.insert(element)));
     let large = large.expect("not too large").update.expect("something new");
     let last = lab.insert("a", 2);
-    assert!(lab.one("a", "b"));
+    assert!(lab.send_one("a", "b"));
     assert_eq!(lab.engine("b").status().counters.chatter_in, chatter, "no fault of its sender");
     lab.settle();
     let held = lab.engine("b").held().clone();
@@ -206,19 +214,19 @@ fn updates_without_room_to_defer_them_arrive_again_after_the_thaw() {
     assert_eq!(lab.engine("b").status().counters.not_held, 2);
 
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("c"), [1], "what is not held is not passed on");
+    assert_eq!(lab.elements("c"), [1], "what is not held is not passed on");
     let sent = lab.engine("a").status().counters.sent;
     assert!(sent <= 3, "{sent} updates sent, those that are not kept once");
     assert_eq!(lab.engine("a").status().peers[0].state, PeerState::Live);
 
     thaw(&mut lab, "b");
     lab.settle();
-    assert_eq!(lab.shown("c").len(), 202, "no wait for the next exchange");
+    assert_eq!(lab.elements("c").len(), 202, "no wait for the next exchange");
     assert_equal(&mut lab, &["a", "b", "c"]);
 }
 
 #[test]
-fn updates_without_room_that_left_the_log_arrive_by_a_walk() {
+fn trimmed_updates_over_the_deferral_limit_arrive_by_state_transfer() {
     let mut small = short_log();
     small.held_bytes = 400;
     let mut lab = SetLab::line(&small);
@@ -229,28 +237,28 @@ fn updates_without_room_that_left_the_log_arrive_by_a_walk() {
     assert_eq!(lab.engine("b").status().counters.walks_in, 0);
     thaw(&mut lab, "b");
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("b"), (10..60).collect::<Vec<u64>>());
+    assert_eq!(lab.elements("b"), (10..60).collect::<Vec<u64>>());
     assert_equal(&mut lab, &["a", "b", "c"]);
 }
 
 #[test]
-fn freezing_cuts_the_walk_that_is_received_and_begins_none() {
+fn freezing_interrupts_an_incoming_transfer_and_starts_no_other() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.insert_all("donor", 0..60);
     lab.link("donor", "new");
-    lab.pass_chunks("donor", "new", 6);
-    let so_far = lab.shown("new");
+    lab.deliver_chunks("donor", "new", 6);
+    let so_far = lab.elements("new");
     lab.events("new");
     freeze(&mut lab, "new");
     lab.run_for(MINUTE);
     let status = lab.engine("new").status();
     assert_eq!((status.updates, status.receiving_walk, status.counters.walks_in), (0, None, 1));
-    assert_eq!(lab.shown("new"), so_far, "the document stays where it is");
-    let cut = lab.events("new").into_iter().filter_map(|event| match event {
+    assert_eq!(lab.elements("new"), so_far, "the document stays where it is");
+    let outcomes = lab.events("new").into_iter().filter_map(|event| match event {
         Event::WalkFinished { role: WalkRole::Receiver, outcome, .. } => Some(outcome),
         _ => None,
     });
-    assert_eq!(cut.collect::<Vec<_>>(), [WalkOutcome::Cut]);
+    assert_eq!(outcomes.collect::<Vec<_>>(), [WalkOutcome::Cut]);
 
     thaw(&mut lab, "new");
     lab.run_for(MINUTE);
@@ -260,12 +268,12 @@ fn freezing_cuts_the_walk_that_is_received_and_begins_none() {
 
 /// If the node is frozen before it sends its request, the state transfer would be useless.
 #[test]
-fn a_walk_that_was_only_wanted_is_not_asked_for() {
+fn freezing_cancels_an_unsent_transfer_request() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.insert_all("donor", 0..60);
     lab.link("donor", "new");
     // The donor's offer has arrived, but the request was not sent yet.
-    while lab.one("donor", "new") {}
+    while lab.send_one("donor", "new") {}
     freeze(&mut lab, "new");
     lab.run_for(MINUTE);
     assert_eq!(lab.engine("donor").status().counters.walks_out, 0);
@@ -287,18 +295,18 @@ fn a_restart_applies_deferred_updates() {
             lab.persist("b", &disk);
         }
         freeze(&mut lab, "b");
-        let number = lab.insert("a", 2);
+        let update = lab.insert("a", 2);
         lab.remove("a", 1);
         lab.settle();
         assert!(!lab.engine("b").is_stored());
         lab.persist("b", &disk);
         lab.settle();
-        assert!(lab.engine("b").is_stored() && lab.engine("b").covers_durably(&token(&[number])));
-        assert_eq!(lab.engine("a").replicas_covering(&token(&[number])), 1);
-        assert_eq!(lab.shown("b"), [1]);
+        assert!(lab.engine("b").is_stored() && lab.engine("b").covers_durably(&token(&[update])));
+        assert_eq!(lab.engine("a").replicas_covering(&token(&[update])), 1);
+        assert_eq!(lab.elements("b"), [1]);
 
         lab.start_from("b", &config(), &disk);
-        assert_eq!(lab.shown("b"), [2], "snapshot: {snapshot}");
+        assert_eq!(lab.elements("b"), [2], "snapshot: {snapshot}");
         assert!(!lab.engine("b").status().frozen);
         assert_equal(&mut lab, &["a", "b"]);
         lab.insert("b", 3);
@@ -319,7 +327,7 @@ fn a_node_thaws_in_steps() {
     lab.settle();
     let (now, mut shown) = (lab.now, Vec::new());
     while lab.engine("b").thaw(now) {
-        shown.push(lab.shown("b"));
+        shown.push(lab.elements("b"));
         assert!(lab.engine("b").status().frozen);
         if shown.len() == 2 {
             lab.insert("a", 30);
@@ -330,7 +338,7 @@ fn a_node_thaws_in_steps() {
     let prefix = |shown: &Vec<u64>| *shown == (0..shown.len() as u64).collect::<Vec<_>>();
     assert!(shown.iter().all(prefix) && shown.is_sorted_by_key(Vec::len), "{shown:?}");
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 31);
+    assert_eq!(lab.elements("b").len(), 31);
     assert_equal(&mut lab, &["a", "b", "c"]);
 }
 
@@ -338,8 +346,8 @@ fn a_node_thaws_in_steps() {
 #[test]
 fn a_node_that_leaves_while_it_is_frozen_hands_its_rights_over_when_it_thaws() {
     let mut cluster = Cluster::<BoundedCounter>::new(SimConfig::quic(2), 7).expect("it works");
-    let sells = |cluster: &mut Cluster<BoundedCounter>, many| {
-        let written = cluster.write(1, |stock| stock.sub(many)).expect("it is up");
+    let sells = |cluster: &mut Cluster<BoundedCounter>, amount| {
+        let written = cluster.write(1, |stock| stock.sub(amount)).expect("it is up");
         written.value.is_ok()
     };
     cluster.write(0, |stock| stock.add(100)).expect("it is up");

@@ -21,7 +21,7 @@ pub(crate) struct Lab<T: Wire> {
     /// Frames in flight, by (from, to).
     wires: BTreeMap<(&'static str, &'static str), VecDeque<Vec<u8>>>,
     /// The last number used for a seed or a peer id.
-    next: u64,
+    serial: u64,
 }
 
 pub(crate) type SetLab = Lab<OrSet<u64>>;
@@ -57,7 +57,7 @@ impl<T: Wire> Lab<T> {
             budget: BUDGET,
             links: BTreeMap::new(),
             wires: BTreeMap::new(),
-            next: 0,
+            serial: 0,
         };
         names.iter().for_each(|name| lab.start(name, config));
         lab
@@ -94,16 +94,16 @@ impl<T: Wire> Lab<T> {
     /// Stops the node if it is running. Returns the seed for its next incarnation.
     fn restart(&mut self, name: &'static str) -> [u8; 32] {
         self.stop(name);
-        self.next += 1;
+        self.serial += 1;
         let mut seed = [0; 32];
-        seed[..8].copy_from_slice(&self.next.to_le_bytes());
+        seed[..8].copy_from_slice(&self.serial.to_le_bytes());
         seed
     }
 
     /// Stops a node. Its links close, and its memory is lost.
     pub(crate) fn stop(&mut self, name: &'static str) {
         let others: Vec<_> = self.links.keys().filter(|(a, _)| *a == name).map(|(_, b)| *b).collect();
-        others.into_iter().for_each(|other| self.cut(name, other));
+        others.into_iter().for_each(|other| self.disconnect(name, other));
         self.engines.retain(|(other, _)| *other != name);
     }
 
@@ -120,46 +120,46 @@ impl<T: Wire> Lab<T> {
     pub(crate) fn link(&mut self, a: &'static str, b: &'static str) {
         self.connect(a, b);
         for (from, to) in [(a, b), (b, a)] {
-            self.take(from, to, 1);
+            self.enqueue(from, to, 1);
         }
         for (from, to) in [(a, b), (b, a)] {
-            self.pass(from, to, 1);
+            self.deliver(from, to, 1);
         }
     }
 
     /// Connects two nodes.
     pub(crate) fn connect(&mut self, a: &'static str, b: &'static str) {
         let now = self.now;
-        for (here, there) in [(a, b), (b, a)] {
-            self.next += 1;
-            let peer = PeerId(self.next);
-            self.links.insert((here, there), peer);
-            self.engine(here).connected(peer, there, now);
+        for (local, remote) in [(a, b), (b, a)] {
+            self.serial += 1;
+            let peer = PeerId(self.serial);
+            self.links.insert((local, remote), peer);
+            self.engine(local).connected(peer, remote, now);
         }
     }
 
     /// Connects a client replica with write permission.
-    pub(crate) fn attach(&mut self, guest: &'static str, node: &'static str) {
-        self.next += 1;
-        let peer = PeerId(self.next);
+    pub(crate) fn attach(&mut self, client: &'static str, node: &'static str) {
+        self.serial += 1;
+        let peer = PeerId(self.serial);
         let now = self.now;
-        self.links.extend([((guest, node), peer), ((node, guest), peer)]);
-        self.engine(node).connected_guest(peer, guest, true, now);
-        self.engine(guest).connected(peer, node, now);
+        self.links.extend([((client, node), peer), ((node, client), peer)]);
+        self.engine(node).connected_guest(peer, client, true, now);
+        self.engine(client).connected(peer, node, now);
     }
 
     /// Closes a link. Both sides notice at once, and frames in flight are lost.
-    pub(crate) fn cut(&mut self, a: &'static str, b: &'static str) {
+    pub(crate) fn disconnect(&mut self, a: &'static str, b: &'static str) {
         let now = self.now;
-        for (here, there) in [(a, b), (b, a)] {
-            self.wires.remove(&(here, there));
-            let peer = self.links.remove(&(here, there)).expect("they are linked");
-            self.engine(here).disconnected(peer, now);
+        for (local, remote) in [(a, b), (b, a)] {
+            self.wires.remove(&(local, remote));
+            let peer = self.links.remove(&(local, remote)).expect("they are linked");
+            self.engine(local).disconnected(peer, now);
         }
     }
 
     /// Takes up to `frames` frames from a node and puts them on the wire. Returns how many there were.
-    pub(crate) fn take(&mut self, from: &'static str, to: &'static str, frames: usize) -> usize {
+    pub(crate) fn enqueue(&mut self, from: &'static str, to: &'static str, frames: usize) -> usize {
         let (peer, now, budget) = (self.peer(from, to), self.now, self.budget);
         for taken in 0..frames {
             let Some(frame) = self.engine(from).poll_transmit(peer, budget, now) else { return taken };
@@ -169,7 +169,7 @@ impl<T: Wire> Lab<T> {
     }
 
     /// Delivers up to `frames` frames from the wire. Returns how many there were.
-    pub(crate) fn pass(&mut self, from: &'static str, to: &'static str, frames: usize) -> usize {
+    pub(crate) fn deliver(&mut self, from: &'static str, to: &'static str, frames: usize) -> usize {
         let (peer, now) = (self.peer(to, from), self.now);
         for passed in 0..frames {
             let Some(frame) = self.wires.entry((from, to)).or_default().pop_front() else { return passed };
@@ -179,26 +179,26 @@ impl<T: Wire> Lab<T> {
     }
 
     /// Sends and delivers one frame. Returns whether there was one.
-    pub(crate) fn one(&mut self, from: &'static str, to: &'static str) -> bool {
-        self.take(from, to, 1) == 1 && self.pass(from, to, 1) == 1
+    pub(crate) fn send_one(&mut self, from: &'static str, to: &'static str) -> bool {
+        self.enqueue(from, to, 1) == 1 && self.deliver(from, to, 1) == 1
     }
 
     /// Sends and delivers one frame of about `budget` bytes. Returns its length.
     pub(crate) fn send(&mut self, from: &'static str, to: &'static str, budget: usize) -> usize {
         let (peer, now) = (self.peer(from, to), self.now);
         let Some(frame) = self.engine(from).poll_transmit(peer, budget, now) else { return 0 };
-        self.forge(from, to, &frame).expect("an honest frame");
+        self.inject(from, to, &frame).expect("an honest frame");
         frame.len()
     }
 
     /// Loses the next frame from a node. Returns its bytes.
     pub(crate) fn lose(&mut self, from: &'static str, to: &'static str) -> Vec<u8> {
-        self.take(from, to, 1);
-        self.unwire(from, to)
+        self.enqueue(from, to, 1);
+        self.dequeue(from, to)
     }
 
     /// Removes the next frame from the wire and returns it.
-    pub(crate) fn unwire(&mut self, from: &'static str, to: &'static str) -> Vec<u8> {
+    pub(crate) fn dequeue(&mut self, from: &'static str, to: &'static str) -> Vec<u8> {
         self.wires.entry((from, to)).or_default().pop_front().expect("a frame on the wire")
     }
 
@@ -208,7 +208,7 @@ impl<T: Wire> Lab<T> {
     }
 
     /// Delivers any bytes to a node, as a frame from another node.
-    pub(crate) fn forge(
+    pub(crate) fn inject(
         &mut self,
         from: &'static str,
         to: &'static str,
@@ -229,14 +229,14 @@ impl<T: Wire> Lab<T> {
             if done(self) {
                 return;
             }
-            let (there, back) = (self.one(a, b), self.one(b, a));
-            assert!(there || back || done(self), "nothing more is said");
+            let (sent, received) = (self.send_one(a, b), self.send_one(b, a));
+            assert!(sent || received || done(self), "nothing more is said");
         }
         unreachable!("it never happens");
     }
 
     /// Delivers frames until this many further chunks of a state transfer are pending.
-    pub(crate) fn pass_chunks(&mut self, donor: &'static str, receiver: &'static str, chunks: usize) {
+    pub(crate) fn deliver_chunks(&mut self, donor: &'static str, receiver: &'static str, chunks: usize) {
         for _ in 0..chunks {
             let before = self.pending_bytes(receiver);
             self.until(donor, receiver, |lab| lab.pending_bytes(receiver) > before);
@@ -254,7 +254,7 @@ impl<T: Wire> Lab<T> {
             let pairs: Vec<_> = self.links.keys().copied().collect();
             let mut quiet = true;
             for (from, to) in pairs {
-                quiet &= !self.one(from, to) & !self.datagram(from, to);
+                quiet &= !self.send_one(from, to) & !self.datagram(from, to);
             }
             if quiet {
                 return;
@@ -275,27 +275,27 @@ impl<T: Wire> Lab<T> {
     pub(crate) fn run_for(&mut self, duration: Duration) {
         let end = self.now.mono + duration;
         self.settle();
-        while let Some(due) = self.due().filter(|due| *due <= end) {
+        while let Some(due) = self.next_timeout().filter(|due| *due <= end) {
             self.now = self.now.after(due.saturating_sub(self.now.mono));
-            self.wake();
+            self.fire_timers();
             self.settle();
         }
         self.now = self.now.after(end.saturating_sub(self.now.mono));
-        self.wake();
+        self.fire_timers();
         self.settle();
     }
 
     /// Lets time pass without any delivery.
     pub(crate) fn wait(&mut self, duration: Duration) {
         self.now = self.now.after(duration);
-        self.wake();
+        self.fire_timers();
     }
 
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(crate) fn next_timeout(&self) -> Option<Duration> {
         self.engines.iter().filter_map(|(_, engine)| engine.poll_timeout()).min()
     }
 
-    fn wake(&mut self) {
+    fn fire_timers(&mut self) {
         let now = self.now;
         for (_, engine) in &mut self.engines {
             if engine.poll_timeout().is_some_and(|due| due <= now.mono) {
@@ -369,7 +369,7 @@ impl SetLab {
         self.recover(name, &short_log(), &Stored { state, ..Stored::default() });
     }
 
-    pub(crate) fn shows(&mut self, name: &str, element: u64) -> bool {
+    pub(crate) fn contains(&mut self, name: &str, element: u64) -> bool {
         self.engine(name).doc().contains(&element)
     }
 
@@ -380,7 +380,7 @@ impl SetLab {
         written.update.expect("a removal changes something")
     }
 
-    pub(crate) fn shown(&mut self, name: &str) -> Vec<u64> {
+    pub(crate) fn elements(&mut self, name: &str) -> Vec<u64> {
         self.engine(name).doc().sorted().into_iter().copied().collect()
     }
 }

@@ -24,7 +24,7 @@ fn has(lab: &mut Texts, name: &str, text: &str) -> bool {
 }
 
 /// Returns a configuration for updates of up to 4 KiB and chunks of up to 16 KiB.
-fn low() -> Config {
+fn low_limits() -> Config {
     let mut low = config();
     (low.max_update_bytes, low.max_chunk_bytes) = (4_096, 16_384);
     low
@@ -32,13 +32,13 @@ fn low() -> Config {
 
 #[test]
 fn a_limit_is_raised_on_one_node_after_the_other() {
-    let mut lab = Texts::new(&["a", "b", "c"], &low());
+    let mut lab = Texts::new(&["a", "b", "c"], &low_limits());
     for (one, other) in [("a", "b"), ("b", "c"), ("a", "c")] {
         lab.link(one, other);
     }
     write(&mut lab, "a", "before".into());
     lab.run_for(MINUTE);
-    let mut raised = low();
+    let mut raised = low_limits();
     raised.max_update_bytes = 8_192;
     for name in ["a", "b", "c"] {
         lab.start(name, &raised);
@@ -57,9 +57,9 @@ fn a_limit_is_raised_on_one_node_after_the_other() {
 
 /// A peer with a lower limit gets a larger update by a state transfer. Other peers do not have to wait.
 #[test]
-fn an_update_above_the_limit_of_a_peer_reaches_it_and_is_named() {
-    let mut lab = Texts::new(&["low"], &low());
-    let mut high = low();
+fn an_update_above_a_peers_limit_reaches_it_and_raises_an_event() {
+    let mut lab = Texts::new(&["low"], &low_limits());
+    let mut high = low_limits();
     high.max_update_bytes = 16_384;
     lab.start("high", &high);
     lab.link("high", "low");
@@ -71,14 +71,14 @@ fn an_update_above_the_limit_of_a_peer_reaches_it_and_is_named() {
     let vector = lab.engine("high").vector().clone();
     assert_eq!(lab.engine("low").vector(), &vector);
     let events = lab.events("high");
-    let named = events.iter().filter_map(|event| match event {
+    let oversized = events.iter().filter_map(|event| match event {
         Event::TooLarge { name, update, size, allowed, .. } => {
             Some((&name[..], update.is_some(), *size, *allowed))
         }
         _ => None,
     });
-    let named: Vec<_> = named.collect();
-    assert!(matches!(named[..], [("low", true, 8_000.., 4_096)]), "{named:?}");
+    let oversized: Vec<_> = oversized.collect();
+    assert!(matches!(oversized[..], [("low", true, 8_000.., 4_096)]), "{oversized:?}");
     assert_eq!(lab.engine("high").status().peers[0].too_large, None, "it has it now");
     // In the other direction, no update is too large.
     write(&mut lab, "low", "y".repeat(4_000));
@@ -88,8 +88,8 @@ fn an_update_above_the_limit_of_a_peer_reaches_it_and_is_named() {
 
 #[test]
 fn data_above_the_limit_of_a_peer_waits_for_that_peer_alone() {
-    let mut lab = Texts::new(&["low"], &low());
-    let mut high = low();
+    let mut lab = Texts::new(&["low"], &low_limits());
+    let mut high = low_limits();
     (high.max_update_bytes, high.max_chunk_bytes) = (65_536, 65_536);
     lab.start("high", &high);
     lab.start("other", &high);
@@ -115,9 +115,9 @@ fn data_above_the_limit_of_a_peer_waits_for_that_peer_alone() {
 
 /// Nodes of the first release do not announce per-link limits. They reject peers with different limits.
 #[test]
-fn a_peer_that_insists_on_equal_limits_is_told_its_own() {
-    let mut lab = SetLab::new(&["old"], &low());
-    let mut high = low();
+fn a_peer_that_requires_equal_limits_is_sent_its_own_limits() {
+    let mut lab = SetLab::new(&["old"], &low_limits());
+    let mut high = low_limits();
     high.max_update_bytes = 16_384;
     lab.start("new", &high);
     let hellos = |lab: &mut SetLab| {
@@ -125,14 +125,14 @@ fn a_peer_that_insists_on_equal_limits_is_told_its_own() {
         let (mut old, new) = (lab.lose("old", "new"), lab.lose("new", "old"));
         assert_eq!(old[FEATURES] & LIMITS_EACH_LINK, LIMITS_EACH_LINK);
         old[FEATURES] &= !LIMITS_EACH_LINK;
-        (lab.forge("old", "new", &old), old, new)
+        (lab.inject("old", "new", &old), old, new)
     };
-    let (refused, ..) = hellos(&mut lab);
+    let (rejected, ..) = hellos(&mut lab);
     let limit = "max_update_bytes";
-    assert_eq!(refused, Err(PeerError::LimitMismatch { limit, ours: 16_384, theirs: 4_096 }));
-    lab.cut("old", "new");
-    let (taken, old, new) = hellos(&mut lab);
-    assert_eq!(taken, Ok(()));
+    assert_eq!(rejected, Err(PeerError::LimitMismatch { limit, ours: 16_384, theirs: 4_096 }));
+    lab.disconnect("old", "new");
+    let (accepted, old, new) = hellos(&mut lab);
+    assert_eq!(accepted, Ok(()));
     // The cluster, the nonce and the name are between the features and the limits.
     let continued = old[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
     let limits = FEATURES + continued + 1 + 4 + 16 + 1;
@@ -140,7 +140,7 @@ fn a_peer_that_insists_on_equal_limits_is_told_its_own() {
 }
 
 /// With this configuration, no vector fits into a frame. Vectors are sent in parts.
-fn few() -> Config {
+fn small_frames() -> Config {
     let mut few = config();
     (few.max_update_bytes, few.log_bytes, few.max_frame) = (1_024, 4_096, 4_096);
     (few.max_replicas, few.max_runs) = (8, 16);
@@ -150,8 +150,8 @@ fn few() -> Config {
 /// A pod writes, crashes and starts again, until there are far more replica ids than the configuration
 /// expects.
 #[test]
-fn restarts_without_end_lead_to_no_refusal() {
-    let few = few();
+fn unbounded_restarts_cause_no_rejection() {
+    let few = small_frames();
     let mut lab = SetLab::new(&["a", "b"], &few);
     lab.link("a", "b");
     for start in 0..600 {
@@ -159,15 +159,15 @@ fn restarts_without_end_lead_to_no_refusal() {
         lab.link("a", "pod");
         lab.insert("pod", start);
         lab.run_for(Duration::from_secs(10));
-        assert!(lab.shows("b", start), "start {start}");
+        assert!(lab.contains("b", start), "start {start}");
         if start % 100 == 99 {
             // The other two nodes reconnect, and a new node joins.
-            lab.cut("a", "b");
+            lab.disconnect("a", "b");
             lab.link("a", "b");
             lab.start("new", &few);
             lab.link("b", "new");
             lab.run_for(MINUTE);
-            assert_eq!(lab.shown("new").len() as u64, start + 1);
+            assert_eq!(lab.elements("new").len() as u64, start + 1);
             assert_eq!(lab.engine("new").fingerprint(), lab.engine("a").fingerprint());
             assert!(!lab.engine("new").is_partial());
             lab.stop("new");
@@ -180,12 +180,12 @@ fn restarts_without_end_lead_to_no_refusal() {
 
 #[test]
 fn a_node_opens_its_store_with_any_number_of_replica_ids() {
-    let few = few();
+    let few = small_frames();
     let mut disk = Stored::default();
     let mut lab = SetLab::new(&[], &few);
     for start in 0..100 {
         lab.recover("a", &few, &disk);
-        assert_eq!(lab.shown("a").len() as u64, start, "start {start}");
+        assert_eq!(lab.elements("a").len() as u64, start, "start {start}");
         lab.insert("a", start);
         let now = lab.now;
         while let Some(batch) = lab.engine("a").poll_persist() {
@@ -196,7 +196,7 @@ fn a_node_opens_its_store_with_any_number_of_replica_ids() {
 }
 
 #[test]
-fn a_limit_that_is_nearly_used_up_is_told_once() {
+fn a_nearly_exhausted_limit_is_reported_once() {
     let mut few = config();
     (few.max_replicas, few.max_update_bytes, few.max_peers) = (10, 1_024, 4);
     let mut lab = Texts::new(&["a", "b", "c", "d", "e"], &few);
@@ -211,8 +211,8 @@ fn a_limit_that_is_nearly_used_up_is_told_once() {
     write(&mut lab, "a", "x".repeat(700));
     assert_eq!(near(&mut lab), []);
     write(&mut lab, "a", "x".repeat(900));
-    let told = near(&mut lab);
-    assert!(matches!(told[..], [("max_update_bytes", 900.., 1_024)]), "{told:?}");
+    let warnings = near(&mut lab);
+    assert!(matches!(warnings[..], [("max_update_bytes", 900.., 1_024)]), "{warnings:?}");
     write(&mut lab, "a", "y".repeat(900));
     ["b", "c", "d"].into_iter().for_each(|other| lab.link("a", other));
     lab.run_for(MINUTE);

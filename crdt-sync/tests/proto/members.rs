@@ -25,9 +25,9 @@ fn lab(names: &[&'static str]) -> SetLab {
 /// Links two nodes whose sockets see each other at the addresses `NAME:1`.
 fn link(lab: &mut SetLab, a: &'static str, b: &'static str) {
     lab.connect(a, b);
-    for (here, there) in [(a, b), (b, a)] {
-        let (peer, now) = (lab.peer(here, there), lab.now);
-        lab.engine(here).saw(peer, format!("{there}:1"), now);
+    for (local, remote) in [(a, b), (b, a)] {
+        let (peer, now) = (lab.peer(local, remote), lab.now);
+        lab.engine(local).saw(peer, format!("{remote}:1"), now);
     }
     lab.settle();
 }
@@ -47,15 +47,15 @@ fn nodes_that_know_one_seed_learn_where_the_others_are() {
     ["a", "b", "c"].into_iter().for_each(|name| link(&mut lab, name, "seed"));
     assert_eq!(table(&mut lab, "a"), "b=b:1 c=c:1 seed=seed:1");
     assert_eq!(table(&mut lab, "c"), "a=a:1 b=b:1 seed=seed:1");
-    let told = lab.events("a").into_iter().filter_map(|event| match event {
+    let names = lab.events("a").into_iter().filter_map(|event| match event {
         Event::Member(member) => Some(member.name),
         _ => None,
     });
-    assert!(told.collect::<Vec<_>>().contains(&"c".to_owned()));
+    assert!(names.collect::<Vec<_>>().contains(&"c".to_owned()));
 }
 
 #[test]
-fn a_seed_that_left_is_missed_and_comes_back_under_another_address() {
+fn a_stopped_seed_becomes_unreachable_and_rejoins_at_another_address() {
     let mut lab = lab(&["seed", "a", "b"]);
     link(&mut lab, "a", "seed");
     link(&mut lab, "b", "seed");
@@ -82,7 +82,7 @@ fn a_member_that_one_node_cannot_reach_corrects_the_false_alarm_once() {
     link(&mut lab, "a", "b");
     link(&mut lab, "b", "c");
     link(&mut lab, "a", "c");
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.run_for(10 * MISSED_AFTER);
     assert_eq!(table(&mut lab, "a"), "b=b:1 c=c:1");
     assert_eq!(table(&mut lab, "c"), "a=a:1 b=b:1");
@@ -102,16 +102,16 @@ fn a_false_alarm_is_an_event_and_ends_as_soon_as_the_member_reads_it() {
     link(&mut lab, "a", "c");
     lab.run_for(MISSED_AFTER);
     lab.events("c");
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     for _ in 0..40 {
         lab.run_for(MISSED_AFTER / 10);
         assert_eq!(table(&mut lab, "c"), "a=a:1 b=b:1");
     }
-    let told = lab.events("c").into_iter().filter_map(|event| match event {
+    let states = lab.events("c").into_iter().filter_map(|event| match event {
         Event::Member(member) if member.name == "b" => Some(member.state),
         _ => None,
     });
-    assert_eq!(told.collect::<Vec<_>>(), [MemberState::Missed, MemberState::Here]);
+    assert_eq!(states.collect::<Vec<_>>(), [MemberState::Missed, MemberState::Here]);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_node_that_loses_most_of_its_links_at_once_suspects_itself() {
     for (index, one) in names.into_iter().enumerate() {
         names[..index].iter().for_each(|other| link(&mut lab, one, other));
     }
-    names[1..].iter().for_each(|other| lab.cut("a", other));
+    names[1..].iter().for_each(|other| lab.disconnect("a", other));
     lab.run_for(2 * MISSED_AFTER);
     assert_eq!(table(&mut lab, "a"), "b=b:1 c=c:1 d=d:1 e=e:1");
     assert_eq!(table(&mut lab, "b"), "a missed c=c:1 d=d:1 e=e:1");
@@ -131,14 +131,14 @@ fn a_node_that_loses_most_of_its_links_at_once_suspects_itself() {
 }
 
 #[test]
-fn peers_speak_for_a_node_that_keeps_no_table() {
+fn peers_announce_a_node_that_keeps_no_member_list() {
     let mut lab = lab(&["a", "b"]);
     lab.start("old", &config());
     link(&mut lab, "old", "a");
     link(&mut lab, "a", "b");
     assert_eq!(table(&mut lab, "b"), "a=a:1 old=old:1");
     assert_eq!(table(&mut lab, "old"), "");
-    lab.cut("old", "a");
+    lab.disconnect("old", "a");
     lab.run_for(2 * MISSED_AFTER);
     assert_eq!(table(&mut lab, "b"), "a=a:1 old missed");
     link(&mut lab, "old", "b");
@@ -146,7 +146,7 @@ fn peers_speak_for_a_node_that_keeps_no_table() {
 }
 
 #[test]
-fn a_member_that_died_before_anybody_else_was_linked_to_it_is_missed_in_the_end() {
+fn a_member_that_dies_with_its_only_peer_eventually_becomes_unreachable() {
     let mut lab = lab(&["a", "b", "c"]);
     link(&mut lab, "a", "b");
     link(&mut lab, "b", "c");
@@ -157,57 +157,57 @@ fn a_member_that_died_before_anybody_else_was_linked_to_it_is_missed_in_the_end(
 }
 
 /// Returns a membership frame: kind 24, no address, no hash, and these entries.
-fn frame(lines: &[Vec<u8>]) -> Vec<u8> {
+fn frame(entries: &[Vec<u8>]) -> Vec<u8> {
     let mut frame = vec![1, 24, 0, 0];
-    let mut count = lines.len();
+    let mut count = entries.len();
     while count >= 0x80 {
         frame.push(count as u8 | 0x80);
         count >>= 7;
     }
     frame.push(count as u8);
-    for line in lines {
+    for entry in entries {
         frame.push(0);
-        frame.push(u8::try_from(line.len()).expect("a short line"));
-        frame.extend(line);
+        frame.push(u8::try_from(entry.len()).expect("a short line"));
+        frame.extend(entry);
     }
     frame
 }
 
-fn line(name: &str, turn: u8, mark: u8, rest: &[u8]) -> Vec<u8> {
-    let mut line = vec![u8::try_from(name.len()).expect("a short name")];
-    line.extend(name.as_bytes());
-    line.extend([turn, mark]);
-    line.extend([7; 4]);
-    line.extend([1, 5]);
-    line.extend(b"far:1");
-    line.extend(rest);
-    line
+fn entry(name: &str, version: u8, state: u8, rest: &[u8]) -> Vec<u8> {
+    let mut entry = vec![u8::try_from(name.len()).expect("a short name")];
+    entry.extend(name.as_bytes());
+    entry.extend([version, state]);
+    entry.extend([7; 4]);
+    entry.extend([1, 5]);
+    entry.extend(b"far:1");
+    entry.extend(rest);
+    entry
 }
 
 #[test]
-fn ten_thousand_invented_members_take_bounded_room_and_true_ones_stay() {
+fn the_member_list_stays_bounded_and_keeps_real_members_during_a_flood() {
     let mut lab = lab(&["a", "b"]);
     let mut small = named("c");
     small.max_members = 100;
     lab.start("c", &small);
     link(&mut lab, "a", "c");
     link(&mut lab, "b", "c");
-    let invented: Vec<_> = (0..10_000).map(|at| line(&format!("x{at}"), 1, 0, &[])).collect();
-    lab.forge("b", "c", &frame(&invented)).expect("members are trusted");
+    let invented: Vec<_> = (0..10_000).map(|at| entry(&format!("x{at}"), 1, 0, &[])).collect();
+    lab.inject("b", "c", &frame(&invented)).expect("members are trusted");
     let members = lab.engine("c").members();
     assert_eq!(members.len(), 99, "the node itself is the hundredth");
     assert!(members.iter().any(|member| member.name == "a"));
 }
 
 #[test]
-fn lines_of_later_versions_are_skipped_and_broken_ones_refused() {
+fn entries_of_later_versions_are_skipped_and_malformed_ones_rejected() {
     let mut lab = lab(&["a", "b"]);
     link(&mut lab, "a", "b");
-    let lines = [line("later", 1, 9, &[]), line("longer", 1, 0, b"more"), line("two words", 1, 0, &[])];
-    lab.forge("b", "a", &frame(&lines)).expect("a sound frame");
+    let entries = [entry("later", 1, 9, &[]), entry("longer", 1, 0, b"more"), entry("two words", 1, 0, &[])];
+    lab.inject("b", "a", &frame(&entries)).expect("a sound frame");
     assert_eq!(table(&mut lab, "a"), "b=b:1 longer=far:1");
-    let cut = frame(&[vec![9, b'a']]);
-    assert!(matches!(lab.forge("b", "a", &cut), Err(PeerError::Malformed { .. })));
+    let truncated = frame(&[vec![9, b'a']]);
+    assert!(matches!(lab.inject("b", "a", &truncated), Err(PeerError::Malformed { .. })));
 }
 
 #[test]
@@ -215,9 +215,9 @@ fn a_claim_about_a_node_is_corrected_by_the_node_itself() {
     let mut lab = lab(&["a", "b"]);
     link(&mut lab, "a", "b");
     lab.run_for(MISSED_AFTER);
-    lab.forge("b", "a", &frame(&[line("a", 100, 1, &[])])).expect("a sound frame");
+    lab.inject("b", "a", &frame(&[entry("a", 100, 1, &[])])).expect("a sound frame");
     lab.run_for(MISSED_AFTER);
-    lab.forge("a", "b", &frame(&[line("a", 100, 1, &[])])).expect("a sound frame");
+    lab.inject("a", "b", &frame(&[entry("a", 100, 1, &[])])).expect("a sound frame");
     assert_eq!(table(&mut lab, "b"), "a=a:1");
 }
 
@@ -237,14 +237,14 @@ fn nodes_that_are_linked_to_all_members_forward_no_copies_of_new_writers() {
     }
     lab.settle();
     for name in names {
-        assert_eq!(lab.shown(name), (0..40).collect::<Vec<u64>>(), "{name}");
+        assert_eq!(lab.elements(name), (0..40).collect::<Vec<u64>>(), "{name}");
         assert_eq!(lab.engine(name).status().counters.duplicates, 0, "{name}");
     }
 }
 
 /// A successor that has a retired member's sale, but not its roster entry, would sell the unit again.
 #[test]
-fn changes_of_a_large_roll_gather_but_no_update_overtakes_them() {
+fn changes_of_a_large_roster_are_batched_but_no_update_overtakes_them() {
     let mut lab = lab(&["seed", "heir", "new"]);
     for number in 0..40 {
         let name: &str = format!("member-{number}").leak();
@@ -260,7 +260,7 @@ fn changes_of_a_large_roll_gather_but_no_update_overtakes_them() {
     link(&mut lab, "seed", "new");
     assert!(!is_listed(&mut lab), "the line waits for further ones");
     lab.insert("new", 1);
-    lab.until("new", "seed", |lab| lab.shows("seed", 1));
-    lab.until("seed", "heir", |lab| lab.shows("heir", 1));
+    lab.until("new", "seed", |lab| lab.contains("seed", 1));
+    lab.until("seed", "heir", |lab| lab.contains("heir", 1));
     assert!(is_listed(&mut lab));
 }

@@ -27,7 +27,7 @@ fn a_type_that_can_have_leftovers_needs_order() {
 }
 
 #[test]
-fn a_stock_deep_in_a_struct_is_released_and_sells_on_other_nodes() {
+fn rights_of_a_deeply_nested_bounded_counter_reach_other_nodes() {
     const STEP: Duration = Duration::from_millis(100);
     let mut config = SimConfig::quic(3);
     config.names = true;

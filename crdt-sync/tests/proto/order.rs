@@ -31,31 +31,31 @@ fn triangle() -> SetLab {
     }
     lab.run_for(SECOND);
     lab.insert("a", 1);
-    assert!(lab.one("a", "b"));
+    assert!(lab.send_one("a", "b"));
     lab
 }
 
 /// Delivers all frames in one direction. Returns how many of them name earlier updates.
 fn flush(lab: &mut SetLab, from: &'static str, to: &'static str) -> usize {
     let mut overtaking = 0;
-    while lab.take(from, to, 1) == 1 {
-        let frame = lab.unwire(from, to);
+    while lab.enqueue(from, to, 1) == 1 {
+        let frame = lab.dequeue(from, to);
         overtaking += usize::from(frame.starts_with(&AFTER));
-        lab.forge(from, to, &frame).expect("an honest frame");
+        lab.inject(from, to, &frame).expect("an honest frame");
     }
     overtaking
 }
 
 #[test]
-fn an_answer_waits_for_its_question_and_nothing_travels_twice() {
+fn an_update_waits_for_its_dependency_and_nothing_is_sent_twice() {
     let mut lab = triangle();
     lab.insert("b", 2);
     assert_eq!(flush(&mut lab, "b", "c"), 1);
-    assert!(lab.shown("c").is_empty() && lab.engine("c").held().is_empty());
+    assert!(lab.elements("c").is_empty() && lab.engine("c").held().is_empty());
     lab.insert("c", 3);
-    assert_eq!(lab.shown("c"), [3], "a local write never waits");
-    assert!(lab.one("a", "c"));
-    assert_eq!(lab.shown("c"), [1, 2, 3]);
+    assert_eq!(lab.elements("c"), [3], "a local write never waits");
+    assert!(lab.send_one("a", "c"));
+    assert_eq!(lab.elements("c"), [1, 2, 3]);
     lab.run_for(10 * SECOND);
     assert_eq!(lab.engine("c").status().counters.duplicates, 0);
 }
@@ -67,7 +67,7 @@ fn a_lost_writer_stalls_nobody() {
     flush(&mut lab, "b", "c");
     lab.stop("a");
     lab.run_for(named("b").relay_delay);
-    assert_eq!(lab.shown("c"), [1, 2]);
+    assert_eq!(lab.elements("c"), [1, 2]);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_receiver_pulls_the_update_that_a_parked_one_waits_for() {
         lab.wait(named("c").relay_delay / 8);
         flush(&mut lab, "c", "b");
         flush(&mut lab, "b", "c");
-        assert_eq!(lab.shown("c"), shown);
+        assert_eq!(lab.elements("c"), shown);
     }
 }
 
@@ -91,25 +91,25 @@ fn a_pull_without_a_response_is_repeated_only_every_ten_seconds() {
     let mut pulls = 0;
     for _ in 0..250 {
         lab.wait(SECOND / 10);
-        while lab.take("c", "b", 1) == 1 {
-            pulls += usize::from(lab.unwire("c", "b").starts_with(&PULL));
+        while lab.enqueue("c", "b", 1) == 1 {
+            pulls += usize::from(lab.dequeue("c", "b").starts_with(&PULL));
         }
     }
     assert_eq!(pulls, 3);
-    assert!(lab.shown("c").is_empty(), "no timeout ends causal order");
+    assert!(lab.elements("c").is_empty(), "no timeout ends causal order");
 }
 
 #[test]
 fn only_a_member_may_pull_and_any_span_is_valid() {
     let mut lab = triangle();
     let longest = [&PULL[..], &[0xff; 9], &[1, 0]].concat();
-    assert_eq!(lab.forge("c", "b", &longest), Ok(()));
+    assert_eq!(lab.inject("c", "b", &longest), Ok(()));
     flush(&mut lab, "b", "c");
-    assert_eq!(lab.shown("c"), [1]);
+    assert_eq!(lab.elements("c"), [1]);
     lab.start("guest", &config());
     lab.attach("guest", "b");
     lab.settle();
-    assert_eq!(lab.forge("guest", "b", &longest), Err(PeerError::Unexpected { frame: "pull" }));
+    assert_eq!(lab.inject("guest", "b", &longest), Err(PeerError::Unexpected { frame: "pull" }));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_node_that_stops_leaves_no_write_parked() {
     let now = lab.now;
     lab.engine("b").leave(now);
     flush(&mut lab, "b", "c");
-    assert_eq!(lab.shown("c"), [1, 2]);
+    assert_eq!(lab.elements("c"), [1, 2]);
 }
 
 #[test]
@@ -128,12 +128,12 @@ fn parked_updates_end_with_their_link_and_come_again() {
     let mut lab = triangle();
     lab.insert("b", 2);
     flush(&mut lab, "b", "c");
-    lab.cut("b", "c");
-    assert!(lab.one("a", "c"));
-    assert_eq!(lab.shown("c"), [1]);
+    lab.disconnect("b", "c");
+    assert!(lab.send_one("a", "c"));
+    assert_eq!(lab.elements("c"), [1]);
     lab.link("b", "c");
     lab.settle();
-    assert_eq!(lab.shown("c"), [1, 2]);
+    assert_eq!(lab.elements("c"), [1, 2]);
 }
 
 #[test]
@@ -146,22 +146,22 @@ fn an_exchange_does_not_take_a_parked_update_for_lost() {
     let now = lab.now;
     lab.engine("c").freeze(now);
     lab.engine("c").thaw(now);
-    assert!(lab.datagram("c", "b") && lab.one("b", "c"), "the digests differ, so b asks");
+    assert!(lab.datagram("c", "b") && lab.send_one("b", "c"), "the digests differ, so b asks");
     flush(&mut lab, "c", "b");
     flush(&mut lab, "b", "c");
     assert_eq!(lab.engine("b").status().counters.sent, sent);
 }
 
 #[test]
-fn a_sender_takes_the_waiting_update_along_before_the_peer_runs_out_of_room() {
+fn a_sender_includes_the_dependency_before_the_peers_buffer_fills() {
     let mut lab = triangle();
     lab.insert_all("b", 2..12_000);
     assert!(flush(&mut lab, "b", "c") > 0);
-    assert_eq!(lab.shown("c"), Vec::from_iter(1..12_000));
+    assert_eq!(lab.elements("c"), Vec::from_iter(1..12_000));
 }
 
 #[test]
-fn the_writes_of_a_guest_delay_no_write_of_its_node() {
+fn client_writes_delay_no_write_of_their_node() {
     let mut lab = triangle();
     lab.start("guest", &config());
     lab.attach("guest", "b");
@@ -171,32 +171,32 @@ fn the_writes_of_a_guest_delay_no_write_of_its_node() {
         lab.settle();
         lab.insert("b", 200 + element);
         lab.settle();
-        assert!(lab.shows("c", element) && lab.shows("c", 200 + element));
+        assert!(lab.contains("c", element) && lab.contains("c", 200 + element));
         lab.run_for(SECOND);
     }
     // The updates of a were forwarded with those of the client. That must not count as a sign of late acks.
-    lab.cut("a", "c");
+    lab.disconnect("a", "c");
     lab.insert("a", 10);
     lab.run_for(named("b").relay_delay);
-    assert!(lab.shows("c", 10));
+    assert!(lab.contains("c", 10));
 }
 
 #[test]
 fn a_write_does_not_wait_for_an_update_from_before_the_link() {
     let mut lab = triangle();
-    lab.cut("b", "c");
-    lab.cut("a", "c");
+    lab.disconnect("b", "c");
+    lab.disconnect("a", "c");
     lab.wait(Duration::from_millis(1));
     lab.link("b", "c");
     lab.settle();
-    assert!(lab.shown("c").is_empty(), "it waits");
+    assert!(lab.elements("c").is_empty(), "it waits");
     lab.insert("b", 2);
     lab.settle();
-    assert_eq!(lab.shown("c"), [1, 2]);
+    assert_eq!(lab.elements("c"), [1, 2]);
 }
 
 #[test]
-fn an_update_that_outgrows_the_room_in_the_format_of_the_peer_arrives_at_once() {
+fn an_update_too_large_to_park_in_the_peers_format_arrives_at_once() {
     let mut old = named("c");
     old.store_format = StoreFormat::Old;
     let mut lab = Lab::<Json>::new(&["c"], &old);
@@ -213,7 +213,7 @@ fn an_update_that_outgrows_the_room_in_the_format_of_the_peer_arrives_at_once() 
         (0..1_500).try_for_each(|field| json.set_at(&format!("/{key}/field-{field}"), field))
     });
     let token = written.expect("a write within the limit").token;
-    while lab.one("b", "c") {}
+    while lab.send_one("b", "c") {}
     assert!(lab.engine("c").covers(&token));
 }
 
@@ -225,15 +225,15 @@ fn a_frozen_node_defers_updates_in_causal_order() {
     lab.insert("b", 2);
     flush(&mut lab, "b", "c");
     assert!(lab.engine("c").held().is_empty());
-    assert!(lab.one("a", "c"));
+    assert!(lab.send_one("a", "c"));
     assert_eq!(lab.engine("c").held().len(), 2);
 }
 
 /// Wraps `inner` in a frame that depends on one update of each writer. `header` is twice that update's sequence number.
-fn after(writers: &[u8], head: u8, inner: &[u8]) -> Vec<u8> {
+fn after(writers: &[u8], header: u8, inner: &[u8]) -> Vec<u8> {
     let mut frame = [&AFTER[..], &[writers.len() as u8]].concat();
     for writer in writers {
-        frame.push(head);
+        frame.push(header);
         frame.extend([*writer; 16]);
     }
     [&frame, inner].concat()
@@ -266,20 +266,20 @@ fn a_malformed_frame_gets_an_error_with_its_cause() {
         (after(&[7], 2, &[1, 4, 1]), PeerError::Unexpected { frame: "ask" }),
     ];
     for (frame, error) in cases {
-        assert_eq!(pair().0.forge("mallory", "a", &frame), Err(error), "{frame:?}");
+        assert_eq!(pair().0.inject("mallory", "a", &frame), Err(error), "{frame:?}");
     }
     let no_number = [&updates[..updates.len() - 1], &[0xc1]].concat();
-    let error = pair().0.forge("mallory", "a", &after(&[7], 2, &no_number));
+    let error = pair().0.inject("mallory", "a", &after(&[7], 2, &no_number));
     assert!(matches!(error, Err(PeerError::Undecodable { .. })), "{error:?}");
 }
 
 #[test]
-fn a_guest_cannot_park_updates() {
+fn a_client_cannot_park_updates() {
     let (mut lab, updates) = pair();
     lab.start("guest", &config());
     lab.attach("guest", "a");
     lab.settle();
-    let error = lab.forge("guest", "a", &after(&[7], 2, &updates));
+    let error = lab.inject("guest", "a", &after(&[7], 2, &updates));
     assert_eq!(error, Err(PeerError::Unexpected { frame: "after" }));
 }
 
@@ -288,16 +288,16 @@ fn a_link_parks_at_most_one_mebibyte() {
     let (mut lab, updates) = pair();
     let frame = after(&Vec::from_iter(1..=100), 2, &updates);
     let mut parked = 0;
-    while lab.take("a", "mallory", 1) == 0 {
+    while lab.enqueue("a", "mallory", 1) == 0 {
         assert!(parked * frame.len() <= 1 << 20);
-        lab.forge("mallory", "a", &frame).expect("a valid frame");
+        lab.inject("mallory", "a", &frame).expect("a valid frame");
         parked += 1;
     }
-    let request = lab.unwire("a", "mallory");
-    assert!(request.starts_with(&REWIND) && parked > 100 && lab.shown("a").is_empty());
-    lab.forge("a", "mallory", &request).expect("an honest frame");
+    let request = lab.dequeue("a", "mallory");
+    assert!(request.starts_with(&REWIND) && parked > 100 && lab.elements("a").is_empty());
+    lab.inject("a", "mallory", &request).expect("an honest frame");
     lab.settle();
-    assert_eq!(lab.shown("a"), [1]);
+    assert_eq!(lab.elements("a"), [1]);
 }
 
 #[test]
@@ -306,14 +306,14 @@ fn no_update_builds_on_an_abandoned_transfer() {
         let mut lab = SetLab::new(&["donor", "new"], &short_log());
         lab.fill("donor");
         connect(&mut lab, "new", "donor");
-        lab.pass_chunks("donor", "new", 3);
+        lab.deliver_chunks("donor", "new", 3);
         lab.insert("donor", 120);
-        let frames = lab.take("donor", "new", usize::MAX);
+        let frames = lab.enqueue("donor", "new", usize::MAX);
         lab.wait(short_log().walk_timeout);
-        lab.pass("donor", "new", frames);
-        assert!(lab.shown("new").is_empty(), "{:?}", lab.shown("new"));
+        lab.deliver("donor", "new", frames);
+        assert!(lab.elements("new").is_empty(), "{:?}", lab.elements("new"));
         lab.run_for(3 * short_log().walk_retry);
-        assert_eq!(lab.shown("new"), Vec::from_iter(100..=120));
+        assert_eq!(lab.elements("new"), Vec::from_iter(100..=120));
     }
 }
 
@@ -336,29 +336,29 @@ fn no_update_builds_on_those_that_a_frozen_node_has_dropped() {
     let mut lab = thawed();
     lab.insert("a", 10);
     flush(&mut lab, "a", "reader");
-    assert_eq!(lab.shown("reader"), [0, 1, 2]);
+    assert_eq!(lab.elements("reader"), [0, 1, 2]);
     lab.settle();
-    assert_eq!(lab.shown("reader"), Vec::from_iter(0..=10));
+    assert_eq!(lab.elements("reader"), Vec::from_iter(0..=10));
     assert_eq!(lab.engine("reader").status().counters.duplicates, 0);
 }
 
 #[test]
-fn the_exchange_repeats_a_lost_rewind_and_its_lost_answer() {
+fn anti_entropy_repairs_a_lost_rewind_request_or_response() {
     for (from, to) in [("reader", "a"), ("a", "reader")] {
         let mut lab = thawed();
         if from == "a" {
-            assert!(lab.one("reader", "a"));
+            assert!(lab.send_one("reader", "a"));
         }
         assert!(matches!(lab.lose(from, to)[..], [1, 36 | 37, ..]));
         lab.run_for(10 * SECOND);
-        assert_eq!(lab.shown("reader"), Vec::from_iter(0..10));
+        assert_eq!(lab.elements("reader"), Vec::from_iter(0..10));
     }
 }
 
 /// The store of `b` never ends its batch, so the request stays at the head of its log.
 #[test]
 fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer() {
-    for has_guest_edit in [true, false] {
+    for has_client_edit in [true, false] {
         let mut lab = Lab::<Json>::new(&["guest"], &config());
         lab.start("a", &named("a"));
         lab.recover("b", &named("b"), &Stored::default());
@@ -374,7 +374,7 @@ fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer(
         // From then on, b forwards the updates of its client at once.
         set(&mut lab, "guest", "/visited");
         lab.run_for(3 * SECOND);
-        lab.cut("a", "c");
+        lab.disconnect("a", "c");
         let now = lab.now;
         let request = Request::new(b"key", &1.into());
         let written =
@@ -383,13 +383,13 @@ fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer(
         set(&mut lab, "a", "/ticket");
         lab.settle();
         assert!(lab.engine("c").doc().get("ticket").is_none(), "it waits");
-        if has_guest_edit {
+        if has_client_edit {
             set(&mut lab, "guest", "/paid");
             lab.settle();
         } else {
             lab.run_for(SECOND);
         }
         let shown = ["request", "ticket", "paid"].map(|key| lab.engine("c").doc().get(key).is_some());
-        assert_eq!(shown, [false, true, has_guest_edit]);
+        assert_eq!(shown, [false, true, has_client_edit]);
     }
 }

@@ -24,7 +24,7 @@ fn write_many(cluster: &mut Cluster<Set>, node: usize, elements: std::ops::Range
 
 /// Updates from the two sides of a partition are sent once, as soon as the sides are connected again.
 #[test]
-fn two_halves_that_meet_again_are_equal_in_two_exchanges_for_little_more_than_the_payload() {
+fn a_healed_partition_converges_in_two_exchanges_with_little_overhead() {
     let mut cluster = Cluster::<Set>::new(SimConfig::quic(2), 1).expect("it works");
     cluster.run_for(5 * SECOND);
     cluster.partition(&[&[0], &[1]]);
@@ -35,10 +35,10 @@ fn two_halves_that_meet_again_are_equal_in_two_exchanges_for_little_more_than_th
     let (payload, before) = (logs.sum::<u64>(), cluster.traffic().frame_bytes);
     cluster.heal();
     let config = SimConfig::quic(2);
-    let took = cluster.converge(config.reconnect.1 + 2 * config.engine.exchange_every).expect("in time");
+    let elapsed = cluster.converge(config.reconnect.1 + 2 * config.engine.exchange_every).expect("in time");
     cluster.run_for(30 * SECOND);
     let sent = cluster.traffic().frame_bytes - before;
-    assert!(sent < payload * 11 / 10, "{sent} bytes for {payload}, in {took:?}");
+    assert!(sent < payload * 11 / 10, "{sent} bytes for {payload}, in {elapsed:?}");
     let expected: Vec<u64> = (0..20_000).collect();
     for (node, engine) in cluster.engines() {
         assert!(engine.doc().sorted().into_iter().eq(&expected), "node {node}");
@@ -58,10 +58,10 @@ fn nothing_is_missing_after_half_of_the_nodes_were_replaced_each_minute() {
             expected.insert(element);
             cluster.run_for(SECOND);
         }
-        if let Some(gone) = minute.checked_sub(1).map(|before| before as u64 * 30) {
+        if let Some(removed) = minute.checked_sub(1).map(|before| before as u64 * 30) {
             let node = minute % 6;
-            cluster.write(node, |set| set.remove(&gone)).expect("it is up");
-            expected.remove(&gone);
+            cluster.write(node, |set| set.remove(&removed)).expect("it is up");
+            expected.remove(&removed);
         }
         cluster.run_for(30 * SECOND);
         let half = (0..6).filter(|node| node % 2 == minute % 2);
@@ -76,15 +76,15 @@ fn nothing_is_missing_after_half_of_the_nodes_were_replaced_each_minute() {
 }
 
 /// Many nodes around one donor. Its log no longer has the updates that they need.
-struct Crowd {
+struct Star {
     donor: Engine<Set>,
     members: Vec<Engine<Set>>,
     now: Now,
     /// The largest number of simultaneous state transfers.
-    most: usize,
+    peak_transfers: usize,
 }
 
-impl Crowd {
+impl Star {
     fn new(members: usize, config: &Config) -> Self {
         let now = Now { mono: Duration::ZERO, wall_ms: 1_700_000_000_000 };
         let engine = |seed: usize| {
@@ -92,14 +92,14 @@ impl Crowd {
             bytes[..8].copy_from_slice(&(seed as u64).to_le_bytes());
             Engine::new(config.clone(), bytes, now).expect("a configuration that works")
         };
-        Self { donor: engine(0), members: (1..=members).map(engine).collect(), now, most: 0 }
+        Self { donor: engine(0), members: (1..=members).map(engine).collect(), now, peak_transfers: 0 }
     }
 
     /// Sends one frame from each member to the donor, and one frame from the donor to each member.
     fn round(&mut self) {
         let (now, donor) = (self.now, &mut self.donor);
-        for (place, member) in self.members.iter_mut().enumerate() {
-            let (peer, to_donor) = (PeerId(place as u64), PeerId(0));
+        for (index, member) in self.members.iter_mut().enumerate() {
+            let (peer, to_donor) = (PeerId(index as u64), PeerId(0));
             if let Some(frame) = member.poll_transmit(to_donor, 1_200, now) {
                 donor.handle_frame(peer, &frame, now).expect("an honest frame");
             }
@@ -107,7 +107,7 @@ impl Crowd {
                 member.handle_frame(to_donor, &frame, now).expect("an honest frame");
             }
         }
-        self.most = self.most.max(self.donor.status().donor_walks);
+        self.peak_transfers = self.peak_transfers.max(self.donor.status().donor_walks);
     }
 
     fn tick(&mut self, step: Duration) {
@@ -126,23 +126,23 @@ impl Crowd {
 fn five_hundred_new_nodes_are_served_a_few_at_a_time_without_pauses() {
     let mut config = short_log();
     (config.max_peers, config.walk_entries) = (500, 256);
-    let mut crowd = Crowd::new(500, &config);
+    let mut star = Star::new(500, &config);
     for element in 0..30 {
-        crowd.donor.update(crowd.now, |set| set.insert(element)).expect("a small write");
+        star.donor.update(star.now, |set| set.insert(element)).expect("a small write");
     }
-    for place in 0..500 {
-        crowd.donor.connected(PeerId(place), &format!("member {place}"), crowd.now);
-        crowd.members[place as usize].connected(PeerId(0), "donor", crowd.now);
+    for index in 0..500 {
+        star.donor.connected(PeerId(index), &format!("member {index}"), star.now);
+        star.members[index as usize].connected(PeerId(0), "donor", star.now);
     }
-    let behind = |crowd: &Crowd| crowd.members.iter().filter(|member| member.doc().len() < 30).count();
-    while behind(&crowd) > 0 && crowd.now.mono < 60 * SECOND {
-        crowd.round();
-        crowd.tick(Duration::from_millis(5));
+    let behind = |star: &Star| star.members.iter().filter(|member| member.doc().len() < 30).count();
+    while behind(&star) > 0 && star.now.mono < 60 * SECOND {
+        star.round();
+        star.tick(Duration::from_millis(5));
     }
-    assert_eq!(behind(&crowd), 0);
-    assert_eq!(crowd.most, config.max_donor_walks);
-    assert_eq!(crowd.donor.status().counters.walks_out, 500, "each needed one");
-    let took = crowd.now.mono;
-    assert!(took < 15 * SECOND, "{took:?}");
-    assert!(crowd.donor.status().log_bytes <= config.log_bytes + config.pinned_bytes);
+    assert_eq!(behind(&star), 0);
+    assert_eq!(star.peak_transfers, config.max_donor_walks);
+    assert_eq!(star.donor.status().counters.walks_out, 500, "each needed one");
+    let elapsed = star.now.mono;
+    assert!(elapsed < 15 * SECOND, "{elapsed:?}");
+    assert!(star.donor.status().log_bytes <= config.log_bytes + config.pinned_bytes);
 }

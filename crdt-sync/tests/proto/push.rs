@@ -16,11 +16,11 @@ fn a_write_reaches_a_peer_that_is_connected_and_through_it_the_next() {
     lab.link("b", "c");
     let number = lab.insert("a", 1);
     lab.settle();
-    assert_eq!(lab.shown("c"), [1]);
+    assert_eq!(lab.elements("c"), [1]);
     let from = Some(lab.peer("c", "b"));
     assert!(lab.events("c").contains(&Event::Applied { update: number, from }));
-    let own = Event::Applied { update: number, from: None };
-    assert!(lab.events("a").contains(&own));
+    let local = Event::Applied { update: number, from: None };
+    assert!(lab.events("a").contains(&local));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn an_update_is_never_sent_back_to_its_sender() {
 }
 
 #[test]
-fn an_update_is_not_sent_to_a_peer_that_reported_it() {
+fn an_update_is_not_sent_to_a_peer_that_acked_it() {
     let mut lab = SetLab::new(&["a", "b", "c"], &config());
     lab.link("a", "b");
     lab.insert("a", 1);
@@ -56,18 +56,18 @@ fn small_updates_travel_together_within_the_budget() {
     let (peer, now) = (lab.peer("a", "b"), lab.now);
     let frame = lab.engine("a").poll_transmit(peer, 300, now).expect("there is much to send");
     assert!((290..=300).contains(&frame.len()), "{}", frame.len());
-    lab.forge("a", "b", &frame).expect("an honest frame");
-    let first = lab.shown("b").len();
+    lab.inject("a", "b", &frame).expect("an honest frame");
+    let first = lab.elements("b").len();
     assert!((20..200).contains(&first), "{first}");
     let frame = lab.engine("a").poll_transmit(peer, 100_000, now).expect("the rest");
-    lab.forge("a", "b", &frame).expect("an honest frame");
-    assert_eq!(lab.shown("b").len(), 200);
+    lab.inject("a", "b", &frame).expect("an honest frame");
+    assert_eq!(lab.elements("b").len(), 200);
     assert_eq!(lab.engine("a").poll_transmit(peer, 100_000, now), None);
 }
 
 /// The peer accepts every frame, for any budget of the driver and any batch size.
 #[test]
-fn no_budget_makes_a_frame_larger_than_any() {
+fn no_budget_makes_a_frame_exceed_max_frame() {
     let mut config = config();
     (config.max_replicas, config.max_runs, config.max_update_bytes) = (8, 8, 2_048);
     (config.max_frame, config.batch_bytes) = (3_200, 1 << 20);
@@ -80,11 +80,11 @@ fn no_budget_makes_a_frame_larger_than_any() {
     }
     lab.budget = usize::MAX;
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 3_000);
+    assert_eq!(lab.elements("b").len(), 3_000);
 }
 
 /// Updates of other writers wait if the peer may get them from another node. See `Config::relay_delay`.
-fn holding() -> Config {
+fn with_relay_delay() -> Config {
     let mut config = config();
     config.relay_delay = DELAY;
     config
@@ -93,7 +93,7 @@ fn holding() -> Config {
 const DELAY: Duration = Duration::from_millis(50);
 
 fn mesh() -> SetLab {
-    let mut lab = SetLab::new(&["a", "b", "c"], &holding());
+    let mut lab = SetLab::new(&["a", "b", "c"], &with_relay_delay());
     for (one, other) in [("a", "b"), ("b", "c"), ("a", "c")] {
         lab.link(one, other);
     }
@@ -120,67 +120,67 @@ fn in_a_full_mesh_later_updates_come_from_their_writers_alone() {
     }
     lab.run_for(MINUTE);
     for (name, (duplicates, sent)) in ["a", "b", "c"].into_iter().zip(before) {
-        assert_eq!(lab.shown(name), (0..27).collect::<Vec<u64>>());
+        assert_eq!(lab.elements(name), (0..27).collect::<Vec<u64>>());
         let seven_to_two_peers = (duplicates, sent + 14);
         assert_eq!(counters(&mut lab, name), seven_to_two_peers, "{name}");
     }
 }
 
 #[test]
-fn an_update_that_has_no_other_way_is_passed_on_at_once() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &holding());
+fn an_update_without_another_path_is_forwarded_at_once() {
+    let mut lab = SetLab::new(&["a", "b", "c"], &with_relay_delay());
     lab.link("a", "b");
     lab.link("b", "c");
     for element in 1..5 {
         lab.insert("a", element);
         lab.settle();
-        assert_eq!(lab.shown("c"), (1..=element).collect::<Vec<u64>>());
+        assert_eq!(lab.elements("c"), (1..=element).collect::<Vec<u64>>());
     }
-    let own = lab.insert("b", 5);
+    let local = lab.insert("b", 5);
     lab.settle();
-    assert_eq!(lab.shown("c"), [1, 2, 3, 4, 5]);
-    assert!(lab.engine("c").vector().contains(own));
+    assert_eq!(lab.elements("c"), [1, 2, 3, 4, 5]);
+    assert!(lab.engine("c").vector().contains(local));
     assert_eq!(lab.engine("c").status().counters.duplicates, 0);
 }
 
 #[test]
-fn a_node_that_is_cut_off_from_the_writer_is_given_its_updates_by_others() {
+fn peers_relay_updates_to_a_node_partitioned_from_the_writer() {
     let mut lab = mesh();
     lab.insert("a", 1);
     lab.run_for(MINUTE);
-    lab.cut("a", "c");
+    lab.disconnect("a", "c");
     lab.insert("a", 2);
     lab.settle();
-    assert_eq!(lab.shown("c"), [1], "c may have it from a");
+    assert_eq!(lab.elements("c"), [1], "c may have it from a");
     lab.run_for(DELAY);
-    assert_eq!(lab.shown("c"), [1, 2]);
+    assert_eq!(lab.elements("c"), [1, 2]);
     lab.insert("a", 3);
     lab.settle();
-    assert_eq!(lab.shown("c"), [1, 2, 3], "the next one does not wait");
+    assert_eq!(lab.elements("c"), [1, 2, 3], "the next one does not wait");
     let before = lab.engine("c").status().counters.duplicates;
     lab.link("a", "c");
     for element in 4..9 {
         lab.insert("a", element);
         lab.run_for(MINUTE);
     }
-    let twice = lab.engine("c").status().counters.duplicates - before;
-    assert!((1..=2).contains(&twice), "b passed on {twice} more, and was told");
-    assert_eq!(lab.shown("c"), (1..9).collect::<Vec<u64>>());
+    let duplicates = lab.engine("c").status().counters.duplicates - before;
+    assert!((1..=2).contains(&duplicates), "b passed on {duplicates} more, and was told");
+    assert_eq!(lab.elements("c"), (1..9).collect::<Vec<u64>>());
 }
 
 /// The direct link to the writer is slower than the path through another node. Without this rule, both copies
 /// would arrive forever.
 #[test]
-fn a_node_with_a_link_to_the_writer_stops_everybody_else() {
+fn a_node_linked_to_the_writer_prunes_all_relays() {
     let mut lab = mesh();
     for element in 1..8 {
         lab.insert("a", element);
-        lab.take("a", "c", 1);
-        lab.one("a", "b");
-        lab.one("b", "c");
-        lab.pass("a", "c", 1);
+        lab.enqueue("a", "c", 1);
+        lab.send_one("a", "b");
+        lab.send_one("b", "c");
+        lab.deliver("a", "c", 1);
         lab.run_for(MINUTE);
-        assert_eq!(lab.shown("c"), (1..=element).collect::<Vec<u64>>());
+        assert_eq!(lab.elements("c"), (1..=element).collect::<Vec<u64>>());
     }
     assert_eq!(lab.engine("c").status().counters.duplicates, 3, "a is told twice, and then b");
 }
@@ -188,7 +188,7 @@ fn a_node_with_a_link_to_the_writer_stops_everybody_else() {
 /// A node without a relay delay still reports duplicates to its peers.
 #[test]
 fn a_node_without_a_relay_delay_reports_duplicates() {
-    let mut lab = SetLab::new(&["a", "b"], &holding());
+    let mut lab = SetLab::new(&["a", "b"], &with_relay_delay());
     lab.start("c", &config());
     for (one, other) in [("a", "b"), ("b", "c"), ("a", "c")] {
         lab.link(one, other);
@@ -197,13 +197,13 @@ fn a_node_without_a_relay_delay_reports_duplicates() {
         lab.insert("a", element);
         lab.run_for(MINUTE);
     }
-    assert_eq!(lab.shown("c"), [1, 2, 3, 4]);
+    assert_eq!(lab.elements("c"), [1, 2, 3, 4]);
     assert!(lab.engine("c").status().counters.duplicates <= 1);
 }
 
 #[test]
 fn connections_with_nothing_to_send_are_not_ready() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &holding());
+    let mut lab = SetLab::new(&["a", "b", "c"], &with_relay_delay());
     lab.link("a", "b");
     lab.link("a", "c");
     lab.insert("b", 1);
@@ -226,12 +226,12 @@ fn an_addition_costs_few_bytes_beside_its_element() {
     lab.link("a", "b");
     let element = 1; // a number below 128 is one byte
     lab.insert("a", 100);
-    lab.take("a", "b", 1);
-    let alone = lab.unwire("a", "b").len();
+    lab.enqueue("a", "b", 1);
+    let alone = lab.dequeue("a", "b").len();
     assert!(alone - element <= 26, "{alone} bytes in a frame of its own");
     lab.insert_all("a", 0..100);
-    lab.take("a", "b", 1);
-    let together = lab.unwire("a", "b").len();
+    lab.enqueue("a", "b", 1);
+    let together = lab.dequeue("a", "b").len();
     assert!(together - alone <= (8 + element) * 99, "{together} bytes for a hundred");
 }
 
@@ -248,8 +248,8 @@ fn frames_for_a_slow_peer_are_built_when_it_reads_them() {
     assert!(lag.lag_bytes.is_some_and(|bytes| bytes > 50 * 20));
     lab.budget = 1;
     for element in 0..50 {
-        assert!(lab.one("a", "slow"));
-        assert_eq!(lab.shown("slow"), (0..=element).collect::<Vec<u64>>());
+        assert!(lab.send_one("a", "slow"));
+        assert_eq!(lab.elements("slow"), (0..=element).collect::<Vec<u64>>());
     }
 }
 
@@ -261,8 +261,8 @@ fn a_removal_alone_is_pushed() {
     lab.insert("a", 1);
     lab.settle();
     let removal = lab.remove("a", 1);
-    assert!(lab.one("a", "b"), "at once");
-    assert!(lab.shown("b").is_empty());
+    assert!(lab.send_one("a", "b"), "at once");
+    assert!(lab.elements("b").is_empty());
     assert!(lab.engine("b").vector().contains(removal));
 }
 
@@ -276,9 +276,9 @@ fn a_removal_alone_is_found_by_the_exchange() {
     lab.remove("a", 1);
     lab.lose("a", "b");
     lab.settle();
-    assert!(lab.shows("b", 1), "it was lost");
+    assert!(lab.contains("b", 1), "it was lost");
     lab.run_for(MINUTE);
-    assert!(!lab.shows("b", 1));
+    assert!(!lab.contains("b", 1));
     assert_eq!(lab.engine("a").fingerprint(), lab.engine("b").fingerprint());
     assert_eq!(lab.engine("b").status().counters.walks_in, 0, "from the log");
     assert_eq!(lab.engine("a").status().counters.diverged, 0);
@@ -286,24 +286,24 @@ fn a_removal_alone_is_found_by_the_exchange() {
 
 /// Only a removal is missing, and the donor's log no longer has it. A state transfer brings it.
 #[test]
-fn a_removal_alone_is_brought_by_a_walk() {
+fn a_lone_removal_arrives_by_state_transfer() {
     let mut lab = SetLab::new(&["a", "donor", "receiver"], &short_log());
     lab.insert("a", 1);
     lab.fill("a");
     lab.link("a", "receiver");
     lab.settle();
-    lab.cut("a", "receiver");
+    lab.disconnect("a", "receiver");
     let removal = lab.remove("a", 1);
     lab.link("a", "donor"); // by a walk: the donor's log never held the removal
     lab.settle();
     lab.stop("a");
     let before = lab.engine("receiver").status();
-    let walks = before.counters.walks_in_complete;
+    let transfers = before.counters.walks_in_complete;
     lab.link("donor", "receiver");
     lab.settle();
-    assert!(!lab.shows("receiver", 1));
+    assert!(!lab.contains("receiver", 1));
     assert!(lab.engine("receiver").vector().contains(removal));
-    assert_eq!(lab.engine("receiver").status().counters.walks_in_complete, walks + 1);
+    assert_eq!(lab.engine("receiver").status().counters.walks_in_complete, transfers + 1);
     assert_eq!(lab.engine("receiver").status().counters.applied, before.counters.applied);
     assert_eq!(lab.engine("donor").fingerprint(), lab.engine("receiver").fingerprint());
 }
@@ -316,11 +316,11 @@ fn lost_frames_are_repaired_with_no_new_write() {
     lab.insert_all("a", 0..10);
     for _ in 0..5 {
         lab.lose("a", "b");
-        assert!(lab.one("a", "b"));
+        assert!(lab.send_one("a", "b"));
     }
-    assert_eq!(lab.shown("b").len(), 5);
+    assert_eq!(lab.elements("b").len(), 5);
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("b").len(), 10);
+    assert_eq!(lab.elements("b").len(), 10);
     let counters = lab.engine("b").status().counters;
     assert_eq!((counters.applied, counters.duplicates), (10, 0), "only what was lost is sent again");
 }
@@ -334,8 +334,8 @@ fn frames_that_come_twice_or_late_do_no_harm() {
     lab.remove("a", 1);
     let (first, second) = (lab.lose("a", "b"), lab.lose("a", "b"));
     for frame in [&second, &first, &first, &second] {
-        lab.forge("a", "b", frame).expect("an honest frame");
-        assert!(lab.shown("b").is_empty(), "what is removed does not come back");
+        lab.inject("a", "b", frame).expect("an honest frame");
+        assert!(lab.elements("b").is_empty(), "what is removed does not come back");
     }
     assert_eq!(lab.engine("b").status().counters.duplicates, 2);
     assert_eq!(lab.engine("a").fingerprint(), lab.engine("b").fingerprint());
@@ -348,19 +348,19 @@ fn assumptions_about_a_peer_end_with_the_connection() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
     lab.insert_all("a", 0..5);
-    lab.take("a", "b", 10); // on the wire, and never there
-    lab.cut("a", "b");
+    lab.enqueue("a", "b", 10); // on the wire, and never there
+    lab.disconnect("a", "b");
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 5);
+    assert_eq!(lab.elements("b").len(), 5);
     lab.start("b", &config());
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 5);
+    assert_eq!(lab.elements("b").len(), 5);
 }
 
 #[test]
-fn a_token_is_covered_when_reports_say_so() {
+fn a_peer_covers_a_token_once_it_has_acked() {
     let mut lab = SetLab::new(&["a", "b", "c"], &config());
     lab.link("a", "b");
     lab.link("a", "c");
@@ -378,7 +378,7 @@ fn a_token_is_covered_when_reports_say_so() {
 }
 
 #[test]
-fn a_report_that_is_lost_is_made_up_for_by_the_exchange() {
+fn anti_entropy_repairs_a_lost_ack() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
     let now = lab.now;
@@ -399,17 +399,17 @@ fn a_name_counts_once_however_many_connections_it_has() {
     lab.insert("a", 1);
     lab.run_for(MINUTE);
     let (token, now) = (lab.engine("a").token(), lab.now);
-    let (here, there) = (PeerId(1_000), PeerId(1_001));
-    lab.engine("a").connected(here, "b", now);
-    lab.engine("b").connected(there, "a", now);
-    let hello = lab.engine("b").poll_transmit(there, 1_000, now).expect("a hello");
-    lab.engine("a").handle_frame(here, &hello, now).expect("an honest frame");
+    let (to_b, to_a) = (PeerId(1_000), PeerId(1_001));
+    lab.engine("a").connected(to_b, "b", now);
+    lab.engine("b").connected(to_a, "a", now);
+    let hello = lab.engine("b").poll_transmit(to_a, 1_000, now).expect("a hello");
+    lab.engine("a").handle_frame(to_b, &hello, now).expect("an honest frame");
     assert_eq!(lab.engine("a").status().peers.len(), 2);
     assert_eq!(lab.engine("a").replicas_covering(&token), 1);
 }
 
 #[test]
-fn reports_are_gathered() {
+fn acks_are_batched() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
     for element in 0..100 {
@@ -425,7 +425,7 @@ fn reports_are_gathered() {
 
 /// If a peer receives an update, it knows that the sender has it.
 #[test]
-fn updates_that_a_peer_was_sent_are_not_reported_to_it() {
+fn updates_sent_to_a_peer_are_not_acked_to_it() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
     lab.insert("a", 1);
@@ -454,14 +454,14 @@ fn a_digest_is_answered_once() {
 }
 
 #[test]
-fn a_peer_whose_frame_was_refused_vouches_for_nothing() {
+fn a_rejected_peer_no_longer_counts_as_a_replica() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
     lab.insert("a", 1);
     lab.run_for(MINUTE);
     let token = lab.engine("a").token();
     assert_eq!(lab.engine("a").replicas_covering(&token), 1);
-    assert!(lab.forge("b", "a", &[1, 77]).is_err());
+    assert!(lab.inject("b", "a", &[1, 77]).is_err());
     assert_eq!(lab.engine("a").replicas_covering(&token), 0);
 }
 
@@ -486,11 +486,11 @@ fn an_idle_cluster_is_quiet_and_wakes_at_a_write() {
     lab.insert("a", 2);
     lab.lose("a", "b");
     lab.run_for(Duration::from_secs(5));
-    assert!(lab.shows("b", 2), "a write makes exchanges brisk again");
+    assert!(lab.contains("b", 2), "a write makes exchanges brisk again");
 }
 
 #[test]
-fn an_update_can_be_looked_at_while_the_log_holds_it() {
+fn a_delta_is_readable_while_it_is_in_the_log() {
     let mut lab = SetLab::new(&["a", "b"], &short_log());
     lab.link("a", "b");
     let first = lab.insert("a", 1);
@@ -507,7 +507,7 @@ fn an_update_can_be_looked_at_while_the_log_holds_it() {
 }
 
 #[test]
-fn the_log_keeps_to_its_bytes() {
+fn the_log_stays_within_its_size_limit() {
     let mut lab = SetLab::new(&["a"], &short_log());
     lab.insert_all("a", 0..1_000);
     let status = lab.engine("a").status();
@@ -517,7 +517,7 @@ fn the_log_keeps_to_its_bytes() {
 }
 
 #[test]
-fn a_token_survives_its_bytes_and_invalid_bytes_are_refused() {
+fn a_token_round_trips_and_invalid_bytes_are_rejected() {
     let mut lab = SetLab::new(&["a"], &config());
     lab.insert("a", 1);
     let token = lab.engine("a").token();

@@ -12,7 +12,7 @@ type Set = Engine<OrSet<u8>>;
 /// A node with a store, and two client replicas.
 struct Site {
     host: Set,
-    guests: [Set; 2],
+    clients: [Set; 2],
     now: Now,
 }
 
@@ -22,14 +22,14 @@ impl Site {
         let mut host =
             Engine::recover(config.clone(), [9; 32], now, &Stored::default()).expect("the engine accepts it");
         host.will_ask_to_save();
-        let guests = [0, 1].map(|id| {
-            let mut guest = Engine::new(config.clone(), [id; 32], now).expect("the engine accepts it");
-            guest.will_ask_to_save();
-            guest.connected(PeerId(0), "host", now);
+        let clients = [0, 1].map(|id| {
+            let mut client = Engine::new(config.clone(), [id; 32], now).expect("the engine accepts it");
+            client.will_ask_to_save();
+            client.connected(PeerId(0), "host", now);
             host.connected_guest(PeerId(id.into()), &id.to_string(), true, now);
-            guest
+            client
         });
-        let mut site = Self { host, guests, now };
+        let mut site = Self { host, clients, now };
         site.exchange();
         site.write(0);
         site
@@ -37,12 +37,12 @@ impl Site {
 
     fn exchange(&mut self) {
         for _ in 0..8 {
-            for (id, guest) in (0..).map(PeerId).zip(&mut self.guests) {
-                while let Some(bytes) = guest.poll_message(PeerId(0), 1 << 20, self.now) {
+            for (id, client) in (0..).map(PeerId).zip(&mut self.clients) {
+                while let Some(bytes) = client.poll_message(PeerId(0), 1 << 20, self.now) {
                     self.host.handle_message(id, &bytes, self.now).expect("the engine accepts it");
                 }
                 while let Some(bytes) = self.host.poll_message(id, 1 << 20, self.now) {
-                    guest.handle_message(PeerId(0), &bytes, self.now).expect("the engine accepts it");
+                    client.handle_message(PeerId(0), &bytes, self.now).expect("the engine accepts it");
                 }
             }
         }
@@ -50,7 +50,7 @@ impl Site {
 
     /// Writes on the first client, and commits on the host.
     fn write(&mut self, element: u8) {
-        self.guests[0].update(self.now, |set| set.insert(element)).expect("the engine accepts it");
+        self.clients[0].update(self.now, |set| set.insert(element)).expect("the engine accepts it");
         self.wait(1);
         while self.host.poll_persist().is_some() {
             self.host.persisted(self.now);
@@ -61,7 +61,7 @@ impl Site {
     fn wait(&mut self, seconds: u64) {
         self.exchange();
         self.now.mono += Duration::from_secs(seconds);
-        for engine in self.guests.iter_mut().chain([&mut self.host]) {
+        for engine in self.clients.iter_mut().chain([&mut self.host]) {
             if engine.poll_timeout().is_some_and(|due| due <= self.now.mono) {
                 engine.handle_timeout(self.now);
             }
@@ -70,27 +70,27 @@ impl Site {
     }
 
     /// Returns for each client whether it knows that the store has all updates.
-    fn told(&self) -> [bool; 2] {
-        self.guests.each_ref().map(|guest| guest.replicas_covering(&self.host.token()) > 0)
+    fn has_ack(&self) -> [bool; 2] {
+        self.clients.each_ref().map(|client| client.replicas_covering(&self.host.token()) > 0)
     }
 }
 
 #[test]
-fn a_reader_gets_a_report_if_it_asks_or_later() {
+fn a_reader_gets_a_durability_ack_on_request_or_after_a_delay() {
     let mut site = Site::new();
-    assert_eq!(site.told(), [true, true]);
+    assert_eq!(site.has_ack(), [true, true]);
     site.write(1);
-    assert_eq!(site.told(), [true, false]);
+    assert_eq!(site.has_ack(), [true, false]);
     let token = site.host.token();
-    site.guests[1].ask_to_save(&token, site.now);
+    site.clients[1].ask_to_save(&token, site.now);
     site.exchange();
-    assert_eq!(site.told(), [true, true]);
+    assert_eq!(site.has_ack(), [true, true]);
 
     site.write(2);
     site.write(3);
-    assert_eq!(site.told(), [true, false]);
+    assert_eq!(site.has_ack(), [true, false]);
     site.wait(20);
-    assert_eq!(site.told(), [true, true]);
+    assert_eq!(site.has_ack(), [true, true]);
 }
 
 #[test]

@@ -12,13 +12,13 @@ use crate::proto::lab::{Lab, config, named};
 const STEP: Duration = Duration::from_millis(100);
 
 /// Returns three members, of which "c" is partitioned from the others.
-fn with_one_away() -> Lab<Json> {
+fn with_partition() -> Lab<Json> {
     let mut lab = Lab::new(&[], &config());
     ["a", "b", "c"].into_iter().for_each(|name| lab.start(name, &named(name)));
     lab.connect("a", "b");
     heal(&mut lab);
-    lab.cut("a", "c");
-    lab.cut("b", "c");
+    lab.disconnect("a", "c");
+    lab.disconnect("b", "c");
     lab
 }
 
@@ -31,21 +31,21 @@ fn heal(lab: &mut Lab<Json>) {
 /// Runs a request, and returns whether the document accepts it.
 fn run(
     lab: &mut Lab<Json>,
-    at: &str,
+    node: &str,
     key: &str,
     changes: impl Fn(JsonEditor<'_>) -> Result<(), Error>,
 ) -> bool {
     let (now, request) = (lab.now, Request::new(key.as_bytes(), &key.into()));
     let kinds = Kinds::default().with("/seats", Kind::Stock).expect("it is a pointer");
-    lab.engine(at)
+    lab.engine(node)
         .try_update(now, |json| json.run_once(&request, || changes(json.with_kinds(&kinds))))
         .is_ok()
 }
 
 /// Tries a sale for three seconds, as a host does.
-fn sells(lab: &mut Lab<Json>, at: &str, units: i64) -> bool {
+fn sells(lab: &mut Lab<Json>, node: &str, units: i64) -> bool {
     (0..30).any(|_| {
-        let is_sold = run(lab, at, &format!("sale of {units}"), |json| json.at("/seats")?.add(-units));
+        let is_sold = run(lab, node, &format!("sale of {units}"), |json| json.at("/seats")?.add(-units));
         lab.run_for(STEP);
         is_sold
     })
@@ -53,7 +53,7 @@ fn sells(lab: &mut Lab<Json>, at: &str, units: i64) -> bool {
 
 #[test]
 fn a_delivery_on_two_members_sells_once_when_all_have_it() {
-    let mut lab = with_one_away();
+    let mut lab = with_partition();
     for at in ["b", "c"] {
         assert!(run(&mut lab, at, "delivery", |json| json.at("/seats")?.add(100)));
         assert!(!sells(&mut lab, at, 1));
@@ -65,9 +65,9 @@ fn a_delivery_on_two_members_sells_once_when_all_have_it() {
 }
 
 #[test]
-fn members_repair_a_later_run_when_they_meet_or_agree() {
+fn a_duplicate_execution_is_repaired_on_reconnect_or_at_causal_stability() {
     for has_newer_write in [false, true] {
-        let mut lab = with_one_away();
+        let mut lab = with_partition();
         assert!(run(&mut lab, "a", "notice", |json| json.set_at("/status", "paid")));
         assert!(run(&mut lab, "a", "parcel", |json| json.set_at("/status", "shipped")));
         lab.run_for(STEP);
@@ -82,7 +82,7 @@ fn members_repair_a_later_run_when_they_meet_or_agree() {
 }
 
 #[test]
-fn units_that_were_held_at_a_crash_reach_other_members_after_the_next_start() {
+fn rights_unreleased_at_a_crash_reach_other_members_after_the_restart() {
     let mut config = SimConfig::quic(3);
     (config.names, config.disk) = (true, Some((STEP / 10, STEP / 5)));
     let mut cluster = Cluster::<Json>::new(config, 1).expect("a configuration that works");

@@ -23,9 +23,9 @@ fn lab<T: crdt_core::codec::Wire>(names: &[&'static str]) -> Lab<T> {
     lab
 }
 
-fn retire<T: crdt_core::codec::Wire>(lab: &mut Lab<T>, at: &str, member: &str) -> Result<(), RetireError> {
+fn retire<T: crdt_core::codec::Wire>(lab: &mut Lab<T>, node: &str, member: &str) -> Result<(), RetireError> {
     let now = lab.now;
-    lab.engine(at).retire(member, GoneForGood, now)
+    lab.engine(node).retire(member, GoneForGood, now)
 }
 
 fn away(name: &str) -> Blocker {
@@ -33,7 +33,7 @@ fn away(name: &str) -> Blocker {
 }
 
 #[test]
-fn a_retired_name_is_refused_by_all_members_also_after_they_have_all_restarted() {
+fn all_members_reject_a_retired_name_even_after_a_full_restart() {
     let mut disks = [(); 3].map(|()| FaultyStore::default());
     let mut lab = lab::<Settings>(&["d"]);
     for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
@@ -50,8 +50,9 @@ fn a_retired_name_is_refused_by_all_members_also_after_they_have_all_restarted()
     assert_eq!(retire(&mut lab, "a", "d"), Ok(()));
     lab.settle();
     assert_eq!(retire(&mut lab, "b", "d"), Ok(()), "it is retired already");
-    let is_told = |event: &Event| matches!(event, Event::Member(it) if it.state == MemberState::Retired);
-    assert!(lab.events("c").iter().any(is_told));
+    let is_retirement =
+        |event: &Event| matches!(event, Event::Member(it) if it.state == MemberState::Retired);
+    assert!(lab.events("c").iter().any(is_retirement));
     for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
         lab.persist(name, disk);
         lab.stop(name);
@@ -61,25 +62,25 @@ fn a_retired_name_is_refused_by_all_members_also_after_they_have_all_restarted()
         lab.start_from(name, &named(name), disk);
         lab.engine(name).recall(&disk.members().unwrap()).expect("a good disk");
         lab.connect(name, "d");
-        let refused = lab.engine(name).poll_refused().map(|(_, error)| error);
-        assert_eq!(refused, Some(PeerError::Retired { name: "d".to_owned() }));
+        let rejection = lab.engine(name).poll_refused().map(|(_, error)| error);
+        assert_eq!(rejection, Some(PeerError::Retired { name: "d".to_owned() }));
     }
 }
 
 #[test]
 fn a_link_to_a_member_that_another_node_retires_ends() {
     let mut lab = lab::<Settings>(&["a", "b", "c"]);
-    lab.cut("a", "c");
+    lab.disconnect("a", "c");
     assert_eq!(retire(&mut lab, "a", "c"), Ok(()));
     let peer = lab.peer("b", "c");
-    lab.one("a", "b");
-    let refused = lab.engine("b").poll_refused();
-    assert_eq!(refused, Some((peer, PeerError::Retired { name: "c".to_owned() })));
+    lab.send_one("a", "b");
+    let rejection = lab.engine("b").poll_refused();
+    assert_eq!(rejection, Some((peer, PeerError::Retired { name: "c".to_owned() })));
 }
 
 /// The store of a retired member can have updates that would bring removed keys back, or use rights again.
 #[test]
-fn the_store_of_a_retired_member_is_refused_under_another_name() {
+fn the_store_of_a_retired_member_is_rejected_under_another_name() {
     let mut lab = lab::<Settings>(&["a", "b"]);
     let (mut disk, now) = (FaultyStore::default(), lab.now);
     lab.stop("b");
@@ -94,18 +95,18 @@ fn the_store_of_a_retired_member_is_refused_under_another_name() {
     lab.engine("new").recall(&disk.members().unwrap()).expect("a good disk");
     lab.connect("a", "new");
     for (from, to) in [("a", "new"), ("new", "a")] {
-        lab.take(from, to, 1);
-        lab.pass(from, to, 1);
+        lab.enqueue(from, to, 1);
+        lab.deliver(from, to, 1);
     }
-    assert_eq!(lab.take("new", "a", 1), 1);
-    let first = lab.unwire("new", "a");
-    let refused = lab.forge("new", "a", &first);
-    assert_eq!(refused, Err(PeerError::RetiredStore { name: "b".to_owned() }));
+    assert_eq!(lab.enqueue("new", "a", 1), 1);
+    let first = lab.dequeue("new", "a");
+    let result = lab.inject("new", "a", &first);
+    assert_eq!(result, Err(PeerError::RetiredStore { name: "b".to_owned() }));
     assert!(lab.engine("a").doc().is_empty(), "it brought nothing");
 }
 
 #[test]
-fn the_rights_of_retired_members_return_when_all_others_agree() {
+fn the_rights_of_retired_members_are_reclaimed_after_a_stability_round() {
     let mut lab = lab::<BoundedCounter>(&["a", "b", "c", "d"]);
     let now = lab.now;
     lab.engine("a").update(now, |stock| stock.add(100)).unwrap();
@@ -131,7 +132,7 @@ fn the_rights_of_retired_members_return_when_all_others_agree() {
 }
 
 #[test]
-fn removed_keys_are_forgotten_when_every_member_has_the_removal() {
+fn tombstones_are_collected_when_every_member_has_the_removal() {
     let mut lab = lab::<Settings>(&["a", "b", "c"]);
     for key in 0..1_000 {
         let now = lab.now;
@@ -156,7 +157,7 @@ fn removed_keys_are_forgotten_when_every_member_has_the_removal() {
 
 /// A hundred thousand keys come and go, and a thousand stay.
 #[test]
-fn a_map_takes_no_more_memory_and_bytes_than_a_new_one_when_its_removals_are_forgotten() {
+fn a_garbage_collected_map_is_about_as_small_as_a_new_one() {
     let mut lab = lab::<Settings>(&["a", "b"]);
     for first in (0..100_000).step_by(1_000) {
         let now = lab.now;
@@ -170,8 +171,8 @@ fn a_map_takes_no_more_memory_and_bytes_than_a_new_one_when_its_removals_are_for
     assert_eq!(lab.engine("b").doc().stats().live, 100_000);
     lab.run_for(2 * MINUTE);
     let mut fresh = Doc::<Settings>::default();
-    let mut me = Replica::new(ReplicaId::from_u128(1));
-    let _ = fresh.update(&mut me, |map| map.extend((99_000..100_000).map(|key| (key, key))));
+    let mut replica = Replica::new(ReplicaId::from_u128(1));
+    let _ = fresh.update(&mut replica, |map| map.extend((99_000..100_000).map(|key| (key, key))));
     for name in ["a", "b"] {
         let doc = lab.engine(name).doc();
         assert_eq!(doc.sorted(), fresh.sorted());
@@ -184,7 +185,7 @@ fn a_map_takes_no_more_memory_and_bytes_than_a_new_one_when_its_removals_are_for
 
 /// Nodes of version 0.1.0 keep no roster, so an unlisted member may exist and be unreachable.
 #[test]
-fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decides() {
+fn an_old_node_or_store_blocks_garbage_collection_until_a_retirement() {
     let mut lab = lab::<Settings>(&["a", "b"]);
     lab.start("old", &config());
     lab.connect("old", "b");
@@ -194,7 +195,7 @@ fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decid
     lab.run_for(MINUTE);
     assert!(lab.engine("b").status().blockers.contains(&Blocker::OldVersion { name: "old".to_owned() }));
     assert_eq!(lab.engine("a").status().blockers, [away("old")]);
-    lab.cut("old", "b");
+    lab.disconnect("old", "b");
     lab.run_for(MINUTE);
     assert_eq!(retire(&mut lab, "a", "old"), Ok(()));
     // This disk has data, and no list of members.
@@ -217,11 +218,11 @@ fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decid
 
 /// A browser client can stay offline for a long time, and may never reconnect.
 #[test]
-fn removals_stay_beside_guests_unless_the_configuration_allows_otherwise() {
-    for frees in [false, true] {
-        let (mut lab, mut own, link) = (lab::<Settings>(&[]), named("a"), PeerId(1 << 32));
-        own.free_beside_guests = frees;
-        lab.start("a", &own);
+fn clients_block_garbage_collection_unless_configured_otherwise() {
+    for collects in [false, true] {
+        let (mut lab, mut host_config, link) = (lab::<Settings>(&[]), named("a"), PeerId(1 << 32));
+        host_config.free_beside_guests = collects;
+        lab.start("a", &host_config);
         lab.start("browser", &config());
         let now = lab.now;
         lab.engine("a").connected_guest(link, "alice", true, now);
@@ -232,7 +233,7 @@ fn removals_stay_beside_guests_unless_the_configuration_allows_otherwise() {
         lab.engine("a").update(now, |map| map.remove(&1)).unwrap();
         lab.engine("a").disconnected(link, now);
         lab.run_for(MINUTE);
-        let (blockers, live) = if frees { (vec![], 0) } else { (vec![Blocker::Guests], 1) };
+        let (blockers, live) = if collects { (vec![], 0) } else { (vec![Blocker::Guests], 1) };
         assert_eq!((lab.engine("a").status().blockers, lab.engine("a").doc().stats().live), (blockers, live));
     }
 }

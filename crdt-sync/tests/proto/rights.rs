@@ -44,10 +44,15 @@ fn sub(cluster: &mut Cluster<Stock>, node: usize, amount: u64) -> Result<(), Ins
 }
 
 /// Tries to subtract every 5 ms. Returns how long this took until it succeeded.
-fn sub_patiently(cluster: &mut Cluster<Stock>, node: usize, amount: u64, max: Duration) -> Option<Duration> {
+fn sub_with_retry(
+    cluster: &mut Cluster<Stock>,
+    node: usize,
+    amount: u64,
+    timeout: Duration,
+) -> Option<Duration> {
     let begin = cluster.now();
     while sub(cluster, node, amount).is_err() {
-        if cluster.now() >= begin + max {
+        if cluster.now() >= begin + timeout {
             return None;
         }
         cluster.run_for(Duration::from_millis(5));
@@ -60,9 +65,9 @@ fn values(cluster: &Cluster<Stock>) -> Vec<u128> {
 }
 
 /// Returns the rights of each running node, according to its own document.
-fn held(cluster: &Cluster<Stock>) -> Vec<u128> {
-    let own = cluster.engines().map(|(_, engine)| (engine.status().replica, engine.doc()));
-    own.map(|(own, doc)| own.map_or(0, |own| doc.rights(own))).collect()
+fn local_rights(cluster: &Cluster<Stock>) -> Vec<u128> {
+    let replicas = cluster.engines().map(|(_, engine)| (engine.status().replica, engine.doc()));
+    replicas.map(|(own, doc)| own.map_or(0, |own| doc.rights(own))).collect()
 }
 
 /// Returns the number of requests, and of updates that moved rights, on all running nodes.
@@ -78,7 +83,7 @@ fn a_region_that_has_never_written_sells_after_one_round_trip() {
         add(&mut cluster, 0, 100);
         cluster.run_for(SECOND);
         assert_eq!(sub(&mut cluster, 1, 60), Err(InsufficientRights { asked: 60, held: 0 }));
-        let took = sub_patiently(&mut cluster, 1, 60, SECOND).expect("rights arrive");
+        let took = sub_with_retry(&mut cluster, 1, 60, SECOND).expect("rights arrive");
         assert!(took <= ROUND_TRIP + Duration::from_millis(5), "{took:?}");
         cluster.converge(10 * SECOND).expect("nothing is lost");
         assert_eq!(values(&cluster), [40; 3]);
@@ -87,14 +92,14 @@ fn a_region_that_has_never_written_sells_after_one_round_trip() {
 
 /// Rights are also requested if the closure fails and its changes are dropped.
 #[test]
-fn a_closure_that_fails_is_heard_too() {
+fn a_failed_closure_still_requests_rights() {
     let mut lab = Lab::<Stock>::new(&["a", "b"], &config());
     lab.link("a", "b");
     let now = lab.now;
     lab.engine("a").update(now, |stock| stock.add(10)).expect("a small write");
     lab.settle();
-    let refused = lab.engine("b").try_update(now, |stock| stock.sub(7));
-    assert_eq!(refused, Err(TryUpdateError::Closure(InsufficientRights { asked: 7, held: 0 })));
+    let result = lab.engine("b").try_update(now, |stock| stock.sub(7));
+    assert_eq!(result, Err(TryUpdateError::Closure(InsufficientRights { asked: 7, held: 0 })));
     lab.settle();
     lab.engine("b").try_update(now, |stock| stock.sub(7)).expect("the rights are here");
     lab.settle();
@@ -104,7 +109,7 @@ fn a_closure_that_fails_is_heard_too() {
 /// An application can wait for a change of the document and then retry. This works even if there was no peer
 /// at first, or if the request was lost.
 #[test]
-fn later_peers_learn_of_a_refused_sale() {
+fn rights_for_a_rejected_sale_are_requested_from_later_peers() {
     for is_linked in [false, true] {
         let mut lab = Lab::<Stock>::new(&["a", "b"], &config());
         lab.link("a", "b");
@@ -112,36 +117,36 @@ fn later_peers_learn_of_a_refused_sale() {
         lab.engine("a").update(now, |stock| stock.add(10)).expect("a small write");
         lab.settle();
         if !is_linked {
-            lab.cut("a", "b");
+            lab.disconnect("a", "b");
         }
-        let refused = lab.engine("b").try_update(now, |stock| stock.sub(7));
-        assert_eq!(refused, Err(TryUpdateError::Closure(InsufficientRights { asked: 7, held: 0 })));
+        let result = lab.engine("b").try_update(now, |stock| stock.sub(7));
+        assert_eq!(result, Err(TryUpdateError::Closure(InsufficientRights { asked: 7, held: 0 })));
         if is_linked {
-            lab.take("b", "a", 1);
-            lab.cut("a", "b");
+            lab.enqueue("b", "a", 1);
+            lab.disconnect("a", "b");
         }
         lab.run_for(SECOND);
         lab.link("a", "b");
         lab.run_for(SECOND);
-        let own = own_id(&mut lab, "b");
-        assert!(lab.engine("b").doc().rights(own) >= 7, "linked first: {is_linked}");
+        let id = replica_id(&mut lab, "b");
+        assert!(lab.engine("b").doc().rights(id) >= 7, "linked first: {is_linked}");
 
         // The node has enough rights, so it does not ask the new peer.
-        let before = asked(&mut lab, "b");
-        lab.cut("b", "a");
+        let before = request_count(&mut lab, "b");
+        lab.disconnect("b", "a");
         lab.link("a", "b");
         lab.run_for(SECOND);
-        assert_eq!(asked(&mut lab, "b"), before);
+        assert_eq!(request_count(&mut lab, "b"), before);
         let now = lab.now;
         lab.engine("b").try_update(now, |stock| stock.sub(7)).expect("the rights are here");
     }
 }
 
-fn own_id(lab: &mut Lab<Stock>, name: &str) -> crdt_core::ReplicaId {
+fn replica_id(lab: &mut Lab<Stock>, name: &str) -> crdt_core::ReplicaId {
     lab.engine(name).status().replica.expect("it has an id")
 }
 
-fn asked(lab: &mut Lab<Stock>, name: &str) -> u64 {
+fn request_count(lab: &mut Lab<Stock>, name: &str) -> u64 {
     lab.engine(name).status().counters.rights_asked
 }
 
@@ -152,7 +157,7 @@ fn a_node_with_few_rights_gets_more_before_a_sale_fails() {
     let mut cluster = cluster::<Stock>(SimConfig::quic(3), 1);
     add(&mut cluster, 0, 3_000);
     cluster.run_for(SECOND);
-    sub_patiently(&mut cluster, 1, 1, SECOND).expect("rights arrive");
+    sub_with_retry(&mut cluster, 1, 1, SECOND).expect("rights arrive");
     cluster.run_for(SECOND);
     for _ in 0..1_500 {
         assert_eq!(sub(&mut cluster, 1, 1), Ok(()));
@@ -165,7 +170,7 @@ fn a_node_with_few_rights_gets_more_before_a_sale_fails() {
 /// Random sales, deliveries and partitions. The expected stock is the sum of all acknowledged changes.
 #[test]
 fn no_unit_is_oversold_or_lost_in_a_bad_network() {
-    let (mut refused, mut given) = (0, 0);
+    let (mut rejected, mut given) = (0, 0);
     for seed in 0..60 {
         let kind = [SimConfig::quic, SimConfig::hostile][seed as usize % 2];
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
@@ -182,7 +187,7 @@ fn no_unit_is_oversold_or_lost_in_a_bad_network() {
                 }
                 _ => match sub(&mut cluster, node, amount) {
                     Ok(()) => sold += u128::from(amount),
-                    Err(_) => refused += 1,
+                    Err(_) => rejected += 1,
                 },
             }
             assert!(sold <= added, "seed {seed} sold {sold} of {added}");
@@ -191,20 +196,24 @@ fn no_unit_is_oversold_or_lost_in_a_bad_network() {
         cluster.heal();
         cluster.converge(300 * SECOND).expect("all links are up");
         assert_eq!(values(&cluster), [added - sold; 3], "seed {seed}");
-        assert_eq!(held(&cluster).iter().sum::<u128>(), added - sold, "seed {seed}: some are held by nobody");
+        assert_eq!(
+            local_rights(&cluster).iter().sum::<u128>(),
+            added - sold,
+            "seed {seed}: some are held by nobody"
+        );
         given += moves(&cluster).1;
     }
-    assert!(refused > 1_000 && given > 500, "{refused} refused, {given} updates moved rights");
+    assert!(rejected > 1_000 && given > 500, "{rejected} refused, {given} updates moved rights");
 }
 
 #[test]
-fn nothing_moves_where_nobody_subtracts() {
+fn no_rights_move_without_a_decrement() {
     let mut cluster = cluster::<Stock>(SimConfig::quic(3), 2);
     add(&mut cluster, 0, 100);
     cluster.run_for(HOUR);
     assert_eq!(moves(&cluster), (0, 0), "others hold none, and want none");
     for node in [1, 2, 1] {
-        sub_patiently(&mut cluster, node, 10, SECOND).expect("rights arrive");
+        sub_with_retry(&mut cluster, node, 10, SECOND).expect("rights arrive");
     }
     cluster.run_for(10 * SECOND);
     let before = (moves(&cluster), cluster.engine(0).map(|engine| engine.vector().clone()));
@@ -214,7 +223,7 @@ fn nothing_moves_where_nobody_subtracts() {
 
 /// All nodes sell until nothing is left. Rights must not move back and forth.
 #[test]
-fn rights_are_moved_seldom_though_all_sell() {
+fn rights_move_rarely_even_if_all_nodes_sell() {
     let mut cluster = cluster::<Stock>(SimConfig::quic(3), 3);
     add(&mut cluster, 0, 9_000);
     cluster.run_for(SECOND);
@@ -230,7 +239,7 @@ fn rights_are_moved_seldom_though_all_sell() {
 
 /// Each node could sell with a part of the other's rights. Both ask at the same time, again and again.
 #[test]
-fn of_two_that_lack_each_others_rights_one_gets_them() {
+fn two_nodes_that_need_each_others_rights_do_not_livelock() {
     for names in [["a", "b"], ["b", "a"]] {
         let mut lab = Lab::<Stock>::new(&names, &config());
         lab.link("a", "b");
@@ -248,9 +257,9 @@ fn of_two_that_lack_each_others_rights_one_gets_them() {
             let sold = names.map(|name| sells(&mut lab, name)).contains(&true);
             // Each node sends its frames before it receives those of the other.
             for (from, to) in [("a", "b"), ("b", "a"), ("a", "b"), ("b", "a")] {
-                lab.take(from, to, 10);
-                lab.take(to, from, 10);
-                lab.pass(from, to, 10);
+                lab.enqueue(from, to, 10);
+                lab.enqueue(to, from, 10);
+                lab.deliver(from, to, 10);
             }
             sold
         });
@@ -261,13 +270,13 @@ fn of_two_that_lack_each_others_rights_one_gets_them() {
 /// If the peers together have too few rights, the node does not ask. They would lose theirs, and the sale
 /// would still fail.
 #[test]
-fn a_sale_that_is_larger_than_the_stock_leaves_the_others_theirs() {
+fn a_sale_above_the_total_does_not_drain_the_rights_of_peers() {
     let mut cluster = cluster::<Stock>(SimConfig::quic(2), 4);
     add(&mut cluster, 0, 60);
     add(&mut cluster, 1, 40);
     cluster.run_for(SECOND);
-    assert_eq!(sub_patiently(&mut cluster, 1, 101, 5 * SECOND), None);
-    assert!(held(&cluster)[0] >= 50, "{:?}", held(&cluster));
+    assert_eq!(sub_with_retry(&mut cluster, 1, 101, 5 * SECOND), None);
+    assert!(local_rights(&cluster)[0] >= 50, "{:?}", local_rights(&cluster));
 }
 
 /// Returns a shop with 1,000 products. Node `a` has all rights.
@@ -352,13 +361,13 @@ fn equal_seeds_move_the_same_rights() {
     assert_eq!(trace(), trace());
 }
 
-fn own(lab: &mut Lab<Shop>, name: &str) -> crdt_core::ReplicaId {
+fn shop_replica_id(lab: &mut Lab<Shop>, name: &str) -> crdt_core::ReplicaId {
     lab.engine(name).status().replica.expect("it was told to its peers")
 }
 
 /// Returns the sum of the rights to all counters of the shop, for each replica.
-fn holders(lab: &mut Lab<Shop>, at: &str) -> Vec<(crdt_core::ReplicaId, u128)> {
-    let shop = lab.engine(at).doc();
+fn holders(lab: &mut Lab<Shop>, node: &str) -> Vec<(crdt_core::ReplicaId, u128)> {
+    let shop = lab.engine(node).doc();
     let pens = shop.stock.values().flat_map(OrMap::values).chain([&shop.vouchers]);
     let mut sums = std::collections::BTreeMap::new();
     pens.flat_map(BoundedCounter::holders).for_each(|(id, held)| *sums.entry(id).or_default() += held);
@@ -371,25 +380,25 @@ fn a_node_that_leaves_hands_over_all_that_it_holds() {
         let mut config = config();
         config.max_update_bytes = update_bytes;
         let mut lab = shop(&config);
-        let (now, heir) = (lab.now, own(&mut lab, "b"));
+        let (now, successor) = (lab.now, shop_replica_id(&mut lab, "b"));
         lab.engine("a").leave(now);
         assert!(lab.engine("a").has_left());
         let updates = lab.engine("a").status().counters.rights_given;
         assert_eq!(updates == 1, update_bytes > 1024, "{updates} updates");
         lab.settle();
-        assert_eq!(holders(&mut lab, "c"), [(heir, 11_000)]);
+        assert_eq!(holders(&mut lab, "c"), [(successor, 11_000)]);
     }
 }
 
 /// The remaining node gets all rights, whichever of the other two writes first.
 #[test]
-fn of_those_that_leave_together_none_is_the_heir() {
+fn rights_of_nodes_that_leave_together_reach_the_remaining_node() {
     let mut lab = shop(&config());
-    let (now, heir) = (lab.now, own(&mut lab, "c"));
+    let (now, successor) = (lab.now, shop_replica_id(&mut lab, "c"));
     lab.engine("b").leave(now);
     lab.engine("a").leave(now);
     lab.settle();
-    assert_eq!(holders(&mut lab, "c"), [(heir, 11_000)]);
+    assert_eq!(holders(&mut lab, "c"), [(successor, 11_000)]);
     lab.stop("a");
     lab.stop("b");
     assert_eq!(buy_all(&mut lab, "c"), 1_000);
@@ -397,15 +406,15 @@ fn of_those_that_leave_together_none_is_the_heir() {
 
 /// Covers a transfer of rights in flight, and a receiver that connects late.
 #[test]
-fn a_leaving_node_passes_on_arriving_rights_and_waits_for_an_heir() {
+fn a_leaving_node_forwards_arriving_rights_and_waits_for_a_successor() {
     let mut lab = Lab::<Stock>::new(&["a", "b"], &config());
     let now = lab.now;
     lab.engine("a").update(now, |stock| stock.add(100)).expect("a small write");
     lab.engine("a").leave(now);
     assert!(lab.engine("a").has_left(), "there is nobody");
     lab.connect("a", "b");
-    lab.take("b", "a", 1);
-    lab.pass("b", "a", 1);
+    lab.enqueue("b", "a", 1);
+    lab.deliver("b", "a", 1);
     assert!(!lab.engine("a").has_left(), "somebody is about to say who it is");
     lab.settle();
     assert!(lab.engine("a").has_left());
@@ -431,38 +440,38 @@ fn a_leaving_node_gets_no_rights_back_for_its_failed_sales() {
     lab.engine("a").leave(now);
     lab.settle();
     lab.run_for(SECOND);
-    let heir = lab.engine("b").status();
-    assert_eq!(heir.counters.rights_given, 0);
-    assert_eq!(lab.engine("b").doc().holders(), [(heir.replica.expect("an id"), 7)]);
+    let successor = lab.engine("b").status();
+    assert_eq!(successor.counters.rights_given, 0);
+    assert_eq!(lab.engine("b").doc().holders(), [(successor.replica.expect("an id"), 7)]);
 }
 
 /// This is documented behaviour. No node knows that the crashed incarnation is gone forever, so none may take its
 /// rights.
 #[test]
-fn a_crash_strands_the_rights_of_its_start() {
+fn a_crash_strands_the_rights_of_its_incarnation() {
     let mut cluster = cluster::<Stock>(SimConfig::quic(3), 6);
     add(&mut cluster, 0, 100);
     cluster.run_for(SECOND);
-    let gone = cluster.engine(0).and_then(|engine| engine.status().replica).expect("it has written");
+    let crashed_id = cluster.engine(0).and_then(|engine| engine.status().replica).expect("it has written");
     cluster.crash(0);
     cluster.restart(0).expect("it starts again");
     cluster.run_for(10 * SECOND);
     for node in 0..3 {
-        assert_eq!(sub_patiently(&mut cluster, node, 1, 5 * SECOND), None);
+        assert_eq!(sub_with_retry(&mut cluster, node, 1, 5 * SECOND), None);
     }
     assert_eq!(values(&cluster), [100; 3]);
-    assert_eq!(cluster.engine(1).map(|engine| engine.doc().holders()), Some(vec![(gone, 100)]));
+    assert_eq!(cluster.engine(1).map(|engine| engine.doc().holders()), Some(vec![(crashed_id, 100)]));
 }
 
 /// A set has no rights. Its nodes send no data about them, and they have no replica id before the first
 /// write.
 #[test]
-fn types_without_bounded_counters_say_nothing_of_rights() {
+fn types_without_bounded_counters_send_no_escrow_frames() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.connect("a", "b");
     let hello = lab.lose("a", "b");
     assert_eq!(hello[3] & 1, 0, "no such feature");
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.link("a", "b");
     lab.settle();
     assert_eq!(lab.engine("a").status().replica, None);
@@ -476,10 +485,10 @@ fn types_without_bounded_counters_say_nothing_of_rights() {
 
 /// If a node does not move rights, it gets no requests and no rights, and it sends no requests.
 #[test]
-fn both_must_want_to_move_rights() {
-    let mut alone = config();
-    alone.move_rights = false;
-    for (a, b) in [(&alone, &config()), (&config(), &alone), (&alone, &alone)] {
+fn rights_move_only_if_both_nodes_enable_it() {
+    let mut disabled = config();
+    disabled.move_rights = false;
+    for (a, b) in [(&disabled, &config()), (&config(), &disabled), (&disabled, &disabled)] {
         let mut lab = Lab::<Stock>::new(&["a"], a);
         lab.start("b", b);
         lab.link("a", "b");
@@ -502,34 +511,34 @@ const WRITER: [u8; 19] = [1, 17, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7,
 #[test]
 fn frames_about_rights_are_accepted_only_from_peers_that_support_them() {
     let mut lab = SetLab::new(&["a", "b"], &config());
-    let mut refused = |frame: &[u8]| {
+    let mut inject = |frame: &[u8]| {
         lab.start("b", &config());
         lab.link("a", "b");
-        lab.forge("a", "b", frame)
+        lab.inject("a", "b", frame)
     };
-    assert_eq!(refused(&WRITER), Err(PeerError::Unexpected { frame: "writer" }));
-    assert_eq!(refused(&[1, 18, 1, 1, 1, 1, 0]), Err(PeerError::Unexpected { frame: "want" }));
+    assert_eq!(inject(&WRITER), Err(PeerError::Unexpected { frame: "writer" }));
+    assert_eq!(inject(&[1, 18, 1, 1, 1, 1, 0]), Err(PeerError::Unexpected { frame: "want" }));
 }
 
 #[test]
-fn a_place_that_no_type_could_have_is_refused() {
+fn an_invalid_counter_path_is_rejected() {
     // The paths are: neither kind of entry, an account with one more byte, and one that exceeds the limit of
     // an update.
     let account = [0, 0, 0];
     let long = [&[1, 18, 1, 1, 1, 0x81, 4][..], &account, &[0; 510]].concat();
-    for place in [&[1, 18, 1, 1, 1, 1, 0xff][..], &[1, 18, 1, 1, 1, 4, 0, 0, 0, 0], &long] {
+    for frame in [&[1, 18, 1, 1, 1, 1, 0xff][..], &[1, 18, 1, 1, 1, 4, 0, 0, 0, 0], &long] {
         let mut config = config();
         config.max_update_bytes = 1024;
         let mut lab = Lab::<Stock>::new(&["a", "b"], &config);
         lab.link("a", "b");
-        assert_eq!(lab.forge("a", "b", &[1, 18, 1, 1, 1, 3, 0, 0, 0]), Ok(()), "an honest request");
-        let refused = lab.forge("a", "b", place);
+        assert_eq!(lab.inject("a", "b", &[1, 18, 1, 1, 1, 3, 0, 0, 0]), Ok(()), "an honest request");
+        let result = lab.inject("a", "b", frame);
         let limit = PeerError::LimitExceeded { limit: "max_update_bytes", found: 513, allowed: 512 };
-        let expected = if place.len() > 512 { refused == Err(limit) } else { is_undecodable(&refused) };
-        assert!(expected, "{refused:?}");
+        let expected = if frame.len() > 512 { result == Err(limit) } else { is_undecodable(&result) };
+        assert!(expected, "{result:?}");
     }
 }
 
-fn is_undecodable(taken: &Result<(), PeerError>) -> bool {
-    matches!(taken, Err(PeerError::Undecodable { update: None, .. }))
+fn is_undecodable(result: &Result<(), PeerError>) -> bool {
+    matches!(result, Err(PeerError::Undecodable { update: None, .. }))
 }

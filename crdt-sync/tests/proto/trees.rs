@@ -30,7 +30,7 @@ impl Lab<Json> {
         self.edit(name, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(text));
     }
 
-    fn at(&mut self, name: &str, pointer: &str) -> Value {
+    fn value_at(&mut self, name: &str, pointer: &str) -> Value {
         self.engine(name).doc().pointer(pointer).map(Json::value).unwrap_or_default()
     }
 
@@ -65,19 +65,20 @@ fn size(stored: &Stored) -> usize {
 struct Tasks {
     model: Vec<u64>,
     open: usize,
-    dice: u64,
+    rng_state: u64,
 }
 
 impl Tasks {
     fn edit(&mut self, doc: JsonEditor<'_>) {
-        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let (list, roll) = (doc.entry("tasks").unwrap(), (self.dice >> 33) as usize);
-        if self.open < 2 || self.open < 12 && roll.is_multiple_of(2) {
+        self.rng_state =
+            self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        let (list, random) = (doc.entry("tasks").unwrap(), (self.rng_state >> 33) as usize);
+        if self.open < 2 || self.open < 12 && random.is_multiple_of(2) {
             list.insert(self.open).unwrap().set(self.model.len() as u64).unwrap();
             self.model.insert(self.open, self.model.len() as u64);
             self.open += 1;
         } else {
-            let from = roll / 2 % self.open;
+            let from = random / 2 % self.open;
             self.open -= 1;
             list.move_item(from, self.open).unwrap();
             self.model[from..=self.open].rotate_left(1);
@@ -95,22 +96,21 @@ fn a_large_paste_is_one_update_of_its_own_size() {
     lab.link("a", "b");
     lab.append("a", &paste);
     assert!(lab.traffic("a", "b") < paste.len() * 101 / 100);
-    assert!(lab.at("b", NOTE) == Value::from(paste));
+    assert!(lab.value_at("b", NOTE) == Value::from(paste));
     assert_eq!(lab.engine("b").status().counters.walks_in, 0);
 }
 
 #[test]
-fn a_refusal_names_the_limit_and_an_undo_may_exceed_it() {
+fn a_size_error_names_the_limit_and_an_undo_may_exceed_it() {
     let mut config = config();
     config.max_update_bytes = 2_000;
     let (mut lab, mut undo, part) =
         (Lab::<Json>::new(&["a", "b"], &config), UndoLog::new(), "x".repeat(1_500));
     lab.link("a", "b");
     let now = lab.now;
-    let refused =
-        lab.engine("a").update(now, |doc| doc.text().unwrap().push_str(&part.repeat(2))).unwrap_err();
-    assert!(matches!(refused, UpdateError::TooLarge { allowed: 2_000, .. }));
-    assert!(refused.to_string().contains("`max_update_bytes` allows only 2000"), "{refused}");
+    let error = lab.engine("a").update(now, |doc| doc.text().unwrap().push_str(&part.repeat(2))).unwrap_err();
+    assert!(matches!(error, UpdateError::TooLarge { allowed: 2_000, .. }));
+    assert!(error.to_string().contains("`max_update_bytes` allows only 2000"), "{error}");
 
     (0..3).for_each(|_| lab.append("a", &part));
     lab.engine("a").update_undoable(now, &mut undo, |doc| doc.remove("notes")).unwrap();
@@ -118,7 +118,7 @@ fn a_refusal_names_the_limit_and_an_undo_may_exceed_it() {
     lab.engine("a").undo(now, &mut undo).unwrap().unwrap();
     lab.append("a", "!");
     lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.at("b", NOTE), Value::from(part.repeat(3) + "!"));
+    assert_eq!(lab.value_at("b", NOTE), Value::from(part.repeat(3) + "!"));
 }
 
 #[test]
@@ -133,10 +133,10 @@ fn a_link_leaves_out_the_path_of_the_last_update_and_survives_its_loss() {
     }
     let usual = bytes[900..].iter().sum::<usize>() / 100;
     assert!(usual <= 75, "{usual} bytes");
-    assert_eq!(lab.at("b", "/tasks"), tasks.value());
+    assert_eq!(lab.value_at("b", "/tasks"), tasks.value());
 
     lab.edit("a", |doc| tasks.edit(doc));
-    lab.take("a", "b", 10);
+    lab.enqueue("a", "b", 10);
     lab.drop_wire("a", "b");
     for _ in 0..3 {
         lab.edit("a", |doc| tasks.edit(doc));
@@ -144,7 +144,7 @@ fn a_link_leaves_out_the_path_of_the_last_update_and_survives_its_loss() {
     }
     assert!(lab.engine("b").status().counters.unresolved > 0);
     lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.at("b", "/tasks"), tasks.value());
+    assert_eq!(lab.value_at("b", "/tasks"), tasks.value());
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_link_leaves_out_the_keys_above_a_deep_path() {
     });
     let last = sizes.by_ref().last().unwrap();
     assert!(last < NOTE.len(), "{last} bytes");
-    assert_eq!(lab.at("b", NOTE), lab.at("a", NOTE));
+    assert_eq!(lab.value_at("b", NOTE), lab.value_at("a", NOTE));
 }
 
 #[test]
@@ -183,9 +183,9 @@ fn a_new_member_and_a_store_get_about_one_state() {
         "{join} and {} bytes for {state}",
         size(&stored)
     );
-    assert_eq!(lab.at("b", "/tasks"), tasks.value());
+    assert_eq!(lab.value_at("b", "/tasks"), tasks.value());
     lab.recover("a", &config, &stored);
-    assert_eq!(lab.at("a", "/tasks"), tasks.value());
+    assert_eq!(lab.value_at("a", "/tasks"), tasks.value());
 
     lab.edit("a", |doc| _ = doc.remove("tasks"));
     lab.save("a", &mut stored);
@@ -194,7 +194,7 @@ fn a_new_member_and_a_store_get_about_one_state() {
 }
 
 #[test]
-fn first_visitors_come_at_once_and_get_no_removed_value() {
+fn concurrent_new_clients_load_at_once_and_get_no_removed_value() {
     let mut lab = Lab::<Json>::new(&["host"], &config());
     lab.edit("host", |doc| doc.set([("password", "hunter2"), ("title", "Garden")]).unwrap());
     lab.edit("host", |doc| _ = doc.remove("password"));
@@ -215,7 +215,7 @@ fn first_visitors_come_at_once_and_get_no_removed_value() {
             }
         }
     }
-    assert_eq!(names.map(|name| lab.at(name, "/title")), names.map(|_| Value::from("Garden")));
+    assert_eq!(names.map(|name| lab.value_at(name, "/title")), names.map(|_| Value::from("Garden")));
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn an_old_peer_gets_small_updates_in_its_format_and_large_ones_by_a_state_transf
     lab.settle();
     lab.append("old", "two ");
     lab.settle();
-    assert_eq!(lab.at("b", NOTE), Value::from("one two "));
+    assert_eq!(lab.value_at("b", NOTE), Value::from("one two "));
     assert_eq!(lab.engine("old").status().counters.walks_in, 0);
 
     lab.append("a", &long);
@@ -236,11 +236,11 @@ fn an_old_peer_gets_small_updates_in_its_format_and_large_ones_by_a_state_transf
     lab.run_for(Duration::from_secs(5));
     assert_eq!(lab.engine("old").status().counters.walks_in, 1);
     for name in ["a", "old", "b"] {
-        assert_eq!(lab.at(name, NOTE), Value::from(format!("one two {long} end")), "{name}");
+        assert_eq!(lab.value_at(name, NOTE), Value::from(format!("one two {long} end")), "{name}");
     }
     let now = lab.now;
-    let refused = lab.engine("old").update(now, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&long));
-    assert!(refused.unwrap_err().to_string().contains("`max_update_bytes`"));
+    let result = lab.engine("old").update(now, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&long));
+    assert!(result.unwrap_err().to_string().contains("`max_update_bytes`"));
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_store_becomes_compact_with_its_next_change_and_goes_back_on_request() {
         assert_eq!(formats(&stored), expected, "after {text:?}");
     }
     lab.recover("a", &old(), &stored);
-    assert_eq!(lab.at("a", NOTE), Value::from("one two three"));
+    assert_eq!(lab.value_at("a", NOTE), Value::from("one two three"));
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn engine<T: Wire>(seed: u8, config: &Config) -> Engine<T> {
 }
 
 /// Connects two engines until neither has more to send.
-fn meet<A: Wire, B: Wire>(a: &mut Engine<A>, b: &mut Engine<B>, link: u64) {
+fn sync<A: Wire, B: Wire>(a: &mut Engine<A>, b: &mut Engine<B>, link: u64) {
     let (link, now) = (PeerId(link), Now::default());
     a.connected(link, "b", now);
     b.connected(link, "a", now);
@@ -48,7 +48,7 @@ fn meet<A: Wire, B: Wire>(a: &mut Engine<A>, b: &mut Engine<B>, link: u64) {
     b.disconnected(link, now);
 }
 
-fn reports(engine: &mut Engine<OldOrders>) -> Vec<(String, u64)> {
+fn unreadable_events(engine: &mut Engine<OldOrders>) -> Vec<(String, u64)> {
     let events = std::iter::from_fn(|| engine.poll_event());
     let reports = events.filter_map(|event| match event {
         Event::Unreadable { path, entries, .. } => Some((path, entries)),
@@ -65,14 +65,14 @@ fn an_old_node_forwards_unreadable_values(config: &Config, writes: u32) {
         let status = if order == 7 { New::Refunded(3) } else { New::Paid };
         first.update(now, |orders| orders.insert(order, status)).expect("a small write");
     }
-    meet(&mut first, &mut old, 1);
+    sync(&mut first, &mut old, 1);
     assert_eq!((old.doc().get(&6), old.doc().get(&7)), (Some(&Old::Paid), None));
     assert_eq!(old.fingerprint(), first.fingerprint());
     assert_eq!((old.status().unreadable, old.status().counters.unreadable), (1, 1));
-    assert_eq!(reports(&mut old), [("7".to_owned(), 1)]);
+    assert_eq!(unreadable_events(&mut old), [("7".to_owned(), 1)]);
 
     old.update(now, |orders| orders.insert(100, Old::Paid)).expect("the old node still writes");
-    meet(&mut old, &mut last, 2);
+    sync(&mut old, &mut last, 2);
     assert_eq!(last.doc().get(&7), Some(&New::Refunded(3)));
     assert_eq!(last.doc().get(&100), Some(&New::Paid));
     assert_eq!(last.status().unreadable, 0);
@@ -95,13 +95,13 @@ fn many_unknown_values_give_one_event() {
         new.update(Now::default(), |orders| orders.insert(order, New::Refunded(order)))
             .expect("a small write");
     }
-    meet(&mut new, &mut old, 1);
+    sync(&mut new, &mut old, 1);
     assert_eq!(old.status().unreadable, 1_000);
-    assert_eq!(reports(&mut old).len(), 1);
+    assert_eq!(unreadable_events(&mut old).len(), 1);
 }
 
 #[test]
-fn a_start_reports_stored_unreadable_values_once_and_other_keys_are_collected() {
+fn recovery_reports_unreadable_values_once_and_other_keys_are_collected() {
     let now = Now::default();
     let mut stored = Stored::default();
     let mut new = Engine::<NewOrders>::recover(named("a"), [1; 32], now, &stored).expect("an empty store");
@@ -124,6 +124,6 @@ fn a_start_reports_stored_unreadable_values_once_and_other_keys_are_collected() 
         }
         old.handle_timeout(now);
     }
-    assert_eq!(reports(&mut old), [("1".to_owned(), 2)]);
+    assert_eq!(unreadable_events(&mut old), [("1".to_owned(), 2)]);
     assert_eq!((old.doc().live_len(), old.status().unreadable), (2, 2));
 }

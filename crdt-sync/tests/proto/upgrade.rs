@@ -26,7 +26,7 @@ pub(crate) struct New {
 const LINK: PeerId = PeerId(1);
 
 /// Connects two engines of any builds, until both have nothing more to send.
-fn talk<A, B>(a: &mut Engine<A>, b: &mut Engine<B>, link: PeerId, now: Now)
+fn sync<A, B>(a: &mut Engine<A>, b: &mut Engine<B>, link: PeerId, now: Now)
 where
     A: crdt_core::codec::Wire,
     B: crdt_core::codec::Wire,
@@ -34,14 +34,14 @@ where
     a.connected(link, "b", now);
     b.connected(link, "a", now);
     loop {
-        let (there, back) = (a.poll_transmit(link, BUDGET, now), b.poll_transmit(link, BUDGET, now));
-        if there.is_none() && back.is_none() {
+        let (to_b, to_a) = (a.poll_transmit(link, BUDGET, now), b.poll_transmit(link, BUDGET, now));
+        if to_b.is_none() && to_a.is_none() {
             break;
         }
-        if let Some(frame) = there {
+        if let Some(frame) = to_b {
             b.handle_frame(link, &frame, now).expect("an honest frame");
         }
-        if let Some(frame) = back {
+        if let Some(frame) = to_a {
             a.handle_frame(link, &frame, now).expect("an honest frame");
         }
     }
@@ -62,21 +62,21 @@ fn diverged<T: crdt_core::codec::Wire>(engine: &mut Engine<T>) -> bool {
 
 /// The wrong design drops the content of an unknown field but keeps the update id. The vectors are then
 /// equal, but the states differ forever.
-fn a_field_outlives_its_writer_in_an_older_node(writes: u64, log_bytes: usize) -> Counters {
+fn relay_through_older_node(writes: u64, log_bytes: usize) -> Counters {
     let now = Now::default().after(Duration::from_secs(1));
     let (mut author, mut relay) = (engine::<New>(1, 1 << 20), engine::<Old>(2, log_bytes));
     for element in 0..writes {
         author.update(now, |it| it.added.insert(element)).expect("a small write");
         author.update(now, |it| it.seen.insert(element)).expect("a small write");
     }
-    talk(&mut author, &mut relay, LINK, now);
+    sync(&mut author, &mut relay, LINK, now);
     assert_eq!(relay.doc().seen.len() as u64, writes, "it shows what it knows");
     assert_eq!(relay.fingerprint(), author.fingerprint(), "and counts what it does not show");
     drop(author);
 
     // Only the older build is left. It forwards fields that it does not know.
     let mut upgraded = engine::<New>(3, log_bytes);
-    talk(&mut relay, &mut upgraded, LINK, now);
+    sync(&mut relay, &mut upgraded, LINK, now);
     assert_eq!(upgraded.vector(), relay.vector());
     assert_eq!(upgraded.doc().added.len() as u64, writes);
     assert_eq!(upgraded.fingerprint(), relay.fingerprint());
@@ -85,18 +85,18 @@ fn a_field_outlives_its_writer_in_an_older_node(writes: u64, log_bytes: usize) -
 }
 
 #[test]
-fn an_older_node_hands_on_updates_of_a_field_that_it_does_not_know() {
-    let counters = a_field_outlives_its_writer_in_an_older_node(2, 1024);
+fn an_older_node_forwards_updates_of_an_unknown_field() {
+    let counters = relay_through_older_node(2, 1024);
     assert_eq!((counters.walks_in, counters.in_groups), (0, 0));
 }
 
 #[test]
-fn an_older_node_gives_walks_over_a_field_that_it_does_not_know() {
-    assert_eq!(a_field_outlives_its_writer_in_an_older_node(30, 1024).walks_in, 1);
+fn an_older_node_includes_an_unknown_field_in_state_transfers() {
+    assert_eq!(relay_through_older_node(30, 1024).walks_in, 1);
 }
 
 #[test]
-fn an_older_node_joins_updates_of_a_field_that_it_does_not_know() {
-    let counters = a_field_outlives_its_writer_in_an_older_node(100, 8 * 1024);
+fn an_older_node_compacts_updates_of_an_unknown_field() {
+    let counters = relay_through_older_node(100, 8 * 1024);
     assert!(counters.walks_in == 0 && counters.in_groups > 100, "{counters:?}");
 }

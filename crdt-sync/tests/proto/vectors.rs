@@ -7,17 +7,17 @@ use crdt_sync::proto::{Event, Stored};
 use crate::proto::lab::{BUDGET, SetLab, config};
 
 /// The whole vector takes 11 kB.
-const STARTS: u64 = 600;
+const INCARNATIONS: u64 = 600;
 
 /// Returns two nodes without a link. Both have stored one write from each of many incarnations.
 fn old_cluster() -> SetLab {
     let mut lab = SetLab::new(&[], &config());
     lab.recover("a", &config(), &Stored::default());
-    for start in 0..STARTS {
+    for start in 0..INCARNATIONS {
         lab.start("pod", &config());
         lab.insert("pod", start);
         lab.link("a", "pod");
-        lab.until("pod", "a", |lab| lab.shows("a", start));
+        lab.until("pod", "a", |lab| lab.contains("a", start));
     }
     lab.stop("pod");
     let (mut disk, now) = (Stored::default(), lab.now);
@@ -33,27 +33,27 @@ fn old_cluster() -> SetLab {
 fn a_new_link_costs_only_the_differences_of_long_vectors() {
     let mut lab = old_cluster();
     let stored = lab.engine("a").token();
-    lab.insert("a", STARTS);
-    lab.insert("b", STARTS + 1);
+    lab.insert("a", INCARNATIONS);
+    lab.insert("b", INCARNATIONS + 1);
     let unstored = lab.engine("b").token();
     lab.connect("a", "b");
     let bytes: usize = (0..20).map(|_| lab.send("a", "b", BUDGET) + lab.send("b", "a", BUDGET)).sum();
     assert!(bytes < 3_000, "{bytes} bytes");
     for name in ["a", "b"] {
-        assert_eq!(lab.shown(name), Vec::from_iter(0..STARTS + 2));
+        assert_eq!(lab.elements(name), Vec::from_iter(0..INCARNATIONS + 2));
         assert_eq!(lab.engine(name).status().counters.duplicates, 0);
     }
     assert_eq!([stored, unstored].map(|token| lab.engine("a").replicas_covering(&token)), [1, 0]);
 
     // The exchange repairs the loss of both requests.
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     lab.remove("a", 0);
     lab.link("a", "b");
     assert_eq!(lab.engine("b").status().peers[0].missing_updates, None, "the vector is not known yet");
     lab.lose("a", "b");
     lab.lose("b", "a");
     lab.run_for(Duration::from_secs(30));
-    assert_eq!(lab.shown("b"), Vec::from_iter(1..STARTS + 2));
+    assert_eq!(lab.elements("b"), Vec::from_iter(1..INCARNATIONS + 2));
 }
 
 /// A node of the first release neither announces nor reads the features 16 and 64.
@@ -65,11 +65,11 @@ fn a_peer_without_buckets_gets_the_whole_vector_after_the_hello() {
     for (from, to) in [("a", "old"), ("old", "a")] {
         let mut hello = lab.lose(from, to);
         hello[3] &= !(16 | 64);
-        lab.forge(from, to, &hello).expect("a valid hello");
+        lab.inject(from, to, &hello).expect("a valid hello");
     }
-    lab.one("a", "old");
-    assert_eq!(lab.engine("old").status().peers[0].missing_updates, Some(STARTS));
+    lab.send_one("a", "old");
+    assert_eq!(lab.engine("old").status().peers[0].missing_updates, Some(INCARNATIONS));
     lab.settle();
-    assert_eq!(lab.shown("old"), Vec::from_iter(0..STARTS));
+    assert_eq!(lab.elements("old"), Vec::from_iter(0..INCARNATIONS));
     assert!(!lab.events("old").iter().any(|event| matches!(event, Event::Diverged { .. })));
 }

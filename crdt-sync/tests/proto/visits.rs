@@ -23,33 +23,33 @@ fn members() -> Lab<Json> {
 
 /// Loads the document from "a" into a new client. Calls `inspect` on its copy after each message, and returns the
 /// messages.
-fn visit(lab: &mut Lab<Json>, number: u8, each: impl Fn(&Doc<Json>)) -> Vec<Vec<u8>> {
+fn load_client(lab: &mut Lab<Json>, number: u8, inspect: impl Fn(&Doc<Json>)) -> Vec<Vec<u8>> {
     let (link, now) = (PeerId(1_000 + u64::from(number)), lab.now);
     let mut config = config();
     config.move_rights = false;
-    let mut guest = Engine::<Json>::new(config, [100 + number; 32], now).unwrap();
+    let mut client = Engine::<Json>::new(config, [100 + number; 32], now).unwrap();
     let host = lab.engine("a");
     host.connected_guest(link, "ann", true, now);
-    guest.connected(link, "a", now);
-    let messages = exchange(host, &mut guest, (link, now), each);
-    assert!(guest.doc() == host.doc());
+    client.connected(link, "a", now);
+    let messages = exchange(host, &mut client, (link, now), inspect);
+    assert!(client.doc() == host.doc());
     host.disconnected(link, now);
     messages
 }
 
 fn exchange(
     host: &mut Engine<Json>,
-    guest: &mut Engine<Json>,
+    client: &mut Engine<Json>,
     (link, now): (PeerId, Now),
-    each: impl Fn(&Doc<Json>),
+    inspect: impl Fn(&Doc<Json>),
 ) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     loop {
-        if let Some(message) = guest.poll_message(link, BUDGET, now) {
+        if let Some(message) = client.poll_message(link, BUDGET, now) {
             host.handle_message(link, &message, now).unwrap();
         } else if let Some(message) = host.poll_message(link, BUDGET, now) {
-            guest.handle_message(link, &message, now).unwrap();
-            each(guest.doc());
+            client.handle_message(link, &message, now).unwrap();
+            inspect(client.doc());
             messages.push(message);
         } else {
             return messages;
@@ -57,26 +57,26 @@ fn exchange(
     }
 }
 
-fn add(lab: &mut Lab<Json>, at: &str, key: u8, (path, amount): (&str, i64)) {
+fn add(lab: &mut Lab<Json>, node: &str, key: u8, (path, amount): (&str, i64)) {
     let kinds = Kinds::default().with("/seats", Kind::Stock).unwrap();
     let (now, request) = (lab.now, Request::new(&[key], &amount.into()));
-    lab.engine(at)
+    lab.engine(node)
         .try_update(now, |json| json.run_once(&request, || json.with_kinds(&kinds).at(path)?.add(amount)))
         .unwrap();
 }
 
-fn set(lab: &mut Lab<Json>, at: &str, path: &str, value: &str) {
+fn set(lab: &mut Lab<Json>, node: &str, path: &str, value: &str) {
     let now = lab.now;
-    lab.engine(at).try_update(now, |json| json.set_at(path, value)).unwrap();
+    lab.engine(node).try_update(now, |json| json.set_at(path, value)).unwrap();
 }
 
 #[test]
-fn receipts_go_beside_guests_when_all_members_have_them() {
+fn receipts_are_collected_despite_clients_when_all_members_have_them() {
     let mut lab = members();
     add(&mut lab, "a", 0, ("/seats", 100));
     lab.run_for(Duration::from_secs(30));
-    visit(&mut lab, 0, |_| {});
-    lab.cut("a", "b");
+    load_client(&mut lab, 0, |_| {});
+    lab.disconnect("a", "b");
     for key in 1..=10 {
         add(&mut lab, "a", key, ("/posts/tea/views", 1));
         add(&mut lab, "a", 10 + key, ("/seats", -1));
@@ -85,20 +85,20 @@ fn receipts_go_beside_guests_when_all_members_have_them() {
     add(&mut lab, "b", 1, ("/posts/tea/views", 1));
     lab.connect("a", "b");
     lab.settle();
-    let spare = |doc: &Doc<Json>| doc.collect_tombstones(&doc.context()).dead().len();
-    assert_eq!(spare(lab.engine("a").doc()), 19, "one request has run twice");
+    let collectable = |doc: &Doc<Json>| doc.collect_tombstones(&doc.context()).dead().len();
+    assert_eq!(collectable(lab.engine("a").doc()), 19, "one request has run twice");
     lab.run_for(Duration::from_secs(30));
     for name in ["a", "b"] {
-        assert_eq!(spare(lab.engine(name).doc()), 0);
+        assert_eq!(collectable(lab.engine(name).doc()), 0);
         assert_eq!(lab.engine(name).doc().to_string(), r#"{"posts":{"tea":{"views":10}},"seats":90}"#);
     }
 }
 
 #[test]
-fn a_further_guest_gets_the_unchanged_chunks_and_no_replaced_value() {
+fn a_later_client_gets_the_unchanged_chunks_and_no_replaced_value() {
     let mut lab = members();
     let now = lab.now;
-    lab.cut("a", "b");
+    lab.disconnect("a", "b");
     let rows = 0..7_000;
     lab.engine("a")
         .try_update(now, |json| {
@@ -106,7 +106,7 @@ fn a_further_guest_gets_the_unchanged_chunks_and_no_replaced_value() {
         })
         .unwrap();
     set(&mut lab, "a", "/0", "changed");
-    let first = visit(&mut lab, 0, |_| {});
+    let first = load_client(&mut lab, 0, |_| {});
     let find = |messages: &[Vec<u8>], text: &str| {
         messages.concat().windows(text.len()).position(|bytes| bytes == text.as_bytes())
     };
@@ -117,7 +117,8 @@ fn a_further_guest_gets_the_unchanged_chunks_and_no_replaced_value() {
     set(&mut lab, "b", "/3000", "winner");
     lab.connect("a", "b");
     lab.settle();
-    let second = visit(&mut lab, 1, |doc| assert!(!doc.to_string().contains("row 3000."), "a loser shows"));
+    let second =
+        load_client(&mut lab, 1, |doc| assert!(!doc.to_string().contains("row 3000."), "a loser shows"));
     assert_eq!(find(&second, "row 1."), None);
     assert!(
         find(&second, "row 5000.").unwrap() < find(&second, "row 2.").unwrap(),
@@ -126,21 +127,21 @@ fn a_further_guest_gets_the_unchanged_chunks_and_no_replaced_value() {
 }
 
 #[test]
-fn a_guest_gets_no_run_of_a_request_that_a_crash_can_lose() {
+fn a_client_sees_a_keyed_request_only_once_it_is_durable() {
     let mut lab = Lab::new(&[], &config());
     lab.recover("a", &config(), &Stored::default());
     let (link, now) = (PeerId(1_000), lab.now);
-    let mut guest = Engine::<Json>::new(config(), [100; 32], now).unwrap();
+    let mut client = Engine::<Json>::new(config(), [100; 32], now).unwrap();
     lab.engine("a").connected_guest(link, "ann", true, now);
-    guest.connected(link, "a", now);
-    exchange(lab.engine("a"), &mut guest, (link, now), |_| {});
+    client.connected(link, "a", now);
+    exchange(lab.engine("a"), &mut client, (link, now), |_| {});
     set(&mut lab, "a", "/title", "Tea");
     add(&mut lab, "a", 0, ("/views", 1));
-    exchange(lab.engine("a"), &mut guest, (link, now), |_| {});
-    assert_eq!(guest.doc().to_string(), r#"{"title":"Tea"}"#);
+    exchange(lab.engine("a"), &mut client, (link, now), |_| {});
+    assert_eq!(client.doc().to_string(), r#"{"title":"Tea"}"#);
     while lab.engine("a").poll_persist().is_some() {
         lab.engine("a").persisted(now);
     }
-    exchange(lab.engine("a"), &mut guest, (link, now), |_| {});
-    assert_eq!(guest.doc().to_string(), r#"{"title":"Tea","views":1}"#);
+    exchange(lab.engine("a"), &mut client, (link, now), |_| {});
+    assert_eq!(client.doc().to_string(), r#"{"title":"Tea","views":1}"#);
 }

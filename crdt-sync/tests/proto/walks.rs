@@ -16,7 +16,7 @@ fn a_new_node_gets_a_state_that_no_log_holds_any_more() {
     lab.remove_all("donor", 0..100);
     lab.link("donor", "new");
     lab.settle();
-    assert_eq!(lab.shown("new"), (100..200).collect::<Vec<u64>>());
+    assert_eq!(lab.elements("new"), (100..200).collect::<Vec<u64>>());
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
     let vector = lab.engine("donor").vector().clone();
     assert_eq!(lab.engine("new").vector(), &vector);
@@ -27,20 +27,20 @@ fn a_new_node_gets_a_state_that_no_log_holds_any_more() {
 
 /// Updates written during a state transfer follow from the log, which keeps them until then.
 #[test]
-fn writes_go_on_during_a_walk_and_follow_it() {
+fn writes_during_a_transfer_follow_from_the_log() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.pass_chunks("donor", "new", 1);
-    let mut most = 0;
+    lab.deliver_chunks("donor", "new", 1);
+    let mut peak_bytes = 0;
     for element in 0..30 {
         lab.insert("donor", element);
-        let _said = lab.one("donor", "new") | lab.one("new", "donor");
-        most = most.max(lab.engine("donor").status().log_bytes);
+        let _sent = lab.send_one("donor", "new") | lab.send_one("new", "donor");
+        peak_bytes = peak_bytes.max(lab.engine("donor").status().log_bytes);
     }
-    assert!(most > short_log().log_bytes, "{most} bytes kept for the walk");
+    assert!(peak_bytes > short_log().log_bytes, "{peak_bytes} bytes kept for the walk");
     lab.settle();
-    assert_eq!(lab.shown("new").len(), 50);
+    assert_eq!(lab.elements("new").len(), 50);
     assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete], "one is enough");
     assert_eq!(lab.engine("new").status().counters.applied, 30, "from the log");
     assert!(lab.engine("donor").status().log_bytes <= short_log().log_bytes, "kept no longer");
@@ -49,14 +49,14 @@ fn writes_go_on_during_a_walk_and_follow_it() {
 /// If the log has dropped updates that the peer lacks, no newer ones are pushed. The state transfer goes
 /// first.
 #[test]
-fn updates_wait_for_the_walk_that_is_due() {
+fn updates_wait_for_a_pending_transfer() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
     lab.until("donor", "new", |lab| lab.engine("new").status().receiving_walk.is_some());
     for element in 0..5 {
         lab.insert("donor", element);
-        assert!(lab.one("donor", "new"));
+        assert!(lab.send_one("donor", "new"));
         assert!(lab.engine("new").vector().is_empty());
     }
     assert_eq!(lab.engine("donor").status().peers[0].state, PeerState::Reconciling);
@@ -68,30 +68,30 @@ fn updates_wait_for_the_walk_that_is_due() {
 }
 
 #[test]
-fn a_donor_that_writes_more_than_it_may_keep_begins_again() {
+fn a_transfer_restarts_when_the_pinned_log_overflows() {
     let mut bounded = short_log();
     bounded.pinned_bytes = 500;
     let mut lab = SetLab::new(&["donor", "new"], &bounded);
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.pass_chunks("donor", "new", 1);
+    lab.deliver_chunks("donor", "new", 1);
     lab.insert_all("donor", 0..30);
     assert!(lab.engine("donor").status().log_bytes <= 1_024 + 500);
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("new").len(), 50);
+    assert_eq!(lab.elements("new").len(), 50);
     let outcomes = lab.outcomes("new", WalkRole::Receiver);
     assert_eq!(outcomes, [WalkOutcome::Overflow, WalkOutcome::Complete]);
     assert_eq!(lab.engine("donor").status().counters.walk_overflows, 1);
 }
 
 #[test]
-fn a_donor_whose_entries_die_faster_than_it_may_keep_begins_again() {
+fn a_transfer_restarts_when_the_stash_of_removed_entries_overflows() {
     let mut bounded = short_log();
     bounded.walk_stash = 2;
     let mut lab = SetLab::new(&["donor", "new"], &bounded);
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.pass_chunks("donor", "new", 1);
+    lab.deliver_chunks("donor", "new", 1);
     lab.remove_all("donor", 110..115);
     lab.run_for(MINUTE);
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
@@ -109,12 +109,12 @@ fn a_chunk_may_be_larger_than_a_frame_budget() {
     lab.budget = 50;
     lab.link("donor", "new");
     lab.settle();
-    assert_eq!(lab.shown("new").len(), 300);
+    assert_eq!(lab.elements("new").len(), 300);
     assert!(lab.engine("new").status().counters.frames_in > 20);
 }
 
 #[test]
-fn one_walk_is_received_at_a_time_and_others_are_not_needed() {
+fn a_node_with_two_donors_receives_only_one_transfer() {
     let mut lab = SetLab::new(&["a", "b", "new"], &short_log());
     lab.fill("a");
     lab.link("a", "b");
@@ -127,35 +127,35 @@ fn one_walk_is_received_at_a_time_and_others_are_not_needed() {
 }
 
 #[test]
-fn a_donor_serves_as_many_walks_as_it_may_and_the_others_afterwards() {
+fn a_donor_limits_concurrent_transfers_and_serves_the_rest_later() {
     let mut config = short_log();
     config.max_donor_walks = 1;
     let mut lab = SetLab::new(&["donor", "x", "y"], &config);
     lab.fill("donor");
     lab.link("donor", "x");
     lab.link("donor", "y");
-    lab.pass_chunks("donor", "x", 1);
+    lab.deliver_chunks("donor", "x", 1);
     for _ in 0..5 {
-        let _said = lab.one("donor", "y") | lab.one("y", "donor");
+        let _sent = lab.send_one("donor", "y") | lab.send_one("y", "donor");
     }
     assert_eq!(lab.engine("donor").status().donor_walks, 1);
     assert_eq!(lab.outcomes("y", WalkRole::Receiver), [WalkOutcome::Busy]);
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("x").len(), 20);
-    assert_eq!(lab.shown("y").len(), 20);
+    assert_eq!(lab.elements("x").len(), 20);
+    assert_eq!(lab.elements("y").len(), 20);
 }
 
 #[test]
-fn a_lost_piece_cuts_a_walk_and_another_one_completes() {
+fn a_lost_piece_interrupts_a_transfer_and_a_retry_completes() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.pass_chunks("donor", "new", 1);
+    lab.deliver_chunks("donor", "new", 1);
     lab.lose("donor", "new");
     lab.settle();
     assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Cut]);
     assert!(lab.engine("new").vector().is_empty(), "nothing of it is claimed");
-    assert!(lab.shown("new").is_empty());
+    assert!(lab.elements("new").is_empty());
     assert!(lab.engine("new").status().partial);
     lab.run_for(MINUTE);
     assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete]);
@@ -165,50 +165,51 @@ fn a_lost_piece_cuts_a_walk_and_another_one_completes() {
 
 /// Each test run loses another frame of the transfer, from its request to its end.
 #[test]
-fn whichever_frame_of_a_walk_is_lost_another_walk_completes() {
+fn a_transfer_recovers_from_the_loss_of_any_frame() {
     for lost in 0..30 {
         let mut lab = SetLab::new(&["donor", "new"], &short_log());
         lab.fill("donor");
         lab.link("donor", "new");
         for turn in 0..lost {
-            let _said = if turn % 2 == 0 { lab.one("donor", "new") } else { lab.one("new", "donor") };
+            let _sent =
+                if turn % 2 == 0 { lab.send_one("donor", "new") } else { lab.send_one("new", "donor") };
         }
         for (from, to) in [("donor", "new"), ("new", "donor")] {
-            if lab.take(from, to, 1) == 1 {
+            if lab.enqueue(from, to, 1) == 1 {
                 lab.drop_wire(from, to);
             }
         }
         lab.run_for(2 * MINUTE);
-        assert_eq!(lab.shown("new").len(), 20, "a frame lost after {lost}");
+        assert_eq!(lab.elements("new").len(), 20, "a frame lost after {lost}");
         assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
     }
 }
 
 #[test]
-fn a_walk_that_stands_still_gives_its_place_to_another() {
+fn a_stalled_transfer_releases_its_slot() {
     let mut config = short_log();
     config.max_donor_walks = 1;
     let mut lab = SetLab::new(&["donor", "stuck", "new"], &config);
     lab.fill("donor");
     lab.link("donor", "stuck");
-    lab.pass_chunks("donor", "stuck", 1);
+    lab.deliver_chunks("donor", "stuck", 1);
     lab.wait(config.walk_timeout); // nothing is taken from the donor's stream
     assert_eq!(lab.engine("donor").status().donor_walks, 0);
     assert_eq!(lab.outcomes("donor", WalkRole::Donor), [WalkOutcome::Cut]);
     assert_eq!(lab.outcomes("stuck", WalkRole::Receiver), [WalkOutcome::Cut]);
     lab.link("donor", "new");
     lab.run_for(MINUTE);
-    assert_eq!(lab.shown("new").len(), 20);
-    assert_eq!(lab.shown("stuck").len(), 20, "also who was stuck");
+    assert_eq!(lab.elements("new").len(), 20);
+    assert_eq!(lab.elements("stuck").len(), 20, "also who was stuck");
 }
 
 #[test]
-fn a_receiver_of_a_walk_gives_walks_itself() {
+fn a_node_can_be_receiver_and_donor_at_once() {
     let mut lab = SetLab::new(&["a", "b", "c"], &short_log());
     lab.fill("a");
     lab.fill("b");
     lab.link("b", "c");
-    lab.pass_chunks("b", "c", 1);
+    lab.deliver_chunks("b", "c", 1);
     lab.link("a", "b"); // both lack what the other's log lost
     lab.run_for(MINUTE);
     for name in ["a", "b", "c"] {
@@ -219,14 +220,14 @@ fn a_receiver_of_a_walk_gives_walks_itself() {
 }
 
 #[test]
-fn a_chunk_that_is_no_delta_ends_the_connection() {
+fn an_undecodable_chunk_ends_the_connection() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
     lab.until("donor", "new", |lab| lab.engine("new").status().receiving_walk.is_some());
     let garbage = [1, 9, 1, 0, 1, 0xff];
-    let refused = lab.forge("donor", "new", &garbage);
-    assert!(matches!(refused, Err(PeerError::Undecodable { update: None, .. })), "{refused:?}");
+    let result = lab.inject("donor", "new", &garbage);
+    assert!(matches!(result, Err(PeerError::Undecodable { update: None, .. })), "{result:?}");
     assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Cut]);
     assert!(lab.engine("new").vector().is_empty());
 }
@@ -234,7 +235,7 @@ fn a_chunk_that_is_no_delta_ends_the_connection() {
 /// The stash and the log are too small for a state transfer during writes. After the writes, the nodes must
 /// still become equal.
 #[test]
-fn walks_complete_under_the_smallest_bounds_once_writing_stops() {
+fn transfers_complete_under_the_smallest_limits_once_writing_stops() {
     let mut config: Config = short_log();
     (config.walk_stash, config.pinned_bytes) = (0, 0);
     let mut lab = SetLab::new(&["donor", "new"], &config);
@@ -250,43 +251,43 @@ fn walks_complete_under_the_smallest_bounds_once_writing_stops() {
 }
 
 #[test]
-fn a_walk_is_not_needed_while_the_log_reaches_back() {
+fn no_transfer_is_needed_while_the_log_has_all_missing_updates() {
     let mut lab = crate::proto::lab::Lab::<OrSet<u64>>::new(&["a", "b"], &config());
     lab.insert_all("a", 0..500);
     lab.link("a", "b");
     lab.settle();
-    assert_eq!(lab.shown("b").len(), 500);
+    assert_eq!(lab.elements("b").len(), 500);
     assert_eq!(lab.engine("b").status().counters.walks_in, 0);
 }
 
 /// A delayed copy of a request must not end the state transfer that it started.
 #[test]
-fn an_old_request_does_not_end_a_walk() {
+fn a_duplicate_request_does_not_end_a_transfer() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
-    assert!(lab.one("donor", "new"), "an offer");
+    assert!(lab.send_one("donor", "new"), "an offer");
     let request = lab.lose("new", "donor");
-    lab.forge("new", "donor", &request).expect("an honest frame");
-    lab.pass_chunks("donor", "new", 1);
-    lab.forge("new", "donor", &request).expect("an honest frame");
+    lab.inject("new", "donor", &request).expect("an honest frame");
+    lab.deliver_chunks("donor", "new", 1);
+    lab.inject("new", "donor", &request).expect("an honest frame");
     lab.settle();
     assert_eq!(lab.outcomes("donor", WalkRole::Donor), [WalkOutcome::Complete]);
-    assert_eq!(lab.shown("new").len(), 20);
+    assert_eq!(lab.elements("new").len(), 20);
 }
 
 /// The start of a state transfer scans the whole document. A peer that requests transfers all the time has to
 /// wait.
 #[test]
-fn a_peer_that_asks_for_walks_all_the_time_gets_one_now_and_then() {
+fn transfer_requests_are_rate_limited() {
     let mut lab = SetLab::new(&["donor", "greedy"], &short_log());
     lab.fill("donor");
     lab.link("donor", "greedy");
     for id in 1..=50 {
-        lab.forge("greedy", "donor", &[1, 7, id, 0]).expect("a well-formed frame");
+        lab.inject("greedy", "donor", &[1, 7, id, 0]).expect("a well-formed frame");
     }
     assert_eq!(lab.engine("donor").status().counters.walks_out, 1);
     lab.wait(short_log().walk_retry);
-    lab.forge("greedy", "donor", &[1, 7, 51, 0]).expect("a well-formed frame");
+    lab.inject("greedy", "donor", &[1, 7, 51, 0]).expect("a well-formed frame");
     assert_eq!(lab.engine("donor").status().counters.walks_out, 2);
 }

@@ -29,15 +29,15 @@ fn a_closure_that_changes_nothing_makes_no_update() {
 }
 
 #[test]
-fn a_write_that_a_rule_refuses_leaves_no_update_and_no_gap() {
+fn a_write_that_a_rule_rejects_leaves_no_update_and_no_gap() {
     let mut lab = SetLab::new(&["a"], &config());
     lab.insert("a", 1);
     let now = lab.now;
     let replace = |set: OrSetEditor<'_, _>| Ok((set.remove(&1), set.insert(2)));
-    let refused = lab.engine("a").try_update_if(now, replace, |change, doc| {
+    let result = lab.engine("a").try_update_if(now, replace, |change, doc| {
         Err((change.added().len(), change.removed().len(), doc.contains(&2)))
     });
-    assert!(matches!(refused, Err(TryUpdateError::Closure((1, 1, false)))));
+    assert!(matches!(result, Err(TryUpdateError::Closure((1, 1, false)))));
     let unchanged = lab.engine("a").try_update_if(now, |set| Ok(set.remove(&3)), |_, _| Err(()));
     assert!(unchanged.is_ok_and(|written| written.update.is_none()));
 
@@ -53,13 +53,13 @@ fn a_write_that_a_rule_refuses_leaves_no_update_and_no_gap() {
 fn a_token_covers_all_updates_that_its_writer_had_seen() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");
-    let theirs = lab.insert("a", 1);
+    let remote = lab.insert("a", 1);
     lab.settle();
     let now = lab.now;
     let written = lab.engine("b").update(now, |set| set.insert(2)).expect("a small write");
-    let own = written.update.expect("an insertion");
+    let local = written.update.expect("an insertion");
     let updates = written.token.updates();
-    assert!(updates.contains(theirs) && updates.contains(own));
+    assert!(updates.contains(remote) && updates.contains(local));
     assert!(lab.engine("b").covers(&written.token));
     assert!(!lab.engine("a").covers(&written.token));
 }
@@ -74,8 +74,8 @@ fn an_error_of_the_closure_leaves_everything_as_it_was() {
         set.remove(&1);
         Err::<(), _>("no")
     };
-    let refused = lab.engine("a").try_update(now, fails);
-    assert_eq!(refused, Err(TryUpdateError::Closure("no")));
+    let result = lab.engine("a").try_update(now, fails);
+    assert_eq!(result, Err(TryUpdateError::Closure("no")));
     assert_eq!(lab.engine("a").fingerprint(), before);
     assert_eq!(lab.insert("a", 3).seq, 2, "no number is used up");
 }
@@ -94,16 +94,16 @@ fn a_panic_in_the_closure_leaves_everything_as_it_was() {
     assert!(catch_unwind(AssertUnwindSafe(panics)).is_err());
     assert_eq!(lab.engine("a").fingerprint(), before);
     assert_eq!(lab.insert("a", 3).seq, 2);
-    assert_eq!(lab.shown("a"), [1, 3]);
+    assert_eq!(lab.elements("a"), [1, 3]);
 }
 
 #[test]
-fn an_update_over_the_agreed_size_is_refused_where_it_is_written() {
+fn an_oversized_update_is_rejected_by_its_writer() {
     let mut lab = SetLab::new(&["a"], &short_log());
     let now = lab.now;
-    let refused = lab.engine("a").update(now, |set| set.extend(0..1_000));
-    assert!(matches!(refused, Err(UpdateError::TooLarge { size, allowed: 1024 }) if size > 1024));
-    assert!(lab.shown("a").is_empty());
+    let result = lab.engine("a").update(now, |set| set.extend(0..1_000));
+    assert!(matches!(result, Err(UpdateError::TooLarge { size, allowed: 1024 }) if size > 1024));
+    assert!(lab.elements("a").is_empty());
     assert!(lab.engine("a").vector().is_empty());
     assert_eq!(lab.insert("a", 1).seq, 1);
 }
@@ -120,11 +120,11 @@ impl Serialize for OneWay {
 }
 
 #[test]
-fn a_value_that_no_node_could_read_is_refused_where_it_is_written() {
+fn an_undecodable_value_is_rejected_by_its_writer() {
     let mut lab = Lab::<LwwRegister<OneWay>>::new(&["a"], &config());
     let now = lab.now;
-    let refused = lab.engine("a").update(now, |register| register.set(OneWay(1)));
-    assert!(matches!(refused, Err(UpdateError::Unencodable { .. })), "{refused:?}");
+    let result = lab.engine("a").update(now, |register| register.set(OneWay(1)));
+    assert!(matches!(result, Err(UpdateError::Unencodable { .. })), "{result:?}");
     assert_eq!(lab.engine("a").doc().get(), None);
 }
 
@@ -159,15 +159,15 @@ fn an_observed_write_leaves_later_entries() {
     let cleared = lab.engine("a").update_observed(now, &screen, |set| set.clear()).expect("a small write");
     assert!(cleared.update.is_some());
     lab.settle();
-    assert_eq!((lab.shown("a"), lab.shown("b")), (vec![2], vec![2]));
+    assert_eq!((lab.elements("a"), lab.elements("b")), (vec![2], vec![2]));
 
     // A closure that can fail sees only the same view. If it fails, nothing is written.
     let take = |set: OrSetEditor<'_, u64>| if set.remove(&2) { Ok(()) } else { Err("not on the screen") };
-    let refused = lab.engine("a").try_update_observed(now, &screen, take);
-    assert!(matches!(refused, Err(TryUpdateError::Closure("not on the screen"))), "{refused:?}");
+    let result = lab.engine("a").try_update_observed(now, &screen, take);
+    assert!(matches!(result, Err(TryUpdateError::Closure("not on the screen"))), "{result:?}");
     let screen = lab.engine("a").doc().observe();
     let taken = lab.engine("a").try_update_observed(now, &screen, take).expect("it is on the screen now");
     assert!(taken.update.is_some());
     lab.settle();
-    assert_eq!((lab.shown("a"), lab.shown("b")), (vec![], vec![]));
+    assert_eq!((lab.elements("a"), lab.elements("b")), (vec![], vec![]));
 }

@@ -17,13 +17,13 @@ pub(crate) struct Site {
 const SECOND: Duration = Duration::from_secs(1);
 const YEARS: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// The correct time. Clocks can also be behind it.
-const RIGHT: Duration = YEARS;
+const TRUE_TIME: Duration = YEARS;
 
 fn cluster(disks: bool) -> Cluster<Site> {
     let mut config = SimConfig::quic(3);
     config.disk = disks.then_some((Duration::from_millis(1), Duration::from_millis(20)));
     let mut cluster = Cluster::new(config, 1).expect("a valid configuration");
-    (0..3).for_each(|node| cluster.set_clock(node, RIGHT));
+    (0..3).for_each(|node| cluster.set_clock(node, TRUE_TIME));
     cluster.run_for(5 * SECOND);
     cluster
 }
@@ -37,11 +37,11 @@ fn set(cluster: &mut Cluster<Site>, node: usize, key: &str, text: &str) {
 }
 
 /// Sets a wrong clock on a node for three seconds. The node writes during that time.
-fn leap(cluster: &mut Cluster<Site>, node: usize, wrong: Duration) {
+fn write_with_skew(cluster: &mut Cluster<Site>, node: usize, wrong: Duration) {
     cluster.set_clock(node, wrong);
     set(cluster, node, "other", "from another time");
     cluster.run_for(3 * SECOND);
-    cluster.set_clock(node, RIGHT);
+    cluster.set_clock(node, TRUE_TIME);
 }
 
 /// Lets two disconnected nodes write the same text, one after the other. The later text must win.
@@ -62,34 +62,34 @@ fn assert_all_show(cluster: &Cluster<Site>, key: &str, text: &str) {
     }
 }
 
-fn steps(cluster: &Cluster<Site>) -> [u64; 3] {
+fn clock_steps(cluster: &Cluster<Site>) -> [u64; 3] {
     [0, 1, 2].map(|node| cluster.engine(node).map_or(0, |engine| engine.status().counters.clock_steps))
 }
 
 #[test]
-fn a_node_that_was_in_another_time_writes_in_the_present_again() {
-    for wrong in [2 * YEARS, RIGHT + Duration::from_secs(3_600), Duration::ZERO] {
+fn timestamps_recover_after_a_wrong_clock_is_corrected() {
+    for wrong in [2 * YEARS, TRUE_TIME + Duration::from_secs(3_600), Duration::ZERO] {
         let mut cluster = cluster(false);
         set(&mut cluster, 0, "title", "draft");
-        leap(&mut cluster, 0, wrong);
+        write_with_skew(&mut cluster, 0, wrong);
         assert_later_wins(&mut cluster, 0, 1);
         assert_later_wins(&mut cluster, 1, 0);
         let edits = cluster.engines().map(|(_, engine)| engine.doc().edits.value());
         assert_eq!(edits.collect::<Vec<_>>(), [6; 3], "no number was given twice");
-        assert_eq!(steps(&cluster), [1, 0, 0]);
+        assert_eq!(clock_steps(&cluster), [1, 0, 0]);
     }
 }
 
 /// The node sees a later timestamp than its own while its clock is wrong, and accepts it.
 #[test]
-fn stamps_that_a_node_saw_in_another_time_do_not_move_its_clock_later() {
+fn timestamps_seen_under_a_wrong_clock_do_not_advance_the_corrected_clock() {
     let mut cluster = cluster(false);
     cluster.set_clock(0, 2 * YEARS);
     set(&mut cluster, 0, "other", "from another time");
     cluster.run_for(SECOND);
     set(&mut cluster, 1, "other", "again");
     cluster.run_for(SECOND);
-    cluster.set_clock(0, RIGHT);
+    cluster.set_clock(0, TRUE_TIME);
     assert_later_wins(&mut cluster, 0, 1);
     assert_later_wins(&mut cluster, 1, 2);
 }
@@ -98,7 +98,7 @@ fn stamps_that_a_node_saw_in_another_time_do_not_move_its_clock_later() {
 fn a_value_from_the_future_is_replaced_by_any_node_that_saw_it() {
     for writer in 0..3 {
         let mut cluster = cluster(false);
-        leap(&mut cluster, 0, 2 * YEARS);
+        write_with_skew(&mut cluster, 0, 2 * YEARS);
         cluster.run_for(5 * SECOND);
         for text in ["first", "second"] {
             set(&mut cluster, writer, "other", text);
@@ -124,9 +124,9 @@ fn a_node_that_starts_from_its_store_does_not_continue_in_the_future() {
             set(&mut cluster, 0, "other", "from another time");
             cluster.run_for(3 * SECOND);
             cluster.crash(0);
-            cluster.set_clock(0, RIGHT);
+            cluster.set_clock(0, TRUE_TIME);
         } else {
-            leap(&mut cluster, 0, 2 * YEARS);
+            write_with_skew(&mut cluster, 0, 2 * YEARS);
             cluster.run_for(3 * SECOND);
             cluster.crash(0);
         }
@@ -141,19 +141,19 @@ fn a_node_that_starts_from_its_store_does_not_continue_in_the_future() {
 
 /// The step is reported even if no node writes afterwards.
 #[test]
-fn a_node_tells_that_its_own_clock_stepped_back() {
+fn a_node_reports_that_its_clock_stepped_back() {
     let mut cluster = cluster(false);
-    leap(&mut cluster, 0, 2 * YEARS);
-    let (mut told, end) = (Vec::new(), cluster.now() + 20 * SECOND);
+    write_with_skew(&mut cluster, 0, 2 * YEARS);
+    let (mut reported, end) = (Vec::new(), cluster.now() + 20 * SECOND);
     while let Some(step) = cluster.step(end) {
         let steps = step.events.into_iter().filter_map(|(node, event)| match event {
             Event::ClockStep { back } => Some((node, back.as_secs() / 86_400)),
             _ => None,
         });
-        told.extend(steps);
+        reported.extend(steps);
     }
-    assert!(matches!(told[..], [(0, 3_649..=3_650)]), "{told:?}");
-    assert_eq!(steps(&cluster), [1, 0, 0]);
+    assert!(matches!(reported[..], [(0, 3_649..=3_650)]), "{reported:?}");
+    assert_eq!(clock_steps(&cluster), [1, 0, 0]);
 }
 
 /// Time servers often correct small errors. The timestamps of a node keep their order then.
@@ -161,12 +161,12 @@ fn a_node_tells_that_its_own_clock_stepped_back() {
 fn small_corrections_are_no_steps() {
     let mut cluster = cluster(false);
     for second in 0..20 {
-        cluster.set_clock(0, RIGHT - Duration::from_secs(second * 2));
+        cluster.set_clock(0, TRUE_TIME - Duration::from_secs(second * 2));
         set(&mut cluster, 0, "title", &second.to_string());
         set(&mut cluster, 0, &second.to_string(), "");
         cluster.run_for(SECOND);
     }
-    assert_eq!(steps(&cluster), [0; 3]);
+    assert_eq!(clock_steps(&cluster), [0; 3]);
     let engine = cluster.engine(0).expect("it is up");
     let stamps: Vec<_> = (0..20).map(|second: u64| engine.doc().texts.stamp(&second.to_string())).collect();
     assert!(stamps.is_sorted(), "{stamps:?}");

@@ -30,7 +30,7 @@ struct History {
     cluster: Cluster<Settings>,
     writes: Vec<Write>,
     /// The commits of each disk before all nodes were linked. An earlier backup knows no members.
-    linked: Vec<u64>,
+    initial_commits: Vec<u64>,
     rng: SimRng,
     collected: u64,
 }
@@ -43,7 +43,7 @@ impl History {
         config.skew = Duration::ZERO;
         let cluster = Cluster::new(config, seed).expect("it works");
         let rng = SimRng::seed_from_u64(seed);
-        Self { cluster, writes: Vec::new(), linked: Vec::new(), rng, collected: 0 }
+        Self { cluster, writes: Vec::new(), initial_commits: Vec::new(), rng, collected: 0 }
     }
 
     fn write(&mut self, node: usize) {
@@ -66,7 +66,7 @@ impl History {
     fn play(&mut self) {
         let nodes = self.cluster.len();
         self.cluster.run_for(5 * SECOND);
-        self.linked = (0..nodes).map(|node| self.commits(node)).collect();
+        self.initial_commits = (0..nodes).map(|node| self.commits(node)).collect();
         for _ in 0..120 {
             let node = self.rng.random_range(0..nodes);
             match self.rng.random_range(0..100) {
@@ -76,9 +76,10 @@ impl History {
                 74..78 => self.cluster.crash(node),
                 78..80 => {
                     self.cluster.crash(node);
-                    let commits = self.rng.random_range(1..20).min(self.commits(node) - self.linked[node]);
+                    let commits =
+                        self.rng.random_range(1..20).min(self.commits(node) - self.initial_commits[node]);
                     self.cluster.restore(node, commits as usize);
-                    self.linked[node] = 0;
+                    self.initial_commits[node] = 0;
                 }
                 80..90 => self.cluster.restart(node).expect("its own disk"),
                 // Long enough for a stability round.
@@ -111,8 +112,8 @@ impl History {
     /// Returns the value of a key among the writes that reached the cluster.
     fn expected(&self, key: u8) -> Option<u32> {
         let vector = self.cluster.engine(0).expect("it is up").vector();
-        let here = || self.writes.iter().filter(|write| write.key == key && vector.contains(write.update));
-        let latest = here().filter(|write| !here().any(|later| later.seen.contains(write.rank.1)));
+        let applied = || self.writes.iter().filter(|write| write.key == key && vector.contains(write.update));
+        let latest = applied().filter(|write| !applied().any(|later| later.seen.contains(write.rank.1)));
         latest.max_by_key(|write| write.rank).and_then(|write| write.value)
     }
 
@@ -130,7 +131,7 @@ impl History {
 }
 
 #[test]
-fn removed_keys_are_forgotten_and_stay_removed_in_random_histories() {
+fn removed_keys_are_collected_and_stay_removed_in_random_histories() {
     let mut collected = 0;
     let seeds = size(10, 40);
     for seed in 0..seeds {

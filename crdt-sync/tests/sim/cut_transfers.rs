@@ -87,7 +87,7 @@ fn a_deletion_at_the_receiver_covers_the_document_that_is_arriving() {
 
 /// The second link needs over 20 seconds, after which a host would give up a comparison without progress.
 #[test]
-fn a_returning_host_is_behind_until_a_long_and_once_cut_transfer_ends() {
+fn a_rejoining_host_is_catching_up_until_a_long_interrupted_transfer_ends() {
     let mut hosts = Cluster::cluster(&HostsConfig::new(2), 0).expect("valid settings");
     hosts.link(0, 1);
     hosts.run_for(MINUTE);

@@ -15,7 +15,7 @@ const PAIRS: [(usize, usize); 5] = [(0, 1), (0, 2), (1, 2), (3, 0), (3, 1)];
 type Set = BTreeSet<u32>;
 
 #[expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
-fn shown(hosts: &mut Hosts<OrSet<u32>>, host: usize, name: &str) -> Set {
+fn read(hosts: &mut Hosts<OrSet<u32>>, host: usize, name: &str) -> Set {
     if !hosts.names(host).contains(&name) {
         return Set::new();
     }
@@ -46,11 +46,11 @@ fn play(seed: u64) -> usize {
             2 | 3 => hosts.link(a, b),
             4 => hosts.restart(host).unwrap(),
             5 | 6 => {
-                deleted.extend(shown(&mut hosts, host, name));
+                deleted.extend(read(&mut hosts, host, name));
                 hosts.delete(host, name).unwrap();
             }
             _ => {
-                basis.insert(element, shown(&mut hosts, host, name));
+                basis.insert(element, read(&mut hosts, host, name));
                 hosts.write(host, name, |set| set.insert(element)).unwrap();
                 hosts.close(host, name);
             }
@@ -58,23 +58,24 @@ fn play(seed: u64) -> usize {
         hosts.run_for(Duration::from_millis([1, 30, 100, 400, 3_000][rng.random_range(0..5)]));
     }
     heal(&mut hosts);
-    let is_doomed = |element: &u32| !deleted.contains(element) && !basis[element].is_disjoint(&deleted);
+    let has_deleted_basis =
+        |element: &u32| !deleted.contains(element) && !basis[element].is_disjoint(&deleted);
     for name in NAMES {
         let is_complete = |host| matches!(hosts.backlog(host, (host + 1) % 3), Some((0, _)));
         assert!((0..3).all(is_complete), "seed {seed}: a host still waits for a document");
-        let mut end = shown(&mut hosts, 0, name);
+        let mut end = read(&mut hosts, 0, name);
         assert!(end.is_disjoint(&deleted), "seed {seed}: deleted data is back");
-        assert!(!end.iter().any(is_doomed), "seed {seed}: an edit of a deleted copy shows");
+        assert!(!end.iter().any(has_deleted_basis), "seed {seed}: an edit of a deleted copy shows");
         for host in 0..4 {
             hosts.write(host, name, |set| set.insert(100 + host as u32)).unwrap();
         }
         end.extend(100..104);
         hosts.run_for(10 * SECOND);
         for host in 0..4 {
-            assert_eq!(shown(&mut hosts, host, name), end, "seed {seed}, host {host}");
+            assert_eq!(read(&mut hosts, host, name), end, "seed {seed}, host {host}");
         }
     }
-    basis.keys().copied().filter(is_doomed).count()
+    basis.keys().copied().filter(has_deleted_basis).count()
 }
 
 #[test]
@@ -99,13 +100,13 @@ fn an_offline_edit_of_a_deleted_cart_stays_out_of_the_next_one_and_an_independen
     hosts.link(0, 1);
     hosts.run_for(5 * SECOND);
     for host in 0..2 {
-        assert_eq!(shown(&mut hosts, host, "cart"), [2].into());
-        assert_eq!(shown(&mut hosts, host, "other"), [2, 3].into());
+        assert_eq!(read(&mut hosts, host, "cart"), [2].into());
+        assert_eq!(read(&mut hosts, host, "other"), [2, 3].into());
     }
 }
 
 #[test]
-fn a_new_host_gets_the_tombstones_and_refuses_the_copy_of_a_host_that_was_away() {
+fn a_new_host_gets_the_tombstones_and_rejects_a_stale_copy() {
     let mut hosts = Hosts::<OrSet<u32>>::new(3, &[0, 1, 2], 1).unwrap();
     hosts.link(0, 1);
     let names: Vec<String> = (0..50).map(|at| format!("carts/{at}")).collect();

@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Checks that a host gets all values within this time and these bytes on all links.
-    fn catches_up(&mut self, host: usize, peers: &[usize], time: Duration, bytes: usize) {
+    fn assert_catch_up(&mut self, host: usize, peers: &[usize], time: Duration, bytes: usize) {
         let before = self.hosts.traffic().1;
         self.hosts.run_for(time);
         let (missing, sent) = (self.missing(host, peers), self.hosts.traffic().1 - before);
@@ -101,14 +101,14 @@ impl World {
     }
 
     /// Writes, and returns the round trips until a peer has stored the write.
-    fn copy(&mut self, host: usize, name: &str, size: usize) -> f64 {
+    fn replicate(&mut self, host: usize, name: &str, size: usize) -> f64 {
         self.set(host, name, "status", size);
-        let begun = self.hosts.elapsed();
+        let start = self.hosts.elapsed();
         while self.hosts.copies(host, name) == 0 {
-            assert!(self.hosts.elapsed() < begun + 60 * SECOND, "{name} gets no copy");
+            assert!(self.hosts.elapsed() < start + 60 * SECOND, "{name} gets no copy");
             self.hosts.run_for(Duration::from_millis(10));
         }
-        (self.hosts.elapsed() - begun).div_duration_f64(ROUND_TRIP)
+        (self.hosts.elapsed() - start).div_duration_f64(ROUND_TRIP)
     }
 }
 
@@ -124,7 +124,7 @@ fn a_join_of_edited_documents_takes_about_the_time_of_their_bytes() {
         world.hosts.run_for(10 * SECOND);
         world.link(1, 0, rate);
         let bytes = count * 20_000 * 11 / 10;
-        world.catches_up(1, &[0], time_for(bytes, rate) + 3 * SECOND, bytes);
+        world.assert_catch_up(1, &[0], time_for(bytes, rate) + 3 * SECOND, bytes);
         assert!(world.hosts.is_ready(1));
     }
 }
@@ -142,7 +142,7 @@ fn both_sides_of_a_partition_catch_up_in_about_the_time_of_their_bytes() {
     world.hosts.run_for(60 * SECOND);
     world.hosts.link(0, 1);
     let bytes = count * size * 11 / 10;
-    world.catches_up(1, &[0], time_for(bytes, MBIT / 4) + 3 * SECOND, 2 * bytes);
+    world.assert_catch_up(1, &[0], time_for(bytes, MBIT / 4) + 3 * SECOND, 2 * bytes);
     world.check_values(0);
 }
 
@@ -165,18 +165,18 @@ fn one_long_document_does_not_restart_the_comparison() {
         world.hosts.run_for(SECOND / 10);
         assert_eq!(world.missing(1, &[0]), 1);
     }
-    world.catches_up(1, &[0], 8 * SECOND, 100_000);
+    world.assert_catch_up(1, &[0], 8 * SECOND, 100_000);
 }
 
 #[test]
-fn a_write_passes_an_import_of_documents_of_any_size() {
+fn a_write_overtakes_an_import_of_documents_of_any_size() {
     for (count, size) in [(600, 1_000), (200, 10_000), (6, 500_000)] {
         let mut world = World::linked(MBIT);
-        world.copy(0, "orders", 10);
+        world.replicate(0, "orders", 10);
         world.import("body", count, size);
         world.hosts.run_for(SECOND);
         for (host, name) in [(0, "orders"), (0, "new"), (1, "orders"), (1, "new there")] {
-            let rounds = world.copy(host, name, 11 + host);
+            let rounds = world.replicate(host, name, 11 + host);
             assert!(rounds < 5.0, "{name} took {rounds} round trips behind documents of {size} bytes");
         }
         assert_ne!(world.hosts.backlog(0, 1), Some((0, 0)), "the import still runs");
@@ -184,11 +184,11 @@ fn a_write_passes_an_import_of_documents_of_any_size() {
 }
 
 #[test]
-fn a_large_write_passes_an_import_if_a_caller_waits_for_it() {
+fn a_large_write_overtakes_an_import_if_a_caller_waits_for_it() {
     let mut world = World::linked(4 * MBIT);
     world.import("body", 300, 10_000);
     world.hosts.run_for(SECOND);
-    let rounds = world.copy(0, "report", 50_000);
+    let rounds = world.replicate(0, "report", 50_000);
     assert!(rounds < 10.0, "{rounds} round trips");
 }
 
@@ -222,7 +222,7 @@ fn a_host_with_two_donors_gets_each_document_once() {
     let mut world = World::with_two_donors(100, 10_000);
     world.link(2, 0, MBIT);
     world.link(2, 1, MBIT);
-    world.catches_up(2, &[0, 1], time_for(1_100_000, MBIT) + 3 * SECOND, 1_200_000);
+    world.assert_catch_up(2, &[0, 1], time_for(1_100_000, MBIT) + 3 * SECOND, 1_200_000);
 
     world.hosts.cut(2, 0);
     world.hosts.cut(2, 1);
@@ -230,7 +230,7 @@ fn a_host_with_two_donors_gets_each_document_once() {
     world.hosts.run_for(20 * SECOND);
     world.hosts.link(2, 0);
     world.hosts.link(2, 1);
-    world.catches_up(2, &[0, 1], time_for(1_100_000, MBIT) + 3 * SECOND, 1_200_000);
+    world.assert_catch_up(2, &[0, 1], time_for(1_100_000, MBIT) + 3 * SECOND, 1_200_000);
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn a_join_continues_with_the_other_donor_if_one_dies() {
         assert!((20..90).contains(&world.missing(2, &[0, 1])));
         world.hosts.crash(dead);
         let left = 2_400_000 - (world.hosts.traffic().1 - before) as usize;
-        world.catches_up(2, &[1 - dead], time_for(left, MBIT) + 3 * SECOND, left);
+        world.assert_catch_up(2, &[1 - dead], time_for(left, MBIT) + 3 * SECOND, left);
     }
 }
 
@@ -274,14 +274,14 @@ fn a_slow_donor_leaves_its_documents_to_a_fast_one() {
     world.link(2, 0, MBIT / 4);
     world.hosts.run_for(3 * SECOND);
     world.link(2, 1, 100 * MBIT);
-    world.catches_up(2, &[0, 1], 16 * SECOND, 2_400_000);
+    world.assert_catch_up(2, &[0, 1], 16 * SECOND, 2_400_000);
 }
 
 #[test]
-fn the_copy_of_a_new_or_resting_document_takes_one_round_trip() {
+fn replicating_a_new_or_evicted_document_takes_one_round_trip() {
     let mut world = World::linked(100 * MBIT);
     for size in [10, 5_000] {
-        let rounds = world.copy(0, "orders/1", size);
+        let rounds = world.replicate(0, "orders/1", size);
         assert!(rounds < 1.3, "{rounds} round trips");
         world.hosts.restart(1).unwrap();
         world.check_values(1);
@@ -294,7 +294,7 @@ fn the_copy_of_a_new_or_resting_document_takes_one_round_trip() {
 #[test]
 fn early_data_does_not_bring_a_deleted_document_back() {
     let mut world = World::linked(100 * MBIT);
-    world.copy(0, "orders/1", 10);
+    world.replicate(0, "orders/1", 10);
     world.hosts.run_for(20 * SECOND);
     assert!(world.hosts.delete(1, "orders/1").unwrap());
     world.set(0, "orders/1", "note", 10);

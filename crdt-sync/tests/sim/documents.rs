@@ -18,7 +18,7 @@ fn play(seed: u64) -> (u64, usize) {
     let pairs: Vec<(usize, usize)> = (0..5).flat_map(|a| [(a, 3), (a, 4)]).filter(|(a, b)| a < b).collect();
     pairs.iter().for_each(|(a, b)| hosts.link(*a, *b));
     let mut written: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
-    let mut rests = 0;
+    let mut evicted_steps = 0;
     for element in 0..120 {
         let (host, name) = (rng.random_range(0..3), NAMES[rng.random_range(0..NAMES.len())]);
         match rng.random_range(0..10) {
@@ -35,7 +35,7 @@ fn play(seed: u64) -> (u64, usize) {
             }
         }
         hosts.run_for(Duration::from_millis([1, 30, 400, 9_000][rng.random_range(0..4)]));
-        rests += usize::from(hosts.awake(3) < hosts.names(3).len());
+        evicted_steps += usize::from(hosts.awake(3) < hosts.names(3).len());
     }
     pairs.iter().for_each(|(a, b)| hosts.link(*a, *b));
     hosts.run_for(60 * SECOND);
@@ -51,16 +51,16 @@ fn play(seed: u64) -> (u64, usize) {
             assert_eq!(&found, elements, "seed {seed}: {name} on host {host}");
         }
     }
-    (hosts.traffic().0, rests)
+    (hosts.traffic().0, evicted_steps)
 }
 
 #[test]
 fn every_write_reaches_all_hosts_that_have_its_document() {
-    let mut rests = 0;
+    let mut evicted_steps = 0;
     for seed in 0..12 {
-        rests += play(seed).1;
+        evicted_steps += play(seed).1;
     }
-    assert!(rests > 300, "documents rested at {rests} moments");
+    assert!(evicted_steps > 300, "documents rested at {evicted_steps} moments");
 }
 
 #[test]
@@ -127,18 +127,18 @@ fn sell(hosts: &mut Hosts<BoundedCounter>, host: usize, name: &str) -> bool {
 }
 
 /// Sells from these hosts until ten consecutive rounds sell nothing. Returns the number of units sold.
-fn sell_out(hosts: &mut Hosts<BoundedCounter>, by: &[usize], name: &str) -> u64 {
-    let (mut sold, mut in_vain) = (0, 0);
-    while in_vain < 10 {
-        let now: u64 = by.iter().map(|host| u64::from(sell(hosts, *host, name))).sum();
-        (sold, in_vain) = (sold + now, if now == 0 { in_vain + 1 } else { 0 });
+fn sell_out(hosts: &mut Hosts<BoundedCounter>, sellers: &[usize], name: &str) -> u64 {
+    let (mut sold, mut idle_rounds) = (0, 0);
+    while idle_rounds < 10 {
+        let units: u64 = sellers.iter().map(|host| u64::from(sell(hosts, *host, name))).sum();
+        (sold, idle_rounds) = (sold + units, if units == 0 { idle_rounds + 1 } else { 0 });
     }
     sold
 }
 
 /// Four hosts sell from three bounded counters. They crash, lose links, and close documents, which are then evicted.
 #[test]
-fn every_unit_of_a_named_stock_is_sold_exactly_once() {
+fn every_unit_of_a_named_bounded_counter_is_sold_exactly_once() {
     for seed in 0..2 {
         let (mut rng, all) = (SimRng::seed_from_u64(seed), [0, 1, 2, 3]);
         let mut hosts = Hosts::<BoundedCounter>::new(4, &[3], seed).unwrap();
@@ -233,7 +233,7 @@ fn insert(hosts: &mut Hosts<OrSet<u32>>, host: usize, document: u32, element: u3
 }
 
 /// Disconnects the hosts. Returns how many documents on `host` contain this element.
-fn having(hosts: &mut Hosts<OrSet<u32>>, host: usize, element: u32) -> usize {
+fn count_containing(hosts: &mut Hosts<OrSet<u32>>, host: usize, element: u32) -> usize {
     hosts.cut(0, 1);
     let mut names: Vec<String> = hosts.names(host).into_iter().map(str::to_owned).collect();
     names.retain(|name| {
@@ -257,20 +257,20 @@ fn run_until(hosts: &mut Hosts<OrSet<u32>>, done: impl Fn(&Hosts<OrSet<u32>>) ->
 #[test]
 fn an_empty_backlog_means_that_the_documents_have_arrived() {
     for (seed, documents) in [0, 1, 17, 120].into_iter().enumerate() {
-        for (dials, watches) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        for (dialer, observer) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
             let mut hosts = servers(documents, seed as u64);
             let done = |hosts: &Hosts<_>| {
-                let backlog = hosts.backlog(watches, 1 - watches);
-                backlog.is_some_and(|(missing, unconfirmed)| [unconfirmed, missing][watches] == 0)
+                let backlog = hosts.backlog(observer, 1 - observer);
+                backlog.is_some_and(|(missing, unconfirmed)| [unconfirmed, missing][observer] == 0)
             };
-            hosts.link(dials, 1 - dials);
+            hosts.link(dialer, 1 - dialer);
             run_until(&mut hosts, done);
-            assert_eq!(having(&mut hosts, 1, 0), documents as usize, "a join");
+            assert_eq!(count_containing(&mut hosts, 1, 0), documents as usize, "a join");
             (0..documents).step_by(7).for_each(|at| insert(&mut hosts, 0, at, 1));
             hosts.run_for(SECOND);
-            hosts.link(dials, 1 - dials);
+            hosts.link(dialer, 1 - dialer);
             run_until(&mut hosts, done);
-            assert_eq!(having(&mut hosts, 1, 1), documents.div_ceil(7) as usize, "a return");
+            assert_eq!(count_containing(&mut hosts, 1, 1), documents.div_ceil(7) as usize, "a return");
         }
     }
 }
@@ -289,11 +289,11 @@ fn a_host_without_memory_gets_all_documents_later_and_is_asked_rarely() {
     assert_eq!((hosts.names(1), hosts.backlog(1, 0)), (vec!["large"], Some((30, 0))));
     hosts.limit_memory(1, 5);
     run_until(&mut hosts, |hosts| hosts.backlog(1, 0) == Some((0, 0)));
-    assert_eq!(having(&mut hosts, 1, 0), 30);
+    assert_eq!(count_containing(&mut hosts, 1, 0), 30);
 }
 
 #[test]
-fn a_question_about_all_documents_waits_for_those_that_found_no_memory() {
+fn a_full_catch_up_waits_for_documents_deferred_by_the_memory_limit() {
     let cases = [(1, 0, 0), (1, 1, 0), (1, 1, 1), (30, 0, 0), (30, 20, 5)];
     for (seed, (count, deleted, renewed)) in (0..30).zip(cases.into_iter().cycle()) {
         let mut hosts = Hosts::<OrSet<u32>>::cluster(&HostsConfig::new(2), seed).unwrap();
@@ -317,12 +317,12 @@ fn a_question_about_all_documents_waits_for_those_that_found_no_memory() {
             hosts.next_event(hosts.elapsed() + 10 * SECOND)
         });
         assert!(matches!(event, Some(HostEvent::CaughtUp { .. })), "seed {seed}: {event:?}");
-        assert_eq!(having(&mut hosts, 1, 1), count - deleted + renewed, "seed {seed}");
+        assert_eq!(count_containing(&mut hosts, 1, 1), count - deleted + renewed, "seed {seed}");
     }
 }
 
 #[test]
-fn a_refused_document_is_tried_again_after_a_minute() {
+fn a_rejected_document_is_retried_after_a_minute() {
     let mut hosts = servers(1, 1);
     hosts.link(0, 1);
     hosts.run_for(5 * SECOND);
@@ -333,7 +333,7 @@ fn a_refused_document_is_tried_again_after_a_minute() {
     hosts.run_for(50 * SECOND);
     assert_eq!(hosts.backlog(0, 1), Some((0, 1)));
     hosts.run_for(15 * SECOND);
-    assert_eq!((hosts.backlog(0, 1), having(&mut hosts, 1, 2)), (Some((0, 0)), 1));
+    assert_eq!((hosts.backlog(0, 1), count_containing(&mut hosts, 1, 2)), (Some((0, 0)), 1));
 }
 
 #[test]
@@ -346,5 +346,12 @@ fn a_reader_keeps_its_own_writes_and_becomes_silent() {
     let before = hosts.traffic().0;
     hosts.run_for(100 * SECOND);
     assert_eq!(hosts.traffic().0, before);
-    assert_eq!([having(&mut hosts, 1, 0), having(&mut hosts, 1, 1), having(&mut hosts, 0, 1)], [1, 1, 0]);
+    assert_eq!(
+        [
+            count_containing(&mut hosts, 1, 0),
+            count_containing(&mut hosts, 1, 1),
+            count_containing(&mut hosts, 0, 1)
+        ],
+        [1, 1, 0]
+    );
 }

@@ -6,7 +6,7 @@ use crdt_core::OrSet;
 use crdt_sync::sim::{HostEvent, Hosts, HostsConfig};
 
 #[test]
-fn a_stop_counts_the_copy_of_an_absent_member_but_not_that_of_a_retired_one() {
+fn shutdown_counts_the_copy_on_an_unreachable_member_but_not_on_a_retired_one() {
     for (is_retired, expected) in [(false, 0), (true, 1)] {
         let mut hosts = Hosts::<OrSet<u8>>::cluster(&HostsConfig::new(2), 7).unwrap();
         hosts.link(0, 1);

@@ -11,7 +11,7 @@ use crdt_sync::sim::{Cluster, Links, SimConfig};
 const SECOND: Duration = Duration::from_secs(1);
 const NODES: usize = 24;
 /// The time after which a disconnected node counts as unreachable.
-const MISSED: Duration = Duration::from_secs(10);
+const MISSED_AFTER: Duration = Duration::from_secs(10);
 
 /// Starts nodes that know only the first one, and lets them find each other.
 fn cluster<T: Wire>(nodes: usize, seed: u64) -> Cluster<T> {
@@ -22,9 +22,9 @@ fn cluster_with<T: Wire>(nodes: usize, seed: u64, adjust: fn(&mut SimConfig)) ->
     let mut config = SimConfig::quic(nodes);
     adjust(&mut config);
     config.links = Links::Members { seeds: 1 };
-    (config.engine.few_links, config.engine.missed_after) = (true, MISSED);
+    (config.engine.few_links, config.engine.missed_after) = (true, MISSED_AFTER);
     let mut cluster = Cluster::new(config, seed).expect("a valid configuration");
-    cluster.run_for(3 * MISSED);
+    cluster.run_for(3 * MISSED_AFTER);
     assert_eq!(cluster.next_refusal(), None);
     cluster
 }
@@ -38,25 +38,25 @@ fn check_tables<T: Wire>(cluster: &Cluster<T>) {
     let up: BTreeSet<String> = cluster.engines().map(|(node, _)| format!("node-{node}")).collect();
     for (node, engine) in cluster.engines() {
         let members = engine.members().into_iter();
-        let here = members.filter(|member| member.state == MemberState::Here).map(|member| member.name);
-        let here: BTreeSet<String> = here.chain([format!("node-{node}")]).collect();
-        assert_eq!(here, up, "the table of node {node}");
+        let reachable = members.filter(|member| member.state == MemberState::Here).map(|member| member.name);
+        let reachable: BTreeSet<String> = reachable.chain([format!("node-{node}")]).collect();
+        assert_eq!(reachable, up, "the table of node {node}");
     }
 }
 
 /// Runs the cluster for `time`. Returns how often each member was reported as unreachable.
-fn missed<T: Wire>(cluster: &mut Cluster<T>, time: Duration) -> BTreeMap<String, usize> {
-    let (end, mut missed) = (cluster.now() + time, BTreeMap::new());
+fn count_unreachable<T: Wire>(cluster: &mut Cluster<T>, time: Duration) -> BTreeMap<String, usize> {
+    let (end, mut counts) = (cluster.now() + time, BTreeMap::new());
     while let Some(step) = cluster.step(end) {
         for (_, event) in step.events {
             if let Event::Member(member) = event
                 && member.state == MemberState::Missed
             {
-                *missed.entry(member.name).or_default() += 1;
+                *counts.entry(member.name).or_default() += 1;
             }
         }
     }
-    missed
+    counts
 }
 
 #[test]
@@ -69,34 +69,38 @@ fn nodes_that_know_one_seed_keep_few_links_and_get_everything() {
     (0..NODES).for_each(|node| drop(cluster.write(node, |set| set.insert(node as u64)).expect("it is up")));
     cluster.converge(SECOND).expect("all get all");
     assert_eq!(cluster.engine(7).expect("it is up").doc().len(), NODES);
-    assert_eq!(missed(&mut cluster, 3 * MISSED), BTreeMap::new(), "no running node is ever missed");
+    assert_eq!(
+        count_unreachable(&mut cluster, 3 * MISSED_AFTER),
+        BTreeMap::new(),
+        "no running node is ever missed"
+    );
 }
 
 /// A node and all its neighbours crash at once, so no survivor had a link to it.
 #[test]
-fn neighbours_that_crash_together_are_missed_and_leave_no_island() {
+fn neighbours_that_crash_together_are_detected_and_isolate_no_node() {
     let mut cluster = cluster::<OrSet<u64>>(NODES, 2);
-    let mut gone: Vec<usize> = (0..NODES).filter(|node| cluster.is_linked(10, *node)).collect();
-    gone.push(10);
-    gone.iter().for_each(|node| cluster.crash(*node));
-    cluster.write(if gone.contains(&0) { 1 } else { 0 }, |set| set.insert(1)).expect("it is up");
-    cluster.converge(2 * MISSED).expect("the others find new neighbours");
-    let missed = missed(&mut cluster, 9 * MISSED);
+    let mut crashed: Vec<usize> = (0..NODES).filter(|node| cluster.is_linked(10, *node)).collect();
+    crashed.push(10);
+    crashed.iter().for_each(|node| cluster.crash(*node));
+    cluster.write(if crashed.contains(&0) { 1 } else { 0 }, |set| set.insert(1)).expect("it is up");
+    cluster.converge(2 * MISSED_AFTER).expect("the others find new neighbours");
+    let counts = count_unreachable(&mut cluster, 9 * MISSED_AFTER);
     check_tables(&cluster);
-    let gone: Vec<String> = gone.iter().map(|node| format!("node-{node}")).collect();
-    assert!(missed.keys().all(|name| gone.contains(name)), "{missed:?}");
+    let crashed: Vec<String> = crashed.iter().map(|node| format!("node-{node}")).collect();
+    assert!(counts.keys().all(|name| crashed.contains(name)), "{counts:?}");
     (0..NODES).for_each(|node| cluster.restart(node).expect("it has no disk"));
-    cluster.run_for(2 * MISSED);
+    cluster.run_for(2 * MISSED_AFTER);
     check_tables(&cluster);
     cluster.converge(SECOND).expect("they are back");
 }
 
 #[test]
-fn parts_that_were_apart_for_long_meet_again() {
+fn the_cluster_reconnects_after_a_long_partition() {
     for part in [1, NODES / 2] {
         let mut cluster = cluster::<OrSet<u64>>(NODES, 3);
-        let away: Vec<usize> = (0..part).collect();
-        cluster.partition(&[&away]);
+        let isolated: Vec<usize> = (0..part).collect();
+        cluster.partition(&[&isolated]);
         cluster.write(0, |set| set.insert(1)).expect("it is up");
         cluster.write(NODES - 1, |set| set.insert(2)).expect("it is up");
         cluster.run_for(60 * SECOND);
@@ -106,25 +110,25 @@ fn parts_that_were_apart_for_long_meet_again() {
         }
         cluster.heal();
         cluster.converge(5 * SECOND).expect("they meet");
-        cluster.run_for(2 * MISSED);
+        cluster.run_for(2 * MISSED_AFTER);
         check_tables(&cluster);
     }
 }
 
 /// A stability round needs a link to each member. The node with the lowest name connects to them in turn.
 #[test]
-fn removed_keys_are_forgotten_although_not_all_members_are_linked() {
+fn tombstones_are_collected_without_a_full_mesh() {
     let mut cluster = cluster_with::<LwwMap<u8, u32>>(20, 4, |config| config.engine.max_peers = 12);
     cluster.write(5, |map| map.insert(1, 1)).expect("it is up");
     cluster.run_for(SECOND);
     cluster.write(9, |map| map.remove(&1)).expect("it is up");
     cluster.run_for(SECOND);
-    let is_kept = |cluster: &Cluster<LwwMap<u8, u32>>| {
+    let tombstone_count = |cluster: &Cluster<LwwMap<u8, u32>>| {
         cluster.engines().filter(|(_, engine)| engine.doc().stamp(&1).is_some()).count()
     };
-    assert_eq!(is_kept(&cluster), 20);
+    assert_eq!(tombstone_count(&cluster), 20);
     cluster.run_for(60 * SECOND);
-    assert_eq!(is_kept(&cluster), 0);
+    assert_eq!(tombstone_count(&cluster), 0);
     cluster.run_for(60 * SECOND);
     assert!(links(&cluster, 0) <= 8, "the other links have ended");
 }
@@ -164,7 +168,7 @@ fn all_nodes_except_one_restart_at_once_and_find_their_neighbours_again() {
     (0..survivor).for_each(|node| cluster.crash(node));
     cluster.run_for(SECOND);
     (0..survivor).for_each(|node| cluster.restart(node).expect("it started before"));
-    cluster.run_for(4 * MISSED);
+    cluster.run_for(4 * MISSED_AFTER);
     check_tables(&cluster);
     for (node, engine) in cluster.engines() {
         assert_eq!(engine.doc().sorted(), [&7], "node {node}");

@@ -55,7 +55,7 @@ fn entries(fleet: &Fleet) -> usize {
 }
 
 #[test]
-fn the_last_nodes_miss_all_that_were_killed() {
+fn survivors_report_all_killed_nodes_as_unreachable() {
     for left in [2, 3, 5] {
         let mut fleet = start(config(8, None), 1);
         (left..8).for_each(|node| fleet.crash(node));
@@ -64,10 +64,10 @@ fn the_last_nodes_miss_all_that_were_killed() {
 }
 
 #[test]
-fn tombstones_go_in_a_star_whatever_the_name_of_its_server_and_no_device_is_missed() {
+fn a_star_collects_tombstones_with_any_hub_and_reports_no_device_unreachable() {
     for server in [0, 3, 6] {
         let mut config = config(7, None);
-        config.links = Links::Pairs((0..7).map(|till| (till, server)).collect());
+        config.links = Links::Pairs((0..7).map(|device| (device, server)).collect());
         let mut fleet = start(config, 1);
         for key in 0..2 {
             leave_tombstone(&mut fleet, 1, key);
@@ -256,21 +256,24 @@ fn a_scale_in_to_half_or_less_retires_nobody_although_nodes_start_later() {
 }
 
 #[test]
-fn members_that_stop_and_start_behind_a_cut_give_the_smaller_side_no_majority() {
+fn restarts_behind_a_partition_give_the_smaller_side_no_majority() {
     for seed in 0..size(20, 400) {
         let mut rng = SimRng::seed_from_u64(seed);
         let nodes = rng.random_range(3..9);
-        let few: Vec<usize> = (0..rng.random_range(1..=(nodes - 1) / 2)).collect();
-        let stopped = rng.random_range(few.len()..nodes)..nodes;
+        let minority: Vec<usize> = (0..rng.random_range(1..=(nodes - 1) / 2)).collect();
+        let stopped = rng.random_range(minority.len()..nodes)..nodes;
         let mut config = config(nodes, Some(20 * SECOND));
         config.disk = Some((Duration::from_millis(1), Duration::from_millis(50)));
         let mut fleet = start(config, seed);
         stopped.clone().for_each(|node| fleet.stop(node));
         fleet.run_for(rng.random_range(0..18) * SECOND);
-        fleet.partition(&[&few]);
+        fleet.partition(&[&minority]);
         stopped.clone().for_each(|node| fleet.restart(node).unwrap());
         let found = retired(&mut fleet, 3 * MINUTE);
-        assert!(found.iter().all(|node| few.contains(node)), "seed {seed}: {few:?}, {stopped:?}, {found:?}");
+        assert!(
+            found.iter().all(|node| minority.contains(node)),
+            "seed {seed}: {minority:?}, {stopped:?}, {found:?}"
+        );
     }
 }
 
@@ -287,7 +290,7 @@ fn a_member_counts_again_after_its_restart() {
 }
 
 #[test]
-fn a_write_crosses_a_healed_cut_within_the_longest_pause_although_many_pods_have_stopped() {
+fn a_healed_partition_converges_within_the_maximum_backoff_despite_stopped_pods() {
     for seed in 0..size(3, 20) {
         // Nodes 0 and 1 are the seeds, and the next four stay. The even nodes are one side of the partition.
         let mut config = config(66, None);
@@ -316,7 +319,7 @@ fn a_write_crosses_a_healed_cut_within_the_longest_pause_although_many_pods_have
 }
 
 #[test]
-fn a_short_token_names_one_start_and_covers_the_earlier_writes_of_its_node() {
+fn a_short_token_names_one_incarnation_and_covers_its_earlier_writes() {
     let mut fleet = start(config(2, None), 1);
     for key in 0..20 {
         fleet.crash(1);

@@ -15,7 +15,7 @@ const REMOVED: u8 = 1;
 
 type Fleet = Cluster<OrMap<u8, GCounter>>;
 
-fn count(fleet: &mut Fleet, node: usize, key: u8) {
+fn increment(fleet: &mut Fleet, node: usize, key: u8) {
     fleet.write(node, |hits| hits.entry(&key).add(1)).expect("the node runs");
 }
 
@@ -31,7 +31,7 @@ fn redeploy(fleet: &mut Fleet, node: usize) {
         assert!(fleet.now() < deadline, "node {node} gets no id");
         fleet.run_for(SECOND);
     }
-    count(fleet, node, KEPT);
+    increment(fleet, node, KEPT);
     let ids: BTreeSet<_> = fleet.engines().filter_map(|(_, engine)| engine.status().replica).collect();
     assert_eq!(ids.len(), NODES, "each node has its own id");
 }
@@ -46,8 +46,8 @@ fn a_fleet_with_few_links_keeps_its_ids_over_rolling_restarts_and_collects_garba
     let mut fleet = Fleet::new(config, 1).expect("a valid configuration");
     fleet.run_for(30 * SECOND);
     for node in 0..NODES {
-        count(&mut fleet, node, KEPT);
-        count(&mut fleet, node, REMOVED);
+        increment(&mut fleet, node, KEPT);
+        increment(&mut fleet, node, REMOVED);
     }
     let restarts = size(1, 5) * NODES;
     for restart in 0..restarts {

@@ -17,16 +17,16 @@ use crate::sim::oracle::{Effect, Oracle};
 pub(crate) struct Tally(BTreeMap<&'static str, u64>);
 
 impl Tally {
-    pub(crate) fn of(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or(0)
+    pub(crate) fn get(&self, event: &str) -> u64 {
+        self.0.get(event).copied().unwrap_or(0)
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|(what, times)| self.count(what, *times));
+        other.0.iter().for_each(|(event, times)| self.count(event, *times));
     }
 
-    fn count(&mut self, what: &'static str, times: u64) {
-        *self.0.entry(what).or_default() += times;
+    fn count(&mut self, event: &'static str, times: u64) {
+        *self.0.entry(event).or_default() += times;
     }
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct History {
     pub(crate) cluster: Cluster<OrSet<u64>>,
     pub(crate) tally: Tally,
     /// Whether disks can lose acknowledged data.
-    forgetful: bool,
+    restores_backups: bool,
     /// Whether the logs have a size at which groups occur. Counting groups takes a tenth of the time.
     has_groups: bool,
     /// Whether streams deliver all frames in order, as causal order requires.
@@ -49,7 +49,7 @@ pub(crate) struct History {
     rng: SimRng,
     next_unique: u64,
     /// For each node, the number of updates that arrived in groups, and the number of duplicates.
-    came: BTreeMap<usize, (u64, u64)>,
+    last_counters: BTreeMap<usize, (u64, u64)>,
     /// The nodes that are receiving a state transfer.
     receivers: BTreeSet<usize>,
 }
@@ -60,7 +60,7 @@ const SHARED: u64 = 6;
 impl History {
     pub(crate) fn new(config: SimConfig, seed: u64) -> Self {
         Self {
-            forgetful: false,
+            restores_backups: false,
             has_groups: GROUPED.contains(&config.engine.log_bytes),
             has_reliable_streams: config.frame_loss + config.frame_duplication + config.frame_reordering
                 == 0.0,
@@ -72,14 +72,14 @@ impl History {
             oracle: Oracle::default(),
             rng: SimRng::seed_from_u64(!seed),
             next_unique: SHARED,
-            came: BTreeMap::new(),
+            last_counters: BTreeMap::new(),
             receivers: BTreeSet::new(),
         }
     }
 
     /// Plays a plan, which ends with a repair, and then lets the cluster converge.
     pub(crate) fn play(&mut self, plan: &Plan) {
-        self.forgetful = plan.restores > 0;
+        self.restores_backups = plan.restores > 0;
         for (at, act) in plan.draw(self.cluster.len(), &mut self.rng) {
             self.run_until(at);
             self.act(act);
@@ -131,19 +131,19 @@ impl History {
             self.choose(&shown, &mut effect);
         }
         for element in effect.added.union(&effect.removed) {
-            effect.taken.extend(live.iter().filter(|(_, live)| live == element));
+            effect.superseded.extend(live.iter().filter(|(_, live)| live == element));
         }
         let edit = |set: OrSetEditor<'_, u64>| {
             effect.removed.iter().for_each(|element| assert!(set.remove(element), "{element} was shown"));
             effect.added.iter().for_each(|element| set.insert(*element));
         };
         let written = self.cluster.write(node, edit).expect("the node is up");
-        let Some(number) = written.update else { return };
+        let Some(update) = written.update else { return };
         effect.seen = written.token.updates().clone();
         self.tally.count("writes", 1);
         self.tally.count("writes within a walk", u64::from(has_chunks || self.receivers.contains(&node)));
         self.tally.count("removals", u64::from(!effect.removed.is_empty()));
-        self.oracle.record(number, effect);
+        self.oracle.record(update, effect);
     }
 
     /// Chooses an element to insert or remove.
@@ -176,11 +176,11 @@ impl History {
         self.cluster.crash(node);
         self.parked_until = self.cluster.now() + self.detection;
         self.receivers.remove(&node);
-        self.came.remove(&node);
+        self.last_counters.remove(&node);
         self.tally.count("restarts", 1);
-        self.only_left();
+        self.mark_lost();
         let surviving = self.oracle.surviving();
-        if !self.forgetful {
+        if !self.restores_backups {
             assert!(surviving.is_superset(&acknowledged), "an acknowledged write is lost with node {node}");
         }
         self.tally.count("acknowledged before a crash", acknowledged.len());
@@ -188,21 +188,21 @@ impl History {
 
     /// Returns the updates that a node reports as durable, or that another node has a copy of.
     fn acknowledged(&self) -> CausalContext {
-        let numbers = self.oracle.surviving();
-        let tokens = numbers.iter().flat_map(|(id, seqs)| {
+        let surviving = self.oracle.surviving();
+        let updates = surviving.iter().flat_map(|(id, seqs)| {
             seqs.iter().flat_map(|(first, last)| first..=last).map(move |seq| Dot::new(id, seq))
         });
-        let acknowledged = |number: &Dot| {
-            let token = Token::new(CausalContext::from_iter([*number]));
+        let acknowledged = |update: &Dot| {
+            let token = Token::new(CausalContext::from_iter([*update]));
             let mut engines = self.cluster.engines().map(|(_, engine)| engine);
             engines.any(|engine| {
-                engine.covers_durably(&token) || self.disks() && engine.replicas_covering(&token) > 0
+                engine.covers_durably(&token) || self.has_disks() && engine.replicas_covering(&token) > 0
             })
         };
-        tokens.filter(acknowledged).collect()
+        updates.filter(acknowledged).collect()
     }
 
-    fn disks(&self) -> bool {
+    fn has_disks(&self) -> bool {
         self.cluster.disk(0).is_some()
     }
 
@@ -236,16 +236,16 @@ impl History {
         self.cluster.restore(node, commits);
         let after = self.on_disk(node).map_or(0, |stored| stored.len());
         self.tally.count("updates missing in a backup", before - after);
-        self.only_left();
+        self.mark_lost();
     }
 
     /// Marks updates as lost if no running node and no disk of a stopped node has them.
-    fn only_left(&mut self) {
+    fn mark_lost(&mut self) {
         let down = (0..self.cluster.len()).filter(|node| self.cluster.engine(*node).is_none());
         let disks: Vec<CausalContext> = down.filter_map(|node| self.on_disk(node)).collect();
         let up = self.cluster.engines().map(|(_, engine)| engine.held());
         let left: Vec<&CausalContext> = up.chain(&disks).collect();
-        let (lost, saved) = self.oracle.only_left(&left);
+        let (lost, saved) = self.oracle.mark_lost(&left);
         self.tally.count("updates lost with their last holder", lost);
         self.tally.count("updates that survived a crash", saved);
     }
@@ -254,24 +254,24 @@ impl History {
         while let Some(step) = self.cluster.step(end) {
             if step.at <= self.parked_until {
                 for (_, engine) in self.cluster.engines() {
-                    self.oracle.found(engine.held());
+                    self.oracle.mark_recovered(engine.held());
                 }
             }
             let mut touched: BTreeSet<usize> = step.events.iter().map(|(node, _)| *node).collect();
             // A chunk causes no event.
             touched.extend(&self.receivers);
             for (node, event) in &step.events {
-                self.note(*node, event);
+                self.count_event(*node, event);
             }
             for node in touched {
-                self.note_groups(node);
+                self.count_groups(node);
                 self.check(node);
             }
         }
         assert_eq!(self.cluster.next_refusal(), None, "honest nodes refuse each other nothing");
     }
 
-    fn note(&mut self, node: usize, event: &Event) {
+    fn count_event(&mut self, node: usize, event: &Event) {
         match event {
             Event::Diverged { .. } => self.tally.count("diverged", 1),
             Event::WalkStarted { role: WalkRole::Receiver, .. } => _ = self.receivers.insert(node),
@@ -288,13 +288,14 @@ impl History {
     }
 
     /// Counts groups, and those of which the node already knew a part.
-    fn note_groups(&mut self, node: usize) {
+    fn count_groups(&mut self, node: usize) {
         let Some(engine) = self.cluster.engine(node).filter(|_| self.has_groups) else { return };
-        let now = engine.status().counters;
-        let before = self.came.insert(node, (now.in_groups, now.duplicates)).unwrap_or_default();
-        let new = now.in_groups > before.0;
+        let counters = engine.status().counters;
+        let before =
+            self.last_counters.insert(node, (counters.in_groups, counters.duplicates)).unwrap_or_default();
+        let new = counters.in_groups > before.0;
         self.tally.count("groups taken", u64::from(new));
-        self.tally.count("groups known in part", u64::from(new && now.duplicates > before.1));
+        self.tally.count("groups known in part", u64::from(new && counters.duplicates > before.1));
     }
 
     /// Checks that a node shows exactly the value of the updates in its vector.
@@ -308,7 +309,7 @@ impl History {
         assert!(!engine.is_partial(), "node {node} at {now:?}");
         if self.has_reliable_streams {
             assert_eq!(
-                self.oracle.early(applied),
+                self.oracle.causal_violation(applied),
                 None,
                 "an update lacks its past on node {node} at {now:?}"
             );
@@ -316,9 +317,9 @@ impl History {
     }
 
     fn converge(&mut self) {
-        const PATIENCE: Duration = Duration::from_secs(600);
+        const TIMEOUT: Duration = Duration::from_secs(600);
         let begin = self.cluster.now();
-        while !self.cluster.is_converged() && self.cluster.now() < begin + PATIENCE {
+        while !self.cluster.is_converged() && self.cluster.now() < begin + TIMEOUT {
             self.run_until(self.cluster.now() + Duration::from_millis(100));
         }
         let converged = self.cluster.converge(Duration::ZERO);

@@ -7,7 +7,7 @@ use crdt_core::LwwMap;
 use crdt_sync::proto::MemberState;
 use crdt_sync::sim::{Cluster, Links, Plan, SimConfig};
 
-use super::{GROUPED, SHORT, Tally, assert_reached, kept, run, slow};
+use super::{GROUPED, SHORT, Tally, assert_reached, run, slow};
 use crate::size;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -161,20 +161,20 @@ fn histories_in_a_mesh_converge_and_lose_nothing_acknowledged() {
     for seed in 0..size(12, 600) {
         let networks = [SimConfig::quic(0), SimConfig::hostile(0), slow(), SimConfig::quic(0)];
         let logs = if seed % 5 == 0 { GROUPED } else { SHORT };
-        let mut config = super::cluster(seed, kept(networks[seed as usize % 4].clone()), logs);
+        let mut config = super::cluster(seed, super::with_disks(networks[seed as usize % 4].clone()), logs);
         config.nodes += 4;
         config.names = true;
         config.engine.relay_delay = SECOND / 5;
         tally.merge(&run(seed, config, &plan));
     }
     assert_reached(&tally, 12, &[("writes", 200), ("restarts", 30), ("acknowledged before a crash", 200)]);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 /// Each lost link makes one end report the other as unreachable, which the other refutes. Both entries must reach all
 /// nodes.
 #[test]
-fn lost_links_in_a_large_mesh_cause_no_storm_of_member_lines() {
+fn lost_links_in_a_large_mesh_cause_no_membership_storm() {
     const NODES: usize = 24;
     const LOST: usize = 8;
     let mut config = named(NODES);
@@ -194,7 +194,7 @@ fn lost_links_in_a_large_mesh_cause_no_storm_of_member_lines() {
     }
     assert!((100..25 * NODES as u64).contains(&busiest), "{busiest} frames in a second");
     for (_, engine) in cluster.engines() {
-        let here = engine.members().into_iter().filter(|member| member.state == MemberState::Here);
-        assert_eq!(here.count(), NODES - 1);
+        let reachable = engine.members().into_iter().filter(|member| member.state == MemberState::Here);
+        assert_eq!(reachable.count(), NODES - 1);
     }
 }

@@ -106,10 +106,10 @@ fn slow() -> SimConfig {
 
 /// Checks that each event occurred often enough. Otherwise the runs prove little. The floors are for this many runs.
 fn assert_reached(tally: &Tally, runs: u64, floors: &[(&str, u64)]) {
-    for (what, least) in floors {
+    for (event, minimum) in floors {
         // The counts of a small sample vary more.
-        let least = (least * tally.of("runs") / runs / size(2, 1)).max(1);
-        assert!(tally.of(what) >= least, "{what}: {} of {least} in {tally:#?}", tally.of(what));
+        let minimum = (minimum * tally.get("runs") / runs / size(2, 1)).max(1);
+        assert!(tally.get(event) >= minimum, "{event}: {} of {minimum} in {tally:#?}", tally.get(event));
     }
 }
 
@@ -135,11 +135,11 @@ fn hostile_histories_converge_keep_every_covered_write_and_bring_nothing_back() 
         ("checks within one walk", 2_000),
     ];
     assert_reached(&tally, 1_000, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 #[test]
-fn slow_histories_take_writes_and_cuts_in_the_middle_of_walks() {
+fn slow_histories_converge_with_writes_and_partitions_during_transfers() {
     let plan = Plan { writes: 70, cuts: 4, ..Plan::default() };
     let tally = run_many(1_000, &slow(), &plan);
     let floors = [
@@ -152,11 +152,11 @@ fn slow_histories_take_writes_and_cuts_in_the_middle_of_walks() {
         ("checks within one walk", 10_000),
     ];
     assert_reached(&tally, 1_000, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 /// Returns the configuration with disks.
-fn kept(mut config: SimConfig) -> SimConfig {
+fn with_disks(mut config: SimConfig) -> SimConfig {
     config.disk = Some((Duration::from_millis(1), Duration::from_millis(500)));
     // A state takes several batches, so that crashes can happen between them.
     let engine = &mut config.engine;
@@ -167,7 +167,7 @@ fn kept(mut config: SimConfig) -> SimConfig {
 #[test]
 fn crashes_and_failing_disks_lose_nothing_acknowledged() {
     let plan = Plan { crashes: 5, disk_faults: 2, ..Plan::default() };
-    let tally = run_many(500, &kept(SimConfig::hostile(0)), &plan);
+    let tally = run_many(500, &with_disks(SimConfig::hostile(0)), &plan);
     let floors = [
         ("restarts", 2_000),
         ("updates found on disk", 20_000),
@@ -177,13 +177,13 @@ fn crashes_and_failing_disks_lose_nothing_acknowledged() {
         ("walks complete", 40),
     ];
     assert_reached(&tally, 500, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 #[test]
-fn old_backups_reuse_no_number_and_pull_the_past_back() {
+fn restored_nodes_reuse_no_update_id_and_recover_missing_updates() {
     let plan = Plan { restores: 4, disk_faults: 1, ..Plan::default() };
-    let tally = run_many(500, &kept(slow()), &plan);
+    let tally = run_many(500, &with_disks(slow()), &plan);
     let floors = [
         ("restarts", 2_000),
         ("updates missing in a backup", 3_000),
@@ -191,13 +191,13 @@ fn old_backups_reuse_no_number_and_pull_the_past_back() {
         ("updates that survived a crash", 10_000),
     ];
     assert_reached(&tally, 500, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 #[test]
 fn frozen_nodes_lose_nothing_and_show_nothing_too_soon_in_a_bad_network() {
     let plan = Plan { writes: 60, freezes: 6, ..Plan::default() };
-    let tally = run_all(120, &kept(SimConfig::hostile(0)), &plan);
+    let tally = run_all(120, &with_disks(SimConfig::hostile(0)), &plan);
     let floors = [
         ("restarts", 200),
         ("updates held", 1_000),
@@ -206,17 +206,17 @@ fn frozen_nodes_lose_nothing_and_show_nothing_too_soon_in_a_bad_network() {
         ("walks complete", 10),
     ];
     assert_reached(&tally, 120, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 /// Returns a plan with enough writes to fill the logs, so that their older updates are merged into groups.
-fn long() -> Plan {
+fn long_plan() -> Plan {
     Plan { writes: 250, freezes: 2, ..Plan::default() }
 }
 
 #[test]
-fn logs_in_groups_lose_nothing_and_bring_nothing_back() {
-    let tally = run_logs(30, &SimConfig::hostile(0), GROUPED, &long());
+fn compacted_logs_neither_lose_nor_resurrect_data() {
+    let tally = run_logs(30, &SimConfig::hostile(0), GROUPED, &long_plan());
     let floors = [
         ("writes", 6_000),
         ("updates put into groups", 2_000),
@@ -228,13 +228,13 @@ fn logs_in_groups_lose_nothing_and_bring_nothing_back() {
         ("updates held", 250),
     ];
     assert_reached(&tally, 30, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 #[test]
 fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
-    let plan = Plan { crashes: 8, disk_faults: 2, ..long() };
-    let mut config = kept(SimConfig::hostile(0));
+    let plan = Plan { crashes: 8, disk_faults: 2, ..long_plan() };
+    let mut config = with_disks(SimConfig::hostile(0));
     let engine = &mut config.engine;
     // A restart finds a group only before the next snapshot.
     (engine.store_log_bytes, engine.store_batch_bytes, engine.batch_bytes) = (16 << 10, 1024, 4096);
@@ -248,7 +248,7 @@ fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
         ("acknowledged before a crash", 3_000),
     ];
     assert_reached(&tally, 20, &floors);
-    assert_eq!(tally.of("diverged"), 0);
+    assert_eq!(tally.get("diverged"), 0);
 }
 
 #[test]
@@ -269,9 +269,9 @@ fn the_same_seed_gives_the_same_trace() {
 /// these two. Random draws depend only on the nodes concerned, and not on earlier draws.
 #[test]
 fn faults_of_some_nodes_do_not_change_the_events_of_others() {
-    let heard = |busy: bool| {
+    let record_events = |busy: bool| {
         let mut cluster = Cluster::<OrSet<u64>>::new(SimConfig::hostile(4), 1).expect("it works");
-        let mut heard: Vec<(Duration, usize, Event)> = Vec::new();
+        let mut recorded: Vec<(Duration, usize, Event)> = Vec::new();
         cluster.partition(&[&[0, 1]]);
         for second in 0..20 {
             if busy {
@@ -286,18 +286,18 @@ fn faults_of_some_nodes_do_not_change_the_events_of_others() {
             while let Some(step) = cluster.step(Duration::from_secs(second)) {
                 let events = step.events.into_iter().filter(|(node, _)| *node >= 2);
                 let applied = events.filter(|(_, event)| matches!(event, Event::Applied { .. }));
-                heard.extend(applied.map(|(node, event)| (step.at, node, named(event))));
+                recorded.extend(applied.map(|(node, event)| (step.at, node, without_peer_id(event))));
             }
         }
-        heard
+        recorded
     };
-    let quiet = heard(false);
+    let quiet = record_events(false);
     assert!(quiet.len() > 30, "{}", quiet.len());
-    assert_eq!(quiet, heard(true));
+    assert_eq!(quiet, record_events(true));
 }
 
 /// Removes the connection id, which depends on the number of all connections.
-fn named(event: Event) -> Event {
+fn without_peer_id(event: Event) -> Event {
     match event {
         Event::Applied { update, .. } => Event::Applied { update, from: None },
         event => event,

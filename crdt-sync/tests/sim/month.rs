@@ -23,9 +23,9 @@ pub(crate) struct Site {
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// The correct time. Clocks can also be behind it.
-const RIGHT: Duration = Duration::from_secs(5 * 365 * 86_400);
+const TRUE_TIME: Duration = Duration::from_secs(5 * 365 * 86_400);
 /// The longest time until a write is in the store of its node.
-const STORED: Duration = Duration::from_secs(5);
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(5);
 
 /// A text, with the updates that its writer had applied.
 struct Text {
@@ -46,9 +46,9 @@ struct Month {
     crashes: Vec<(Duration, usize)>,
     leaps: usize,
     /// A node that stays down for a week.
-    away: Option<usize>,
+    offline_node: Option<usize>,
     walks: u64,
-    next: u64,
+    last_value: u64,
 }
 
 impl Month {
@@ -62,7 +62,7 @@ impl Month {
         // The log covers a few hours, so longer outages need a state transfer.
         (engine.max_update_bytes, engine.log_bytes, engine.store_log_bytes) = (1_024, 2_048, 8_192);
         let mut cluster = Cluster::new(config, seed).expect("a valid configuration");
-        (0..nodes).for_each(|node| cluster.set_clock(node, RIGHT));
+        (0..nodes).for_each(|node| cluster.set_clock(node, TRUE_TIME));
         cluster.run_for(10 * SECOND);
         Self {
             cluster,
@@ -73,33 +73,34 @@ impl Month {
             written: BTreeMap::new(),
             crashes: Vec::new(),
             leaps: 0,
-            away: None,
+            offline_node: None,
             walks: 0,
-            next: 0,
+            last_value: 0,
         }
     }
 
-    fn any(&mut self) -> usize {
+    fn random_node(&mut self) -> usize {
         self.rng.random_range(0..self.cluster.len() as u64) as usize
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn run_for(&mut self, time: Duration) {
         self.cluster.run_for(time);
         assert_eq!(self.cluster.next_refusal(), None, "no honest node is refused");
     }
 
     /// Lets a random time pass, up to `max`.
-    fn pause(&mut self, most: Duration) {
+    fn pause(&mut self, max: Duration) {
         let part = self.rng.random_range(0..=1_000u32);
-        self.pass(most * part / 1_000);
+        self.run_for(max * part / 1_000);
     }
 
     fn write(&mut self, node: usize) {
         let Some(engine) = self.cluster.engine(node) else { return };
         assert!(!engine.is_partial());
         let live = self.tags.live(engine.vector());
-        self.next += 1;
-        let (value, kind, key) = (self.next, self.rng.random_range(0..4u8), self.rng.random_range(0..6u8));
+        self.last_value += 1;
+        let (value, kind, key) =
+            (self.last_value, self.rng.random_range(0..4u8), self.rng.random_range(0..6u8));
         let amount = self.rng.random_range(1..10u64);
         let removed = live.iter().map(|(_, tag)| *tag).nth(key.into()).filter(|_| kind == 2);
         let edit = |site: SiteEditor<'_>| match (kind, removed) {
@@ -109,23 +110,23 @@ impl Month {
             (_, None) => site.tags.insert(value),
         };
         let written = self.cluster.write(node, edit).expect("the node is up");
-        let number = written.update.expect("every edit changes something");
-        self.written.insert(number, (self.cluster.now(), node));
+        let update = written.update.expect("every edit changes something");
+        self.written.insert(update, (self.cluster.now(), node));
         let seen = written.token.updates().clone();
         match (kind, removed) {
-            (0, _) => drop(self.visits.insert(number, amount.into())),
+            (0, _) => drop(self.visits.insert(update, amount.into())),
             (1, _) => {
                 let stamp = self.cluster.engine(node).and_then(|it| it.doc().texts.stamp(&key));
                 let text = Text { key, value, stamp: stamp.expect("the text is there"), seen };
-                self.texts.insert(number, text);
+                self.texts.insert(update, text);
             }
             (_, Some(tag)) => {
                 let taken = live.into_iter().filter(|(_, live)| *live == tag).collect();
-                let effect = Effect { taken, removed: [tag].into(), seen, ..Effect::default() };
-                self.tags.record(number, effect);
+                let effect = Effect { superseded: taken, removed: [tag].into(), seen, ..Effect::default() };
+                self.tags.record(update, effect);
             }
             (_, None) => {
-                self.tags.record(number, Effect { added: [value].into(), seen, ..Effect::default() })
+                self.tags.record(update, Effect { added: [value].into(), seen, ..Effect::default() })
             }
         }
     }
@@ -139,7 +140,7 @@ impl Month {
     }
 
     fn start(&mut self, node: usize) {
-        if self.away != Some(node) {
+        if self.offline_node != Some(node) {
             self.cluster.restart(node).expect("it started before");
         }
     }
@@ -148,22 +149,22 @@ impl Month {
     fn deploy(&mut self) {
         for node in 0..self.cluster.len() {
             self.cluster.leave(node);
-            self.pass(2 * SECOND);
+            self.run_for(2 * SECOND);
             self.crash(node);
             self.pause(30 * SECOND);
             self.write((node + 1) % self.cluster.len());
             self.start(node);
-            self.pass(10 * SECOND);
+            self.run_for(10 * SECOND);
             self.write(node);
         }
     }
 
     /// Simulates a time server that is wrong for a while.
-    fn leap(&mut self) {
+    fn skew_clock(&mut self) {
         self.leaps += 1;
-        let node = self.any();
+        let node = self.random_node();
         let wrong = self.rng.random_range(0..=2_000u32);
-        self.cluster.set_clock(node, RIGHT * wrong / 1_000);
+        self.cluster.set_clock(node, TRUE_TIME * wrong / 1_000);
         self.write(node);
         self.pause(60 * SECOND);
         self.write(node);
@@ -172,7 +173,7 @@ impl Month {
             self.start(node);
             self.write(node);
         }
-        self.cluster.set_clock(node, RIGHT);
+        self.cluster.set_clock(node, TRUE_TIME);
     }
 
     fn day(&mut self, day: u64) {
@@ -181,22 +182,22 @@ impl Month {
         }
         let last = self.cluster.len() - 1;
         if day == 12 {
-            self.away = Some(last);
+            self.offline_node = Some(last);
             self.crash(last);
         } else if day == 19 {
-            self.away = None;
+            self.offline_node = None;
             self.start(last);
         }
         for _ in 0..3 {
-            let (down, apart) = (self.any(), self.any());
+            let (down, other) = (self.random_node(), self.random_node());
             match self.rng.random_range(0..4u8) {
                 0 => self.crash(down),
-                1 => self.cluster.partition(&[&[down, apart]]),
-                2 => self.leap(),
+                1 => self.cluster.partition(&[&[down, other]]),
+                2 => self.skew_clock(),
                 _ => self.cluster.cut(down, (down + 1) % self.cluster.len()),
             }
             for _ in 0..8 {
-                let node = self.any();
+                let node = self.random_node();
                 self.write(node);
                 self.pause(HOUR);
             }
@@ -204,11 +205,11 @@ impl Month {
             self.start(down);
             self.pause(4 * HOUR);
         }
-        self.pass((Duration::from_secs(86_400) * (day as u32 + 1)).saturating_sub(self.cluster.now()));
+        self.run_for((Duration::from_secs(86_400) * (day as u32 + 1)).saturating_sub(self.cluster.now()));
     }
 
     /// Returns the text that must be visible, computed from the updates that each writer had applied.
-    fn text(&self, key: u8, applied: &CausalContext) -> Option<u64> {
+    fn expected_text(&self, key: u8, applied: &CausalContext) -> Option<u64> {
         let of_key = self.texts.iter().filter(|(number, text)| text.key == key && applied.contains(**number));
         let of_key: Vec<(&Dot, &Text)> = of_key.collect();
         let replaced =
@@ -222,14 +223,15 @@ impl Month {
         self.cluster.converge(HOUR).expect("the cluster converges");
         let applied = self.cluster.engine(0).expect("it is up").vector().clone();
         for (number, (at, node)) in &self.written {
-            let in_crash =
-                |(crash, of): &(Duration, usize)| of == node && *crash >= *at && *crash < *at + STORED;
+            let in_crash = |(crash, crashed): &(Duration, usize)| {
+                crashed == node && *crash >= *at && *crash < *at + MAX_COMMIT_TIME
+            };
             assert!(applied.contains(*number) || self.crashes.iter().any(in_crash), "{number:?} is lost");
         }
         let counted = self.visits.iter().filter(|(number, _)| applied.contains(**number));
         let visits: i128 = counted.map(|(_, amount)| amount).sum();
         let tags: Vec<u64> = self.tags.value(&applied).into_iter().collect();
-        let texts = [0, 1, 2, 3, 4, 5].map(|key| self.text(key, &applied));
+        let texts = [0, 1, 2, 3, 4, 5].map(|key| self.expected_text(key, &applied));
         for (node, engine) in self.cluster.engines() {
             let site = engine.doc();
             assert_eq!(site.visits.value(), visits, "node {node}");
@@ -240,7 +242,7 @@ impl Month {
 
     /// Checks that new writes of every node get the current time, after all clock errors.
     fn check_clocks(&mut self) {
-        let now = 1_700_000_000_000 + (self.cluster.now() + RIGHT).as_millis();
+        let now = 1_700_000_000_000 + (self.cluster.now() + TRUE_TIME).as_millis();
         for node in 0..self.cluster.len() {
             let key = 100 + node as u8;
             self.cluster.write(node, |site| site.texts.insert(key, 0)).expect("it is up");
@@ -253,7 +255,7 @@ impl Month {
 }
 
 #[test]
-fn after_a_month_of_operation_every_node_has_all_writes_and_no_link_is_refused() {
+fn after_a_month_of_operation_every_node_has_all_writes_and_no_link_is_rejected() {
     let shapes = [(3, Links::All), (4, Links::Pairs(vec![(0, 1), (1, 2), (2, 3)])), (6, Links::Rings(2))];
     for (seed, (nodes, links)) in shapes.into_iter().enumerate().take(size(1, 3)) {
         let mut month = Month::new(nodes, links, seed as u64);

@@ -18,7 +18,7 @@ pub(crate) struct Effect {
     /// The inserted elements.
     pub(crate) added: BTreeSet<u64>,
     /// The insertions that its writer saw and removed or replaced.
-    pub(crate) taken: BTreeSet<Tag>,
+    pub(crate) superseded: BTreeSet<Tag>,
     /// The elements that the writer removed explicitly. Their insertions are in `superseded`.
     pub(crate) removed: BTreeSet<u64>,
     /// The updates that its writer had applied, including this one.
@@ -30,13 +30,13 @@ pub(crate) struct Effect {
 pub(crate) struct Oracle {
     updates: BTreeMap<Dot, Effect>,
     /// Updates that no node has any more.
-    gone: CausalContext,
+    lost: CausalContext,
 }
 
 impl Oracle {
-    pub(crate) fn record(&mut self, number: Dot, effect: Effect) {
-        let again = self.updates.insert(number, effect);
-        assert!(again.is_none(), "{number:?} was given twice");
+    pub(crate) fn record(&mut self, update: Dot, effect: Effect) {
+        let previous = self.updates.insert(update, effect);
+        assert!(previous.is_none(), "{update:?} was given twice");
     }
 
     /// Returns the insertions that are live on a node with exactly these updates.
@@ -46,7 +46,7 @@ impl Oracle {
             .flat_map(|(number, effect)| effect.added.iter().map(|element| (*number, *element)))
             .collect();
         for (_, effect) in applied() {
-            for tag in &effect.taken {
+            for tag in &effect.superseded {
                 live.remove(tag);
             }
         }
@@ -59,23 +59,23 @@ impl Oracle {
     }
 
     /// Returns one of these updates whose writer had seen an update that is not among them.
-    pub(crate) fn early(&self, applied: &CausalContext) -> Option<Dot> {
+    pub(crate) fn causal_violation(&self, applied: &CausalContext) -> Option<Dot> {
         let mut updates = self.updates.iter().filter(|(number, _)| applied.contains(**number));
         updates.find(|(_, effect)| !applied.is_superset(&effect.seen)).map(|(number, _)| *number)
     }
 
     /// Marks all updates as lost that are in none of these vectors. Returns the numbers of newly lost and of
     /// remaining updates.
-    pub(crate) fn only_left(&mut self, vectors: &[&CausalContext]) -> (u64, u64) {
+    pub(crate) fn mark_lost(&mut self, vectors: &[&CausalContext]) -> (u64, u64) {
         let (mut lost, mut saved) = (0, 0);
-        for number in self.updates.keys() {
-            if self.gone.contains(*number) {
+        for update in self.updates.keys() {
+            if self.lost.contains(*update) {
                 continue;
             }
-            if vectors.iter().any(|vector| vector.contains(*number)) {
+            if vectors.iter().any(|vector| vector.contains(*update)) {
                 saved += 1;
             } else {
-                self.gone.insert(*number);
+                self.lost.insert(*update);
                 lost += 1;
             }
         }
@@ -83,13 +83,13 @@ impl Oracle {
     }
 
     /// Marks these updates as no longer lost. All nodes must then get them.
-    pub(crate) fn found(&mut self, held: &CausalContext) {
-        self.gone = self.gone.difference(held);
+    pub(crate) fn mark_recovered(&mut self, held: &CausalContext) {
+        self.lost = self.lost.difference(held);
     }
 
     /// Returns all updates that were never lost.
     pub(crate) fn surviving(&self) -> CausalContext {
-        self.updates.keys().copied().collect::<CausalContext>().difference(&self.gone)
+        self.updates.keys().copied().collect::<CausalContext>().difference(&self.lost)
     }
 
     /// Counts the pairs of concurrent updates of which one inserted an element and the other removed it.

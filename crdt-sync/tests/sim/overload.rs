@@ -41,24 +41,24 @@ impl Load {
     }
 
     /// Limits a node's downlink to about this share of the bandwidth that the writes need.
-    fn set_line(&mut self, node: usize, percent: usize) {
+    fn throttle(&mut self, node: usize, percent: usize) {
         let bytes = (self.value_bytes + 250) * RATE * percent / 100;
         self.cluster.set_line(node, Some(8 * bytes as u64));
     }
 
     /// Stalls the downlink of the last node for five seconds. Afterwards, the writes need 40 % of its bandwidth.
     fn stall(&mut self) {
-        self.set_line(self.slow(), 0);
+        self.throttle(self.slow_node(), 0);
         self.run(5);
-        self.set_line(self.slow(), 250);
+        self.throttle(self.slow_node(), 250);
     }
 
-    fn slow(&self) -> usize {
+    fn slow_node(&self) -> usize {
         self.cluster.len() - 1
     }
 
     fn lag(&self) -> usize {
-        self.writes - self.cluster.engine(self.slow()).unwrap().doc().len()
+        self.writes - self.cluster.engine(self.slow_node()).unwrap().doc().len()
     }
 
     fn duplicates(&self, node: usize) -> usize {
@@ -94,7 +94,7 @@ fn a_slow_member_of_a_mesh_catches_up_and_gets_each_update_about_once() {
             load.run(8);
             assert!(load.lag() <= RATE / 2, "{case}: {} behind", load.lag());
             // The race between the sources is random, so the limit is for the mean of the seeds so far.
-            duplicates += load.duplicates(load.slow());
+            duplicates += load.duplicates(load.slow_node());
             writes += load.writes;
             assert!(100 * duplicates <= percent * writes, "{case}: {duplicates} duplicates of {writes}");
         }
@@ -121,9 +121,9 @@ fn the_duplicates_end_in_a_small_mesh_and_with_few_links() {
 fn a_slow_member_catches_up_after_it_has_lost_its_links() {
     each_seed(size(3, SEEDS), |seed| {
         let mut load = Load::new(config(16), 15, 900, seed);
-        load.cluster.partition(&[&[load.slow()]]);
+        load.cluster.partition(&[&[load.slow_node()]]);
         load.run(10);
-        load.set_line(load.slow(), 250);
+        load.throttle(load.slow_node(), 250);
         load.cluster.heal();
         load.run(25);
         assert!(load.lag() <= RATE, "{} behind", load.lag());
@@ -135,9 +135,9 @@ fn an_overload_of_all_nodes_causes_few_duplicates() {
     each_seed(size(3, SEEDS), |seed| {
         let nodes = size(12, 40);
         let mut load = Load::new(config(nodes), nodes, 50, seed);
-        (0..nodes).for_each(|node| load.set_line(node, 70));
+        (0..nodes).for_each(|node| load.throttle(node, 70));
         load.run(25);
-        (0..nodes).for_each(|node| load.set_line(node, 1_000));
+        (0..nodes).for_each(|node| load.throttle(node, 1_000));
         load.cluster.converge(10 * SECOND).unwrap();
         let duplicates: usize = (0..nodes).map(|node| load.duplicates(node)).sum();
         assert!(5 * duplicates <= load.writes * (nodes - 1), "{duplicates} duplicates");
@@ -152,7 +152,7 @@ fn the_last_writes_of_a_crashed_writer_spread_within_a_second_after_an_overload(
             load.stall();
             load.run(8);
             load.cluster.run_for(SECOND);
-            load.cluster.cut(0, load.slow());
+            load.cluster.cut(0, load.slow_node());
             for key in load.writes..load.writes + 3 {
                 load.cluster.write(0, |map| map.insert(key, String::new())).unwrap();
             }
@@ -168,53 +168,53 @@ fn the_last_writes_of_a_crashed_writer_spread_within_a_second_after_an_overload(
 
 #[test]
 fn an_overload_of_a_large_mesh_adds_few_frames() {
-    let (nodes, most) = size((30, 3.0), (60, 4.0));
+    let (nodes, limit) = size((30, 3.0), (60, 4.0));
     let mut load = Load::new(config(nodes), nodes, 50, 1);
-    (0..nodes).for_each(|node| load.set_line(node, 90));
+    (0..nodes).for_each(|node| load.throttle(node, 90));
     let (frames, writes) = (load.cluster.traffic().frames, load.writes);
     load.run(20);
     let recovery = load.cluster.converge(120 * SECOND).unwrap();
     assert!(recovery > SECOND, "the nodes were overloaded");
-    let each =
+    let per_delivery =
         (load.cluster.traffic().frames - frames) as f64 / ((load.writes - writes) * (nodes - 1)) as f64;
-    println!("{nodes} nodes: {each:.2} frames for each write and receiver");
-    assert!(each <= most);
+    println!("{nodes} nodes: {per_delivery:.2} frames for each write and receiver");
+    assert!(per_delivery <= limit);
 }
 
 /// Writes to this many keys in turn, at 2.5 times the bandwidth of the last node. Returns its number of state transfers, and the
 /// most seconds by which it was stale.
-fn outrun(nodes: usize, keys: usize, other_bytes: usize) -> (u64, usize) {
+fn overload(nodes: usize, keys: usize, other_bytes: usize) -> (u64, usize) {
     let mut load = Load::new(config(nodes), nodes - 1, 0, 1);
     load.cluster.write(0, |map| map.insert(usize::MAX, "x".repeat(other_bytes))).unwrap();
     load.cluster.converge(10 * SECOND).unwrap();
     load.value_bytes = 5_000;
-    load.set_line(load.slow(), 40);
+    load.throttle(load.slow_node(), 40);
     let mut stale = 0;
     for count in 0..40 * RATE {
         let value = format!("{count:05}{}", "x".repeat(load.value_bytes));
         load.cluster.write(0, |map| map.insert(count % keys, value)).unwrap();
         load.cluster.run_for(SECOND / RATE as u32);
-        let shown = load.cluster.engine(load.slow()).unwrap().doc().iter();
+        let shown = load.cluster.engine(load.slow_node()).unwrap().doc().iter();
         let newest = shown.filter_map(|(_, value)| value.get(..5)?.parse::<usize>().ok()).max();
         stale = stale.max((count - newest.unwrap_or(0)) / RATE);
     }
-    (load.cluster.engine(load.slow()).unwrap().status().counters.walks_in, stale)
+    (load.cluster.engine(load.slow_node()).unwrap().status().counters.walks_in, stale)
 }
 
 #[test]
 fn a_lagging_member_gets_the_state_only_if_that_is_much_smaller_than_its_backlog() {
     for nodes in [2, 3, 7] {
-        let (transfers, stale) = outrun(nodes, 2, 0);
+        let (transfers, stale) = overload(nodes, 2, 0);
         assert!(transfers > 0 && stale <= 10, "{nodes} nodes: {transfers} transfers, {stale} s stale");
     }
-    assert_eq!(outrun(3, usize::MAX, 0).0, 0, "no write is overwritten");
-    assert_eq!(outrun(3, 2, 900_000).0, 0, "the receiver would store a large state again");
+    assert_eq!(overload(3, usize::MAX, 0).0, 0, "no write is overwritten");
+    assert_eq!(overload(3, 2, 900_000).0, 0, "the receiver would store a large state again");
 }
 
 #[test]
 fn a_lagging_member_that_is_frozen_still_gets_its_backlog() {
     let mut load = Load::new(config(2), 1, 5_000, 1);
-    load.set_line(1, 100);
+    load.throttle(1, 100);
     load.cluster.freeze(1);
     for _ in 0..15 * RATE {
         load.cluster.write(0, |map| (0..2 * RATE).for_each(|key| map.insert(key, "x".repeat(150)))).unwrap();

@@ -44,7 +44,7 @@ fn write(shop: ShopEditor<'_>, rng: &mut SimRng) {
 
 /// Checks that sales are never negative, that carts contain only articles for sale, that no cart is empty, that the
 /// letters of each word are in their order, and that nobody is in the queue twice.
-fn plausible(shop: &Shop) -> Result<(), String> {
+fn check_invariants(shop: &Shop) -> Result<(), String> {
     let mut last = BTreeMap::new();
     for letter in shop.note.to_string().chars().map(u32::from) {
         if last.insert(letter / 3, letter).is_some_and(|before| before >= letter) {
@@ -67,11 +67,11 @@ fn plausible(shop: &Shop) -> Result<(), String> {
 }
 
 #[test]
-fn a_struct_of_ones_own_converges_in_hostile_networks() {
+fn a_custom_struct_converges_in_hostile_networks() {
     let mut config = SimConfig::hostile(3);
     (config.engine.max_update_bytes, config.engine.log_bytes) = (1024, 1024);
     let runs = size(25, 100);
-    let report = explore::<Shop, _>(&config, &Plan::default(), 0..runs, write, plausible);
+    let report = explore::<Shop, _>(&config, &Plan::default(), 0..runs, write, check_invariants);
     let report = report.unwrap_or_else(|failure| unreachable!("{failure}"));
     assert_eq!(report.runs, runs);
     assert!(
@@ -83,7 +83,7 @@ fn a_struct_of_ones_own_converges_in_hostile_networks() {
 /// Counters and replaced values are merged into groups. Every increment must count once.
 #[test]
 fn increments_count_once_in_any_groups() {
-    let (mut grouped, mut walks) = (0, 0);
+    let (mut grouped, mut transfers) = (0, 0);
     for seed in 0..10 {
         let mut config = SimConfig::hostile(4);
         (config.engine.max_update_bytes, config.engine.log_bytes) = (1024, 8192);
@@ -109,10 +109,10 @@ fn increments_count_once_in_any_groups() {
             let notes = (0..3u8).map(|key| engine.doc().profile.get(&key).copied());
             assert!(notes.eq(last.map(Some)), "node {node}, seed {seed}");
             let counters = engine.status().counters;
-            (grouped, walks) = (grouped + counters.in_groups, walks + counters.walks_in_complete);
+            (grouped, transfers) = (grouped + counters.in_groups, transfers + counters.walks_in_complete);
         }
     }
-    assert!(grouped > 100, "{grouped} in groups, {walks} walks");
+    assert!(grouped > 100, "{grouped} in groups, {transfers} walks");
 }
 
 /// Sells an article. It changes the counter and the remaining stock, which is a last-writer-wins value.
@@ -130,7 +130,7 @@ fn adds_up(shop: &Shop) -> Result<(), String> {
     if sold == i128::from(gone) { Ok(()) } else { Err(format!("{sold} sold, {gone} gone")) }
 }
 
-fn broken(seed: u64) -> Failure {
+fn find_failure(seed: u64) -> Failure {
     let plan = Plan { writes: 20, ..Plan::default() };
     explore::<Shop, _>(&SimConfig::hostile(4), &plan, seed..seed + 50, sell, adds_up)
         .expect_err("it is broken")
@@ -139,9 +139,9 @@ fn broken(seed: u64) -> Failure {
 /// The failure needs two concurrent writes and at most one step that separates their nodes. It can also
 /// consist of three writes, if the last one overtakes the others.
 #[test]
-fn a_broken_invariant_is_told_in_as_few_acts_as_it_takes() {
+fn a_failure_shrinks_to_the_fewest_steps() {
     for seed in [0, 100, 200] {
-        let failure = broken(seed);
+        let failure = find_failure(seed);
         let (text, (before, after)) = (failure.to_string(), failure.acts);
         assert_eq!(before, 20 + 2 + 2 * 2 + 2 * 2 + 2);
         assert!((2..=3).contains(&after), "{text}");
@@ -149,8 +149,8 @@ fn a_broken_invariant_is_told_in_as_few_acts_as_it_takes() {
         let writes = count(|act| matches!(act, Act::Write { .. }));
         assert!((2..=3).contains(&writes), "{text}");
         let gone = count(|act| matches!(act, Act::Gone { .. }));
-        let apart = count(|act| matches!(act, Act::Partition { group } if group.len() == 2));
-        assert!(gone == 2 || apart == 1, "the other nodes are not needed: {text}");
+        let partitions = count(|act| matches!(act, Act::Partition { group } if group.len() == 2));
+        assert!(gone == 2 || partitions == 1, "the other nodes are not needed: {text}");
         assert!(failure.reason.ends_with(&format!(": {writes} sold, 1 gone")), "{text}");
         assert_eq!(text.matches("writes: ").count(), writes, "{text}");
         assert!(text.lines().last().is_some_and(|last| last.contains(" gets what ")), "{text}");
@@ -159,19 +159,19 @@ fn a_broken_invariant_is_told_in_as_few_acts_as_it_takes() {
 
 /// The trace of a failure fails on its own. It no longer fails if any of its steps is omitted.
 #[test]
-fn a_story_fails_by_itself_and_not_with_less() {
+fn a_trace_reproduces_its_failure_and_is_minimal() {
     for seed in [0, 100] {
-        let failure = broken(seed);
-        let again = |story: &[(Duration, Act)]| {
+        let failure = find_failure(seed);
+        let replay = |story: &[(Duration, Act)]| {
             play::<Shop, _>(&SimConfig::hostile(4), failure.seed, story, sell, adds_up)
         };
-        let replayed = again(&failure.story).expect_err("it fails");
+        let replayed = replay(&failure.story).expect_err("it fails");
         assert_eq!((&replayed.reason, &replayed.lines), (&failure.reason, &failure.lines));
-        for (place, (_, act)) in failure.story.iter().enumerate() {
-            let mut less = failure.story.clone();
-            less.remove(place);
+        for (index, (_, act)) in failure.story.iter().enumerate() {
+            let mut shorter = failure.story.clone();
+            shorter.remove(index);
             if !matches!(act, Act::Gone { .. } | Act::Repair) {
-                let fails_alike = again(&less).is_err_and(|less| less.reason.ends_with("gone"));
+                let fails_alike = replay(&shorter).is_err_and(|less| less.reason.ends_with("gone"));
                 assert!(!fails_alike, "{act} is not needed: {failure}");
             }
         }
@@ -179,23 +179,23 @@ fn a_story_fails_by_itself_and_not_with_less() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_story() {
-    let first = broken(0);
-    assert_eq!(first, broken(first.seed));
-    assert_ne!(first.to_string(), broken(first.seed + 1).to_string());
+fn the_same_seed_gives_the_same_failure() {
+    let first = find_failure(0);
+    assert_eq!(first, find_failure(first.seed));
+    assert_ne!(first.to_string(), find_failure(first.seed + 1).to_string());
 }
 
 /// The trace contains the faults that the failure needs.
 #[test]
-fn a_story_tells_the_faults_that_are_needed() {
-    let far = |shop: ShopEditor<'_>, _: &mut SimRng| shop.profile.insert(0, 1);
+fn a_trace_keeps_the_necessary_faults() {
+    let insert = |shop: ShopEditor<'_>, _: &mut SimRng| shop.profile.insert(0, 1);
     let recent = |shop: &Shop| match shop.profile.stamp(&0) {
         Some(stamp) if stamp.millis() > 1_700_000_050_000 => Err("from the future".to_owned()),
         _ => Ok(()),
     };
     let plan = Plan { clock_jumps: 4, ..Plan::default() };
     let failure =
-        explore::<Shop, _>(&SimConfig::quic(3), &plan, 0..20, far, recent).expect_err("clocks jump");
+        explore::<Shop, _>(&SimConfig::quic(3), &plan, 0..20, insert, recent).expect_err("clocks jump");
     let text = failure.to_string();
     assert_eq!(failure.acts.1, 2, "{text}");
     assert!(text.contains(" jumps to ") && text.ends_with(" writes"), "{text}");
@@ -203,7 +203,7 @@ fn a_story_tells_the_faults_that_are_needed() {
 
 /// Without the first write, the second one is rejected. That is a different failure, with its own trace.
 #[test]
-fn a_story_ends_as_the_run_did() {
+fn shrinking_preserves_the_kind_of_failure() {
     let write = |set: OrSetEditor<'_, String>, rng: &mut SimRng| {
         set.insert(match (rng.random_bool(0.5), set.contains("1")) {
             (false, _) => "1".to_owned(),
@@ -216,25 +216,26 @@ fn a_story_ends_as_the_run_did() {
     config.engine.max_update_bytes = 1024;
     let run = |seed| explore::<OrSet<String>, _>(&config, &Plan::default(), seed..seed + 1, write, no_second);
     let failures = (0..20).filter_map(|seed| run(seed).err());
-    let (second, refused): (Vec<_>, Vec<_>) = failures.partition(|failure| failure.reason.ends_with(": two"));
-    assert!(second.len() > 2 && refused.len() > 2, "{} {}", second.len(), refused.len());
-    assert!(second.iter().all(|failure| failure.acts.1 == 2) && refused.iter().all(|it| it.acts.1 == 1));
+    let (second, rejected): (Vec<_>, Vec<_>) =
+        failures.partition(|failure| failure.reason.ends_with(": two"));
+    assert!(second.len() > 2 && rejected.len() > 2, "{} {}", second.len(), rejected.len());
+    assert!(second.iter().all(|failure| failure.acts.1 == 2) && rejected.iter().all(|it| it.acts.1 == 1));
 }
 
 /// All kinds of faults occur in the runs of a plan that asks for them.
 #[test]
-fn an_invariant_that_holds_is_reported_with_the_faults_that_it_held_through() {
+fn a_successful_run_reports_its_injected_faults() {
     let plan = Plan { restores: 2, disk_faults: 2, freezes: 2, ..Plan::default() };
     let mut config = SimConfig::hostile(3);
     config.disk = Some((Duration::from_millis(1), Duration::from_millis(200)));
     (config.engine.max_update_bytes, config.engine.log_bytes) = (1024, 1024);
-    let report = explore::<Shop, _>(&config, &plan, 0..10, write, plausible);
+    let report = explore::<Shop, _>(&config, &plan, 0..10, write, check_invariants);
     let report = report.unwrap_or_else(|failure| unreachable!("{failure}"));
     let Report { runs, writes, partitions, cuts, crashes, restores, disk_faults, clock_jumps, .. } = report;
     assert_eq!((runs, partitions, clock_jumps), (10, 20, 20));
     assert!(writes > 200 && cuts > 5 && crashes > 20 && restores > 5 && disk_faults > 10, "{report:?}");
-    let weather = [report.frames_lost, report.frames_doubled, report.frames_reordered];
-    assert!(weather.iter().all(|count| *count > 100), "{report:?}");
+    let frame_faults = [report.frames_lost, report.frames_doubled, report.frames_reordered];
+    assert!(frame_faults.iter().all(|count| *count > 100), "{report:?}");
     assert!(report.walks > 0 && report.duplicates > 0, "{report:?}");
     assert!(report.freezes > 10 && report.held > 10, "{report:?}");
 }

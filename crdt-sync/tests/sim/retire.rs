@@ -41,7 +41,7 @@ impl History {
     }
 
     fn sell(&mut self, node: usize) {
-        let held = self.held(node);
+        let held = self.rights(node);
         let amount = if held > 0 { self.rng.random_range(1..=held) } else { 1 };
         if let Ok(written) = self.cluster.write(node, |stock| stock.sub(amount))
             && written.value.is_ok()
@@ -51,9 +51,9 @@ impl History {
     }
 
     /// Returns the rights of a node's current incarnation.
-    fn held(&self, node: usize) -> u64 {
+    fn rights(&self, node: usize) -> u64 {
         let Some(engine) = self.cluster.engine(node) else { return 0 };
-        let held = engine.status().replica.map_or(0, |own| engine.doc().rights(own));
+        let held = engine.status().replica.map_or(0, |id| engine.doc().rights(id));
         u64::try_from(held).expect("few units")
     }
 
@@ -68,10 +68,10 @@ impl History {
             self.cluster.run_for(3 * SECOND);
         }
         for _ in 0..self.rng.random_range(1..3) {
-            let heir = self.rng.random_range(0..4);
-            if heir != member
-                && !self.retired.contains(&heir)
-                && self.cluster.retire(heir, member, GoneForGood)
+            let successor = self.rng.random_range(0..4);
+            if successor != member
+                && !self.retired.contains(&successor)
+                && self.cluster.retire(successor, member, GoneForGood)
             {
                 self.retired.insert(member);
             }
@@ -132,7 +132,7 @@ fn no_unit_is_sold_twice_or_stranded_when_members_are_retired() {
         // All remaining members are reachable, so a stability round can complete.
         history.cluster.run_for(60 * SECOND);
         let stock = history.check(seed);
-        let held: u64 = (0..4).map(|node| history.held(node)).sum();
+        let held: u64 = (0..4).map(|node| history.rights(node)).sum();
         assert_eq!(held, stock, "seed {seed}: {:?} retired", history.retired);
         retired += history.retired.len();
         left += stock;

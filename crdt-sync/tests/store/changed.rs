@@ -32,7 +32,7 @@ fn closed_file() -> (Vec<u8>, Stored) {
 }
 
 /// Returns the positions to change: all used bytes, and one byte for the empty rest of each sector.
-fn places(bytes: &[u8]) -> impl Iterator<Item = usize> {
+fn offsets_to_corrupt(bytes: &[u8]) -> impl Iterator<Item = usize> {
     let sectors = (0..).step_by(SECTOR).zip(bytes.chunks(SECTOR));
     sectors.flat_map(|(start, sector)| {
         let used = sector.iter().rposition(|byte| *byte != 0).unwrap_or_default();
@@ -50,10 +50,10 @@ const STEP: usize = if cfg!(debug_assertions) { 41 } else { 1 };
 fn each_changed_byte_of_a_closed_file_is_found_or_harmless() {
     let (bytes, stored) = closed_file();
     let (mut found, mut harmless) = (0u32, 0u32);
-    for at in places(&bytes).step_by(STEP) {
+    for at in offsets_to_corrupt(&bytes).step_by(STEP) {
         let mut changed = bytes.clone();
         changed[at] ^= 1 << (at % 8);
-        match load(&Disk::of(changed)) {
+        match load(&Disk::from_bytes(changed)) {
             Ok(loaded) => {
                 assert_eq!(loaded, stored, "byte {at} gives other data");
                 harmless += 1;

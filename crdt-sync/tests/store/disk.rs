@@ -35,7 +35,7 @@ struct State {
     pending: Vec<Change>,
     fault: Fault,
     /// The number of operations until the power fails.
-    fuse: Option<u64>,
+    ops_until_failure: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,38 +55,38 @@ impl Disk {
 
     /// Makes the power fail after this many more operations.
     pub(crate) fn fail_after(&self, operations: u64) {
-        self.state().fuse = Some(operations);
+        self.state().ops_until_failure = Some(operations);
     }
 
     /// Returns the disk after the power is back. It contains all synced data, and any part of the rest, in
     /// any order, torn at any sector.
     pub(crate) fn after_power_failure(&self, rng: &mut SimRng) -> Self {
         let state = self.state();
-        let mut left = state.synced.clone();
+        let mut surviving = state.synced.clone();
         for change in &state.pending {
             match change {
-                Change::Len(len) => left.resize(left.len().max(*len as usize), 0),
+                Change::Len(len) => surviving.resize(surviving.len().max(*len as usize), 0),
                 Change::Write(at, bytes) if rng.random_bool(0.5) => {
                     let sectors = bytes.len().div_ceil(512) as u64;
                     let torn = rng.random_range(0..=sectors) as usize * 512;
-                    put(&mut left, *at, &bytes[..torn.min(bytes.len())]);
+                    write_at(&mut surviving, *at, &bytes[..torn.min(bytes.len())]);
                 }
                 Change::Write(..) => {}
             }
         }
-        Self(Arc::new(Mutex::new(State { cache: left.clone(), synced: left, ..State::default() })))
+        Self(Arc::new(Mutex::new(State { cache: surviving.clone(), synced: surviving, ..State::default() })))
     }
 
     pub(crate) fn bytes(&self) -> Vec<u8> {
         self.state().synced.clone()
     }
 
-    pub(crate) fn of(bytes: Vec<u8>) -> Self {
+    pub(crate) fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(Arc::new(Mutex::new(State { cache: bytes.clone(), synced: bytes, ..State::default() })))
     }
 }
 
-fn put(file: &mut Vec<u8>, at: u64, bytes: &[u8]) {
+fn write_at(file: &mut Vec<u8>, at: u64, bytes: &[u8]) {
     let end = at as usize + bytes.len();
     if file.len() < end {
         file.resize(end, 0);
@@ -97,7 +97,7 @@ fn put(file: &mut Vec<u8>, at: u64, bytes: &[u8]) {
 impl State {
     /// Counts one operation towards a scheduled power failure, and fails if the power is off.
     fn step(&mut self) -> io::Result<()> {
-        if let Some(fuse) = &mut self.fuse {
+        if let Some(fuse) = &mut self.ops_until_failure {
             match fuse.checked_sub(1) {
                 Some(left) => *fuse = left,
                 None => self.fault = Fault::Power,
@@ -151,7 +151,7 @@ impl StorageBackend for Disk {
         if state.fault == Fault::ReadOnly {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
-        put(&mut state.cache, offset, data);
+        write_at(&mut state.cache, offset, data);
         state.pending.push(Change::Write(offset, data.to_vec()));
         Ok(())
     }

@@ -27,7 +27,7 @@ pub(crate) fn records(indices: std::ops::Range<u64>) -> Batch {
 }
 
 /// Writes batches to two documents, and compares the store with an in-memory model after each one.
-fn keeps_documents_apart(store: &mut dyn Store) {
+fn assert_documents_isolated(store: &mut dyn Store) {
     let steps = [
         ("a", state(true, &[b"one"], Some(0))),
         ("a", records(0..3)),
@@ -43,7 +43,10 @@ fn keeps_documents_apart(store: &mut dyn Store) {
     let mut model = [("a", Stored::default()), ("b", Stored::default())];
     for (at, (name, batch)) in steps.into_iter().enumerate() {
         let info = DocumentInfo::new(at as u64, name == "a");
-        model.iter_mut().filter(|(of, _)| *of == name).for_each(|(_, stored)| stored.apply(&batch));
+        model
+            .iter_mut()
+            .filter(|(model_name, _)| *model_name == name)
+            .for_each(|(_, stored)| stored.apply(&batch));
         store.commit_documents(&[NamedBatch::new(name, info, batch)]).unwrap();
         for (name, stored) in &model {
             let found = store.load_document(name).unwrap();
@@ -62,18 +65,18 @@ fn keeps_documents_apart(store: &mut dyn Store) {
     store.forget_document("never there").unwrap();
     assert_eq!(store.load_document("a").unwrap(), Stored::default());
     assert_eq!(store.load_document("b").unwrap().records.len(), 2);
-    let again = NamedBatch::new("a", info(1, true), state(true, &[b"new"], Some(0)));
-    store.commit_documents(&[again]).unwrap();
+    let recreated = NamedBatch::new("a", info(1, true), state(true, &[b"new"], Some(0)));
+    store.commit_documents(&[recreated]).unwrap();
     assert_eq!(store.load_document("a").unwrap().state, [b"new"]);
     assert_eq!(store.load_document("a").unwrap().records, [], "nothing of the forgotten one is left");
 }
 
 #[test]
 fn every_store_keeps_documents_apart() {
-    keeps_documents_apart(&mut MemoryStore::default());
-    keeps_documents_apart(&mut FaultyStore::default());
+    assert_documents_isolated(&mut MemoryStore::default());
+    assert_documents_isolated(&mut FaultyStore::default());
     let path = path("documents.redb");
-    keeps_documents_apart(&mut RedbStore::open(&path).unwrap());
+    assert_documents_isolated(&mut RedbStore::open(&path).unwrap());
 }
 
 #[test]

@@ -10,11 +10,11 @@ use crdt_sync::store::{DeletionBatch, DocumentInfo, FaultyStore, MemoryStore, Na
 use crdt_sync::{ChangeKind, FeedError, FeedPosition, Host};
 use redb::{ReadableTable, TableDefinition};
 
-use crate::net::support::{LIMIT, Set, add, eager, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, until};
 use crate::store::file::path;
 
 async fn start(store: impl Store + 'static) -> Host {
-    let mut net = eager();
+    let mut net = fast_net();
     net.rest_after = Duration::from_millis(100);
     let identity = Ca::generate("test").unwrap().issue("a").unwrap();
     let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap()).identity(identity);
@@ -22,7 +22,7 @@ async fn start(store: impl Store + 'static) -> Host {
 }
 
 /// Follows the feed until it reports this change.
-async fn expect(host: &Host, position: &mut FeedPosition, change: (&str, ChangeKind)) {
+async fn wait_for_change(host: &Host, position: &mut FeedPosition, change: (&str, ChangeKind)) {
     loop {
         let page = host.feed("").after(*position).wait(LIMIT).names().await.unwrap();
         assert!(!page.entries.is_empty(), "no {change:?}");
@@ -33,22 +33,22 @@ async fn expect(host: &Host, position: &mut FeedPosition, change: (&str, ChangeK
     }
 }
 
-async fn reports_each_kind(host: Host, resting: usize) {
+async fn assert_reports_each_kind(host: Host, evicted: usize) {
     let mut position = host.feed("").names().await.unwrap().position;
     for name in ["deleted", "dropped", "expires", "stays"] {
         add(&host.open::<Set>(name).await.unwrap(), name);
-        expect(&host, &mut position, (name, ChangeKind::Changed)).await;
+        wait_for_change(&host, &mut position, (name, ChangeKind::Changed)).await;
     }
     host.open::<PnCounter>("counter").await.unwrap().update(|counter| counter.add(1)).unwrap();
-    expect(&host, &mut position, ("counter", ChangeKind::Changed)).await;
+    wait_for_change(&host, &mut position, ("counter", ChangeKind::Changed)).await;
     host.delete("deleted").await.unwrap();
-    expect(&host, &mut position, ("deleted", ChangeKind::Deleted)).await;
+    wait_for_change(&host, &mut position, ("deleted", ChangeKind::Deleted)).await;
     host.forget("dropped").await.unwrap();
-    expect(&host, &mut position, ("dropped", ChangeKind::Dropped)).await;
+    wait_for_change(&host, &mut position, ("dropped", ChangeKind::Dropped)).await;
     host.expire("expires", Some(Duration::from_millis(200))).await.unwrap();
-    expect(&host, &mut position, ("expires", ChangeKind::Deleted)).await;
+    wait_for_change(&host, &mut position, ("expires", ChangeKind::Deleted)).await;
 
-    until("the documents rest", || host.all_documents().len() == 2 && host.resting() == resting).await;
+    until("the documents rest", || host.all_documents().len() == 2 && host.resting() == evicted).await;
     let page = host.feed("").values::<Set, _>(|set| ControlFlow::Continue(set.contains("stays")));
     let entries = page.await.unwrap().entries.into_iter().filter(|entry| entry.kind == ChangeKind::Changed);
     let mut values: Vec<_> = entries.map(|entry| (entry.name, entry.value)).collect();
@@ -56,15 +56,15 @@ async fn reports_each_kind(host: Host, resting: usize) {
     assert_eq!(values.len(), 2);
     assert_ne!(values[0].1, Some(true));
     assert_eq!(values[1], ("stays".to_owned(), Some(true)));
-    assert_eq!(host.resting(), resting);
+    assert_eq!(host.resting(), evicted);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiting_reader_gets_each_kind_of_change_and_wakes_no_document() {
+async fn a_waiting_reader_gets_each_kind_of_change_and_loads_no_document() {
     let file = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(path("kinds.redb"));
     let (in_file, in_memory) = (start(file.unwrap()).await, start(MemoryStore::default()).await);
     // The only copy of a document stays loaded if the store is volatile.
-    tokio::join!(reports_each_kind(in_file, 2), reports_each_kind(in_memory, 0));
+    tokio::join!(assert_reports_each_kind(in_file, 2), assert_reports_each_kind(in_memory, 0));
     let other = start(FaultyStore::default()).await;
     assert_eq!(other.feed("").names().await, Err(FeedError::Unsupported));
 }
@@ -112,7 +112,7 @@ fn the_list_has_one_row_for_each_name_and_purges_the_oldest_removals() {
 }
 
 #[tokio::test]
-async fn a_position_before_a_purged_removal_is_refused() {
+async fn a_position_before_a_purged_removal_is_rejected() {
     let mut store = MemoryStore::default();
     let host = start(store.clone()).await;
     let names = |count| (0..count).map(|number: u32| number.to_string());
@@ -141,7 +141,7 @@ async fn a_page_has_only_the_last_change_of_a_name_that_changes_meanwhile() {
 }
 
 #[test]
-fn a_commit_that_has_not_maintained_the_list_ends_all_positions() {
+fn a_commit_by_a_release_without_the_feed_invalidates_all_positions() {
     let file = path("older.redb");
     let starts = |start| RedbStore::open(&file).unwrap().changes(start, 0, 0).unwrap().unwrap().starts;
     create(&mut RedbStore::open(&file).unwrap(), std::iter::once("a".to_owned()));

@@ -24,7 +24,7 @@ pub(crate) fn remove_open(path: &Path) {
 }
 
 #[test]
-fn a_file_that_is_no_store_is_named_and_left_as_it_is() {
+fn a_non_store_file_is_rejected_by_name_and_left_unchanged() {
     let text = path("notes.txt");
     fs::write(&text, "remember the milk\n".repeat(1_000)).unwrap();
     let before = fs::read(&text).unwrap();
@@ -36,26 +36,26 @@ fn a_file_that_is_no_store_is_named_and_left_as_it_is() {
 
 #[test]
 fn a_database_of_another_program_is_left_as_it_is() {
-    const THEIRS: TableDefinition<'_, &str, u64> = TableDefinition::new("theirs");
+    const FOREIGN_TABLE: TableDefinition<'_, &str, u64> = TableDefinition::new("theirs");
     let path = path("theirs.redb");
-    let theirs = Database::create(&path).unwrap();
-    let write = theirs.begin_write().unwrap();
-    write.open_table(THEIRS).unwrap().insert("x", 1).unwrap();
+    let foreign = Database::create(&path).unwrap();
+    let write = foreign.begin_write().unwrap();
+    write.open_table(FOREIGN_TABLE).unwrap().insert("x", 1).unwrap();
     write.commit().unwrap();
-    drop(theirs);
+    drop(foreign);
     let error = RedbStore::open(&path).map(|_| ()).expect_err("somebody else's");
     assert!(matches!(error.fault, StoreFault::NotAStore { .. }), "{error}");
     assert!(Database::open(&path).is_ok(), "they can still open it");
 }
 
 #[test]
-fn a_directory_that_is_not_there_is_an_error_of_the_disk() {
+fn a_missing_directory_is_a_disk_error() {
     let error = RedbStore::open(path("no/such/dir/x.redb")).map(|_| ()).expect_err("no directory");
     assert!(matches!(error.fault, StoreFault::Disk { kind: ErrorKind::NotFound, .. }), "{error}");
 }
 
 #[test]
-fn a_file_that_is_cut_short_is_an_error_and_left_as_it_is() {
+fn a_truncated_file_is_rejected_and_left_unchanged() {
     let path = path("short.redb");
     let mut store = RedbStore::open(&path).unwrap();
     store.commit(&Batch::default()).unwrap();
@@ -152,17 +152,17 @@ fn compacting_frees_space_and_keeps_all_data() {
         batch.snapshot = pieces(round == 0, &[&bytes], (round == 9).then_some(450));
         store.commit(&batch).unwrap();
     }
-    let held = store.load().unwrap();
-    assert_eq!((held.state.len(), held.records.len()), (10, 50));
+    let stored = store.load().unwrap();
+    assert_eq!((stored.state.len(), stored.records.len()), (10, 50));
     drop(store);
     let closed = len(&path);
     let mut store = RedbStore::open(&path).unwrap();
     assert_eq!(store.compact(), Ok(true));
     assert!(len(&path) < 1_000_000 && len(&path) * 3 < closed, "from {closed} to {}", len(&path));
-    assert_eq!(store.load().as_ref(), Ok(&held));
+    assert_eq!(store.load().as_ref(), Ok(&stored));
     store.commit(&Batch::default()).unwrap();
     drop(store);
-    assert_eq!(RedbStore::open(&path).and_then(|mut store| store.load()), Ok(held));
+    assert_eq!(RedbStore::open(&path).and_then(|mut store| store.load()), Ok(stored));
 }
 
 /// The snapshot is missing, but records remain. Recovery must fail, because the lost data would otherwise look as if it
@@ -177,7 +177,7 @@ fn records_without_a_state_are_not_taken_for_an_empty_store() {
     store.commit(&batch).unwrap();
     let stored = store.load().unwrap();
     assert_eq!((stored.state.len(), &stored.records), (0, &batch.records));
-    let refused = Engine::<OrSet<u64>>::recover(Config::new("file"), [1; 32], Now::default(), &stored);
-    let Err(RecoverError::Corrupt { reason }) = refused else { panic!("taken for an empty store") };
+    let result = Engine::<OrSet<u64>>::recover(Config::new("file"), [1; 32], Now::default(), &stored);
+    let Err(RecoverError::Corrupt { reason }) = result else { panic!("taken for an empty store") };
     assert!(reason.contains("without a state"), "{reason}");
 }

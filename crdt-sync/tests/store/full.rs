@@ -12,7 +12,7 @@ use crdt_sync::proto::{Config, Engine, Now};
 use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
 
 /// The environment variable with the directory in which the child process writes.
-const CHILD: &str = "CRDT_SYNC_FULL_CHILD";
+const CHILD_DIR_VAR: &str = "CRDT_SYNC_FULL_CHILD";
 const TEST: &str = "store::full::a_full_disk_refuses_and_nothing_acknowledged_is_lost";
 
 type Set = Engine<OrSet<String>>;
@@ -75,47 +75,48 @@ fn child(dir: &Path) {
 
 /// Runs the child through a shell that prepares its environment. Returns the output, or `None` if the shell
 /// could not do so.
-fn run(prepared: &mut Command, dir: &Path) -> Option<String> {
+fn run_child(shell: &mut Command, dir: &Path) -> Option<String> {
     let test = std::env::current_exe().expect("the test itself can be run");
-    let output = prepared.arg(test).args(["--exact", TEST, "--nocapture"]).env(CHILD, dir).output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complained = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() || !said.contains("running 1 test"), "{said}{complained}");
-    output.status.success().then_some(said)
+    let output =
+        shell.arg(test).args(["--exact", TEST, "--nocapture"]).env(CHILD_DIR_VAR, dir).output().ok()?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || !stdout.contains("running 1 test"), "{stdout}{stderr}");
+    output.status.success().then_some(stdout)
 }
 
-fn acknowledged(said: &str) -> u64 {
-    let number = said.lines().find_map(|line| line.split("acknowledged ").nth(1));
+fn acknowledged(stdout: &str) -> u64 {
+    let number = stdout.lines().find_map(|line| line.split("acknowledged ").nth(1));
     number.expect("the child says so").parse().expect("a number")
 }
 
 /// Runs the child in a private 4 MB tmpfs, of which 1 MB is already used.
-fn in_a_small_file_system(dir: &Path) -> Option<String> {
+fn run_in_small_tmpfs(dir: &Path) -> Option<String> {
     let script =
         r#"mount -t tmpfs -o size=4m tmpfs "$0" && head -c 1000000 /dev/zero >"$0/filler" && exec "$@""#;
     let mut shell = Command::new("unshare");
     shell.args(["--user", "--map-root-user", "--mount", "sh", "-c", script]).arg(dir);
-    run(&mut shell, dir)
+    run_child(&mut shell, dir)
 }
 
 /// Limits each file to 8,192 blocks of 512 or 1,024 bytes, depending on the shell.
-fn under_a_limit(dir: &Path) -> String {
+fn run_with_file_size_limit(dir: &Path) -> String {
     let mut shell = Command::new("sh");
     shell.args(["-c", r#"trap "" XFSZ; ulimit -f 8192 && exec "$@""#, "sh"]);
-    run(&mut shell, dir).expect("every shell can do this")
+    run_child(&mut shell, dir).expect("every shell can do this")
 }
 
 #[test]
 fn a_full_disk_refuses_and_nothing_acknowledged_is_lost() {
-    if let Ok(dir) = std::env::var(CHILD) {
+    if let Ok(dir) = std::env::var(CHILD_DIR_VAR) {
         return child(dir.as_ref());
     }
     let folder = tempfile::tempdir().expect("there is a place for temporary files");
     let dir = folder.path();
-    if let Some(said) = in_a_small_file_system(dir) {
-        assert!(acknowledged(&said) > 10 && said.contains("recovered"), "{said}");
+    if let Some(stdout) = run_in_small_tmpfs(dir) {
+        assert!(acknowledged(&stdout) > 10 && stdout.contains("recovered"), "{stdout}");
     }
-    let acknowledged = acknowledged(&under_a_limit(dir));
+    let acknowledged = acknowledged(&run_with_file_size_limit(dir));
     let (mut store, mut engine) = open(&dir.join("full.redb")).expect("it is whole");
     let lost = (0..acknowledged)
         .find(|n| !engine.doc().iter().any(|element| element.starts_with(&format!("{n:06}"))));

@@ -10,13 +10,13 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 use crdt_sync::{Host, Node};
 
-use crate::net::support::{LIMIT, eager};
+use crate::net::support::{LIMIT, fast_net};
 use crate::store::file::path;
 
 /// A store on a slow disk that counts its commits.
-struct Counted(RedbStore, Arc<AtomicU64>);
+struct CountingStore(RedbStore, Arc<AtomicU64>);
 
-impl Store for Counted {
+impl Store for CountingStore {
     fn place(&self) -> String {
         self.0.place()
     }
@@ -37,21 +37,21 @@ impl Store for Counted {
     }
 }
 
-async fn start(ca: &Ca, name: &str, store: Counted, peers: &[&Node<OrSet<u64>>]) -> Node<OrSet<u64>> {
+async fn start(ca: &Ca, name: &str, store: CountingStore, peers: &[&Node<OrSet<u64>>]) -> Node<OrSet<u64>> {
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
-    let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).peers(peers).net(eager());
+    let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).peers(peers).net(fast_net());
     let builder = builder.identity(ca.issue(name).expect("a name")).store(store);
     builder.start().await.expect("a node starts")
 }
 
 /// The receiver's store batches remote updates too, but commits at once if the writer waits for replication.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receiver_gathers_updates_until_their_writer_waits_for_a_copy() {
+async fn a_receiver_batches_updates_until_their_writer_waits_for_replication() {
     let (ca, paths) = (Ca::generate("shop").expect("a name"), ["writer.redb", "receiver.redb"].map(path));
     let commits = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
     let store = |at: usize| {
         let store = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(&paths[at]);
-        Counted(store.expect("a store"), commits[at].clone())
+        CountingStore(store.expect("a store"), commits[at].clone())
     };
     let a = start(&ca, "a", store(0), &[]).await;
     let b = start(&ca, "b", store(1), &[&a]).await;
@@ -80,7 +80,7 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
     // With a batching delay of one hour, the test times out if any call waits for it.
     let store = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(&path).expect("a store");
     let ca = Ca::generate("shop").expect("a name");
-    let node = start(&ca, "a", Counted(store, commits.clone()), &[]).await;
+    let node = start(&ca, "a", CountingStore(store, commits.clone()), &[]).await;
     for element in 0..100 {
         node.update(|set| set.insert(element)).expect("a small write");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -93,7 +93,7 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_may_let_named_documents_gather_without_a_limit() {
+async fn named_documents_support_an_unlimited_batching_delay() {
     let store = RedbStore::options().longest_wait(Duration::MAX).open(path("endless.redb")).unwrap();
     let identity = Ca::generate("shop").unwrap().issue("a").unwrap();
     let builder = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);

@@ -9,20 +9,20 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, HostBuilder};
 
-use crate::net::support::{Set, add, eager, loopback, until};
+use crate::net::support::{Set, add, fast_net, loopback, until};
 use crate::store::file::path;
 
 type Word = LwwRegister<String>;
 
 fn builder(file: &Path, rest_after: Duration) -> HostBuilder {
-    let mut net = eager();
+    let mut net = fast_net();
     net.rest_after = rest_after;
     let identity = Ca::generate("test").unwrap().issue("a").unwrap();
     Host::builder().listen(loopback()).identity(identity).net(net).store(RedbStore::open(file).unwrap())
 }
 
 /// Imports a write that is concurrent with all others.
-async fn write_blindly(host: &Host, name: &str, writer: u128) {
+async fn write_concurrently(host: &Host, name: &str, writer: u128) {
     let mut replica = Replica::new(ReplicaId::from_u128(writer));
     let delta = Doc::<Word>::default().update(&mut replica, |word| word.set(writer.to_string()));
     host.open::<Word>(name).await.unwrap().import(delta).unwrap();
@@ -30,7 +30,7 @@ async fn write_blindly(host: &Host, name: &str, writer: u128) {
 
 /// The runtime has one thread, so no task can count a document between the start and the next line.
 #[tokio::test]
-async fn a_start_has_the_counts_of_unchanged_documents_and_counts_the_others() {
+async fn a_restart_reuses_stored_summaries_and_recounts_changed_documents() {
     let (file, long) = (path("summaries.redb"), Duration::from_secs(600));
     let counting = || {
         let builder = builder(&file, long).count_conflicts::<Word>();
@@ -38,7 +38,7 @@ async fn a_start_has_the_counts_of_unchanged_documents_and_counts_the_others() {
     };
     let host = counting().await.unwrap();
     for (name, writer) in [("one", 1), ("one", 2), ("two", 1), ("two", 2), ("calm", 1)] {
-        write_blindly(&host, name, writer).await;
+        write_concurrently(&host, name, writer).await;
     }
     drop(host.open::<Word>("empty").await.unwrap());
     assert!(host.shutdown().await);
@@ -53,7 +53,7 @@ async fn a_start_has_the_counts_of_unchanged_documents_and_counts_the_others() {
     for name in ["one", "two", "empty"] {
         host.open::<Word>(name).await.unwrap().update(|word| word.set("settled".to_owned())).unwrap();
     }
-    write_blindly(&host, "calm", 2).await;
+    write_concurrently(&host, "calm", 2).await;
     assert!(host.shutdown().await);
 
     let host = counting().await.unwrap();
@@ -63,7 +63,7 @@ async fn a_start_has_the_counts_of_unchanged_documents_and_counts_the_others() {
 }
 
 #[tokio::test]
-async fn an_unused_document_keeps_its_figures_and_wakes_for_a_change_and_for_its_rest() {
+async fn a_dormant_document_keeps_its_stats_and_can_still_change_or_be_evicted() {
     let host = builder(&path("dormant.redb"), Duration::from_secs(2)).start().await.unwrap();
     let [held, changed, _] = [
         host.open::<Set>("held").await.unwrap(),
@@ -79,9 +79,9 @@ async fn an_unused_document_keeps_its_figures_and_wakes_for_a_change_and_for_its
     add(&changed, "b");
     let status = host.status().engine;
     assert_eq!((status.updates, status.log_len), (4, 3));
-    let resting = host.resting();
+    let evicted = host.resting();
     drop(held);
-    until("the end of a handle lets a document rest", || host.resting() > resting).await;
+    until("the end of a handle lets a document rest", || host.resting() > evicted).await;
     assert_eq!(host.status().engine.updates, 4);
 }
 

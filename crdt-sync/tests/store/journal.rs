@@ -14,7 +14,7 @@ use crate::store::documents::{records, state};
 use crate::store::file::path;
 use crate::store::size;
 
-fn journal_of(path: &Path) -> PathBuf {
+fn journal_path(path: &Path) -> PathBuf {
     format!("{}.journal", path.display()).into()
 }
 
@@ -23,7 +23,7 @@ fn commit(store: &mut RedbStore, name: &str, batch: Batch) {
 }
 
 /// Returns a store with 100 records. The last 92 are only in its journal.
-fn busy(path: &Path) -> RedbStore {
+fn store_with_journal(path: &Path) -> RedbStore {
     let mut store = RedbStore::options().journal(true).open(path).unwrap();
     store.confirm().unwrap();
     (0..100).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
@@ -34,15 +34,15 @@ fn busy(path: &Path) -> RedbStore {
 /// file.
 #[cfg(unix)]
 fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
-    let files = [path.to_owned(), journal_of(path)].map(|file| fs::read(file).unwrap());
+    let files = [path.to_owned(), journal_path(path)].map(|file| fs::read(file).unwrap());
     drop(store);
     files
 }
 
 #[cfg(unix)]
-fn put(path: &Path, database: &[u8], journal: &[u8]) {
+fn write_files(path: &Path, database: &[u8], journal: &[u8]) {
     fs::write(path, database).unwrap();
-    fs::write(journal_of(path), journal).unwrap();
+    fs::write(journal_path(path), journal).unwrap();
 }
 
 /// Opens a database on a simulated disk. Its journal is a real file.
@@ -51,7 +51,7 @@ fn open(path: &Path, disk: &Disk) -> RedbStore {
     RedbStore::options().journal(true).open_with_backend(path, move || disk.clone()).unwrap()
 }
 
-fn stored(path: &Path) -> usize {
+fn record_count(path: &Path) -> usize {
     StoreFile::open(path).unwrap().load("a").unwrap().unwrap().records.len()
 }
 
@@ -63,16 +63,16 @@ fn entry_bytes(journal: &[u8]) -> usize {
 
 #[cfg(unix)]
 #[test]
-fn a_journal_that_was_cut_short_keeps_its_first_entries_and_makes_the_store_a_copy() {
+fn a_truncated_journal_keeps_its_prefix_and_leaves_the_store_unconfirmed() {
     let (path, ids) = (path("short-journal.redb"), [crdt_core::ReplicaId::from_u128(1)]);
     let mut store = RedbStore::open(&path).unwrap();
     store.begin_start("", &ids).unwrap();
     drop(store);
-    let [database, journal] = crash(busy(&path), &path);
+    let [database, journal] = crash(store_with_journal(&path), &path);
     let entry = entry_bytes(&journal);
     for (end, records, is_whole) in [(journal.len(), 100, true), (8 + 23 * entry, 31, false), (9, 8, false)] {
         fs::remove_file(path.with_extension("redb.starts")).unwrap();
-        put(&path, &database, &journal[..end]);
+        write_files(&path, &database, &journal[..end]);
         assert_eq!(StoreFile::open(&path).unwrap().lacks_writes(), !is_whole);
         let mut store = RedbStore::open(&path).unwrap();
         assert_eq!(store.load_document("a").unwrap().records.len(), records);
@@ -84,24 +84,24 @@ fn a_journal_that_was_cut_short_keeps_its_first_entries_and_makes_the_store_a_co
 #[test]
 fn a_journal_exists_only_while_commits_are_frequent() {
     let path = path("frequent.redb");
-    let mut store = busy(&path);
-    assert!(store.checkpoint().unwrap() && journal_of(&path).exists());
+    let mut store = store_with_journal(&path);
+    assert!(store.checkpoint().unwrap() && journal_path(&path).exists());
     commit(&mut store, "a", records(100..101));
-    assert!(!store.checkpoint().unwrap() && !journal_of(&path).exists());
+    assert!(!store.checkpoint().unwrap() && !journal_path(&path).exists());
     (101..150).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
-    assert!(journal_of(&path).exists());
+    assert!(journal_path(&path).exists());
     drop(store);
-    assert!(!journal_of(&path).exists());
-    assert_eq!(stored(&path), 150);
+    assert!(!journal_path(&path).exists());
+    assert_eq!(record_count(&path), 150);
 }
 
 #[cfg(unix)]
 #[test]
 fn backups_and_the_feed_have_the_data_of_the_journal() {
     let (path, copy) = (path("readers.redb"), path("readers.backup"));
-    let mut store = busy(&path);
+    let mut store = store_with_journal(&path);
     store.copy_to(&copy).unwrap();
-    assert_eq!(stored(&copy), 100);
+    assert_eq!(record_count(&copy), 100);
     let last = store.changes(1, 0, 10).unwrap().unwrap().last;
     commit(&mut store, "b", records(0..1));
     assert!(store.last_change() > last);
@@ -109,7 +109,7 @@ fn backups_and_the_feed_have_the_data_of_the_journal() {
     commit(&mut store, "b", records(1..2));
     store.forget_document("b").unwrap();
     let [database, journal] = crash(store, &path);
-    put(&path, &database, &journal);
+    write_files(&path, &database, &journal);
     assert_eq!(RedbStore::open(&path).unwrap().load_document("b").unwrap(), Stored::default());
 }
 
@@ -117,46 +117,50 @@ fn backups_and_the_feed_have_the_data_of_the_journal() {
 #[test]
 fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
     let path = path("torn-journal.redb");
-    let [database, journal] = crash(busy(&path), &path);
+    let [database, journal] = crash(store_with_journal(&path), &path);
     let entry = entry_bytes(&journal);
     for cut in [0, 1, 8, 19, 20, entry - 1] {
         let mut torn = journal.clone();
         torn[8 + 91 * entry + cut..8 + 92 * entry].iter_mut().for_each(|byte| *byte = !*byte);
-        put(&path, &database, &torn);
-        assert_eq!((stored(&path), StoreFile::open(&path).unwrap().lacks_writes()), (99, false), "{cut}");
+        write_files(&path, &database, &torn);
+        assert_eq!(
+            (record_count(&path), StoreFile::open(&path).unwrap().lacks_writes()),
+            (99, false),
+            "{cut}"
+        );
     }
     for at in (0..91 * entry).step_by(size(397, 13)) {
         let mut flipped = journal.clone();
         flipped[8 + at] ^= 4;
-        put(&path, &database, &flipped);
+        write_files(&path, &database, &flipped);
         let error = RedbStore::open(&path).unwrap_err();
-        let place = format!(".journal, which is damaged at byte {};", 8 + at / entry * entry);
-        assert!(error.to_string().contains(&place), "{error}");
+        let location = format!(".journal, which is damaged at byte {};", 8 + at / entry * entry);
+        assert!(error.to_string().contains(&location), "{error}");
     }
-    put(&path, &database, &journal);
+    write_files(&path, &database, &journal);
     assert!(RedbStore::open(&path).unwrap().is_confirmed());
-    assert_eq!((stored(&path), journal_of(&path).exists()), (100, false));
+    assert_eq!((record_count(&path), journal_path(&path).exists()), (100, false));
 }
 
 #[cfg(unix)]
 #[test]
-fn a_file_without_its_journal_is_refused_until_the_operator_gives_it_up() {
+fn a_file_without_its_journal_is_rejected_until_given_an_empty_journal() {
     let (path, restored) = (path("lost-journal.redb"), path("restored.redb"));
-    let [_, earlier] = crash(busy(&path), &path);
+    let [_, earlier] = crash(store_with_journal(&path), &path);
     fs::remove_file(&path).unwrap();
-    let [database, _] = crash(busy(&path), &path);
+    let [database, _] = crash(store_with_journal(&path), &path);
     fs::write(&path, &database).unwrap();
     for cause in ["cannot be read", "another store or time"] {
         for error in [RedbStore::open(&path).unwrap_err(), StoreFile::open(&path).unwrap_err()] {
             assert!(error.to_string().contains(cause), "{error}");
         }
-        fs::write(journal_of(&path), &earlier).unwrap();
+        fs::write(journal_path(&path), &earlier).unwrap();
     }
     let error = RedbStore::restore(&database[..], &restored, |_| {}).unwrap_err();
     assert!(error.to_string().contains("in its journal"), "{error}");
-    fs::write(journal_of(&path), "").unwrap();
+    fs::write(journal_path(&path), "").unwrap();
     assert!(!RedbStore::open(&path).unwrap().is_confirmed());
-    assert_eq!(stored(&path), 8);
+    assert_eq!(record_count(&path), 8);
 }
 
 #[test]
@@ -174,9 +178,9 @@ fn a_store_with_a_full_disk_starts_and_shows_the_data_of_its_journal() {
     assert!(store.load_document("b").unwrap().state == [&large[..]]);
     store.copy_to(&backup).unwrap();
     assert!(StoreFile::open(&backup).unwrap().load("b").unwrap().unwrap().state == [large]);
-    assert_eq!(stored(&backup), 5);
+    assert_eq!(record_count(&backup), 5);
     disk.fail(Fault::Nothing);
-    assert!(!store.checkpoint().unwrap() && !journal_of(&path).exists());
+    assert!(!store.checkpoint().unwrap() && !journal_path(&path).exists());
     assert_eq!(store.documents().unwrap().unwrap().len(), 3);
 }
 
@@ -184,12 +188,12 @@ fn a_store_with_a_full_disk_starts_and_shows_the_data_of_its_journal() {
 #[test]
 fn a_journal_that_is_removed_during_its_use_loses_nothing() {
     let path = path("removed-journal.redb");
-    let mut store = busy(&path);
-    fs::remove_file(journal_of(&path)).unwrap();
+    let mut store = store_with_journal(&path);
+    fs::remove_file(journal_path(&path)).unwrap();
     (100..110).for_each(|index| commit(&mut store, "a", records(index..index + 1)));
     let [database, journal] = crash(store, &path);
-    put(&path, &database, &journal);
-    assert_eq!(stored(&path), 110);
+    write_files(&path, &database, &journal);
+    assert_eq!(record_count(&path), 110);
 }
 
 /// The content of a document, its member list and its state hash.
@@ -215,7 +219,7 @@ fn next_batch(model: &Model, rng: &mut SimRng) -> (NamedBatch, Model) {
     (NamedBatch::new(name, DocumentInfo::new(*hash, false), batch), model)
 }
 
-fn holds(store: &mut RedbStore, model: &Model) -> bool {
+fn matches_model(store: &mut RedbStore, model: &Model) -> bool {
     let documents = store.documents().unwrap().unwrap();
     documents.keys().eq(model.keys())
         && model.iter().all(|(name, (stored, members, hash))| {
@@ -249,15 +253,18 @@ fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
                 break;
             }
             model = attempted.clone();
-            assert!(!(70..130).contains(&step) || holds(&mut store, &model), "seed {seed}, step {step}");
+            assert!(
+                !(70..130).contains(&step) || matches_model(&mut store, &model),
+                "seed {seed}, step {step}"
+            );
             if step > 100 && rng.random_bool(0.1) && store.commit(&Batch::default()).is_err() {
                 break;
             }
         }
         drop(store);
-        replayed += u64::from(journal_of(&path).exists());
+        replayed += u64::from(journal_path(&path).exists());
         let mut store = open(&path, &disk.after_power_failure(&mut rng));
-        assert!(holds(&mut store, &model) || holds(&mut store, &attempted), "seed {seed}");
+        assert!(matches_model(&mut store, &model) || matches_model(&mut store, &attempted), "seed {seed}");
     }
     assert_eq!(replayed, seeds);
 }

@@ -38,7 +38,7 @@ pub(super) async fn until_replaced<T: Replicated>(mut notices: Subscription<T>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_host_confirms_nothing_while_its_file_is_gone() {
+async fn an_idle_host_reports_nothing_as_durable_while_its_file_is_missing() {
     let file = path("idle.redb");
     let elsewhere = path("elsewhere.redb");
     let (host, visits) = start(&file).await;
@@ -55,7 +55,7 @@ async fn an_idle_host_confirms_nothing_while_its_file_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stop_reports_the_documents_of_a_removed_file_as_lost() {
+async fn a_drain_reports_the_documents_of_a_removed_file_as_unsaved() {
     let file = path("removed.redb");
     let (host, visits) = start(&file).await;
     let notices = visits.subscribe();
@@ -98,7 +98,7 @@ fn a_file_that_returns_after_a_failed_commit_is_present_again() {
 /// Windows refuses to overwrite a locked file.
 #[cfg(unix)]
 #[test]
-fn a_file_that_an_older_copy_overwrites_acknowledges_nothing_and_stays_whole() {
+fn a_file_overwritten_by_an_older_copy_fails_commits_and_stays_intact() {
     use crdt_core::{Dot, ReplicaId};
     use crdt_sync::proto::Record;
     use crdt_sync::store::{DocumentInfo, NamedBatch};

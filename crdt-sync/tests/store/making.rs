@@ -18,53 +18,57 @@ use crate::store::disk::Disk;
 use crate::store::file::path;
 
 /// The environment variable with the directory in which the child process creates files.
-const CHILD: &str = "CRDT_SYNC_MAKING_CHILD";
+const CHILD_DIR_VAR: &str = "CRDT_SYNC_MAKING_CHILD";
 
-fn beside(path: &Path) -> PathBuf {
+fn temp_path(path: &Path) -> PathBuf {
     PathBuf::from(format!("{}.making", path.display()))
 }
 
 /// Checks that a new store opens and accepts a batch, and that no temporary file is left.
-fn works(path: &Path) {
+fn assert_usable(path: &Path) {
     let mut store = RedbStore::open(path).expect("it is made anew");
     assert_eq!(store.load(), Ok(Stored::default()));
     store.commit(&Batch::default()).expect("it is where it should be");
-    assert!(!beside(path).exists());
+    assert!(!temp_path(path).exists());
     drop(store);
     fs::remove_file(path).expect("it is there");
 }
 
 /// Returns the content of a database whose creation was interrupted by a power failure after this many
 /// operations. Returns `None` if the creation needs fewer operations.
-fn torn(operations: u64, rng: &mut SimRng) -> Option<Vec<u8>> {
+fn torn_database(operations: u64, rng: &mut SimRng) -> Option<Vec<u8>> {
     let disk = Disk::default();
     disk.fail_after(operations);
-    let cut = Database::builder().create_with_backend(disk.clone()).is_err();
-    cut.then(|| disk.after_power_failure(rng).bytes())
+    let is_interrupted = Database::builder().create_with_backend(disk.clone()).is_err();
+    is_interrupted.then(|| disk.after_power_failure(rng).bytes())
 }
 
 /// The store is built in a temporary file. Until that file is complete, the final path has an empty file or none.
 #[test]
-fn a_making_that_the_power_cut_is_done_anew() {
+fn creation_restarts_after_a_power_failure() {
     let path = path("cut.redb");
     let mut rng = SimRng::seed_from_u64(1);
-    let mut lefts: Vec<Vec<u8>> = (0..).map_while(|operations| torn(operations, &mut rng)).collect();
-    assert!(lefts.len() > 3, "{}", lefts.len());
+    let mut remnants: Vec<Vec<u8>> =
+        (0..).map_while(|operations| torn_database(operations, &mut rng)).collect();
+    assert!(remnants.len() > 3, "{}", remnants.len());
     drop(Database::create(&path).unwrap());
-    lefts.push(fs::read(&path).unwrap());
+    remnants.push(fs::read(&path).unwrap());
     fs::remove_file(&path).unwrap();
-    let in_place = |left: &&Vec<u8>| {
-        fs::write(&path, left).unwrap();
+    let fails_in_place = |remnant: &&Vec<u8>| {
+        fs::write(&path, remnant).unwrap();
         RedbStore::open(&path).is_err()
     };
-    assert!(lefts.iter().filter(in_place).count() > 1, "nobody could tell it from anything else there");
-    for (left, is_there) in lefts.iter().flat_map(|left| [(left, true), (left, false)]) {
+    assert!(
+        remnants.iter().filter(fails_in_place).count() > 1,
+        "nobody could tell it from anything else there"
+    );
+    for (left, has_empty_file) in remnants.iter().flat_map(|remnant| [(remnant, true), (remnant, false)]) {
         fs::remove_file(&path).ok();
-        if is_there {
+        if has_empty_file {
             fs::write(&path, []).unwrap();
         }
-        fs::write(beside(&path), left).unwrap();
-        works(&path);
+        fs::write(temp_path(&path), left).unwrap();
+        assert_usable(&path);
     }
 }
 
@@ -81,30 +85,30 @@ fn child(dir: &Path) {
 fn kill_one(dir: &Path, after: Duration) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "store::making::a_killed_process_leaves_a_file_that_opens", "--nocapture"])
-        .env(CHILD, dir)
+        .env(CHILD_DIR_VAR, dir)
         .stdout(Stdio::piped())
         .spawn()
         .expect("the test itself can be run");
     let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
-    let made = |line: String| line.split("made ").nth(1)?.parse::<u64>().ok();
-    lines.by_ref().find_map(made).expect("it makes some");
+    let parse_index = |line: String| line.split("made ").nth(1)?.parse::<u64>().ok();
+    lines.by_ref().find_map(parse_index).expect("it makes some");
     std::thread::sleep(after);
     child.kill().expect("it runs");
     child.wait().expect("it is ours");
-    lines.filter_map(made).last().unwrap_or(0) + 2
+    lines.filter_map(parse_index).last().unwrap_or(0) + 2
 }
 
 #[test]
 fn a_killed_process_leaves_a_file_that_opens() {
-    if let Ok(dir) = std::env::var(CHILD) {
+    if let Ok(dir) = std::env::var(CHILD_DIR_VAR) {
         return child(dir.as_ref());
     }
     let mut rng = SimRng::seed_from_u64(2);
     for kill in 0..12 {
         let dir = path(&format!("killed-{kill}"));
         fs::create_dir(&dir).unwrap();
-        let made = kill_one(&dir, Duration::from_micros(rng.random_range(0..10_000)));
-        (0..made).for_each(|n| works(&dir.join(format!("{n}.redb"))));
+        let file_count = kill_one(&dir, Duration::from_micros(rng.random_range(0..10_000)));
+        (0..file_count).for_each(|n| assert_usable(&dir.join(format!("{n}.redb"))));
         assert!(fs::read_dir(&dir).unwrap().next().is_none(), "nothing is left of the one that was cut");
         fs::remove_dir(dir).unwrap();
     }
@@ -126,16 +130,16 @@ fn one_of_several_processes_that_create_a_file_gets_it() {
                 Err(error) => panic!("round {round}: {error}"),
             }
         };
-        let won = std::thread::scope(|scope| {
+        let winners = std::thread::scope(|scope| {
             let racers = [(); 4].map(|()| scope.spawn(racer));
             racers.into_iter().filter_map(|racer| racer.join().expect("no panic").then_some(())).count()
         });
-        assert_eq!(won, 1, "round {round}");
-        works_again(&path);
+        assert_eq!(winners, 1, "round {round}");
+        assert_reopens(&path);
     }
 }
 
-fn works_again(path: &Path) {
+fn assert_reopens(path: &Path) {
     let mut store = RedbStore::open(path).expect("the file of the winner");
     assert_eq!(store.load(), Ok(Stored::default()));
     drop(store);
@@ -145,7 +149,7 @@ fn works_again(path: &Path) {
 /// An operator can prepare an empty file or a link for the store. It determines the location and the
 /// permissions.
 #[test]
-fn an_empty_file_is_replaced_where_it_is_and_keeps_its_rights() {
+fn creation_follows_symlinks_and_keeps_the_permissions_of_an_empty_file() {
     let (link, target) = (path("link.redb"), path("target.redb"));
     symlink(&target, &link).unwrap();
     drop(RedbStore::open(&link).expect("there is nothing yet"));

@@ -29,7 +29,7 @@ fn append(store: &mut RedbStore, index: u64) {
 }
 
 /// Returns a store with 20 records. It has no cache, so each read reaches the file.
-fn filled(path: &Path, has_journal: bool) -> RedbStore {
+fn filled_store(path: &Path, has_journal: bool) -> RedbStore {
     let mut store = RedbStore::options().cache_bytes(0).journal(has_journal).open(path).unwrap();
     store.changes(1, 0, 10).unwrap();
     for index in 0..20 {
@@ -41,18 +41,18 @@ fn filled(path: &Path, has_journal: bool) -> RedbStore {
 
 /// Runs `work` while the file has only its header.
 fn while_unreadable(path: &Path, work: impl FnOnce()) {
-    const KEPT: usize = 4_096;
+    const HEADER_BYTES: usize = 4_096;
     let bytes = fs::read(path).unwrap();
     let file = File::options().write(true).open(path).unwrap();
-    file.set_len(KEPT as u64).unwrap();
+    file.set_len(HEADER_BYTES as u64).unwrap();
     work();
-    file.write_all_at(&bytes[KEPT..], KEPT as u64).unwrap();
+    file.write_all_at(&bytes[HEADER_BYTES..], HEADER_BYTES as u64).unwrap();
 }
 
 #[test]
 fn each_read_works_as_soon_as_the_disk_does() {
     let path = path("reads");
-    let mut store = filled(&path, false);
+    let mut store = filled_store(&path, false);
     for (name, read) in READS {
         // The second attempt fails to open the file again.
         for attempts in [1, 2] {
@@ -67,7 +67,7 @@ fn each_read_works_as_soon_as_the_disk_does() {
 fn a_failed_backup_fails_no_later_commit_and_loses_no_write() {
     for has_journal in [false, true] {
         let path = path(&format!("backup-{has_journal}"));
-        let mut store = filled(&path, has_journal);
+        let mut store = filled_store(&path, has_journal);
         let backup = store.begin_backup().unwrap().unwrap();
         while_unreadable(&path, || assert!(backup.size().is_err()));
         for index in 20..22 {

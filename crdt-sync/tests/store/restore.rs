@@ -12,7 +12,7 @@ use crdt_sync::store::{
 };
 use crdt_sync::{GoneForGood, Health, Host, Node, Reason};
 
-use crate::net::support::{eager, loopback, pace, reserved, until};
+use crate::net::support::{fast_net, loopback, pace, reserved, until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -30,7 +30,7 @@ fn batch(index: u64, size: usize) -> Batch {
     batch
 }
 
-fn filled(path: &Path, size: usize) -> RedbStore {
+fn filled_store(path: &Path, size: usize) -> RedbStore {
     let mut store = RedbStore::open(path).unwrap();
     store.commit(&batch(0, size)).unwrap();
     let named = [("a", 1), ("b", 2)]
@@ -45,14 +45,14 @@ fn content(store: &mut RedbStore) -> impl PartialEq + use<> {
     (store.load().unwrap(), store.members().unwrap(), store.documents().unwrap(), named)
 }
 
-fn files(dir: &Path) -> usize {
+fn file_count(dir: &Path) -> usize {
     fs::read_dir(dir).unwrap().count()
 }
 
 #[test]
-fn a_backup_has_the_data_of_its_beginning_while_commits_go_on() {
+fn a_backup_is_a_consistent_snapshot_despite_concurrent_commits() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(&dir.path().join("store"), 1_100_000);
+    let mut store = filled_store(&dir.path().join("store"), 1_100_000);
     let (before, backup) = (content(&mut store), store.begin_backup().unwrap().unwrap());
     let (size, mut bytes, mut blocks) = (backup.size().unwrap(), Vec::new(), 0);
     let commit = |_| {
@@ -62,7 +62,7 @@ fn a_backup_has_the_data_of_its_beginning_while_commits_go_on() {
         }
     };
     assert_eq!(backup.write_to(&mut bytes, commit), Ok(size));
-    assert_eq!((bytes.len() as u64, files(dir.path())), (size, 1));
+    assert_eq!((bytes.len() as u64, file_count(dir.path())), (size, 1));
     let (restored, copied, mut read) = (dir.path().join("restored"), dir.path().join("copied"), 0);
     RedbStore::restore(&bytes[..], &restored, |bytes| read = bytes).unwrap();
     assert_eq!(read, size);
@@ -75,14 +75,14 @@ fn a_backup_has_the_data_of_its_beginning_while_commits_go_on() {
 }
 
 #[test]
-fn a_cut_or_changed_backup_is_refused_and_stays_as_it_is() {
+fn a_truncated_or_corrupt_backup_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let (path, mut bytes) = (dir.path().join("store"), Vec::new());
-    drop(filled(&path, 3));
+    drop(filled_store(&path, 3));
     StoreFile::open(&path).unwrap().into_backup().write_to(&mut bytes, |_| {}).unwrap();
-    let cut = (1..bytes.len()).map(|length| bytes[..length].to_vec());
-    let changed = (16..bytes.len()).map(|at| [&bytes[..at], &[bytes[at] ^ 4], &bytes[at + 1..]].concat());
-    for (count, bad) in cut.chain(changed).chain([[&bytes[..], &[0]].concat()]).enumerate() {
+    let truncated = (1..bytes.len()).map(|length| bytes[..length].to_vec());
+    let corrupted = (16..bytes.len()).map(|at| [&bytes[..at], &[bytes[at] ^ 4], &bytes[at + 1..]].concat());
+    for (count, bad) in truncated.chain(corrupted).chain([[&bytes[..], &[0]].concat()]).enumerate() {
         fs::write(&path, &bad).unwrap();
         let mut errors = vec![StoreFile::open(&path).unwrap_err()];
         if count % 64 == 0 {
@@ -90,7 +90,7 @@ fn a_cut_or_changed_backup_is_refused_and_stays_as_it_is() {
             errors.push(RedbStore::restore(&bad[..], dir.path().join("new"), |_| {}).unwrap_err());
         }
         assert!(errors.iter().all(|error| matches!(error.fault, StoreFault::BadBackup { .. })), "{errors:?}");
-        assert_eq!((fs::read(&path).unwrap(), files(dir.path())), (bad, 1));
+        assert_eq!((fs::read(&path).unwrap(), file_count(dir.path())), (bad, 1));
     }
 }
 
@@ -102,8 +102,8 @@ fn the_file_of_a_crashed_node_is_read_without_a_change_and_new_files_are_private
     let dir = tempfile::tempdir().unwrap();
     let at = |name| dir.path().join(name);
     assert!(StoreFile::open(at("missing")).is_err() && RedbStore::compact_file(at("missing")).is_err());
-    assert_eq!(files(dir.path()), 0);
-    let mut store = filled(&at("store"), 5_000);
+    assert_eq!(file_count(dir.path()), 0);
+    let mut store = filled_store(&at("store"), 5_000);
     assert_eq!(StoreFile::open(at("store")).unwrap_err().fault, StoreFault::InUse);
     let crashed = fs::read(at("store")).unwrap();
     fs::write(at("crashed"), &crashed).unwrap();
@@ -148,12 +148,13 @@ async fn closed_files_are_checked_and_compared_by_document() {
     tokyo.shutdown().await;
     let garbage = NamedBatch::new("torn", DocumentInfo::default(), batch(9, 9));
     RedbStore::open(&path).unwrap().commit_documents(&[garbage]).unwrap();
-    let (mut here, mut there) = (StoreFile::open(&path).unwrap(), StoreFile::open(&copy).unwrap());
-    let checks = here.check().unwrap();
+    let (mut store, mut backup) = (StoreFile::open(&path).unwrap(), StoreFile::open(&copy).unwrap());
+    let checks = store.check().unwrap();
     let checks: Vec<_> =
         checks.iter().map(|it| (it.name.as_str(), it.updates, it.damage.is_some())).collect();
     assert_eq!(checks, [("changed", 2, false), ("new", 1, false), ("same", 1, false), ("torn", 0, true)]);
-    let found: Vec<_> = there.compare(&mut here).unwrap().into_iter().map(|it| (it.name, it.kind)).collect();
+    let found: Vec<_> =
+        backup.compare(&mut store).unwrap().into_iter().map(|it| (it.name, it.kind)).collect();
     let changed = ("changed".to_owned(), DifferenceKind::Differs { only_here: 0, only_there: 1 });
     assert_eq!(found[..2], [changed, ("new".to_owned(), DifferenceKind::OnlyThere)]);
     assert!(matches!(found[2..], [(_, DifferenceKind::DamagedThere(_))]), "{found:?}");
@@ -213,16 +214,16 @@ async fn a_backup_over_its_original_has_no_rights() {
 }
 
 #[tokio::test]
-async fn only_the_last_start_is_listed_as_a_holder() {
+async fn only_the_last_incarnation_holds_rights() {
     let dir = tempfile::tempdir().unwrap();
     for left in [75, 50, 25, 0] {
         let tokyo = host(&dir.path().join("store")).await;
         let stock = tokyo.open::<BoundedCounter>("stock").await.unwrap();
         stock.update(|stock| stock.add(if left == 75 { 100 } else { 0 })).unwrap();
         stock.try_update(|stock| stock.sub(25)).unwrap();
-        let own = stock.status().unwrap().engine.replica.unwrap();
-        let expected = if left > 0 { vec![(own, left)] } else { vec![] };
-        assert_eq!(stock.read(|stock| (stock.holders(), stock.rights(own))), Ok((expected, left)));
+        let local_id = stock.status().unwrap().engine.replica.unwrap();
+        let expected = if left > 0 { vec![(local_id, left)] } else { vec![] };
+        assert_eq!(stock.read(|stock| (stock.holders(), stock.rights(local_id))), Ok((expected, left)));
         tokyo.shutdown().await;
     }
 }
@@ -235,7 +236,7 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
     pace();
     let (ca, dir) = (Ca::generate("shop").unwrap(), tempfile::tempdir().unwrap());
     let (file, backup) = (dir.path().join("a"), dir.path().join("backup"));
-    let builder = |name| Shop::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager());
+    let builder = |name| Shop::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(fast_net());
     let sell = |node: &Shop, amount| node.try_update(|stock| stock.sub(amount)).is_ok();
     let b = builder("b").start().await.unwrap();
     let start = async |is_linked: bool| {
@@ -274,7 +275,7 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
 async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
     pace();
     let (ca, dir) = (Ca::generate("shop").unwrap(), tempfile::tempdir().unwrap());
-    let builder = |name| Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager());
+    let builder = |name| Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(fast_net());
     let b = builder("b").start().await.unwrap();
     let start = async |file: &str, is_moved: bool, name: &str| {
         let store = RedbStore::options().moved(is_moved).open(dir.path().join(file)).unwrap();
@@ -283,7 +284,7 @@ async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
     };
     let rights = |stock: &Node<BoundedCounter>| stock.update(|stock| stock.rights()).unwrap().value;
     for (name, restored) in [("pens", "backup"), ("ink", "empty")] {
-        let there = b.open::<BoundedCounter>(name).await.unwrap();
+        let remote = b.open::<BoundedCounter>(name).await.unwrap();
         let a = start(name, false, name).await;
         a.replicated(&a.update(|stock| stock.add(100)).unwrap().token, 1, LIMIT).await.unwrap();
         a.back_up(dir.path().join(if restored == "backup" { restored } else { "unused" })).await.unwrap();
@@ -296,7 +297,7 @@ async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
         assert_eq!(rights(&a), 0);
         a.reclaim_rights(GoneForGood).unwrap();
         until("the rights are back", || rights(&a) == 40 && !stranded()).await;
-        there.wait_for(&a.try_update(|stock| stock.sub(10)).unwrap().token, LIMIT).await.unwrap();
+        remote.wait_for(&a.try_update(|stock| stock.sub(10)).unwrap().token, LIMIT).await.unwrap();
         a.host().shutdown().await;
 
         for is_moved in [false, true] {
@@ -308,12 +309,12 @@ async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_has_the_writes_that_the_store_still_gathers() {
+async fn a_backup_includes_writes_that_await_their_group_commit() {
     pace();
     let dir = tempfile::tempdir().unwrap();
     let options = crdt_sync::store::RedbOptions::default().longest_wait(Duration::from_secs(600));
     let identity = Ca::generate("shop").unwrap().issue("a").unwrap();
-    let host = Host::builder().listen(loopback()).identity(identity).net(eager());
+    let host = Host::builder().listen(loopback()).identity(identity).net(fast_net());
     let host = host.store(options.open(dir.path().join("a")).unwrap()).start().await.unwrap();
     let prices = host.open::<LwwMap<String, u32>>("prices").await.unwrap();
     prices.update(|prices| prices.insert("tea".to_owned(), 3)).unwrap();
@@ -330,11 +331,11 @@ async fn a_host_that_may_lack_data_gives_no_backup() {
     pace();
     let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());
     let builder = |name| {
-        let mut net = eager();
+        let mut net = fast_net();
         net.drain_timeout = Duration::from_millis(300);
         Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(net).keep_all()
     };
-    let refuses = async |host: &Host, why: &str| {
+    let assert_no_backup = async |host: &Host, why: &str| {
         let fault = host.back_up(dir.path().join("backup")).await.unwrap_err().fault;
         assert!(matches!(&fault, StoreFault::Incomplete { reason } if reason.contains(why)), "{fault}");
         assert_eq!(host.begin_backup().await.unwrap_err().fault, fault);
@@ -342,7 +343,7 @@ async fn a_host_that_may_lack_data_gives_no_backup() {
     };
     let joining = builder("a").must_join().peers([reserved()]);
     let joining = joining.store(RedbStore::open(dir.path().join("a")).unwrap()).start().await.unwrap();
-    refuses(&joining, "its peers").await;
+    assert_no_backup(&joining, "its peers").await;
     joining.begin_partial_backup().await.unwrap().save(dir.path().join("forced"), |_| {}).unwrap();
 
     let disk = FaultyStore::default();
@@ -351,16 +352,16 @@ async fn a_host_that_may_lack_data_gives_no_backup() {
     disk.fail(Some(DiskFault::Full));
     prices.update(|prices| prices.insert("tea".to_owned(), 3)).unwrap();
     until("the failure", || failing.status().health != Health::Healthy).await;
-    refuses(&failing, "its store fails").await;
+    assert_no_backup(&failing, "its store fails").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_restored_as_new_has_the_deadlines_and_units_but_no_members() {
+async fn restore_as_new_keeps_expiry_times_and_counters_but_no_members() {
     pace();
     let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());
     let start = async |name, file: &str, peer: Option<&Host>| {
         let host =
-            Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(eager()).keep_all();
+            Host::builder().listen(loopback()).identity(ca.issue(name).unwrap()).net(fast_net()).keep_all();
         let host =
             host.peers(peer.map(Host::local_addr)).store(RedbStore::open(dir.path().join(file)).unwrap());
         host.start().await.unwrap()

@@ -18,7 +18,7 @@ use crate::store::file::path;
 type Shop = Node<BoundedCounter>;
 
 /// Returns settings with which a shutdown waits long enough on a busy machine.
-fn patient() -> NetConfig {
+fn long_drain_net() -> NetConfig {
     let mut net = NetConfig::default();
     net.drain_timeout = LIMIT / 3;
     net
@@ -28,7 +28,7 @@ async fn start((ca, name): (&Ca, &str), store: impl Store + 'static, peers: &[&S
     let peers: Vec<_> = peers.iter().map(|peer| peer.local_addr()).collect();
     let identity = ca.issue(name).expect("a name");
     let builder = Node::builder().listen("127.0.0.1:0".parse().unwrap()).identity(identity).peers(peers);
-    builder.net(patient()).store(store).start().await.expect("a node starts with its store")
+    builder.net(long_drain_net()).store(store).start().await.expect("a node starts with its store")
 }
 
 fn authority() -> Ca {
@@ -84,7 +84,7 @@ async fn a_lone_node_sells_the_remaining_units_after_each_restart() {
 /// Only the original file inherits the rights of earlier incarnations. A copy cannot spend them, nor can a backup that
 /// replaces the original.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
+async fn a_copy_or_backup_inherits_no_rights_unless_marked_as_moved() {
     let (file, copy, ca) = (path("stock.redb"), path("copy.redb"), authority());
     let me = (&ca, "a");
     let node = start(me, open(&file), &[]).await;
@@ -92,7 +92,7 @@ async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
     assert!(node.shutdown().await);
     drop(node);
     let backup = fs::read(&file).unwrap();
-    let counted = fs::read(file.with_extension("redb.starts")).unwrap();
+    let starts_backup = fs::read(file.with_extension("redb.starts")).unwrap();
     fs::write(&copy, &backup).unwrap();
 
     let twin = start(me, open(&copy), &[]).await;
@@ -109,7 +109,7 @@ async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
     for both in [false, true] {
         fs::write(&file, &backup).unwrap();
         if both {
-            fs::write(file.with_extension("redb.starts"), &counted).unwrap();
+            fs::write(file.with_extension("redb.starts"), &starts_backup).unwrap();
         }
         let node = start(me, open(&file), &[]).await;
         assert!(!sell(&node, 1), "seven of ten are sold");
@@ -126,7 +126,7 @@ async fn a_copy_and_a_backup_take_over_nothing_unless_somebody_says_so() {
 
 /// A restart from the same file simulates a cloned disk, because no node can distinguish the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_start() {
+async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_incarnation() {
     let (file, ca) = (path("clones.redb"), authority());
     let clone = || RedbStore::options().cloned_disks(true).open(&file).expect("a store");
     let a = start((&ca, "a"), clone(), &[]).await;
@@ -146,7 +146,7 @@ async fn with_cloned_disks_rights_go_to_a_peer_and_never_to_the_next_start() {
 
 /// If peers saw a sale before it was durable, a crash could restore rights that they know to be spent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sale_that_the_store_lacks_does_not_leave() {
+async fn a_sale_is_not_replicated_before_it_is_durable() {
     let (ca, disk) = (authority(), FaultyStore::default());
     let b = start((&ca, "b"), FaultyStore::default(), &[]).await;
     let a = start((&ca, "a"), disk.clone(), &[&b]).await;
@@ -168,7 +168,7 @@ async fn a_sale_that_the_store_lacks_does_not_leave() {
 
 /// A peer that lags behind the log needs a state transfer, which must not reveal the sale either.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sale_that_the_store_lacks_does_not_leave_in_a_state_transfer() {
+async fn a_sale_is_not_sent_in_a_state_transfer_before_it_is_durable() {
     let (ca, disk) = (authority(), FaultyStore::default());
     let b = start((&ca, "b"), FaultyStore::default(), &[]).await;
     let mut config = Config::new("shop");
@@ -214,16 +214,16 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
     drop((a, c));
 
     // Without peers, each node can immediately spend the rights of its previous incarnation.
-    let mut alone = 0;
+    let mut sold_alone = 0;
     for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
         let node = start((&ca, name), disk.clone(), &[]).await;
-        alone += u32::from(sell(&node, 1));
+        sold_alone += u32::from(sell(&node, 1));
         save(&node).await;
     }
-    assert!(alone > 0, "somebody holds the other 31 units");
+    assert!(sold_alone > 0, "somebody holds the other 31 units");
 
     let nodes = start_all().await;
-    sell_singly(&nodes[0], 31 - alone).await;
+    sell_singly(&nodes[0], 31 - sold_alone).await;
     let token = nodes[0].token().unwrap();
     for node in &nodes {
         node.wait_for(&token, LIMIT).await.expect("they are linked");
@@ -251,11 +251,11 @@ async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
 
     let b = start((&ca, "b"), disks[1].clone(), &[]).await;
     let a = start((&ca, "a"), disks[0].clone(), &[&b]).await;
-    let is_told = || {
+    let has_retired_error = || {
         let mut errors = a.status().unwrap().peers.into_iter().filter_map(|peer| peer.last_error);
         errors.any(|error| error.to_string().contains("retired for good"))
     };
-    until("it is told why", is_told).await;
+    until("it is told why", has_retired_error).await;
     assert_eq!(a.try_update(|stock| stock.sub(1)).err(), Some(TryError::Node(NodeError::Retired)));
     assert!(!a.readiness().is_ready() && a.readiness().reasons.contains(&Reason::Retired));
     assert_eq!((b.status().unwrap().engine.peers.len(), b.read(|stock| stock.value())), (0, Ok(0)));
@@ -306,7 +306,7 @@ async fn of_two_nodes_with_a_cloned_disk_one_sells_the_rest() {
 
 /// Members reject a second process with the same name, so the clone cannot learn the original's sales.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clone_that_members_refuse_sells_nothing() {
+async fn a_rejected_clone_sells_nothing() {
     let (ca, disk) = (authority(), FaultyStore::default());
     let a = start((&ca, "a"), disk.clone(), &[]).await;
     add(&a, 10);
@@ -328,10 +328,10 @@ async fn a_clone_that_members_refuse_sells_nothing() {
 
 /// Each named document has its own list of incarnations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_stock_in_a_named_document_is_there_after_a_restart() {
+async fn rights_in_a_named_document_survive_a_restart() {
     let (file, ca) = (path("shops.redb"), authority());
     let host = async || {
-        let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap()).net(patient());
+        let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap()).net(long_drain_net());
         let builder = builder.identity(ca.issue("a").expect("a name")).store(open(&file));
         builder.start().await.expect("a host starts with its store")
     };
@@ -352,7 +352,7 @@ async fn the_stock_in_a_named_document_is_there_after_a_restart() {
 
 /// Hosts close the substream of an idle document. A sale that lacks rights reopens it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_stock_of_a_silent_host_can_be_sold_by_others() {
+async fn rights_can_be_requested_from_an_idle_host() {
     let ca = authority();
     let mut net = NetConfig::default();
     net.rest_after = Duration::from_millis(100);
@@ -362,11 +362,11 @@ async fn the_stock_of_a_silent_host_can_be_sold_by_others() {
     };
     let a = builder("a").start().await.expect("a host");
     let b = builder("b").peers([a.local_addr()]).start().await.expect("a host");
-    let [here, there]: [Shop; 2] = [a.open("ink").await.unwrap(), b.open("ink").await.unwrap()];
-    add(&here, 10);
-    there.wait_for(&here.token().unwrap(), LIMIT).await.expect("they are linked");
-    until("silence", || there.status().unwrap().engine.peers.is_empty()).await;
-    until("a sale", || sell(&there, 10)).await;
+    let [owner, seller]: [Shop; 2] = [a.open("ink").await.unwrap(), b.open("ink").await.unwrap()];
+    add(&owner, 10);
+    seller.wait_for(&owner.token().unwrap(), LIMIT).await.expect("they are linked");
+    until("silence", || seller.status().unwrap().engine.peers.is_empty()).await;
+    until("a sale", || sell(&seller, 10)).await;
 }
 
 /// Sells this many single units. Each sale waits for its rights.
@@ -377,7 +377,7 @@ async fn sell_singly(node: &Shop, units: u32) {
 }
 
 /// The environment variable with the store path of the child process.
-const CHILD: &str = "CRDT_SYNC_RIGHTS_CHILD";
+const STORE_PATH_VAR: &str = "CRDT_SYNC_RIGHTS_CHILD";
 
 /// Sells forever, and prints the number of durable sales.
 async fn child(path: PathBuf) {
@@ -395,7 +395,7 @@ async fn child(path: PathBuf) {
 
 #[test]
 fn a_killed_process_sells_the_rest_after_its_start() {
-    if let Ok(path) = std::env::var(CHILD) {
+    if let Ok(path) = std::env::var(STORE_PATH_VAR) {
         return tokio::runtime::Runtime::new().unwrap().block_on(child(path.into()));
     }
     let (path, mut sold) = (path("killed.redb"), 0);
@@ -406,7 +406,7 @@ fn a_killed_process_sells_the_rest_after_its_start() {
                 "store::rights::a_killed_process_sells_the_rest_after_its_start",
                 "--nocapture",
             ])
-            .env(CHILD, &path)
+            .env(STORE_PATH_VAR, &path)
             .stdout(Stdio::piped())
             .spawn()
             .expect("the test itself can be run");

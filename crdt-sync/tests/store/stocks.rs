@@ -15,7 +15,7 @@ use crdt_sync::proto::{Batch, Config, Engine, Now, Stored};
 use crdt_sync::store::{DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreError};
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
-use crate::net::support::{LIMIT, eager, until};
+use crate::net::support::{LIMIT, fast_net, until};
 use crate::store::file::{path, remove_open};
 use crate::store::lost::until_replaced;
 
@@ -55,7 +55,7 @@ async fn save(shelf: &Node<Shelf>) {
 
 /// The environment variable with the child's settings, separated by `|`: its file, the other host's address, and the
 /// CA's certificate and key.
-const CHILD: &str = "CRDT_SYNC_STOCKS_CHILD";
+const SETTINGS_VAR: &str = "CRDT_SYNC_STOCKS_CHILD";
 
 /// Sells forever, and prints each durable sale.
 async fn child(settings: &str) {
@@ -76,8 +76,8 @@ async fn child(settings: &str) {
             }
         }
         if sold == 0 {
-            let is_out = |shelf: &Shelf| !shelf.stock.is_empty() && shelf.stock.value() == 0;
-            let are_out = shelves.iter().all(|shelf| shelf.read(|shelf| is_out(shelf)).unwrap());
+            let is_sold_out = |shelf: &Shelf| !shelf.stock.is_empty() && shelf.stock.value() == 0;
+            let are_out = shelves.iter().all(|shelf| shelf.read(|shelf| is_sold_out(shelf)).unwrap());
             println!("nothing {}", if are_out { "is left" } else { "to sell here" });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -88,7 +88,7 @@ async fn child(settings: &str) {
 fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
     const KILLS: usize = 4;
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    if let Ok(settings) = std::env::var(CHILD) {
+    if let Ok(settings) = std::env::var(SETTINGS_VAR) {
         return runtime.block_on(child(&settings));
     }
     let (file, ca) = (path("stocks.redb"), Ca::generate("shop").unwrap());
@@ -104,24 +104,25 @@ fn a_killed_host_sells_every_unit_of_its_named_stocks_once() {
                 "store::stocks::a_killed_host_sells_every_unit_of_its_named_stocks_once",
                 "--nocapture",
             ])
-            .env(CHILD, &settings)
+            .env(SETTINGS_VAR, &settings)
             .stdout(Stdio::piped())
             .spawn()
             .expect("the test itself can be run");
         let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
         let mut lines = lines.filter(|line| line.contains("sold one") || line.contains("nothing"));
-        let (mut new, mut in_vain) = (0, 0);
+        let (mut new, mut idle_rounds) = (0, 0);
         // The last incarnation sells until it has seen the sales of all units.
         while start == KILLS || new < 12 {
             let line = lines.next().expect("it runs forever");
-            if start == KILLS && line.contains("nothing is left") || in_vain as u128 > LIMIT.as_millis() / 20
+            if start == KILLS && line.contains("nothing is left")
+                || idle_rounds as u128 > LIMIT.as_millis() / 20
             {
                 break;
             }
             let is_sale = line.contains("sold one");
-            let here = usize::from(start == KILLS && sell(&shelves[in_vain % 2]));
+            let here = usize::from(start == KILLS && sell(&shelves[idle_rounds % 2]));
             (new, sold_here) = (new + usize::from(is_sale), sold_here + here);
-            in_vain = if is_sale || here > 0 { 0 } else { in_vain + 1 };
+            idle_rounds = if is_sale || here > 0 { 0 } else { idle_rounds + 1 };
         }
         child.kill().expect("it runs");
         // Sales between the last read line and the kill.
@@ -172,7 +173,7 @@ async fn a_copy_of_the_file_has_no_rights_in_named_documents() {
 async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     let (file, ca) = (path("both.redb"), Ca::generate("shop").unwrap());
     let start = async || {
-        let node = Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
+        let node = Node::<OrSet<String>>::builder().listen(([127, 0, 0, 1], 0).into()).net(fast_net());
         node.identity(ca.issue("a").unwrap()).store(RedbStore::open(&file).unwrap()).start().await.unwrap()
     };
     let node = start().await;
@@ -212,7 +213,7 @@ async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
 
 /// Eviction loses no data if the disk is full, the host crashes, or the store file is replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_document_rests_only_when_its_store_has_it() {
+async fn a_document_is_evicted_only_when_it_is_durable() {
     let (ca, disk) = (Ca::generate("shop").unwrap(), FaultyStore::default());
     let host = builder(&ca, "a", &[]).store(disk.clone()).start().await.unwrap();
     let write = async |host: &Host, note: &str| {
@@ -304,7 +305,7 @@ async fn a_volatile_document_passes_through_a_server_and_reaches_no_store() {
 }
 
 #[test]
-fn the_start_of_a_named_document_is_listed_with_the_next_transaction() {
+fn the_incarnation_of_a_named_document_is_stored_with_the_next_transaction() {
     let (file, [a, b, c]) = (path("listed.redb"), [1, 2, 3].map(ReplicaId::from_u128));
     let mut store = RedbStore::open(&file).unwrap();
     assert_eq!(store.begin_start("pens", &[a]), Ok(Some(vec![])));
@@ -317,9 +318,9 @@ fn the_start_of_a_named_document_is_listed_with_the_next_transaction() {
 }
 
 /// A store that keeps nothing. Its transactions for named documents wait for a lock.
-struct Slow(Arc<tokio::sync::Mutex<()>>);
+struct GatedStore(Arc<tokio::sync::Mutex<()>>);
 
-impl Store for Slow {
+impl Store for GatedStore {
     fn place(&self) -> String {
         "slow".to_owned()
     }
@@ -353,7 +354,7 @@ async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
     let a = builder(&ca, "a", &[]).start().await.unwrap().open::<Shelf>("pens").await.unwrap();
     let stocked = a.update(|shelf| shelf.stock.add(10)).unwrap();
     let blocked = disk.lock().await;
-    let b = builder(&ca, "b", &[a.local_addr()]).store(Slow(disk.clone())).start().await.unwrap();
+    let b = builder(&ca, "b", &[a.local_addr()]).store(GatedStore(disk.clone())).start().await.unwrap();
     let b = b.open::<Shelf>("pens").await.unwrap();
     b.wait_for(&stocked.token, LIMIT).await.unwrap();
     for _ in 0..25 {
@@ -366,19 +367,19 @@ async fn a_host_gets_no_rights_before_its_store_lists_its_id() {
 
 /// Adds 12 units each to a JSON counter and a typed one, and waits for replication and eviction. Returns how many of
 /// each the server can then sell while partitioned.
-async fn units_left_beside(peer: fn(HostBuilder) -> HostBuilder) -> (usize, usize) {
+async fn units_sellable_alone(configure_peer: fn(HostBuilder) -> HostBuilder) -> (usize, usize) {
     let ca = Ca::generate("shop").unwrap();
     let a = builder(&ca, "a", &[]).keep_all().store(FaultyStore::default()).start().await.unwrap();
-    let b = peer(builder(&ca, "b", &[a.local_addr()])).start().await.unwrap();
+    let b = configure_peer(builder(&ca, "b", &[a.local_addr()])).start().await.unwrap();
     let open = async |host: &Host| {
         (host.open::<Json>("tea").await.unwrap(), host.open::<Shelf>("pens").await.unwrap())
     };
-    let ((tea, pens), theirs) = (open(&a).await, open(&b).await);
+    let ((tea, pens), peer_handles) = (open(&a).await, open(&b).await);
     let kinds = Kinds::default().with("", Kind::Stock).unwrap();
     let token = tea.try_update(|tea| tea.with_kinds(&kinds).add(12)).unwrap().token;
     tea.replicated(&token, 1, LIMIT).await.unwrap();
     pens.replicated(&pens.update(|shelf| shelf.stock.add(12)).unwrap().token, 1, LIMIT).await.unwrap();
-    drop((tea, pens, theirs));
+    drop((tea, pens, peer_handles));
     until("both rest", || a.resting() == 2).await;
     a.cut(None);
     let (tea, pens) = open(&a).await;
@@ -387,8 +388,8 @@ async fn units_left_beside(peer: fn(HostBuilder) -> HostBuilder) -> (usize, usiz
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_json_stock_is_shared_and_only_with_an_equal_host_that_has_a_store() {
-    assert_eq!(units_left_beside(|host| host.keep_all().store(FaultyStore::default())).await, (6, 12));
-    assert_eq!(units_left_beside(|device| device.store(FaultyStore::default())).await, (12, 12));
-    assert_eq!(units_left_beside(HostBuilder::keep_all).await, (12, 12));
+async fn only_json_counters_share_rights_and_only_with_a_durable_keep_all_host() {
+    assert_eq!(units_sellable_alone(|host| host.keep_all().store(FaultyStore::default())).await, (6, 12));
+    assert_eq!(units_sellable_alone(|device| device.store(FaultyStore::default())).await, (12, 12));
+    assert_eq!(units_sellable_alone(HostBuilder::keep_all).await, (12, 12));
 }

@@ -17,8 +17,13 @@ fn open(disk: &Disk) -> RedbStore {
 
 /// Opens the store after up to three attempts that a power failure interrupts. The first incarnation skips these
 /// attempts, because no store exists yet.
-fn open_in_the_end(mut disk: Disk, life: u64, rng: &mut SimRng, failed: &mut u64) -> (Disk, RedbStore) {
-    for operations in 0..rng.random_range(0..4u64).min(life * 4) {
+fn open_after_failures(
+    mut disk: Disk,
+    incarnation: u64,
+    rng: &mut SimRng,
+    failed: &mut u64,
+) -> (Disk, RedbStore) {
+    for operations in 0..rng.random_range(0..4u64).min(incarnation * 4) {
         disk.fail_after(operations);
         *failed += u64::from(try_open(&disk).and_then(|mut store| store.load()).is_err());
         disk = disk.after_power_failure(rng);
@@ -65,13 +70,13 @@ fn no_power_failure_loses_acknowledged_data() {
     for seed in 0..seeds {
         let mut rng = SimRng::seed_from_u64(seed);
         let (mut disk, mut acknowledged, mut next) = (Disk::default(), Vec::new(), 0u64);
-        for life in 0..4 {
+        for incarnation in 0..4 {
             let mut store;
-            (disk, store) = open_in_the_end(disk, life, &mut rng, &mut failed_in_opening);
-            let mut engine = recover(&store.load().expect("whole"), seed * 10 + life);
+            (disk, store) = open_after_failures(disk, incarnation, &mut rng, &mut failed_in_opening);
+            let mut engine = recover(&store.load().expect("whole"), seed * 10 + incarnation);
             assert!(acknowledged.iter().all(|element| engine.doc().contains(element)), "seed {seed}");
             disk.fail_after(rng.random_range(0..120));
-            if life == 2 {
+            if incarnation == 2 {
                 failed_in_compacting += u64::from(store.compact().is_err());
             }
             loop {
@@ -95,7 +100,7 @@ fn no_power_failure_loses_acknowledged_data() {
 
 /// The same store handle reports errors while the disk fails, and recovers with the disk.
 #[test]
-fn a_disk_that_refuses_is_an_error_until_it_does_not() {
+fn commits_fail_during_a_disk_fault_and_succeed_afterwards() {
     for fault in [Fault::Full, Fault::ReadOnly, Fault::Sync] {
         let disk = Disk::default();
         let mut store = open(&disk);
@@ -103,24 +108,24 @@ fn a_disk_that_refuses_is_an_error_until_it_does_not() {
         insert(&mut engine, 0);
         assert!(persist(&mut engine, &mut store));
         disk.fail(fault);
-        let mut refused: Option<Token> = None;
+        let mut unsaved: Option<Token> = None;
         // A file has free space inside. The disk is full only for a file that has to grow.
         for element in 1..100_000 {
             let token = insert(&mut engine, element).token;
             if element % 1_000 == 0 && !persist(&mut engine, &mut store) {
-                refused = Some(token);
+                unsaved = Some(token);
                 break;
             }
         }
-        let refused = refused.expect("it refuses");
+        let unsaved = unsaved.expect("it refuses");
         assert!(!persist(&mut engine, &mut store), "{fault:?}: and again");
-        assert!(!engine.covers_durably(&refused));
+        assert!(!engine.covers_durably(&unsaved));
         disk.fail(Fault::Nothing);
         assert!(persist(&mut engine, &mut store), "{fault:?}: and works again");
-        assert!(engine.covers_durably(&refused));
+        assert!(engine.covers_durably(&unsaved));
         drop(store);
-        let again = recover(&open(&disk).load().expect("whole"), 2);
-        assert_eq!(again.doc().len(), engine.doc().len(), "{fault:?}");
+        let recovered = recover(&open(&disk).load().expect("whole"), 2);
+        assert_eq!(recovered.doc().len(), engine.doc().len(), "{fault:?}");
     }
 }
 
@@ -130,8 +135,9 @@ fn a_disk_that_refuses_is_an_error_until_it_does_not() {
 fn a_disk_that_lost_acknowledged_data_is_reported_and_not_written() {
     let (disk, backup) = (Disk::default(), Disk::default());
     let slot = std::sync::Arc::new(std::sync::Mutex::new(disk.clone()));
-    let seen = slot.clone();
-    let mut store = RedbStore::with_backend("disk", move || seen.lock().unwrap().clone()).expect("a store");
+    let shared_slot = slot.clone();
+    let mut store =
+        RedbStore::with_backend("disk", move || shared_slot.lock().unwrap().clone()).expect("a store");
     let mut engine = recover(&store.load().expect("new"), 1);
     insert(&mut engine, 1);
     assert!(persist(&mut engine, &mut store));
@@ -148,7 +154,7 @@ fn a_disk_that_lost_acknowledged_data_is_reported_and_not_written() {
 
 /// A flipped bit causes an error or has no effect. It never causes wrong data or a panic.
 #[test]
-fn a_flipped_bit_brings_back_nothing_wrong() {
+fn a_flipped_bit_is_detected_or_harmless() {
     let disk = Disk::default();
     let mut store = open(&disk);
     let mut engine = recover(&store.load().expect("new"), 1);
@@ -158,23 +164,23 @@ fn a_flipped_bit_brings_back_nothing_wrong() {
     }
     let good = store.load().expect("whole");
     drop(store);
-    let (bytes, mut rng, mut refused) = (disk.bytes(), SimRng::seed_from_u64(1), 0);
+    let (bytes, mut rng, mut detected) = (disk.bytes(), SimRng::seed_from_u64(1), 0);
     for _ in 0..size(40, 150) {
         let mut bytes = bytes.clone();
         let at = rng.random_range(0..bytes.len().min(60_000));
         bytes[at] ^= 1 << rng.random_range(0..8u32);
-        let flipped = Disk::of(bytes);
+        let flipped = Disk::from_bytes(bytes);
         let opened = RedbStore::with_backend("disk", move || flipped.clone());
         match opened.and_then(|mut store| store.load()) {
             Ok(stored) if stored == good => {}
-            Ok(stored) => refused += u64::from(checked(&stored)),
-            Err(_) => refused += 1,
+            Ok(stored) => detected += u64::from(recovery_fails(&stored)),
+            Err(_) => detected += 1,
         }
     }
-    assert!(refused > 0, "some flips hit what is in use");
+    assert!(detected > 0, "some flips hit what is in use");
 }
 
 /// Whether the engine finds an error that the database did not notice.
-fn checked(stored: &Stored) -> bool {
+fn recovery_fails(stored: &Stored) -> bool {
     Set::recover(config(), [9; 32], Now::default(), stored).is_err()
 }

@@ -7,7 +7,7 @@ use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Node, OpenError, Replicated, StartError};
 
-use crate::net::support::eager;
+use crate::net::support::fast_net;
 use crate::store::file::path;
 
 #[derive(Crdt)]
@@ -31,13 +31,13 @@ struct Tagged {
 }
 
 async fn start<T: Replicated>(file: &str) -> Result<Node<T>, StartError> {
-    let node = Node::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
+    let node = Node::builder().listen(([127, 0, 0, 1], 0).into()).net(fast_net());
     let node = node.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
     node.store(RedbStore::open(path(file)).unwrap()).start().await
 }
 
 #[tokio::test]
-async fn a_node_refuses_a_file_whose_fields_have_moved_and_names_the_remedy() {
+async fn a_node_rejects_a_file_whose_fields_have_moved_and_suggests_a_fix() {
     let node = start::<Price>("moved.redb").await.unwrap();
     node.update(|price| price.gross.set(119)).unwrap();
     assert!(node.shutdown().await);
@@ -82,7 +82,7 @@ async fn a_node_reports_and_keeps_the_records_that_a_new_required_field_hides() 
 }
 
 async fn host() -> Host {
-    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).net(eager());
+    let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).net(fast_net());
     let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
     host.store(RedbStore::open(path("typed.redb")).unwrap()).start().await.unwrap()
 }
@@ -125,7 +125,7 @@ fn run<T: Wire>(
 }
 
 #[test]
-fn a_recorded_type_ends_on_request_and_with_the_last_entry() {
+fn the_recorded_type_is_cleared_on_request_or_when_the_document_is_empty() {
     let mut store = Default::default();
     run::<Max<u64>>(&mut store, true, |highest| _ = highest.raise(9)).unwrap();
     assert!(run::<OrSet<u64>>(&mut store, true, |_| {}).is_err());

@@ -28,22 +28,22 @@ impl Clock {
     /// Returns the corrected wall time for timestamps. A jump of the device's clock towards the host's reduces the
     /// correction.
     pub(super) fn read(&mut self, now: Now) -> u64 {
-        let step = origin_ms(now).saturating_sub(std::mem::replace(&mut self.origin_ms, origin_ms(now)));
-        if step.unsigned_abs() >= TOLERANCE_MS {
-            self.lead_ms = self.lead_ms.saturating_sub(step).clamp(self.lead_ms.min(0), self.lead_ms.max(0));
-            self.linked_lead_ms = self.linked_lead_ms.map(|lead| lead.saturating_sub(step));
+        let jump = origin_ms(now).saturating_sub(std::mem::replace(&mut self.origin_ms, origin_ms(now)));
+        if jump.unsigned_abs() >= TOLERANCE_MS {
+            self.lead_ms = self.lead_ms.saturating_sub(jump).clamp(self.lead_ms.min(0), self.lead_ms.max(0));
+            self.linked_lead_ms = self.linked_lead_ms.map(|lead| lead.saturating_sub(jump));
         }
         now.wall_ms.saturating_add_signed(self.linked_lead_ms.unwrap_or(self.lead_ms))
     }
 
     /// Synchronizes with a host whose time is `error_ms` ahead of the last reading. Returns the lead to persist.
-    pub(super) fn link(&mut self, error_ms: i64) -> i64 {
+    pub(super) fn synchronize(&mut self, error_ms: i64) -> i64 {
         let error_ms = if error_ms.unsigned_abs() < TOLERANCE_MS { 0 } else { error_ms };
         self.lead_ms = self.linked_lead_ms.unwrap_or(self.lead_ms).saturating_add(error_ms);
         *self.linked_lead_ms.insert(self.lead_ms)
     }
 
-    pub(super) fn unlink(&mut self) {
+    pub(super) fn disconnect(&mut self) {
         self.linked_lead_ms = None;
     }
 }

@@ -6,7 +6,7 @@ use crdt_core::{Dot, Json};
 use crdt_sync::proto::Now;
 
 use super::Client;
-use super::outbox::{CONVERSION, Item, Name};
+use super::outbox::{CONVERSION, ChangeId, Item};
 
 impl Client<Json> {
     /// Converts a [copied string](crdt_core::JsonEditor::copied_strings) to a text that all its writers share.
@@ -14,21 +14,21 @@ impl Client<Json> {
     pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
         // An unsent string is simply copied. A copy needs no replica id, and a 0.1.5 host can validate it together with
         // the change on which it depends.
-        if self.is_private(string) {
+        if self.is_unoffered(string) {
             return None;
         }
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let conversion = self.engine.convert_string(now, string)?;
-        self.written = self.engine.token();
-        let text = self.note_initial(conversion.text.encode().ok()?);
-        self.note_write();
-        let user = self.outbox.terms().user.clone();
-        for name in [text].into_iter().chain(self.last_change.take()) {
-            self.outbox.change(name, &mut |item| {
+        self.write_token = self.engine.token();
+        let text = self.record_initial(conversion.text.encode().ok()?);
+        self.record_write();
+        let user = self.outbox.session().user.clone();
+        for id in [text].into_iter().chain(self.last_change.take()) {
+            self.outbox.modify(id, &mut |item| {
                 item.note = CONVERSION.to_owned();
                 item.user.clone_from(&user);
                 // If the host rejects the text, the string must stay.
-                if name != text {
+                if id != text {
                     item.bases.push(text);
                 }
             });
@@ -43,19 +43,19 @@ impl Client<Json> {
         self.before_conversions = Some(start);
         let result = write(self);
         self.before_conversions = None;
-        let names: Vec<_> = self.offers.names().filter(|name| *name > start).collect();
-        if let Some((edit, conversions)) = names.split_last() {
+        let ids: Vec<_> = self.offers.pending_ids().filter(|id| *id > start).collect();
+        if let Some((edit, conversions)) = ids.split_last() {
             self.outbox.bind(conversions, *edit);
         }
         result
     }
 
     /// Returns whether an entry belongs to a local change that was never offered to a host.
-    fn is_private(&self, dot: Dot) -> bool {
-        let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).gives.contains(dot);
+    fn is_unoffered(&self, dot: Dot) -> bool {
+        let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).provides.contains(dot);
         // Skip the conversions of the current write: they contain no strings, and there can be thousands.
-        let earlier = self.outbox.items().range(..=self.before_conversions.unwrap_or(Name::MAX));
-        let mut unoffered = earlier.rev().take_while(|(name, _)| **name > self.last_offered);
+        let earlier = self.outbox.items().range(..=self.before_conversions.unwrap_or(ChangeId::MAX));
+        let mut unoffered = earlier.rev().take_while(|(id, _)| **id > self.last_offered);
         self.engine.key().is_some_and(|key| key.id() == dot.replica)
             && unoffered.any(|(_, item)| has_dot(item))
     }

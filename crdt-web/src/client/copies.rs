@@ -23,10 +23,10 @@ impl<T: Wire> Client<T> {
         is_undo: bool,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
     ) -> Result<UndoStep<T>, UpdateError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let written = self.engine.update_as_step(now, is_undo, edit)?;
-        self.written = written.token;
-        self.note_write();
+        self.write_token = written.token;
+        self.record_write();
         Ok(written.value)
     }
 
@@ -38,7 +38,7 @@ impl<T: Wire> Client<T> {
         bytes: &[u8],
         progress: &mut dyn FnMut(),
     ) -> Result<bool, crdt_core::codec::DecodeError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         self.engine.load_saved(now, bytes, progress)
     }
 
@@ -47,10 +47,10 @@ impl<T: Wire> Client<T> {
     /// # Errors
     /// As [`update`](Client::update).
     pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<(), UpdateError> {
-        let now = self.time(now);
+        let now = self.engine_time(now);
         // The entries have other writers' ids, so a validating host must receive them through `Rebuild::Conversion`.
-        self.set_checked(false);
-        self.written = self.engine.import(now, delta)?.token;
+        self.set_validated(false);
+        self.write_token = self.engine.import(now, delta)?.token;
         Ok(())
     }
 }

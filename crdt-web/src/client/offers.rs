@@ -24,14 +24,14 @@ use std::time::Duration;
 use crdt_sync::proto::{Answer, GroupRoom, MAX_UNANSWERED};
 
 use super::chain::{Chain, Chains};
-use super::outbox::{Item, Name, Outbox, has_name};
+use super::outbox::{ChangeId, Item, Outbox, contains_id};
 
 /// The initial backoff between passes. It doubles while no change is accepted.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// The limit on accepted changes that a client retains while a member is unreachable. Each change counts with 256 bytes
 /// of overhead.
-const MAX_TAKEN_BYTES: usize = 8 << 20;
+const MAX_ACCEPTED_BYTES: usize = 8 << 20;
 /// The number of independent offers that may be in flight, plus one per consecutive failure. Further changes form a
 /// group.
 const WINDOW: usize = 4;
@@ -45,12 +45,12 @@ const LOST_DATA: &str = "a part of the change builds on data that the servers ha
 
 /// The state of a pending change, which the connected host has not accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum Open {
+enum ChangeState {
     #[default]
     New,
-    Waiting,
+    Deferred,
     /// The host accepted only a part, in the offer with this number.
-    Part(u64),
+    Partial(u64),
     /// The next rebuild removes the change from the document, and reports the reason, if any, to the application.
     Dropped(Option<String>),
 }
@@ -58,15 +58,15 @@ enum Open {
 #[derive(Debug)]
 enum Offer {
     /// Several consecutive changes. No further offer is sent until their verdict arrives.
-    Run(Vec<Name>),
+    Batch(Vec<ChangeId>),
     /// One change or chain. The flag means that the host had all earlier data, so that a partial acceptance is final.
     Chain(Chain, bool),
 }
 
 impl Offer {
-    fn names(&self) -> &[Name] {
+    fn ids(&self) -> &[ChangeId] {
         match self {
-            Self::Run(names) | Self::Chain(Chain { names, .. }, _) => names,
+            Self::Batch(names) | Self::Chain(Chain { ids: names, .. }, _) => names,
         }
     }
 }
@@ -74,25 +74,25 @@ impl Offer {
 /// The validation state of the outbox on the current link.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
-    open: BTreeMap<Name, Open>,
+    pending: BTreeMap<ChangeId, ChangeState>,
     /// The accepted changes that not all members have yet, as `(id, offer number, size in bytes)`.
-    taken: VecDeque<(Name, u64, usize)>,
-    taken_bytes: usize,
+    accepted: VecDeque<(ChangeId, u64, usize)>,
+    accepted_bytes: usize,
     /// The offers that await a verdict, oldest first.
-    unanswered: VecDeque<Offer>,
+    in_flight: VecDeque<Offer>,
     /// The host's size limit for a group, or `None` if it does not accept groups.
-    room: Option<GroupRoom>,
+    capacity: Option<GroupRoom>,
     /// The byte limit of a batch, while this link is in slow start.
     slow_start: Option<usize>,
     /// The number of verdicts received on this link.
-    answered: u64,
+    verdict_count: u64,
     /// The number of offers that are stable, which means that all members have stored their changes.
-    agreed: u64,
+    stable_count: u64,
     pass: Pass,
     /// The number of repeated passes.
     repeats: u64,
     next_pass: Option<Duration>,
-    pause: Duration,
+    backoff: Duration,
     /// The reason why a change is deferred, for the application.
     waiting: Option<String>,
     has_dropped: bool,
@@ -102,23 +102,23 @@ pub(super) struct Offers {
 #[derive(Debug, Default)]
 struct Pass {
     /// The last change visited so far.
-    at: Name,
+    cursor: ChangeId,
     /// Whether this pass skipped the changes that were accepted on an earlier link. The next pass resends them.
     has_skipped: bool,
     /// The last change of this pass, once one has failed.
-    end: Option<Name>,
+    end: Option<ChangeId>,
     /// The number of offers that the host has deferred in this pass.
-    waiting: usize,
+    deferred: usize,
     must_repeat: bool,
     /// The maximum number of changes in a batch, once an offer has failed.
-    stride: Option<usize>,
+    max_batch: Option<usize>,
     /// The number of consecutive failures.
     failures: usize,
     /// The number of the last accepted offer.
-    last_taken: u64,
+    last_accepted: u64,
     chains: Chains,
     /// Edits in ascending order, and whether each fits into one group with its conversions.
-    measured_edits: Vec<(Name, bool)>,
+    measured_edits: Vec<(ChangeId, bool)>,
     /// The chains that await their final validation, once the pass has reached its end.
     retries: Option<std::vec::IntoIter<Chain>>,
 }
@@ -128,45 +128,45 @@ impl Offers {
     pub(super) fn restart(&mut self, outbox: &Outbox) {
         let changes = outbox.items().iter().filter(|(_, item)| !item.is_update);
         *self = Self { waiting: self.waiting.take(), ..Self::default() };
-        for (name, _) in changes {
-            self.open.insert(*name, Open::New);
+        for (id, _) in changes {
+            self.pending.insert(*id, ChangeState::New);
         }
-        if self.open.is_empty() {
+        if self.pending.is_empty() {
             self.waiting = None;
         }
-        if self.ahead(outbox).any(|(_, item)| item.is_unanswered) {
+        if self.remaining(outbox).any(|(_, item)| item.is_in_flight) {
             self.slow_start = Some(SMALL_GROUP_BYTES);
-            if let Some((name, _)) = self.ahead(outbox).take_while(|(_, item)| item.is_taken).last() {
-                self.pass.at = name;
+            if let Some((id, _)) = self.remaining(outbox).take_while(|(_, item)| item.is_accepted).last() {
+                self.pass.cursor = id;
                 self.pass.has_skipped = true;
             }
         }
     }
 
     /// Adds a pending change. A change from another tab can sort before offered ones, which forces another pass.
-    pub(super) fn add(&mut self, name: Name, now: Duration) {
-        self.open.insert(name, Open::New);
-        if name < self.pass.at {
+    pub(super) fn add(&mut self, id: ChangeId, now: Duration) {
+        self.pending.insert(id, ChangeState::New);
+        if id < self.pass.cursor {
             self.pass.must_repeat = true;
-            self.pass.end = Some(self.pass.at);
+            self.pass.end = Some(self.pass.cursor);
         }
-        self.next_pass = self.next_pass.map(|at| at.min(now + FIRST_PAUSE));
+        self.next_pass = self.next_pass.map(|at| at.min(now + MIN_BACKOFF));
     }
 
     pub(super) fn len(&self) -> usize {
-        self.open.len()
+        self.pending.len()
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = Name> + '_ {
-        self.open.keys().copied()
+    pub(super) fn pending_ids(&self) -> impl Iterator<Item = ChangeId> + '_ {
+        self.pending.keys().copied()
     }
 
-    pub(super) fn has_open_before(&self, end: Name) -> bool {
-        self.open.keys().next().is_some_and(|first| *first <= end)
+    pub(super) fn has_pending_before(&self, end: ChangeId) -> bool {
+        self.pending.keys().next().is_some_and(|first| *first <= end)
     }
 
-    pub(super) fn has_parts(&self) -> bool {
-        self.open.values().any(|open| matches!(open, Open::Part(_)))
+    pub(super) fn has_partial(&self) -> bool {
+        self.pending.values().any(|state| matches!(state, ChangeState::Partial(_)))
     }
 
     pub(super) fn waiting(&self) -> Option<&str> {
@@ -181,24 +181,24 @@ impl Offers {
     pub(super) fn next(
         &mut self,
         outbox: &mut Outbox,
-        room: Option<GroupRoom>,
+        capacity: Option<GroupRoom>,
         now: Duration,
-    ) -> Option<&[Name]> {
-        self.room = room;
-        if self.unanswered.is_empty() && self.next_pass.take_if(|at| *at <= now).is_some() {
+    ) -> Option<&[ChangeId]> {
+        self.capacity = capacity;
+        if self.in_flight.is_empty() && self.next_pass.take_if(|at| *at <= now).is_some() {
             self.repeats += 1;
             // Validating large groups can exhaust the host's time budget before bisection reaches a single change. So
             // every fourth pass starts with single changes.
-            self.pass = Pass { stride: (self.repeats % 4 == 3).then_some(1), ..Pass::default() };
+            self.pass = Pass { max_batch: (self.repeats % 4 == 3).then_some(1), ..Pass::default() };
         }
-        let is_full = self.unanswered.len() >= self.window();
-        if is_full || self.has_dropped || matches!(self.unanswered.back(), Some(Offer::Run(_))) {
+        let is_full = self.in_flight.len() >= self.window();
+        if is_full || self.has_dropped || matches!(self.in_flight.back(), Some(Offer::Batch(_))) {
             return None;
         }
         let offer = self.advance(outbox).or_else(|| self.finish(outbox, now))?;
-        self.note_unanswered(&offer, true, outbox);
-        self.unanswered.push_back(offer);
-        self.unanswered.back().map(Offer::names)
+        self.mark_in_flight(&offer, true, outbox);
+        self.in_flight.push_back(offer);
+        self.in_flight.back().map(Offer::ids)
     }
 
     /// Returns the number of offers that may be in flight.
@@ -206,7 +206,7 @@ impl Offers {
         // Several offers would share one message, which is also lost as a whole if the link closes.
         if self.slow_start.is_some() {
             1
-        } else if self.room.is_some() {
+        } else if self.capacity.is_some() {
             (WINDOW + self.pass.failures).min(MAX_UNANSWERED)
         } else {
             MAX_UNANSWERED
@@ -215,69 +215,69 @@ impl Offers {
 
     /// Sets or clears the persistent in-flight flag of a large group. Slow start leaves the flag set, so that it
     /// applies to the whole backlog.
-    fn note_unanswered(&self, offer: &Offer, is_unanswered: bool, outbox: &mut Outbox) {
-        if let names @ [_, .., last] = offer.names()
+    fn mark_in_flight(&self, offer: &Offer, is_in_flight: bool, outbox: &mut Outbox) {
+        if let ids @ [_, .., last] = offer.ids()
             && self.slow_start.is_none()
-            && outbox.bytes_of(names) > SMALL_GROUP_BYTES
+            && outbox.bytes_of(ids) > SMALL_GROUP_BYTES
         {
-            outbox.change(*last, &mut |item| item.is_unanswered = is_unanswered);
+            outbox.modify(*last, &mut |item| item.is_in_flight = is_in_flight);
         }
     }
 
     /// Returns the changes that this pass has not reached.
-    fn ahead<'a>(&self, outbox: &'a Outbox) -> impl Iterator<Item = (Name, &'a Item)> {
-        let open = self.open.range((Bound::Excluded(self.pass.at), Bound::Unbounded));
-        open.take_while(|(name, _)| self.pass.end.is_none_or(|end| **name <= end))
-            .filter(|(_, open)| !matches!(open, Open::Dropped(_)))
-            .filter_map(|(name, _)| Some((*name, outbox.items().get(name)?)))
+    fn remaining<'a>(&self, outbox: &'a Outbox) -> impl Iterator<Item = (ChangeId, &'a Item)> {
+        let pending = self.pending.range((Bound::Excluded(self.pass.cursor), Bound::Unbounded));
+        pending
+            .take_while(|(id, _)| self.pass.end.is_none_or(|end| **id <= end))
+            .filter(|(_, state)| !matches!(state, ChangeState::Dropped(_)))
+            .filter_map(|(id, _)| Some((*id, outbox.items().get(id)?)))
     }
 
     /// Returns the next offer of the pass. Returns `None` at the end, or if the next change must wait for an earlier
     /// verdict.
     fn advance(&mut self, outbox: &Outbox) -> Option<Offer> {
         loop {
-            let (name, item) = self.ahead(outbox).next()?;
-            let awaited = self.awaited_edit(name, outbox);
+            let (id, item) = self.remaining(outbox).next()?;
+            let awaited = self.awaited_edit(id, outbox);
             // A batch cannot include an edit that depends on a chain.
             let is_chained = awaited.is_some_and(|edit| self.pass.chains.position_for(edit).is_some());
-            let run = if is_chained { Vec::new() } else { self.run(outbox) };
+            let batch = if is_chained { Vec::new() } else { self.next_batch(outbox) };
             let is_base =
                 |offer: &Offer| matches!(offer, Offer::Chain(chain, _) if chain.is_base_of(item, outbox));
-            if !self.unanswered.is_empty() && (run.len() > 1 || self.unanswered.iter().any(is_base)) {
+            if !self.in_flight.is_empty() && (batch.len() > 1 || self.in_flight.iter().any(is_base)) {
                 return None;
             }
-            if let [_, .., last] = run[..] {
-                self.pass.at = last;
-                return Some(Offer::Run(run));
+            if let [_, .., last] = batch[..] {
+                self.pass.cursor = last;
+                return Some(Offer::Batch(batch));
             }
-            self.pass.at = name;
-            if is_of_other_user(item, outbox) {
-                self.open.insert(name, Open::Waiting);
+            self.pass.cursor = id;
+            if is_from_other_user(item, outbox) {
+                self.pending.insert(id, ChangeState::Deferred);
                 self.waiting = Some(format!("a change waits for the user {:?}, who has made it", item.user));
                 self.pass.must_repeat = true;
                 continue;
             }
             if awaited.is_some() {
-                self.pass.chains.add(name, outbox);
+                self.pass.chains.add(id, outbox);
                 continue;
             }
-            let mut chain = self.pass.chains.take_with(name, outbox);
-            let len = chain.names.len();
-            let is_new = !chain.waits && chain.refusal.is_none();
-            let only_removes = || outbox.footprint(item).gives.is_empty();
-            let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
+            let mut chain = self.pass.chains.take_chain_for(id, outbox);
+            let len = chain.ids.len();
+            let is_new = !chain.is_deferred && chain.rejection.is_none();
+            let only_removes = || outbox.footprint(item).provides.is_empty();
+            let may_overtake = chain.is_deferred && chain.rejection.is_none() && item.bases.is_empty();
             let is_retry_due = len <= SHORT_CHAIN || len.is_power_of_two();
             // After many deferrals, only a removal is worth offering, because it may free capacity.
-            if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
-                chain.waits = true;
-                chain.judged_at = is_new.then_some(self.answered);
+            if self.pass.deferred >= MAX_UNANSWERED && !only_removes() {
+                chain.is_deferred = true;
+                chain.validated_at = is_new.then_some(self.verdict_count);
             } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
                 // This change may unblock the deferred one, so offer it separately.
                 self.pass.chains.push(chain);
-                return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
+                return Some(Offer::Chain(Chains::default().take_chain_for(id, outbox), false));
             } else if is_new || (is_retry_due && self.fits(&chain, outbox)) {
-                let is_final =
-                    matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
+                let is_final = matches!(self.pending.get(&id), Some(ChangeState::Partial(number)) if *number < self.stable_count);
                 return Some(Offer::Chain(chain, is_final));
             }
             self.hold(chain, if item.bases.is_empty() { len - 1 } else { 0 });
@@ -285,72 +285,73 @@ impl Offers {
     }
 
     /// Returns the next changes that can form a batch.
-    fn run(&mut self, outbox: &Outbox) -> Vec<Name> {
-        let mut room = self.room;
+    fn next_batch(&mut self, outbox: &Outbox) -> Vec<ChangeId> {
+        let mut capacity = self.capacity;
         // While offers are in flight, the caller only needs to know whether there is more than one change.
-        let most = if self.unanswered.is_empty() { usize::MAX } else { 2 };
+        let max_len = if self.in_flight.is_empty() { usize::MAX } else { 2 };
         let mut bytes = 0;
-        let joins = |(_, item): &(Name, &Item)| {
+        let can_add = |(_, item): &(ChangeId, &Item)| {
             bytes += item.delta.len();
             self.slow_start.is_none_or(|limit| bytes <= limit)
-                && !is_of_other_user(item, outbox)
+                && !is_from_other_user(item, outbox)
                 && !self.pass.chains.has_base_of(item, outbox)
-                && joins(item, &mut room)
+                && try_reserve(item, &mut capacity)
         };
-        let ahead = self.ahead(outbox).take(self.pass.stride.unwrap_or(most).min(most));
-        let mut names: Vec<_> = ahead.take_while(joins).map(|(name, _)| name).collect();
+        let candidates = self.remaining(outbox).take(self.pass.max_batch.unwrap_or(max_len).min(max_len));
+        let mut ids: Vec<_> = candidates.take_while(can_add).map(|(id, _)| id).collect();
         // Truncate the batch, so that it does not separate a conversion from its edit.
         let mut awaited = 0;
-        let mut whole = 0;
-        for (len, &name) in (1..).zip(&names) {
-            if outbox.edit_of(name).is_some_and(|(edit, _)| edit > awaited) {
-                awaited = self.awaited_edit(name, outbox).unwrap_or(awaited);
+        let mut complete_len = 0;
+        for (len, &id) in (1..).zip(&ids) {
+            if outbox.edit_of(id).is_some_and(|(edit, _)| edit > awaited) {
+                awaited = self.awaited_edit(id, outbox).unwrap_or(awaited);
             }
-            if name >= awaited {
-                whole = len;
+            if id >= awaited {
+                complete_len = len;
             }
         }
-        names.truncate(whole);
-        names
+        ids.truncate(complete_len);
+        ids
     }
 
     /// Returns the edit of a conversion, if this host can validate them together.
-    fn awaited_edit(&mut self, conversion: Name, outbox: &Outbox) -> Option<Name> {
-        let (name, edit) = outbox.edit_of(conversion)?;
+    fn awaited_edit(&mut self, conversion: ChangeId, outbox: &Outbox) -> Option<ChangeId> {
+        let (id, edit) = outbox.edit_of(conversion)?;
         let measured = &mut self.pass.measured_edits;
-        let at = measured.binary_search_by_key(&name, |(edit, _)| *edit).unwrap_or_else(|at| {
-            let mut room = self.room.filter(GroupRoom::takes_conversions);
+        let at = measured.binary_search_by_key(&id, |(edit, _)| *edit).unwrap_or_else(|at| {
+            let mut capacity = self.capacity.filter(GroupRoom::takes_conversions);
             let parts = edit.bases.iter().filter_map(|base| outbox.items().get(base));
-            let fits = parts.filter(|part| part.is_conversion()).all(|part| joins(part, &mut room))
-                && joins(edit, &mut room);
-            measured.insert(at, (name, fits));
+            let fits = parts.filter(|part| part.is_conversion()).all(|part| try_reserve(part, &mut capacity))
+                && try_reserve(edit, &mut capacity);
+            measured.insert(at, (id, fits));
             at
         });
         let (_, fits) = measured[at];
-        (fits && self.open.contains_key(&name) && has_name(&edit.bases, conversion)).then_some(name)
+        (fits && self.pending.contains_key(&id) && contains_id(&edit.bases, conversion)).then_some(id)
     }
 
     /// Returns whether the host can validate the whole chain as one offer.
     fn fits(&self, chain: &Chain, outbox: &Outbox) -> bool {
-        let mut room = self.room;
-        let mut items = chain.names.iter().filter_map(|name| outbox.items().get(name));
-        chain.names.len() == 1 || items.all(|item| joins(item, &mut room))
+        let mut capacity = self.capacity;
+        let mut items = chain.ids.iter().filter_map(|id| outbox.items().get(id));
+        chain.ids.len() == 1 || items.all(|item| try_reserve(item, &mut capacity))
     }
 
     /// Keeps a chain until the end of the pass. The state of its first `marked` changes is already set.
     fn hold(&mut self, chain: Chain, marked: usize) {
-        if chain.waits {
-            self.mark(&chain.names[marked..], &Open::Waiting);
+        if chain.is_deferred {
+            self.set_state(&chain.ids[marked..], &ChangeState::Deferred);
         }
         self.pass.chains.push(chain);
     }
 
     /// Sets the state of pending changes. `Dropped` is final, and `Partial` keeps the number of its first offer.
-    fn mark(&mut self, names: &[Name], state: &Open) {
-        for name in names {
-            match (self.open.get_mut(name), state) {
-                (None | Some(Open::Dropped(_)), _) | (Some(Open::Part(_)), Open::Part(_)) => {}
-                (Some(open), _) => open.clone_from(state),
+    fn set_state(&mut self, ids: &[ChangeId], state: &ChangeState) {
+        for id in ids {
+            match (self.pending.get_mut(id), state) {
+                (None | Some(ChangeState::Dropped(_)), _)
+                | (Some(ChangeState::Partial(_)), ChangeState::Partial(_)) => {}
+                (Some(current), _) => current.clone_from(state),
             }
         }
     }
@@ -359,12 +360,12 @@ impl Offers {
     fn finish(&mut self, outbox: &Outbox, now: Duration) -> Option<Offer> {
         if let Some(end) = self.pass.end
             && self.pass.retries.is_none()
-            && self.unanswered.is_empty()
+            && self.in_flight.is_empty()
         {
-            let last_taken = self.pass.last_taken;
+            let last_accepted = self.pass.last_accepted;
             let is_outdated =
-                |chain: &Chain| chain.judged_at.is_none_or(|at| !chain.waits && at < last_taken);
-            self.pass.at = end;
+                |chain: &Chain| chain.validated_at.is_none_or(|at| !chain.is_deferred && at < last_accepted);
+            self.pass.cursor = end;
             self.pass.retries = Some(self.pass.chains.take_if(&is_outdated).into_iter());
         }
         while let Some(chain) = self.pass.retries.as_mut().and_then(Iterator::next) {
@@ -373,107 +374,109 @@ impl Offers {
             }
             self.pass.chains.push(chain);
         }
-        if !self.unanswered.is_empty() {
+        if !self.in_flight.is_empty() {
             return None;
         }
         let chains = self.pass.chains.take_if(&|_| true);
-        if !self.pass.chains.are_loose && chains.iter().any(|chain| chain.names.len() > 1) {
+        if !self.pass.chains.structure_only && chains.iter().any(|chain| chain.ids.len() > 1) {
             self.pass =
-                Pass { chains: Chains::new(true), stride: Some(1), end: self.pass.end, ..Pass::default() };
+                Pass { chains: Chains::new(true), max_batch: Some(1), end: self.pass.end, ..Pass::default() };
             return self.advance(outbox).or_else(|| self.finish(outbox, now));
         }
         // A deferred change, such as a rate-limited one, may make a rejected change valid. So do not drop anything in
         // the first passes.
-        let is_early = self.pass.waiting > 0 && self.repeats < 2;
-        for chain in chains.into_iter().filter(|chain| chain.refusal.is_some() && !chain.waits && !is_early) {
-            self.mark(&chain.names, &Open::Dropped(chain.refusal));
+        let is_early = self.pass.deferred > 0 && self.repeats < 2;
+        for chain in
+            chains.into_iter().filter(|chain| chain.rejection.is_some() && !chain.is_deferred && !is_early)
+        {
+            self.set_state(&chain.ids, &ChangeState::Dropped(chain.rejection));
         }
-        self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
-        if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
+        self.has_dropped = self.pending.values().any(|state| matches!(state, ChangeState::Dropped(_)));
+        if !self.has_dropped && (!self.pass.must_repeat || self.pending.is_empty()) {
             self.pass = Pass::default();
             self.repeats = 0;
             self.next_pass = None;
             self.waiting = None;
-            if self.open.is_empty() {
+            if self.pending.is_empty() {
                 self.slow_start = None;
             }
             return self.advance(outbox);
         }
         if self.next_pass.is_none() {
-            self.pause = (2 * self.pause).clamp(FIRST_PAUSE, LONGEST_PAUSE);
-            self.next_pass = Some(now + self.pause);
+            self.backoff = (2 * self.backoff).clamp(MIN_BACKOFF, MAX_BACKOFF);
+            self.next_pass = Some(now + self.backoff);
         }
         None
     }
 
     /// Handles the verdict on the oldest offer. Returns false if no offer is in flight.
-    pub(super) fn answer(&mut self, verdict: Answer, outbox: &mut Outbox) -> bool {
-        let Some(offer) = self.unanswered.pop_front() else { return false };
-        let number = self.answered;
-        self.answered += 1;
-        self.note_unanswered(&offer, false, outbox);
+    pub(super) fn handle_verdict(&mut self, verdict: Answer, outbox: &mut Outbox) -> bool {
+        let Some(offer) = self.in_flight.pop_front() else { return false };
+        let number = self.verdict_count;
+        self.verdict_count += 1;
+        self.mark_in_flight(&offer, false, outbox);
         match offer {
             _ if verdict == Answer::Taken => {
                 self.slow_start =
-                    self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.names())));
-                for name in offer.names() {
-                    self.take(*name, number, outbox);
+                    self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.ids())));
+                for id in offer.ids() {
+                    self.mark_accepted(*id, number, outbox);
                 }
-                self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
+                self.pass.max_batch = self.pass.max_batch.map(|len| len.saturating_mul(2));
                 self.pass.failures = 0;
-                self.pass.last_taken = number;
+                self.pass.last_accepted = number;
             }
             // Ignore the failure and start over, because this host may lack the skipped changes.
             _ if self.pass.has_skipped => {
-                debug_assert!(self.unanswered.is_empty(), "such a pass has one offer at a time");
+                debug_assert!(self.in_flight.is_empty(), "such a pass has one offer at a time");
                 self.pass = Pass::default();
             }
             _ if self.slow_start.is_some() && matches!(verdict, Answer::Refused(_)) => {
-                debug_assert!(self.unanswered.is_empty(), "a slow start has one offer at a time");
+                debug_assert!(self.in_flight.is_empty(), "a slow start has one offer at a time");
                 self.slow_start = None;
                 self.pass = Pass::default();
             }
-            Offer::Run(names) => {
+            Offer::Batch(ids) => {
                 // Bisect: rewind to the start of the batch, and retry its first half.
-                self.pass.at = names[0] - 1;
-                self.pass.stride = Some(names.len() / 2);
+                self.pass.cursor = ids[0] - 1;
+                self.pass.max_batch = Some(ids.len() / 2);
             }
             Offer::Chain(mut chain, is_final) => {
-                self.pass.stride = Some(1);
+                self.pass.max_batch = Some(1);
                 self.pass.failures += 1;
-                chain.judged_at = Some(number);
-                self.fail(chain, verdict, is_final, outbox);
+                chain.validated_at = Some(number);
+                self.handle_failure(chain, verdict, is_final, outbox);
             }
         }
         true
     }
 
     /// Handles the verdict on a chain that the host has not accepted.
-    fn fail(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, outbox: &Outbox) {
-        let mut earlier = self.open.range(..chain.names[0]);
+    fn handle_failure(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, outbox: &Outbox) {
+        let mut earlier = self.pending.range(..chain.ids[0]);
         match verdict {
             Answer::Refused(reason) => {
                 // Keep the earlier reason: for a chain with a conversion, a 0.1.5 host reports only the missing key.
-                let converts = |name| outbox.items().get(name).is_some_and(Item::is_conversion);
-                if chain.refusal.is_none() || !chain.names.iter().any(converts) {
-                    chain.refusal = Some(reason);
+                let converts = |id| outbox.items().get(id).is_some_and(Item::is_conversion);
+                if chain.rejection.is_none() || !chain.ids.iter().any(converts) {
+                    chain.rejection = Some(reason);
                 }
                 self.hold(chain, 0);
             }
             Answer::Later(reason) => {
-                if self.pass.waiting == 0 {
+                if self.pass.deferred == 0 {
                     self.waiting = Some(reason);
                 }
-                self.pass.waiting += 1;
+                self.pass.deferred += 1;
                 self.pass.must_repeat = true;
-                chain.waits = true;
+                chain.is_deferred = true;
                 self.hold(chain, 0);
             }
-            _ if is_final && earlier.all(|(_, open)| matches!(open, Open::Dropped(_))) => {
-                self.mark(&chain.names, &Open::Dropped(Some(LOST_DATA.to_owned())));
+            _ if is_final && earlier.all(|(_, state)| matches!(state, ChangeState::Dropped(_))) => {
+                self.set_state(&chain.ids, &ChangeState::Dropped(Some(LOST_DATA.to_owned())));
             }
             _ => {
-                self.mark(&chain.names, &Open::Part(self.answered - 1));
+                self.set_state(&chain.ids, &ChangeState::Partial(self.verdict_count - 1));
                 if !std::mem::replace(&mut self.pass.must_repeat, true) {
                     self.waiting = Some(LACKS_DATA.to_owned());
                 }
@@ -485,32 +488,32 @@ impl Offers {
 
     /// Records that a change was accepted. It stays in the outbox until all members have it, within
     /// `MAX_ACCEPTED_BYTES`.
-    fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
-        if self.open.remove(&name).is_none() {
+    fn mark_accepted(&mut self, id: ChangeId, number: u64, outbox: &mut Outbox) {
+        if self.pending.remove(&id).is_none() {
             return;
         }
-        outbox.note_taken(name);
-        self.pause = Duration::ZERO;
-        let cost = outbox.items().get(&name).map_or(0, |item| 256 + item.delta.len() + item.note.len());
-        self.taken.push_back((name, number, cost));
-        self.taken_bytes += cost;
-        while self.taken_bytes > MAX_TAKEN_BYTES && self.taken.len() > 1 {
-            self.forget_first(outbox);
+        outbox.mark_accepted(id);
+        self.backoff = Duration::ZERO;
+        let cost = outbox.items().get(&id).map_or(0, |item| 256 + item.delta.len() + item.note.len());
+        self.accepted.push_back((id, number, cost));
+        self.accepted_bytes += cost;
+        while self.accepted_bytes > MAX_ACCEPTED_BYTES && self.accepted.len() > 1 {
+            self.evict_oldest(outbox);
         }
     }
 
-    fn forget_first(&mut self, outbox: &mut Outbox) {
-        if let Some((name, _, cost)) = self.taken.pop_front() {
-            outbox.remove(name);
-            self.taken_bytes -= cost;
+    fn evict_oldest(&mut self, outbox: &mut Outbox) {
+        if let Some((id, _, cost)) = self.accepted.pop_front() {
+            outbox.remove(id);
+            self.accepted_bytes -= cost;
         }
     }
 
     /// Removes the changes of the first `stable_count` offers, which all members have stored.
-    pub(super) fn agree(&mut self, changes: u64, outbox: &mut Outbox) {
-        self.agreed = changes;
-        while self.taken.front().is_some_and(|(_, number, _)| *number < changes) {
-            self.forget_first(outbox);
+    pub(super) fn mark_stable(&mut self, stable_count: u64, outbox: &mut Outbox) {
+        self.stable_count = stable_count;
+        while self.accepted.front().is_some_and(|(_, number, _)| *number < stable_count) {
+            self.evict_oldest(outbox);
         }
     }
 
@@ -518,10 +521,12 @@ impl Offers {
     pub(super) fn drop_waiting(&mut self, outbox: &Outbox) -> bool {
         let mut has_dropped = false;
         let mut chains = Chains::new(true);
-        for (name, open) in &mut self.open {
-            if chains.drags(*name, outbox) || matches!(open, Open::Waiting | Open::Part(_)) {
-                chains.add(*name, outbox);
-                *open = Open::Dropped(None);
+        for (id, state) in &mut self.pending {
+            if chains.cascades_to(*id, outbox)
+                || matches!(state, ChangeState::Deferred | ChangeState::Partial(_))
+            {
+                chains.add(*id, outbox);
+                *state = ChangeState::Dropped(None);
                 has_dropped = true;
             }
         }
@@ -532,28 +537,28 @@ impl Offers {
 
     /// Returns whether changes were dropped and no offer is in flight.
     pub(super) fn wants_rebuild(&self) -> bool {
-        self.has_dropped && self.unanswered.is_empty()
+        self.has_dropped && self.in_flight.is_empty()
     }
 
     /// Returns the dropped changes, each with its reason.
-    pub(super) fn dropped(&self) -> Vec<(Name, Option<String>)> {
+    pub(super) fn dropped(&self) -> Vec<(ChangeId, Option<String>)> {
         let mut dropped = Vec::new();
-        for (name, open) in &self.open {
-            if let Open::Dropped(reason) = open {
-                dropped.push((*name, reason.clone()));
+        for (id, state) in &self.pending {
+            if let ChangeState::Dropped(reason) = state {
+                dropped.push((*id, reason.clone()));
             }
         }
         dropped
     }
 }
 
-fn is_of_other_user(item: &Item, outbox: &Outbox) -> bool {
-    !item.user.is_empty() && item.user != outbox.terms().user
+fn is_from_other_user(item: &Item, outbox: &Outbox) -> bool {
+    !item.user.is_empty() && item.user != outbox.session().user
 }
 
 /// Reserves capacity for a change in a group, and returns whether it fits. Initial content has no key, and is always
 /// sent alone. A 0.1.5 host also rejects a group with a string conversion, but accepts its parts separately.
-fn joins(item: &Item, room: &mut Option<GroupRoom>) -> bool {
+fn try_reserve(item: &Item, capacity: &mut Option<GroupRoom>) -> bool {
     (!item.keys.is_empty() || item.is_conversion())
-        && room.as_mut().is_some_and(|room| room.take(&item.delta))
+        && capacity.as_mut().is_some_and(|room| room.take(&item.delta))
 }

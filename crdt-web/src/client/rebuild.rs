@@ -18,11 +18,11 @@ use crdt_sync::proto::{Engine, Now, PeerId, PeerStatus, Stored};
 use super::Client;
 use super::chain::Chains;
 use super::checked::merge_item;
-use super::outbox::{Item, Name};
+use super::outbox::{ChangeId, Item};
 
 /// A rebuild must reconnect within this time. A later link must first confirm that the document still exists. A socket
 /// can take 20 seconds to open, and its handshake 10.
-const REBUILD_PATIENCE: Duration = Duration::from_secs(30);
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LOST: &str = "the servers have lost data that this page had, for example by a restore";
 
@@ -51,22 +51,22 @@ pub struct Refused {
 /// A rebuild in progress.
 pub(super) struct Rebuilding<T: Wire> {
     pub(super) engine: Engine<T>,
-    dropped: Vec<(Name, Option<String>)>,
-    until: Duration,
-    start: Start,
+    dropped: Vec<(ChangeId, Option<String>)>,
+    deadline: Duration,
+    phase: Phase,
 }
 
 /// How a rebuild obtains the host's state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Start {
+enum Phase {
     /// The new engine started empty, and receives the whole state.
-    Empty,
+    FromScratch,
     /// The new engine has a local copy, and waits for the host's version vector.
-    Copy,
+    FromCopy,
     /// The new engine has requested the data that its copy lacks.
     Fetching,
     /// This host cannot complete the copy, so the rebuild must restart from scratch.
-    Useless,
+    Failed,
 }
 
 impl<T: Wire> Client<T> {
@@ -74,20 +74,20 @@ impl<T: Wire> Client<T> {
     #[must_use]
     pub fn wants_rebuild(&self) -> Option<Rebuild> {
         if let Some(rebuilding) = &self.rebuilding {
-            return (rebuilding.start == Start::Useless).then_some(Rebuild::Repair);
+            return (rebuilding.phase == Phase::Failed).then_some(Rebuild::Repair);
         }
         let link = self.link.filter(|link| self.engine.is_checked_at(*link))?;
-        if !self.outbox.terms().is_checked {
+        if !self.outbox.session().is_validated {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
         // Wait for partially accepted changes, so that one rebuild also reports those that depend on lost data.
-        let can_repair_spoiled = self.is_spoiled && !self.offers.has_parts();
-        let needs_repair = can_repair_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link);
+        let can_repair = self.has_diverged && !self.offers.has_partial();
+        let needs_repair = can_repair || self.offers.wants_rebuild() || self.is_stuck_partial(link);
         needs_repair.then_some(Rebuild::Repair)
     }
 
     /// Returns whether an interrupted state transfer has left data that this host cannot complete.
-    fn has_stray_parts(&self, link: PeerId) -> bool {
+    fn is_stuck_partial(&self, link: PeerId) -> bool {
         let has_sent_all =
             |host: &PeerStatus| host.peer == link && !host.partial && host.missing_updates == Some(0);
         self.engine.is_partial() && self.engine.status().peers.iter().any(has_sent_all)
@@ -96,20 +96,20 @@ impl<T: Wire> Client<T> {
     /// Closes the link, and the caller must reconnect immediately. The client shows the old document and accepts edits
     /// until it has the new one.
     pub fn begin_rebuild(&mut self, now: Now) {
-        let is_intact = self.outbox.terms().is_checked && !self.is_spoiled && !self.engine.is_partial();
+        let is_intact = self.outbox.session().is_validated && !self.has_diverged && !self.engine.is_partial();
         let has_copy =
             is_intact && self.rebuilding.is_none() && self.link.and_then(|link| self.lag(link)) == Some(0);
         let dropped = self
             .rebuilding
             .as_mut()
             .map_or_else(|| self.offers.dropped(), |it| std::mem::take(&mut it.dropped));
-        let mut open = CausalContext::default();
-        for item in self.offers.names().filter_map(|name| self.outbox.items().get(&name)) {
-            open.union_with(&self.outbox.footprint(item).gives);
-            open.union_with(&self.outbox.footprint(item).needs);
+        let mut pending_dots = CausalContext::default();
+        for item in self.offers.pending_ids().filter_map(|id| self.outbox.items().get(&id)) {
+            pending_dots.union_with(&self.outbox.footprint(item).provides);
+            pending_dots.union_with(&self.outbox.footprint(item).requires);
         }
         self.disconnected(now);
-        let now = self.time(now);
+        let now = self.engine_time(now);
         let seed = self.engine.draw_seed();
         // This does not fail, because the current engine was created with the same settings.
         let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
@@ -119,11 +119,11 @@ impl<T: Wire> Client<T> {
         engine.use_keys(true);
         engine.set_ahead(true);
         if has_copy {
-            engine.copy_without(&self.engine, &open, now);
+            engine.copy_without(&self.engine, &pending_dots, now);
         }
-        let start = if has_copy { Start::Copy } else { Start::Empty };
+        let phase = if has_copy { Phase::FromCopy } else { Phase::FromScratch };
         self.rebuilding =
-            Some(Box::new(Rebuilding { engine, dropped, until: now.mono + REBUILD_PATIENCE, start }));
+            Some(Box::new(Rebuilding { engine, dropped, deadline: now.mono + REBUILD_TIMEOUT, phase }));
     }
 
     /// Returns the rejected changes if a rebuild has completed since the last call. Any part of the document may have
@@ -133,29 +133,30 @@ impl<T: Wire> Client<T> {
     }
 
     /// Cancels a rebuild that did not reconnect before its deadline.
-    pub(super) fn check_rebuild(&mut self, now: Now) {
-        self.rebuilding.take_if(|rebuilding| rebuilding.until < now.mono);
+    pub(super) fn expire_rebuild(&mut self, now: Now) {
+        self.rebuilding.take_if(|rebuilding| rebuilding.deadline < now.mono);
     }
 
     /// Advances the rebuild after a message from the host.
     pub(super) fn continue_rebuild(&mut self, link: PeerId, now: Now) {
-        let Some(mut start) = self.rebuilding.as_ref().map(|rebuilding| rebuilding.start) else { return };
-        if start == Start::Copy && self.may_write().is_some() {
-            start = match self.lag(link) {
-                _ if !self.is_checked() => Start::Useless,
-                Some(0) => Start::Fetching,
-                Some(_) => Start::Useless,
-                None => Start::Copy,
+        let Some(mut phase) = self.rebuilding.as_ref().map(|rebuilding| rebuilding.phase) else { return };
+        if phase == Phase::FromCopy && self.may_write().is_some() {
+            phase = match self.lag(link) {
+                _ if !self.is_checked() => Phase::Failed,
+                Some(0) => Phase::Fetching,
+                Some(_) => Phase::Failed,
+                None => Phase::FromCopy,
             };
-            if start == Start::Fetching {
-                self.linked_mut().fetch_state(link, now);
+            if phase == Phase::Fetching {
+                self.link_engine_mut().fetch_state(link, now);
             }
             if let Some(rebuilding) = &mut self.rebuilding {
-                rebuilding.start = start;
+                rebuilding.phase = phase;
             }
         }
-        let is_fetched = start == Start::Fetching && self.linked().status().counters.walks_in_complete > 0;
-        if (start == Start::Empty || is_fetched) && self.is_current() {
+        let is_fetched =
+            phase == Phase::Fetching && self.link_engine().status().counters.walks_in_complete > 0;
+        if (phase == Phase::FromScratch || is_fetched) && self.is_current() {
             self.finish_rebuild(now);
         }
     }
@@ -163,56 +164,59 @@ impl<T: Wire> Client<T> {
     /// Returns the changes to remove from the outbox, with their reasons. If a newer change depends on a dropped one,
     /// as an undo during the rebuild does, both are validated again. That happens only once, so that a client that
     /// keeps writing still learns of the rejection.
-    fn leaving(&mut self, dropped: &[(Name, Option<String>)]) -> Vec<(Name, Option<String>)> {
-        let reason = |name: &Name| Some(&dropped[dropped.binary_search_by_key(name, |it| it.0).ok()?].1);
-        let is_final = dropped.first().is_some_and(|(name, _)| *name <= self.reprieved);
+    fn changes_to_discard(
+        &mut self,
+        dropped: &[(ChangeId, Option<String>)],
+    ) -> Vec<(ChangeId, Option<String>)> {
+        let reason = |id: &ChangeId| Some(&dropped[dropped.binary_search_by_key(id, |it| it.0).ok()?].1);
+        let is_final = dropped.first().is_some_and(|(id, _)| *id <= self.retried_up_to);
         let mut chains = Chains::new(is_final);
-        for (name, item) in self.outbox.items() {
-            if reason(name).is_some() || !item.is_taken && chains.drags(*name, &self.outbox) {
-                chains.add(*name, &self.outbox);
+        for (id, item) in self.outbox.items() {
+            if reason(id).is_some() || !item.is_accepted && chains.cascades_to(*id, &self.outbox) {
+                chains.add(*id, &self.outbox);
             }
         }
-        let mut leaving = Vec::new();
+        let mut discarded = Vec::new();
         for chain in chains.take_if(&|_| true) {
-            if !is_final && chain.names.iter().any(|name| reason(name).is_none()) {
-                self.reprieved = self.outbox.end();
+            if !is_final && chain.ids.iter().any(|id| reason(id).is_none()) {
+                self.retried_up_to = self.outbox.end();
                 continue;
             }
-            let first = chain.names.iter().find_map(reason);
-            leaving.extend(chain.names.iter().map(|name| (*name, reason(name).or(first).cloned().flatten())));
+            let first = chain.ids.iter().find_map(reason);
+            discarded.extend(chain.ids.iter().map(|id| (*id, reason(id).or(first).cloned().flatten())));
         }
-        leaving
+        discarded
     }
 
     fn finish_rebuild(&mut self, now: Now) {
         let Some(rebuilding) = self.rebuilding.take() else { return };
         let Rebuilding { mut engine, dropped, .. } = *rebuilding;
-        let leaving = self.leaving(&dropped);
-        let refused = self.rebuilt.get_or_insert_default();
+        let discarded = self.changes_to_discard(&dropped);
+        let rejected = self.rebuilt.get_or_insert_default();
         let has_dropped = !dropped.is_empty();
-        for (name, reason) in leaving {
+        for (id, reason) in discarded {
             // A conversion is not reported, because its edit reports the rejection.
-            let item = self.outbox.remove(name).filter(|item| !item.is_conversion());
-            refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
+            let item = self.outbox.remove(id).filter(|item| !item.is_conversion());
+            rejected.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
         }
-        for (name, item) in self.outbox.items() {
+        for (id, item) in self.outbox.items() {
             // This cannot fail, because the current engine has decoded the same bytes.
-            let _ = merge_item(&mut engine, (*name, item), now);
+            let _ = merge_item(&mut engine, (*id, item), now);
         }
         let old = std::mem::replace(&mut self.engine, engine);
-        let gone = old.doc().difference(self.engine.doc());
-        if !self.outbox.terms().is_checked {
-            self.convert(gone, now);
-        } else if !has_dropped && !self.includes(&gone) {
+        let missing = old.doc().difference(self.engine.doc());
+        if !self.outbox.session().is_validated {
+            self.convert_updates(missing, now);
+        } else if !has_dropped && !self.includes(&missing) {
             self.rebuilt
                 .get_or_insert_default()
                 .push(Refused { reason: LOST.to_owned(), note: String::new() });
         }
-        self.set_checked(true);
+        self.set_validated(true);
         self.offers.restart(&self.outbox);
-        self.written = self.engine.token();
-        self.is_spoiled = false;
-        self.checkpoint = self.written.clone();
+        self.write_token = self.engine.token();
+        self.has_diverged = false;
+        self.checkpoint = self.write_token.clone();
         self.replace_store(now);
     }
 
@@ -222,13 +226,13 @@ impl<T: Wire> Client<T> {
     }
 
     /// Converts the updates that the host lacks into one change for validation.
-    fn convert(&mut self, unsent: Delta<T>, now: Now) {
+    fn convert_updates(&mut self, unsent: Delta<T>, now: Now) {
         let dots = unsent.context();
         let mut change = Item::default();
         let mut texts = Vec::new();
         let mut conversions = Vec::new();
-        for name in self.outbox.select(&|item| item.is_update) {
-            let item = &self.outbox.items()[&name];
+        for item_id in self.outbox.select(&|item| item.is_update) {
+            let item = &self.outbox.items()[&item_id];
             for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
                 if !change.keys.contains(key) {
                     change.keys.push(*key);
@@ -240,16 +244,16 @@ impl<T: Wire> Client<T> {
             let has_string = |(id, _)| self.doc().is_contested(Dot::new(id, 1));
             if item.is_conversion()
                 && item.keys.is_empty()
-                && !self.outbox.footprint(item).gives.iter().any(has_string)
+                && !self.outbox.footprint(item).provides.iter().any(has_string)
             {
                 texts.push(item.clone());
             } else if !item.delta.is_empty() {
                 if item.is_conversion() {
-                    conversions.push(name);
+                    conversions.push(item_id);
                 } else if item.keys.is_empty() {
-                    change.bases.push(name);
+                    change.bases.push(item_id);
                 }
-                self.outbox.change(name, &mut |item| item.is_update = false);
+                self.outbox.modify(item_id, &mut |item| item.is_update = false);
             }
         }
         self.forget_updates(None);
@@ -266,6 +270,6 @@ impl<T: Wire> Client<T> {
         for text in texts {
             self.outbox.push(Item { is_update: false, bases: bases.clone(), ..text });
         }
-        self.checkpoint_name = self.outbox.end();
+        self.checkpoint_id = self.outbox.end();
     }
 }

@@ -44,20 +44,20 @@ impl JsonReplica {
 }
 
 /// Recursively gives `target`, which already has the same value, the kinds of `source`.
-fn copy_kinds(source: &Json, place: JsonEditor<'_>) -> Result<(), Error> {
+fn copy_kinds(source: &Json, target: JsonEditor<'_>) -> Result<(), Error> {
     match source.kind() {
-        Some(Kind::Map) if place.kind() == Some(Kind::Map) => {
-            source.entries().try_for_each(|(key, child)| copy_kinds(child, place.entry(key)?))
+        Some(Kind::Map) if target.kind() == Some(Kind::Map) => {
+            source.entries().try_for_each(|(key, child)| copy_kinds(child, target.entry(key)?))
         }
-        Some(Kind::List) if place.kind() == Some(Kind::List) => {
-            source.iter().zip(place.iter()).try_for_each(|(child, item)| copy_kinds(child, item))
+        Some(Kind::List) if target.kind() == Some(Kind::List) => {
+            source.iter().zip(target.iter()).try_for_each(|(child, item)| copy_kinds(child, item))
         }
-        Some(kind) if place.kind() != Some(kind) && !matches!(kind, Kind::Map | Kind::List) => {
+        Some(kind) if target.kind() != Some(kind) && !matches!(kind, Kind::Map | Kind::List) => {
             // A value that is declared as a text or counter keeps that kind.
-            if kind == Kind::Value && matches!(place.kind(), Some(Kind::Text | Kind::Counter)) {
+            if kind == Kind::Value && matches!(target.kind(), Some(Kind::Text | Kind::Counter)) {
                 return Ok(());
             }
-            place.with_kinds(&Kinds::default().with("", kind)?).set(source.value())
+            target.with_kinds(&Kinds::default().with("", kind)?).set(source.value())
         }
         _ => Ok(()),
     }

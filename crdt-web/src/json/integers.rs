@@ -5,15 +5,15 @@ use std::hash::{DefaultHasher, Hasher};
 use crdt_core::json::{Number, Value};
 
 /// A number beyond JavaScript's safe integer range, with hashes of its surroundings as JavaScript sees them.
-struct Large<'a> {
+struct LargeNumber<'a> {
     number: &'a mut Number,
     /// The hash of the map keys on the path to the number. List indices are ignored, because items move.
-    keys: u64,
+    path_hash: u64,
     /// The hash of the nearest enclosing list item that is not just the number itself.
-    item: Option<u64>,
+    item_hash: Option<u64>,
 }
 
-impl Large<'_> {
+impl LargeNumber<'_> {
     fn rounded(&self) -> u64 {
         self.number.as_f64().to_bits()
     }
@@ -32,26 +32,26 @@ pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Va
     let Some(mut old) = old() else { return value };
     let mut written = Vec::new();
     let mut exact = Vec::new();
-    collect(&mut value, 0, &mut written);
-    collect(&mut old, 0, &mut exact);
+    collect_large(&mut value, 0, &mut written);
+    collect_large(&mut old, 0, &mut exact);
     // Bucket the old numbers by rounded value, to keep the search short. Each bucket is in reverse document order.
     let count = exact.len().max(1);
-    let group_of = |large: &Large<'_>| hash(large.rounded(), &[]) as usize % count;
-    let mut groups: Vec<_> = (0..count).map(|_| Vec::new()).collect();
+    let bucket_of = |large: &LargeNumber<'_>| hash(large.rounded(), &[]) as usize % count;
+    let mut buckets: Vec<_> = (0..count).map(|_| Vec::new()).collect();
     while let Some(large) = exact.pop() {
-        groups[group_of(&large)].push(large);
+        buckets[bucket_of(&large)].push(large);
     }
-    let tests: [fn(&Large<'_>, &Large<'_>) -> bool; 3] = [
-        |new, old| new.keys == old.keys && new.item == old.item,
-        |new, old| new.keys == old.keys,
+    let matchers: [fn(&LargeNumber<'_>, &LargeNumber<'_>) -> bool; 3] = [
+        |new, old| new.path_hash == old.path_hash && new.item_hash == old.item_hash,
+        |new, old| new.path_hash == old.path_hash,
         |_, _| true,
     ];
-    for matches in tests {
+    for matches in matchers {
         written.retain_mut(|new| {
-            let group = &mut groups[group_of(new)];
-            let at = group.iter().rposition(|old| old.rounded() == new.rounded() && matches(new, old));
+            let bucket = &mut buckets[bucket_of(new)];
+            let at = bucket.iter().rposition(|old| old.rounded() == new.rounded() && matches(new, old));
             if let Some(at) = at {
-                *new.number = *group.remove(at).number;
+                *new.number = *bucket.remove(at).number;
             }
             at.is_none()
         });
@@ -73,44 +73,44 @@ fn has_large(value: &Value) -> bool {
 }
 
 /// Appends the large numbers of a value to `out`, in document order. Returns the hash of the rounded value.
-fn collect<'a>(value: &'a mut Value, keys: u64, all: &mut Vec<Large<'a>>) -> u64 {
-    let mut sum = 0;
+fn collect_large<'a>(value: &'a mut Value, path_hash: u64, out: &mut Vec<LargeNumber<'a>>) -> u64 {
+    let mut digest = 0;
     match value {
         Value::Null => {}
-        Value::Bool(flag) => sum = hash(1, &[u8::from(*flag)]),
-        Value::String(text) => sum = hash(2, text.as_bytes()),
+        Value::Bool(flag) => digest = hash(1, &[u8::from(*flag)]),
+        Value::String(text) => digest = hash(2, text.as_bytes()),
         Value::Number(number) => {
-            sum = number.as_f64().to_bits();
+            digest = number.as_f64().to_bits();
             if is_large(*number) {
-                all.push(Large { number, keys, item: None });
+                out.push(LargeNumber { number, path_hash, item_hash: None });
             }
         }
         Value::List(items) => {
             for item in items {
-                let first = all.len();
+                let first = out.len();
                 let is_number = matches!(item, Value::Number(_));
-                let rounded = collect(item, keys, all);
+                let rounded = collect_large(item, path_hash, out);
                 if !is_number {
-                    for large in &mut all[first..] {
-                        large.item = large.item.or(Some(rounded));
+                    for large in &mut out[first..] {
+                        large.item_hash = large.item_hash.or(Some(rounded));
                     }
                 }
-                sum = hash(sum, &rounded.to_le_bytes());
+                digest = hash(digest, &rounded.to_le_bytes());
             }
         }
         Value::Map(map) => {
             for (key, child) in map {
-                let rounded = collect(child, hash(keys, key.as_bytes()), all);
-                sum = hash(hash(sum, key.as_bytes()), &rounded.to_le_bytes());
+                let rounded = collect_large(child, hash(path_hash, key.as_bytes()), out);
+                digest = hash(hash(digest, key.as_bytes()), &rounded.to_le_bytes());
             }
         }
     }
-    sum
+    digest
 }
 
-fn hash(before: u64, bytes: &[u8]) -> u64 {
+fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    hasher.write(&before.to_le_bytes());
+    hasher.write(&seed.to_le_bytes());
     hasher.write(bytes);
     hasher.finish()
 }

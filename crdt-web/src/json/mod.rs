@@ -15,12 +15,12 @@ use crdt_core::{Anchor, Delta, Json, JsonEditor, Side};
 use crdt_sync::proto::TryUpdateError;
 use wasm_bindgen::prelude::*;
 
-use self::operation::{Operations, Refusal};
+use self::operation::{OpError, Operations};
 pub use self::text_copy::TextCopy;
 pub use self::undo::{History, Step};
 use crate::Client;
 
-type Edit<'a> = dyn FnMut(JsonEditor<'_>) -> Result<(), Refusal> + 'a;
+type Edit<'a> = dyn FnMut(JsonEditor<'_>) -> Result<(), OpError> + 'a;
 type Write<'a> = dyn FnMut(&mut Client<Json>, &mut Edit<'_>) -> Result<(), JsError> + 'a;
 
 crate::replica! {
@@ -156,7 +156,7 @@ impl JsonReplica {
             operations.run(doc)?;
             found = Some(operation::find(doc, &route));
             // An error aborts the edit, so that nothing is written.
-            Err(Refusal::new(""))
+            Err(OpError::new(""))
         });
         match found {
             Some(found) => Ok(serde_json::to_string(&found)?),
@@ -175,7 +175,7 @@ impl JsonReplica {
 
     fn write_initial(
         &mut self,
-        write: &dyn Fn(JsonEditor<'_>) -> Result<(), Refusal>,
+        write: &dyn Fn(JsonEditor<'_>) -> Result<(), OpError>,
     ) -> Result<(), JsError> {
         let content = Delta::<Json>::initial(|doc| Ok::<_, JsError>(write(doc)?))?;
         Ok(self.page.0.initialize(crate::now(), content)?)
@@ -187,7 +187,7 @@ impl JsonReplica {
     /// If the bytes are not an encoded JSON document.
     #[wasm_bindgen(js_name = importBytes)]
     pub fn import(&mut self, bytes: &[u8]) -> Result<(), JsError> {
-        let delta = Delta::decode(bytes, &Limits::default()).map_err(not_saved)?;
+        let delta = Delta::decode(bytes, &Limits::default()).map_err(decode_error)?;
         Ok(self.page.0.import(crate::now(), delta)?)
     }
 
@@ -199,7 +199,7 @@ impl JsonReplica {
     #[wasm_bindgen(js_name = loadBytes)]
     pub fn load(&mut self, bytes: &[u8]) -> Result<(), JsError> {
         let is_loaded =
-            self.page.0.load(crate::now(), bytes, &mut crate::keep_headroom).map_err(not_saved)?;
+            self.page.0.load(crate::now(), bytes, &mut crate::keep_headroom).map_err(decode_error)?;
         if is_loaded { Ok(()) } else { self.import(bytes) }
     }
 
@@ -214,26 +214,31 @@ impl JsonReplica {
     }
 
     fn write(&mut self, edit: &mut Edit<'_>) -> Result<(), JsError> {
-        let written = self.write_by(edit, &mut |client, edit| match client.try_update(crate::now(), edit) {
-            Ok(()) => Ok(()),
-            Err(TryUpdateError::Closure(refusal)) => Err(refusal.into()),
-            Err(error) => Err(JsError::new(&error.to_string())),
-        });
+        let written =
+            self.write_converting(edit, &mut |client, edit| match client.try_update(crate::now(), edit) {
+                Ok(()) => Ok(()),
+                Err(TryUpdateError::Closure(refusal)) => Err(refusal.into()),
+                Err(error) => Err(JsError::new(&error.to_string())),
+            });
         written.map(drop)
     }
 
     /// Performs `edit` through `write`. If the edit copies plain strings into texts, it is cancelled, the strings are
     /// converted to shared texts, and the edit runs again. Returns the conversions.
-    fn write_by(&mut self, edit: &mut Edit<'_>, write: &mut Write<'_>) -> Result<Vec<Conversion>, JsError> {
+    fn write_converting(
+        &mut self,
+        edit: &mut Edit<'_>,
+        write: &mut Write<'_>,
+    ) -> Result<Vec<Conversion>, JsError> {
         let client = &mut self.page.0;
         let mut strings = Vec::new();
-        let first = write(client, &mut |doc| {
+        let first_attempt = write(client, &mut |doc| {
             edit(doc)?;
             strings = doc.copied_strings();
-            if strings.is_empty() { Ok(()) } else { Err(Refusal::new("")) }
+            if strings.is_empty() { Ok(()) } else { Err(OpError::new("")) }
         });
         if strings.is_empty() {
-            return first.map(|()| Vec::new());
+            return first_attempt.map(|()| Vec::new());
         }
         client.with_one_verdict(|client| {
             let mut conversions = Vec::new();
@@ -255,6 +260,6 @@ impl JsonReplica {
     }
 }
 
-fn not_saved(error: DecodeError) -> JsError {
+fn decode_error(error: DecodeError) -> JsError {
     JsError::new(&format!("the bytes are no saved document: {error}"))
 }

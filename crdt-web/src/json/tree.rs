@@ -15,7 +15,7 @@ use crdt_core::{Dot, Json, ReplicaId};
 
 /// Serializes the `touched` part of a value, or all of it if `touched` is `None`.
 pub(super) fn write(json: Option<&Json>, touched: Option<&Touched>) -> String {
-    let mut out = Output(Vec::new());
+    let mut out = TreeWriter(Vec::new());
     out.node(json, touched);
     String::from_utf8(out.0).unwrap_or_default()
 }
@@ -39,15 +39,15 @@ pub(super) fn read_id(digits: &str) -> Option<Dot> {
     (1..=Dot::MAX_SEQ).contains(&seq).then(|| Dot::new(replica, seq))
 }
 
-struct Output(Vec<u8>);
+struct TreeWriter(Vec<u8>);
 
-impl Output {
+impl TreeWriter {
     fn raw(&mut self, json: &str) {
         self.0.extend_from_slice(json.as_bytes());
     }
 
     /// Appends a comma and an array element.
-    fn next(&mut self, value: impl Into<Value>) {
+    fn element(&mut self, value: impl Into<Value>) {
         self.0.push(b',');
         self.value(&value.into());
     }
@@ -71,14 +71,14 @@ impl Output {
             (Kind::Map, None) => {
                 self.raw(r#"["Map""#);
                 for (key, child) in json.entries() {
-                    self.next(key);
+                    self.element(key);
                     self.child(Some(child), None);
                 }
             }
             (Kind::List, None) => {
                 self.raw(r#"["List""#);
                 for (id, child) in json.ids().zip(json.iter()) {
-                    self.next(write_id(id));
+                    self.element(write_id(id));
                     self.child(Some(child), None);
                 }
             }
@@ -91,7 +91,7 @@ impl Output {
                     (_, Value::List(_) | Value::Map(_)) => r#"["whole""#,
                     _ => return self.value(&value),
                 });
-                self.next(value);
+                self.element(value);
             }
         }
         self.0.push(b']');
@@ -100,27 +100,27 @@ impl Output {
     fn changes(&mut self, json: &Json, kind: Kind, touched: &Touched) {
         if let Some(text) = json.as_text() {
             self.raw(r#"["text""#);
-            self.next(text.len_utf16() as u64);
+            self.element(text.len_utf16() as u64);
             for change in touched.text_changes(text) {
-                self.next(change.at_utf16 as u64);
-                self.next(change.removed_utf16 as u64);
-                self.next(change.inserted);
+                self.element(change.at_utf16 as u64);
+                self.element(change.removed_utf16 as u64);
+                self.element(change.inserted);
             }
         } else if kind == Kind::Map {
             self.raw(r#"["map""#);
-            self.next(json.size() as u64);
+            self.element(json.size() as u64);
             for (key, touched) in touched.keys() {
-                self.next(key);
+                self.element(key);
                 self.child(json.get(key), Some(touched));
             }
         } else {
             self.raw(r#"["list""#);
-            self.next(json.size() as u64);
+            self.element(json.size() as u64);
             for (id, touched) in touched.items() {
                 let index = json.index_of(id);
-                self.next(write_id(id));
-                self.next(index.map_or(-1, |index| index as i64));
-                self.next(touched.is_placed());
+                self.element(write_id(id));
+                self.element(index.map_or(-1, |index| index as i64));
+                self.element(touched.is_placed());
                 self.child(index.and_then(|index| json.item(index)), Some(touched));
             }
         }

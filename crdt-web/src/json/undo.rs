@@ -71,7 +71,7 @@ impl JsonReplica {
     pub fn run_as_step(&mut self, operations: &str, kinds: Option<String>) -> Result<Step, JsError> {
         let parsed = Operations::parse(operations, kinds.as_deref())?;
         let mut change = None;
-        let conversions = self.write_by(&mut |doc| parsed.run(doc), &mut |client, edit| {
+        let conversions = self.write_converting(&mut |doc| parsed.run(doc), &mut |client, edit| {
             let mut result = Ok(());
             let step = client.update_as_step(crate::now(), false, &mut |doc| {
                 result = edit(doc);
@@ -90,13 +90,13 @@ impl JsonReplica {
     /// # Errors
     /// If the change cannot be written. The step then stays.
     pub fn turn(&mut self, history: &mut History, is_undo: bool) -> Result<Option<Step>, JsError> {
-        let mut made = None;
+        let mut inverse = None;
         let write = |client: &mut Client<Json>, edit: &dyn Fn(JsonEditor<'_>)| {
             let step = client.update_as_step(crate::now(), true, &mut |doc| {
                 edit(doc);
                 true
             });
-            step.inspect(|step| made = Some(step.clone()))
+            step.inspect(|step| inverse = Some(step.clone()))
         };
         let log = &mut history.0;
         let client = &mut self.page.0;
@@ -109,6 +109,6 @@ impl JsonReplica {
             return Ok(None);
         }
         client.note_undo(log);
-        Ok(made.map(|change| Step { change, conversions: Vec::new() }))
+        Ok(inverse.map(|change| Step { change, conversions: Vec::new() }))
     }
 }

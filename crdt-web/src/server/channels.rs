@@ -39,21 +39,24 @@ use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::race::race;
 use super::window::Window;
-use super::{FAREWELL, Further, Link, MAX_MESSAGE, Opening, PING, Refusal, SILENCE, document, read_greeting};
+use super::{
+    CLOSE_TIMEOUT, IDLE_TIMEOUT, Link, MAX_MESSAGE, Opener, PING_INTERVAL, PendingLink, Refusal, document,
+    parse_greeting,
+};
 
 /// The maximum size of one fragment of a protocol message.
-pub(super) const PIECE: usize = 8 << 10;
+pub(super) const FRAGMENT_BYTES: usize = 8 << 10;
 /// Smaller messages are not worth the cost of setting up a compressor.
-const LEAST_DEFLATED: usize = 2 << 10;
+const MIN_DEFLATE_BYTES: usize = 2 << 10;
 /// A side sends an ack after receiving this many bytes.
-const CONFIRM: usize = 8 << 10;
+const ACK_THRESHOLD: usize = 8 << 10;
 /// The limit on incomplete and queued incoming messages, across all documents of a socket.
 const INBOX_BYTES: usize = 16 << 20;
 /// The capacity of each document's queue of incoming messages.
 const INBOX_MESSAGES: usize = 16;
 const MAX_CHANNELS: usize = 16_384;
 /// The minimum interval between progress notifications.
-const PROGRESS: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,11 +64,11 @@ pub(super) enum Kind {
     /// A whole protocol message, or its last fragment.
     Last = 0,
     /// A fragment that is not the last one.
-    Piece = 1,
+    Fragment = 1,
     /// A JSON object.
     Control = 2,
     /// A flow-control ack. The channel field holds the number of acknowledged bytes.
-    Confirmation = 3,
+    Ack = 3,
 }
 
 /// A message from the client for one document.
@@ -73,7 +76,7 @@ pub(super) struct Received {
     pub(super) kind: Kind,
     pub(super) body: Bytes,
     /// Its share of [`INBOX_BYTES`].
-    pub(super) room: OwnedSemaphorePermit,
+    pub(super) permit: OwnedSemaphorePermit,
 }
 
 /// Sends the messages of one document. Fragments of different documents are interleaved, which avoids head-of-line
@@ -92,14 +95,14 @@ impl Outbox {
     }
 
     /// Sends a protocol message in fragments, compressed if that is enabled and worthwhile.
-    pub(super) async fn data(&self, message: &[u8]) {
+    pub(super) async fn send_data(&self, message: &[u8]) {
         let deflated = if self.deflates { deflate(message) } else { None };
         if deflated.is_some() {
             self.control(&serde_json::json!({ "deflated": message.len() })).await;
         }
-        let mut pieces = deflated.as_deref().unwrap_or(message).chunks(PIECE).peekable();
-        while let Some(piece) = pieces.next() {
-            self.send(if pieces.peek().is_some() { Kind::Piece } else { Kind::Last }, piece).await;
+        let mut fragments = deflated.as_deref().unwrap_or(message).chunks(FRAGMENT_BYTES).peekable();
+        while let Some(fragment) = fragments.next() {
+            self.send(if fragments.peek().is_some() { Kind::Fragment } else { Kind::Last }, fragment).await;
         }
     }
 
@@ -123,15 +126,15 @@ struct Flow {
 
 /// The documents of a socket.
 struct Channels {
-    further: Option<Further>,
+    opener: Option<Opener>,
     deflates: bool,
     inboxes: HashMap<u64, mpsc::Sender<Received>>,
     /// Each task returns its channel.
     tasks: JoinSet<u64>,
     /// The highest channel number opened so far.
-    last: u64,
+    last_channel: u64,
     /// The unused part of `INBOX_BYTES`.
-    room: Arc<Semaphore>,
+    inbox_budget: Arc<Semaphore>,
     /// The age of the socket at its last progress notification.
     progress: watch::Sender<Duration>,
     messages: mpsc::Sender<Vec<u8>>,
@@ -139,28 +142,28 @@ struct Channels {
 
 /// Sends the welcome, and serves documents until the last one closes. Returns the close reason, or `None` if the client
 /// has disconnected.
-pub(super) async fn exchange(
+pub(super) async fn multiplex(
     mut first: Link,
-    further: Option<Further>,
+    opener: Option<Opener>,
     deflates: bool,
     socket: &mut WebSocket,
 ) -> Option<Refusal> {
     let mut welcome = first.welcome.take();
     welcome["channels"] = true.into();
-    if let Some(further) = &further {
-        welcome["document"] = further.first.as_str().into();
+    if let Some(opener) = &opener {
+        welcome["document"] = opener.first.as_str().into();
     }
     socket.send(Message::Text(welcome.to_string().into())).await.ok()?;
 
     let (messages, outgoing) = mpsc::channel(1);
-    let room = Arc::new(Semaphore::new(INBOX_BYTES));
+    let inbox_budget = Arc::new(Semaphore::new(INBOX_BYTES));
     let mut channels = Channels {
-        further,
+        opener,
         deflates,
         inboxes: HashMap::new(),
         tasks: JoinSet::new(),
-        last: 0,
-        room,
+        last_channel: 0,
+        inbox_budget,
         progress: watch::Sender::default(),
         messages,
     };
@@ -172,10 +175,10 @@ pub(super) async fn exchange(
         // Keep reading after a write error, because the client's last messages can still arrive.
         pending().await
     };
-    let ended = race([Box::pin(channels.read(receiver, &flow)), Box::pin(write)]).await;
+    let close_reason = race([Box::pin(channels.read(receiver, &flow)), Box::pin(write)]).await;
     channels.inboxes.clear();
     while channels.tasks.join_next().await.is_some() {}
-    ended
+    close_reason
 }
 
 /// Sends messages until the socket fails.
@@ -184,27 +187,27 @@ async fn write(
     mut outgoing: mpsc::Receiver<Vec<u8>>,
     flow: &watch::Sender<Flow>,
 ) -> Option<()> {
-    let mut pings = interval(PING);
+    let mut pings = interval(PING_INTERVAL);
     pings.reset();
     let mut changed = flow.subscribe();
-    let confirmation = || {
+    let take_ack = || {
         let mut bytes = 0;
         flow.send_modify(|flow| bytes = std::mem::take(&mut flow.received));
-        Message::Binary(encode(bytes as u64, Kind::Confirmation, &[]).into())
+        Message::Binary(encode(bytes as u64, Kind::Ack, &[]).into())
     };
     loop {
         let (is_open, received) = {
             let flow = changed.borrow_and_update();
             (flow.window.is_open(), flow.received)
         };
-        if received >= CONFIRM {
-            sender.send(confirmation()).await.ok()?;
+        if received >= ACK_THRESHOLD {
+            sender.send(take_ack()).await.ok()?;
         }
         tokio::select! {
             message = outgoing.recv(), if is_open => {
                 let message = message?;
                 flow.send_if_modified(|flow| {
-                    flow.window.sent(message.len());
+                    flow.window.on_sent(message.len());
                     false
                 });
                 sender.send(Message::Binary(message.into())).await.ok()?;
@@ -212,7 +215,7 @@ async fn write(
             _ = changed.changed() => {}
             _ = pings.tick() => {
                 // JavaScript cannot observe pings, so also send an ack as a heartbeat.
-                sender.feed(confirmation()).await.ok()?;
+                sender.feed(take_ack()).await.ok()?;
                 sender.send(Message::Ping(Bytes::new())).await.ok()?;
             }
         }
@@ -228,14 +231,14 @@ impl Channels {
         flow: &watch::Sender<Flow>,
     ) -> Option<Refusal> {
         #[expect(clippy::disallowed_methods, reason = "the window follows the speed of a real socket")]
-        let begun = Instant::now();
-        let mut idle = pin!(sleep(FAREWELL));
+        let opened_at = Instant::now();
+        let mut idle = pin!(sleep(CLOSE_TIMEOUT));
         loop {
             let message = tokio::select! {
-                message = timeout(SILENCE, receiver.next()) => message.ok()??.ok()?,
+                message = timeout(IDLE_TIMEOUT, receiver.next()) => message.ok()??.ok()?,
                 Some(ended) = self.tasks.join_next() => {
                     self.inboxes.remove(&ended.ok()?);
-                    idle.set(sleep(FAREWELL));
+                    idle.set(sleep(CLOSE_TIMEOUT));
                     continue;
                 }
                 () = &mut idle, if self.tasks.is_empty() => {
@@ -250,56 +253,58 @@ impl Channels {
             let Some((number, kind, body)) = decode(&message) else {
                 return Some(Refusal::new(4400, "a message must begin with its channel"));
             };
-            let age = begun.elapsed();
-            if matches!(kind, Kind::Confirmation | Kind::Piece) && age >= *self.progress.borrow() + PROGRESS {
+            let age = opened_at.elapsed();
+            if matches!(kind, Kind::Ack | Kind::Fragment)
+                && age >= *self.progress.borrow() + PROGRESS_INTERVAL
+            {
                 self.progress.send_replace(age);
             }
-            if kind == Kind::Confirmation {
+            if kind == Kind::Ack {
                 let bytes = usize::try_from(number).unwrap_or(usize::MAX);
-                flow.send_modify(|flow| flow.window.confirmed(bytes, age));
+                flow.send_modify(|flow| flow.window.on_ack(bytes, age));
                 continue;
             }
             flow.send_if_modified(|flow| {
                 flow.received += message.len();
-                flow.received >= CONFIRM
+                flow.received >= ACK_THRESHOLD
             });
-            if let Err(refusal) = self.pass(number, kind, body).await {
+            if let Err(refusal) = self.dispatch(number, kind, body).await {
                 return Some(refusal);
             }
         }
     }
 
     /// Opens a channel, or delivers a message to it. Applies backpressure while the document is busy.
-    async fn pass(&mut self, channel: u64, kind: Kind, body: Bytes) -> Result<(), Refusal> {
-        if channel > self.last && kind == Kind::Control {
-            self.last = channel;
-            let further =
-                self.further.as_ref().ok_or_else(|| Refusal::new(4400, "this socket has one document"))?;
+    async fn dispatch(&mut self, channel: u64, kind: Kind, body: Bytes) -> Result<(), Refusal> {
+        if channel > self.last_channel && kind == Kind::Control {
+            self.last_channel = channel;
+            let opener =
+                self.opener.as_ref().ok_or_else(|| Refusal::new(4400, "this socket has one document"))?;
             if self.tasks.len() >= 2 * MAX_CHANNELS {
                 return Err(Refusal::new(4429, "the page does not read its refusals"));
             }
             let greeting = match self.tasks.len() < MAX_CHANNELS {
-                true => read_greeting(&body),
+                true => parse_greeting(&body),
                 false => {
                     Err(Refusal::new(4429, format!("a page may have {MAX_CHANNELS} documents of one host")))
                 }
             };
             let opening =
-                greeting.map_or_else(|refusal| Box::pin(ready(Err(refusal))) as Opening, &further.admit);
+                greeting.map_or_else(|refusal| Box::pin(ready(Err(refusal))) as PendingLink, &opener.admit);
             self.open(channel, opening);
             return Ok(());
         }
         let Some(inbox) = self.inboxes.get(&channel) else { return Ok(()) };
-        let passed = async {
+        let delivery = async {
             let bytes = u32::try_from(body.len()).ok()?;
-            let room = self.room.clone().acquire_many_owned(bytes).await.ok()?;
-            inbox.send(Received { kind, body, room }).await.ok()
+            let permit = self.inbox_budget.clone().acquire_many_owned(bytes).await.ok()?;
+            inbox.send(Received { kind, body, permit }).await.ok()
         };
-        let too_much = |_| Refusal::new(4400, "the page has too many incomplete messages");
-        timeout(SILENCE, passed).await.map(drop).map_err(too_much)
+        let overloaded = |_| Refusal::new(4400, "the page has too many incomplete messages");
+        timeout(IDLE_TIMEOUT, delivery).await.map(drop).map_err(overloaded)
     }
 
-    fn open(&mut self, channel: u64, opening: Opening) {
+    fn open(&mut self, channel: u64, opening: PendingLink) {
         let (inbox, received) = mpsc::channel(INBOX_MESSAGES);
         let outbox = Outbox {
             channel,
@@ -317,7 +322,7 @@ impl Channels {
 
 /// Compresses a large message. Returns `None` unless that saves at least an eighth.
 fn deflate(message: &[u8]) -> Option<Vec<u8>> {
-    if !(LEAST_DEFLATED..=MAX_MESSAGE).contains(&message.len()) {
+    if !(MIN_DEFLATE_BYTES..=MAX_MESSAGE).contains(&message.len()) {
         return None;
     }
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
@@ -340,6 +345,6 @@ fn encode(channel: u64, kind: Kind, body: &[u8]) -> Vec<u8> {
 fn decode(message: &Bytes) -> Option<(u64, Kind, Bytes)> {
     let last = message.iter().take(7).position(|byte| *byte < 0x80)?;
     let number = message[..=last].iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f));
-    let kind = [Kind::Last, Kind::Piece, Kind::Control, Kind::Confirmation][number as usize % 4];
+    let kind = [Kind::Last, Kind::Fragment, Kind::Control, Kind::Ack][number as usize % 4];
     Some((number >> 2, kind, message.slice(last + 1..)))
 }

@@ -4,34 +4,34 @@
 use std::time::Duration;
 
 /// The minimum window in bytes. The client sends an ack after half as many.
-const LEAST: usize = 16 << 10;
+const MIN_WINDOW: usize = 16 << 10;
 /// The maximum by which the window can grow beyond the minimum.
-const MOST: usize = 4 << 20;
+const MAX_GROWTH: usize = 4 << 20;
 
 /// A send window that allows about as many bytes in flight as the client has acknowledged in the last second.
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    unconfirmed: usize,
+    in_flight: usize,
     /// The acknowledged bytes, with an exponential decay whose time constant is one second.
-    recent: f64,
-    confirmed_at: Duration,
+    recently_acked: f64,
+    last_ack_at: Duration,
 }
 
 impl Window {
     pub(super) fn is_open(&self) -> bool {
-        self.unconfirmed < LEAST + (self.recent as usize).min(MOST)
+        self.in_flight < MIN_WINDOW + (self.recently_acked as usize).min(MAX_GROWTH)
     }
 
-    pub(super) fn sent(&mut self, bytes: usize) {
-        self.unconfirmed += bytes;
+    pub(super) fn on_sent(&mut self, bytes: usize) {
+        self.in_flight += bytes;
     }
 
-    pub(super) fn confirmed(&mut self, bytes: usize, now: Duration) {
+    pub(super) fn on_ack(&mut self, bytes: usize, now: Duration) {
         // The count is untrusted, so clamp it to the bytes that were sent.
-        let bytes = bytes.min(self.unconfirmed);
-        let age = now.saturating_sub(self.confirmed_at);
-        self.unconfirmed -= bytes;
-        self.recent = self.recent * (-age.as_secs_f64()).exp() + bytes as f64;
-        self.confirmed_at = now;
+        let bytes = bytes.min(self.in_flight);
+        let age = now.saturating_sub(self.last_ack_at);
+        self.in_flight -= bytes;
+        self.recently_acked = self.recently_acked * (-age.as_secs_f64()).exp() + bytes as f64;
+        self.last_ack_at = now;
     }
 }

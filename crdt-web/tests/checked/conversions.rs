@@ -7,9 +7,9 @@ use crdt_core::json::Kind;
 use super::world::{A, Edit, World};
 
 /// Makes a change as the npm package does: a dry run finds the strings, which are then converted and edited.
-fn edit_strings(world: &mut World, page: usize, edit: Edit<'_>) {
+fn edit_strings(world: &mut World, tab: usize, edit: Edit<'_>) {
     let now = world.now;
-    world.pages[page].client.with_one_verdict(|client| {
+    world.tabs[tab].client.with_one_verdict(|client| {
         let mut strings = Vec::new();
         let trial = client.try_update(now, |doc| {
             edit(doc).unwrap();
@@ -35,7 +35,7 @@ fn quote(count: usize, note: &str, title: &str) -> World {
     for at in 0..count {
         world.write(A, &|doc| doc.set_at(&format!("/{at}"), note));
     }
-    let ann = world.visit("ann", A);
+    let ann = world.open_connected("ann", A);
     edit_strings(&mut world, ann, &|doc| {
         for at in 0..count {
             doc.at(&format!("/{at}"))?.text()?.insert(0, "> ");
@@ -58,14 +58,14 @@ fn conversions_that_exceed_one_group_arrive_in_few_round_trips() {
     let mut expected = notes(300, &quoted);
     expected.insert("title".to_owned(), "Quotes");
     world.assert_all(&serde_json::to_string(&expected).unwrap());
-    assert!(world.pages[0].rounds < 30, "{}", world.pages[0].rounds);
+    assert!(world.tabs[0].rounds < 30, "{}", world.tabs[0].rounds);
 }
 
 #[test]
 fn a_rejected_edit_leaves_all_its_strings_plain() {
     let world = quote(300, "tea", "bad");
     world.assert_all(&serde_json::to_string(&notes(300, "tea")).unwrap());
-    assert_eq!(world.pages[0].reasons(), ["/title is bad"]);
+    assert_eq!(world.tabs[0].reasons(), ["/title is bad"]);
     for at in 0..300 {
         assert_eq!(world.doc(A).pointer(&format!("/{at}")).unwrap().kind(), Some(Kind::Value));
     }

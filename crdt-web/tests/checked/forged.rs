@@ -28,7 +28,7 @@ fn world() -> World {
 const START: &str = r#"{"text": "ab", "list": [1], "sum": 1}"#;
 
 /// Returns the document of the first host after edits that its writer has not made yet.
-fn future(world: &World, edit: Edit<'_>) -> Doc<Json> {
+fn with_future_edit(world: &World, edit: Edit<'_>) -> Doc<Json> {
     let mut doc = world.doc(A).clone();
     let member = world.hosts[A].engine.status().replica.unwrap();
     let _ = doc.try_update(&mut Replica::new(member), edit).unwrap();
@@ -36,8 +36,8 @@ fn future(world: &World, edit: Edit<'_>) -> Doc<Json> {
 }
 
 #[track_caller]
-fn assert_refused(answer: Answer, words: &str) {
-    assert!(matches!(&answer, Answer::Refused(reason) if reason.contains(words)), "{answer:?}");
+fn assert_rejected(answer: Answer, expected: &str) {
+    assert!(matches!(&answer, Answer::Refused(reason) if reason.contains(expected)), "{answer:?}");
 }
 
 type Fork = fn(JsonEditor<'_>, i64) -> Result<(), Error>;
@@ -57,8 +57,8 @@ const FORKS: [(Fork, &str); 4] = [
 fn two_contents_under_one_dot_at_two_hosts_are_both_removed() {
     for (edit, _) in FORKS {
         let mut world = world();
-        let _pages = [world.visit("ann", A), world.visit("bob", B)];
-        world.cut();
+        let _pages = [world.open_connected("ann", A), world.open_connected("bob", B)];
+        world.partition();
         for (host, side) in [(A, 2), (B, 3)] {
             let change = forge(world.doc(host), &mut mallory(), &|doc| edit(doc, side));
             assert_eq!(world.offer(host, &[KEY], &change), Answer::Taken);
@@ -74,7 +74,7 @@ fn two_contents_under_one_dot_at_two_hosts_are_both_removed() {
 }
 
 #[test]
-fn of_two_contents_at_one_host_the_first_stays() {
+fn a_host_keeps_the_first_of_two_contents_under_one_dot() {
     for (edit, first) in FORKS {
         let mut world = world();
         for change in [2, 3].map(|side| forge(world.doc(A), &mut mallory(), &|doc| edit(doc, side))) {
@@ -87,24 +87,24 @@ fn of_two_contents_at_one_host_the_first_stays() {
 }
 
 #[test]
-fn a_guest_writes_only_under_its_own_ids() {
+fn a_client_writes_only_under_its_own_ids() {
     let mut world = world();
-    let page = world.visit("ann", A);
-    world.edit(page, &|doc| doc.set_at("/ann", 1));
+    let tab = world.open_connected("ann", A);
+    world.edit(tab, &|doc| doc.set_at("/ann", 1));
     world.run(1);
     let ids: Vec<ReplicaId> = world.doc(A).context().iter().map(|(id, _)| id).collect();
     assert_eq!(ids.len(), 2);
     for id in ids.into_iter().chain([ReplicaId::from_u128(5)]) {
         let change = forge(world.doc(A), &mut Replica::new(id), &|doc| doc.set_at("/x", 1));
-        assert_refused(world.offer(A, &[KEY], &change), "another writer");
-        assert_refused(world.offer(A, &[], &change), "another writer");
+        assert_rejected(world.offer(A, &[KEY], &change), "another writer");
+        assert_rejected(world.offer(A, &[], &change), "another writer");
     }
     let mut mallory = mallory();
     let mut change = |world: &World| forge(world.doc(A), &mut mallory, &|doc| doc.at("/sum")?.add(1));
     let first = change(&world);
     assert_eq!(world.offer(A, &[KEY], &first), Answer::Taken);
     let second = change(&world).encode().unwrap();
-    assert_refused(world.offer_as("eve", A, &[KEY], &second), "another user");
+    assert_rejected(world.offer_as("eve", A, &[KEY], &second), "another user");
     world.run(1);
     world.assert_all(r#"{"text": "ab", "list": [1], "sum": 2, "ann": 1}"#);
 }
@@ -112,7 +112,9 @@ fn a_guest_writes_only_under_its_own_ids() {
 #[test]
 fn a_removal_of_unused_dots_has_no_effect() {
     let mut world = world();
-    let ahead = future(&world, &|doc| doc.at("/later")?.text().map(|text| text.push_str(&"x".repeat(5000))));
+    let ahead = with_future_edit(&world, &|doc| {
+        doc.at("/later")?.text().map(|text| text.push_str(&"x".repeat(5000)))
+    });
     let change = forge(&ahead, &mut mallory(), &|doc| doc.remove_at("/later"));
     let before = world.hosts[A].engine.vector().clone();
     assert_eq!(world.offer(A, &[KEY], &change), Answer::Part);
@@ -123,9 +125,9 @@ fn a_removal_of_unused_dots_has_no_effect() {
 }
 
 #[test]
-fn a_guest_takes_no_increments_that_do_not_exist() {
+fn a_client_cannot_remove_future_increments() {
     let mut world = world();
-    let ahead = future(&world, &|doc| (0..500).try_for_each(|_| doc.at("/sum")?.add(1 << 40)));
+    let ahead = with_future_edit(&world, &|doc| (0..500).try_for_each(|_| doc.at("/sum")?.add(1 << 40)));
     let change = forge(&ahead, &mut mallory(), &|doc| doc.remove_at("/sum"));
     assert_eq!(world.offer(A, &[KEY], &change), Answer::Part);
     (0..100).for_each(|_| world.write(A, &|doc| doc.at("/sum")?.add(1)));
@@ -134,10 +136,10 @@ fn a_guest_takes_no_increments_that_do_not_exist() {
 }
 
 #[test]
-fn a_guest_plants_nothing_in_a_later_list_item() {
+fn a_client_cannot_write_into_a_future_list_item() {
     let mut world = world();
     let push: Edit<'_> = &|doc| doc.at("/list")?.push()?.set([("name", "tea")]);
-    let change = forge(&future(&world, push), &mut mallory(), &|doc| {
+    let change = forge(&with_future_edit(&world, push), &mut mallory(), &|doc| {
         doc.set_at("/list/1/price", 0)?;
         doc.at("/list")?.move_item(1, 0)
     });
@@ -148,7 +150,7 @@ fn a_guest_plants_nothing_in_a_later_list_item() {
 }
 
 #[test]
-fn a_stamp_from_the_future_waits_for_its_time() {
+fn a_change_with_a_future_timestamp_is_deferred() {
     let mut world = world();
     let mut mallory = mallory();
     mallory.observe(Stamp::from_millis(world.now.wall_ms + 3_600_000));
@@ -159,7 +161,7 @@ fn a_stamp_from_the_future_waits_for_its_time() {
 }
 
 #[test]
-fn a_stamp_may_follow_one_from_the_future_only_by_replacing_it() {
+fn a_future_timestamp_is_accepted_only_to_overwrite_another_one() {
     let mut world = world();
     let mut wrong = Replica::new(ReplicaId::from_u128(5));
     let far = Stamp::from_millis(world.now.wall_ms + 1_000_000_000);
@@ -198,7 +200,7 @@ fn a_restored_host_admits_no_second_content() {
 }
 
 #[test]
-fn a_guest_touches_no_receipt_no_stock_and_no_note_of_the_host() {
+fn a_client_cannot_change_receipts_bounded_counters_or_host_metadata() {
     let mut world = world();
     let kinds = Kinds::default().with("/stock", Kind::Stock).unwrap();
     world.write(A, &|doc| doc.with_kinds(&kinds).set_at("/stock", 5));
@@ -215,7 +217,7 @@ fn a_guest_touches_no_receipt_no_stock_and_no_note_of_the_host() {
     ];
     for (edit, words) in edits {
         let change = forge(world.doc(A), &mut mallory(), edit);
-        assert_refused(world.offer(A, &[KEY], &change), words);
+        assert_rejected(world.offer(A, &[KEY], &change), words);
     }
 
     let mut before = world.doc(A).clone();
@@ -227,8 +229,8 @@ fn a_guest_touches_no_receipt_no_stock_and_no_note_of_the_host() {
     let _ = before.update(&mut Replica::new(receipt.replica), |doc| doc.set_at("/y", 1));
     let removal = forge(&before, &mut mallory(), &|doc| doc.remove_at("/y"));
     assert!(removal.dead().contains(receipt));
-    assert_refused(world.offer(A, &[KEY], &removal), "a field that the server does not know");
-    assert_refused(world.offer_as("mallory", A, &[KEY], b"\x01garbage"), "cannot be read");
+    assert_rejected(world.offer(A, &[KEY], &removal), "a field that the server does not know");
+    assert_rejected(world.offer_as("mallory", A, &[KEY], b"\x01garbage"), "cannot be read");
 }
 
 #[test]
@@ -243,7 +245,7 @@ fn new_ids_count_towards_the_quota() {
         }
         world.offer(A, &keys, &change)
     };
-    assert_refused(offer(0..2000), "1024 keys");
+    assert_rejected(offer(0..2000), "1024 keys");
     assert!(matches!(offer(0..1000), Answer::Later(reason) if reason.contains("quota is 10000")));
     let taken = (0..100).filter(|key| offer(*key..key + 1) == Answer::Taken).count();
     assert!((20..=39).contains(&taken), "{taken} ids of at least 256 bytes");
@@ -265,8 +267,8 @@ fn only_true_initial_content_needs_no_key() {
     };
     let id = initial("ab").entries()[0].0.replica;
     let other = forge(world.doc(A), &mut Replica::new(id), &|doc| doc.set_at("/note", "mine"));
-    assert_refused(world.offer(A, &[], &other), "another writer");
-    world.cut();
+    assert_rejected(world.offer(A, &[], &other), "another writer");
+    world.partition();
     for (user, host) in [("ann", A), ("bob", B)] {
         assert_eq!(world.offer_as(user, host, &[], &initial("ab").encode().unwrap()), Answer::Taken);
     }
@@ -276,7 +278,7 @@ fn only_true_initial_content_needs_no_key() {
 }
 
 #[test]
-fn a_page_without_keys_is_a_reader_and_cannot_force_updates() {
+fn a_client_without_keys_is_read_only_and_cannot_force_updates() {
     let (mut world, link) = (world(), PeerId(1000));
     let (host, now) = (&mut world.hosts[A].engine, world.now);
     let mut old = Engine::<Json>::new(Config::new("shop"), [1; 32], now).unwrap();
@@ -307,7 +309,7 @@ fn a_page_without_keys_is_a_reader_and_cannot_force_updates() {
 }
 
 #[test]
-fn refused_removals_of_a_large_document_get_a_share_of_the_time() {
+fn expensive_rejected_removals_are_rate_limited_per_user() {
     let mut world = World::new();
     world.write(A, &|doc| (0..20_000).try_for_each(|key| doc.entry(&key.to_string())?.set(key)));
     world.hosts[A].checks = Some(checks().rule(|_, _| Err("nothing may change".into())));
@@ -316,7 +318,7 @@ fn refused_removals_of_a_large_document_get_a_share_of_the_time() {
     // Each check of 20,000 entries costs 0.4 s, and the limit is 10 s.
     assert_eq!(answers.iter().filter(|answer| matches!(answer, Answer::Refused(_))).count(), 25);
     assert!(matches!(&answers[39], Answer::Later(reason) if reason.contains("too many")));
-    assert_refused(world.offer_as("eve", A, &[KEY], &removal.encode().unwrap()), "nothing may change");
+    assert_rejected(world.offer_as("eve", A, &[KEY], &removal.encode().unwrap()), "nothing may change");
 }
 
 #[test]
@@ -345,7 +347,7 @@ fn forks_that_exceed_one_update_are_all_removed() {
 }
 
 #[test]
-fn a_group_cannot_spoil_the_text_that_other_users_make_of_a_string() {
+fn a_group_cannot_corrupt_the_shared_conversion_of_a_string() {
     let mut world = World::new();
     world.write(A, &|doc| doc.set_at("/note", "Buy milk"));
     world.run(1);
@@ -357,7 +359,7 @@ fn a_group_cannot_spoil_the_text_that_other_users_make_of_a_string() {
         world.offer_group("mallory", A, &[KEY], &[&text.encode().unwrap(), &change.encode().unwrap()])
     };
     let mut thief = Replica::new(text.entries()[0].0.replica);
-    assert_refused(
+    assert_rejected(
         offer(&mut world, forge(&converted, &mut thief, &|doc| doc.set_at("/x", 1))),
         "further dots",
     );
@@ -370,7 +372,7 @@ fn a_group_cannot_spoil_the_text_that_other_users_make_of_a_string() {
             },
         ),
     );
-    assert_refused(
+    assert_rejected(
         offer(&mut world, forge(&converted, &mut mallory(), &|doc| doc.remove_at("/note"))),
         "no removals",
     );

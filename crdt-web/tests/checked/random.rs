@@ -15,7 +15,7 @@ fn input(seed: u64) -> Vec<u8> {
 }
 
 #[test]
-fn random_histories_keep_the_promises() {
+fn random_histories_uphold_the_guarantees() {
     let (mut admitted, mut voids) = (0, 0);
     let seeds = std::env::var("GUEST_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
     for seed in 1..=seeds {

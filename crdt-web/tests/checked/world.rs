@@ -12,7 +12,7 @@ pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
 const NAMES: [&str; 2] = ["a", "b"];
 /// The link between the hosts.
-pub(super) const BETWEEN: PeerId = PeerId(0);
+pub(super) const HOST_LINK: PeerId = PeerId(0);
 
 pub(super) type Edit<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
@@ -28,17 +28,17 @@ pub(super) struct Host {
     pub(super) voided: Vec<String>,
 }
 
-pub(super) struct Page {
+pub(super) struct Tab {
     pub(super) client: Client<Json>,
     pub(super) store: BTreeMap<String, Vec<u8>>,
     pub(super) user: &'static str,
     pub(super) link: Option<(usize, PeerId)>,
     /// Whether the tab receives no messages from its host.
-    pub(super) is_deaf: bool,
+    pub(super) is_inbound_blocked: bool,
     /// Whether the tab's hosts announce no support for groups, like version 0.1.2.
     pub(super) has_old_hosts: bool,
     pub(super) clock_lead_ms: i64,
-    pub(super) refused: Vec<Refused>,
+    pub(super) rejected: Vec<Refused>,
     pub(super) rebuilds: usize,
     /// The bytes to and from its hosts, and the number of round trips.
     pub(super) sent: usize,
@@ -51,16 +51,16 @@ pub(super) struct Page {
 
 pub(super) struct World {
     pub(super) hosts: Vec<Host>,
-    pub(super) pages: Vec<Page>,
+    pub(super) tabs: Vec<Tab>,
     pub(super) now: Now,
     /// The update size limit for hosts that start or restart from now on.
     pub(super) max_update_bytes: usize,
     /// The host to which a tab connects for a rebuild. With `None`, the tab keeps its current host.
-    pub(super) detour: Option<usize>,
+    pub(super) rebuild_host: Option<usize>,
     /// The time that the link of the next rebuild takes to open.
-    pub(super) opening: Duration,
+    pub(super) connect_delay: Duration,
     is_linked: bool,
-    count: u64,
+    last_id: u64,
 }
 
 /// Returns validation rules that reject the string `bad`.
@@ -79,13 +79,13 @@ impl World {
         let max_update_bytes = Config::new("shop").max_update_bytes;
         let mut world = Self {
             hosts: Vec::new(),
-            pages: Vec::new(),
+            tabs: Vec::new(),
             now,
             max_update_bytes,
-            detour: None,
-            opening: Duration::ZERO,
+            rebuild_host: None,
+            connect_delay: Duration::ZERO,
             is_linked: false,
-            count: 0,
+            last_id: 0,
         };
         for host in [A, B] {
             let engine = world.engine(host, &Disk::default());
@@ -97,14 +97,14 @@ impl World {
         world
     }
 
-    fn next(&mut self) -> u64 {
-        self.count += 1;
-        self.count
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     fn seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
-        seed[..8].copy_from_slice(&self.next().to_le_bytes());
+        seed[..8].copy_from_slice(&self.next_id().to_le_bytes());
         seed
     }
 
@@ -118,28 +118,28 @@ impl World {
 
     pub(super) fn link(&mut self) {
         for host in [A, B] {
-            self.hosts[host].engine.connected(BETWEEN, NAMES[1 - host], self.now);
+            self.hosts[host].engine.connected(HOST_LINK, NAMES[1 - host], self.now);
         }
         self.is_linked = true;
     }
 
-    pub(super) fn cut(&mut self) {
-        self.hosts.iter_mut().for_each(|host| host.engine.disconnected(BETWEEN, self.now));
+    pub(super) fn partition(&mut self) {
+        self.hosts.iter_mut().for_each(|host| host.engine.disconnected(HOST_LINK, self.now));
         self.is_linked = false;
     }
 
     /// Restarts a host without links. If `backup` is given, it replaces the host's store, which then counts as possibly
     /// incomplete.
-    pub(super) fn restart(&mut self, host: usize, copy: Option<Disk>) {
-        self.cut();
-        for page in 0..self.pages.len() {
-            if self.pages[page].link.is_some_and(|(at, _)| at == host) {
-                self.disconnect(page);
+    pub(super) fn restart(&mut self, host: usize, backup: Option<Disk>) {
+        self.partition();
+        for tab in 0..self.tabs.len() {
+            if self.tabs[tab].link.is_some_and(|(at, _)| at == host) {
+                self.disconnect(tab);
             }
         }
-        let disk = copy.clone().unwrap_or_else(|| self.hosts[host].disk.clone());
+        let disk = backup.clone().unwrap_or_else(|| self.hosts[host].disk.clone());
         let mut engine = self.engine(host, &disk);
-        if copy.is_some() {
+        if backup.is_some() {
             engine.lose_certainty();
         }
         let host = &mut self.hosts[host];
@@ -150,16 +150,16 @@ impl World {
     pub(super) fn open(&mut self, user: &'static str, store: BTreeMap<String, Vec<u8>>) -> usize {
         let client =
             Client::open("shop", self.seed(), self.now, store.clone().into_iter().collect()).unwrap();
-        let refused = Vec::new();
-        self.pages.push(Page {
+        let rejected = Vec::new();
+        self.tabs.push(Tab {
             client,
             store,
             user,
             link: None,
-            is_deaf: false,
+            is_inbound_blocked: false,
             has_old_hosts: false,
             clock_lead_ms: 0,
-            refused,
+            rejected,
             rebuilds: 0,
             sent: 0,
             received: 0,
@@ -167,25 +167,25 @@ impl World {
             max_sent: usize::MAX,
             undo: UndoLog::new(),
         });
-        self.pages.len() - 1
+        self.tabs.len() - 1
     }
 
     /// Opens a tab, connects it to `host`, and lets it sync. Returns its index.
-    pub(super) fn visit(&mut self, user: &'static str, host: usize) -> usize {
-        let page = self.open(user, BTreeMap::new());
-        self.connect(page, host);
+    pub(super) fn open_connected(&mut self, user: &'static str, host: usize) -> usize {
+        let tab = self.open(user, BTreeMap::new());
+        self.connect(tab, host);
         self.run(1);
-        page
+        tab
     }
 
     /// Merges the store of the tab `other` into `tab`.
-    pub(super) fn merge(&mut self, page: usize, other: usize) {
-        let (seed, store) = (self.seed(), self.pages[other].store.clone().into_iter().collect());
-        self.pages[page].client.merge(seed, self.now, store).unwrap();
+    pub(super) fn merge(&mut self, tab: usize, other: usize) {
+        let (seed, store) = (self.seed(), self.tabs[other].store.clone().into_iter().collect());
+        self.tabs[tab].client.merge(seed, self.now, store).unwrap();
     }
 
     fn attach(&mut self, host: usize, user: &str) -> PeerId {
-        let (link, host) = (PeerId(self.next()), &mut self.hosts[host]);
+        let (link, host) = (PeerId(self.next_id()), &mut self.hosts[host]);
         match host.checks.clone() {
             Some(checks) => host.engine.connected_checked(link, user, checks, self.now),
             None => host.engine.connected_guest(link, user, true, self.now),
@@ -193,44 +193,44 @@ impl World {
         link
     }
 
-    pub(super) fn connect(&mut self, page: usize, host: usize) {
-        self.disconnect(page);
-        let link = self.attach(host, self.pages[page].user);
-        let page = &mut self.pages[page];
-        page.client.connected(NAMES[host], page.clock(self.now));
-        (page.link, page.is_deaf) = (Some((host, link)), false);
+    pub(super) fn connect(&mut self, tab: usize, host: usize) {
+        self.disconnect(tab);
+        let link = self.attach(host, self.tabs[tab].user);
+        let tab = &mut self.tabs[tab];
+        tab.client.connected(NAMES[host], tab.clock(self.now));
+        (tab.link, tab.is_inbound_blocked) = (Some((host, link)), false);
     }
 
-    pub(super) fn disconnect(&mut self, page: usize) {
-        let page = &mut self.pages[page];
-        if let Some((host, link)) = page.link.take() {
+    pub(super) fn disconnect(&mut self, tab: usize) {
+        let tab = &mut self.tabs[tab];
+        if let Some((host, link)) = tab.link.take() {
             self.hosts[host].engine.disconnected(link, self.now);
-            page.client.disconnected(page.clock(self.now));
+            tab.client.disconnected(tab.clock(self.now));
         }
     }
 
-    pub(super) fn edit(&mut self, page: usize, edit: Edit<'_>) {
-        let page = &mut self.pages[page];
-        page.client.try_update(page.clock(self.now), edit).unwrap();
-        page.save(self.now);
+    pub(super) fn edit(&mut self, tab: usize, edit: Edit<'_>) {
+        let tab = &mut self.tabs[tab];
+        tab.client.try_update(tab.clock(self.now), edit).unwrap();
+        tab.save(self.now);
     }
 
-    pub(super) fn edit_undoably(&mut self, page: usize, edit: Edit<'_>) {
-        let page = &mut self.pages[page];
-        page.undo.record(page.client.update_as_step(self.now, false, &mut |doc| edit(doc).is_ok()).unwrap());
+    pub(super) fn edit_undoably(&mut self, tab: usize, edit: Edit<'_>) {
+        let tab = &mut self.tabs[tab];
+        tab.undo.record(tab.client.update_as_step(self.now, false, &mut |doc| edit(doc).is_ok()).unwrap());
     }
 
-    pub(super) fn undo(&mut self, page: usize) {
-        let page = &mut self.pages[page];
-        let is_done = page.undo.undo_in(&mut page.client, Client::doc, |client, undo| {
+    pub(super) fn undo(&mut self, tab: usize) {
+        let tab = &mut self.tabs[tab];
+        let is_done = tab.undo.undo_in(&mut tab.client, Client::doc, |client, undo| {
             client.update_as_step(self.now, true, &mut |doc| {
                 undo(doc);
                 true
             })
         });
         assert!(is_done.unwrap());
-        page.client.note_undo(&page.undo);
-        page.save(self.now);
+        tab.client.note_undo(&tab.undo);
+        tab.save(self.now);
     }
 
     pub(super) fn write(&mut self, host: usize, edit: Edit<'_>) {
@@ -245,7 +245,7 @@ impl World {
                 host.engine.handle_timeout(self.now);
                 host.engine.check_sure();
             }
-            for page in self.pages.iter_mut().filter(|page| page.link.is_some()) {
+            for page in self.tabs.iter_mut().filter(|tab| tab.link.is_some()) {
                 if page.client.due_in(self.now) == Some(Duration::ZERO) {
                     page.client.timeout(page.clock(self.now)).unwrap();
                 }
@@ -260,20 +260,20 @@ impl World {
         for from in [A, B] {
             self.hosts[from].save(now);
             while self.is_linked
-                && let Some(message) = self.hosts[from].engine.poll_message(BETWEEN, 16 << 10, now)
+                && let Some(message) = self.hosts[from].engine.poll_message(HOST_LINK, 16 << 10, now)
             {
-                self.hosts[1 - from].engine.handle_message(BETWEEN, &message, now).unwrap();
+                self.hosts[1 - from].engine.handle_message(HOST_LINK, &message, now).unwrap();
                 is_busy = true;
             }
         }
-        for index in 0..self.pages.len() {
-            let page = &mut self.pages[index];
-            let Some((host, link)) = page.link else { continue };
-            is_busy |= page.exchange(&mut self.hosts[host].engine, link, now);
-            if page.client.wants_rebuild().is_some() {
-                page.client.begin_rebuild(page.clock(now));
-                self.now = self.now.after(std::mem::take(&mut self.opening));
-                self.connect(index, self.detour.unwrap_or(host));
+        for index in 0..self.tabs.len() {
+            let tab = &mut self.tabs[index];
+            let Some((host, link)) = tab.link else { continue };
+            is_busy |= tab.exchange(&mut self.hosts[host].engine, link, now);
+            if tab.client.wants_rebuild().is_some() {
+                tab.client.begin_rebuild(tab.clock(now));
+                self.now = self.now.after(std::mem::take(&mut self.connect_delay));
+                self.connect(index, self.rebuild_host.unwrap_or(host));
                 is_busy = true;
             }
         }
@@ -299,20 +299,20 @@ impl World {
         let (link, now) = (self.attach(host, user), self.now);
         let mut config = Config::new("shop");
         config.move_rights = false;
-        let mut guest = Engine::<Json>::new(config, self.seed(), now).unwrap();
-        guest.use_keys(true);
-        guest.connected(link, NAMES[host], now);
+        let mut client = Engine::<Json>::new(config, self.seed(), now).unwrap();
+        client.use_keys(true);
+        client.connected(link, NAMES[host], now);
         let host = &mut self.hosts[host];
         for _ in 0..3 {
-            while let Some(message) = guest.poll_message(link, 16 << 10, now) {
+            while let Some(message) = client.poll_message(link, 16 << 10, now) {
                 host.engine.handle_message(link, &message, now).unwrap();
             }
             host.save(now);
             while let Some(message) = host.engine.poll_message(link, 16 << 10, now) {
-                guest.handle_message(link, &message, now).unwrap();
+                client.handle_message(link, &message, now).unwrap();
             }
-            match guest.poll_answer() {
-                Some(Answer::Welcome { .. }) => guest.offer_group(link, keys, changes),
+            match client.poll_answer() {
+                Some(Answer::Welcome { .. }) => client.offer_group(link, keys, changes),
                 Some(verdict) => {
                     host.engine.disconnected(link, now);
                     return verdict;
@@ -336,7 +336,7 @@ impl World {
             assert_eq!(host.engine.fingerprint(), self.hosts[A].engine.fingerprint());
             assert_eq!(host.engine.status().counters.diverged, 0);
         }
-        for (index, page) in self.pages.iter().enumerate().filter(|(_, page)| page.link.is_some()) {
+        for (index, page) in self.tabs.iter().enumerate().filter(|(_, tab)| tab.link.is_some()) {
             assert_eq!(page.client.doc().value(), expected, "page {index}");
             assert_eq!(page.client.doc().fingerprint(), self.hosts[A].engine.fingerprint(), "page {index}");
             assert_eq!((page.client.unsent(), page.client.waiting()), (Some(0), None), "page {index}");
@@ -364,7 +364,7 @@ impl Host {
     }
 }
 
-impl Page {
+impl Tab {
     fn clock(&self, now: Now) -> Now {
         Now { wall_ms: now.wall_ms.saturating_add_signed(self.clock_lead_ms), ..now }
     }
@@ -379,7 +379,7 @@ impl Page {
             self.rounds += usize::from(!is_busy);
             is_busy = true;
         }
-        while !self.is_deaf
+        while !self.is_inbound_blocked
             && let Some(mut message) = host.poll_message(link, 16 << 10, now)
         {
             if self.has_old_hosts && message.starts_with(&[1, 1, 1]) {
@@ -391,7 +391,7 @@ impl Page {
             is_busy = true;
         }
         if let Some(refused) = self.client.take_rebuilt() {
-            self.refused.extend(refused);
+            self.rejected.extend(refused);
             self.rebuilds += 1;
         }
         self.save(now);
@@ -415,11 +415,11 @@ impl Page {
     }
 
     pub(super) fn reasons(&self) -> Vec<&str> {
-        self.refused.iter().map(|refused| refused.reason.as_str()).collect()
+        self.rejected.iter().map(|refused| refused.reason.as_str()).collect()
     }
 
     /// Returns the number of changes and keys in the store.
-    pub(super) fn outbox(&self) -> usize {
+    pub(super) fn outbox_len(&self) -> usize {
         self.store.keys().filter(|key| key.starts_with("outbox/0")).count()
     }
 }

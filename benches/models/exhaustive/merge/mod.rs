@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use self::oracle::{Edit, Write};
-use self::replica::Running;
+use self::replica::RunningReplica;
 use crate::NAMES;
 use crate::search::{Counterexample, Explored, Model, search};
 use crate::table::Table;
@@ -33,9 +33,9 @@ impl fmt::Display for Bounds {
 /// # Errors
 /// If a run breaks a property.
 pub(crate) fn check(bounds: Bounds) -> Result<Explored, Counterexample> {
-    let mut model = Documents { inputs: Table::new(), facts: Vec::new(), firsts: HashMap::new() };
+    let mut model = Documents { inputs: Table::new(), outcomes: Vec::new(), first_results: HashMap::new() };
     let histories = [0, 1, 2].map(|replica| model.extend(0, Input::Start(replica)));
-    search(&mut model, &State { histories, left: bounds })
+    search(&mut model, &State { histories, remaining: bounds })
 }
 
 /// The id of a sequence of inputs to one replica. A history that ends with a write also identifies that write.
@@ -53,24 +53,24 @@ enum Input {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct State {
     histories: [History; 3],
-    left: Bounds,
+    remaining: Bounds,
 }
 
 /// The results of a history.
-struct Facts {
+struct Outcome {
     /// The writes that have reached the replica, in ascending order. They follow from the inputs alone.
     seen: Vec<History>,
     /// The write at the end of the history, with its delta.
     write: Option<Box<(Write, Vec<u8>)>>,
-    broken: Option<String>,
+    violation: Option<String>,
 }
 
 struct Documents {
     /// Each history, as a shorter history and one more input.
     inputs: Table<(History, Input)>,
-    facts: Vec<Facts>,
+    outcomes: Vec<Outcome>,
     /// The bytes and the text of the first document that had these writes.
-    firsts: HashMap<Vec<History>, (Vec<u8>, String)>,
+    first_results: HashMap<Vec<History>, (Vec<u8>, String)>,
 }
 
 impl Documents {
@@ -95,15 +95,15 @@ impl Documents {
             let (name, delta) = running.take_last_write();
             write = Some(Box::new((Write::new(name, edit, &self.writes(before)), delta)));
         }
-        self.facts.push(Facts { seen, write, broken: None });
-        self.facts[history as usize].broken = self.compare(history, &running).err();
+        self.outcomes.push(Outcome { seen, write, violation: None });
+        self.outcomes[history as usize].violation = self.compare(history, &running).err();
         history
     }
 
-    fn compare(&mut self, history: History, running: &Running) -> Result<(), String> {
+    fn compare(&mut self, history: History, running: &RunningReplica) -> Result<(), String> {
         oracle::check(&running.read(), &self.writes(history))?;
         let found = (running.bytes(), running.text());
-        if *self.firsts.entry(self.seen(history).to_vec()).or_insert_with(|| found.clone()) != found {
+        if *self.first_results.entry(self.seen(history).to_vec()).or_insert_with(|| found.clone()) != found {
             return Err(
                 "convergence: another order of the same writes gives other bytes or another text".to_owned()
             );
@@ -111,16 +111,16 @@ impl Documents {
         Ok(())
     }
 
-    fn replay(&self, history: History) -> Running {
+    fn replay(&self, history: History) -> RunningReplica {
         let (before, input) = self.inputs[history];
         if let Input::Start(replica) = input {
-            return Running::new(replica);
+            return RunningReplica::new(replica);
         }
         let mut running = self.replay(before);
         match input {
             Input::Start(_) => {}
             Input::Write(edit) => running.write(edit),
-            Input::Delta(write) => running.merge(&self.written(write).1),
+            Input::Delta(write) => running.merge(&self.write_and_delta(write).1),
             Input::State(other) => running.merge_from(&self.replay(other)),
             Input::Restart => running.restart(),
         }
@@ -128,15 +128,15 @@ impl Documents {
     }
 
     fn seen(&self, history: History) -> &[History] {
-        &self.facts[history as usize].seen
+        &self.outcomes[history as usize].seen
     }
 
-    fn written(&self, write: History) -> &(Write, Vec<u8>) {
-        self.facts[write as usize].write.as_ref().expect("the history of a write ends with it")
+    fn write_and_delta(&self, write: History) -> &(Write, Vec<u8>) {
+        self.outcomes[write as usize].write.as_ref().expect("the history of a write ends with it")
     }
 
     fn writes(&self, history: History) -> Vec<Write> {
-        self.seen(history).iter().map(|write| self.written(*write).0).collect()
+        self.seen(history).iter().map(|write| self.write_and_delta(*write).0).collect()
     }
 
     fn is_extra(&self, history: History, input: Input) -> bool {
@@ -159,11 +159,11 @@ impl Model for Documents {
         let mut steps = Vec::new();
         for (replica, history) in state.histories.into_iter().enumerate() {
             let edits = [Edit::Add, Edit::Remove].map(Input::Write);
-            let edits = if state.left.writes > 0 { &edits[..] } else { &[] };
+            let edits = if state.remaining.writes > 0 { &edits[..] } else { &[] };
             let deltas = writes.iter().copied().map(Input::Delta);
             let states = state.histories.into_iter().filter(|other| *other != history).map(Input::State);
             for input in edits.iter().copied().chain(deltas).chain(states).chain([Input::Restart]) {
-                if state.left.extras > 0 || !self.is_extra(history, input) {
+                if state.remaining.extras > 0 || !self.is_extra(history, input) {
                     steps.push((replica, input));
                 }
             }
@@ -173,15 +173,15 @@ impl Model for Documents {
 
     fn after(&mut self, state: &State, (replica, input): Self::Step) -> State {
         let mut next = state.clone();
-        next.left.writes -= u8::from(matches!(input, Input::Write(_)));
-        next.left.extras -= u8::from(self.is_extra(state.histories[replica], input));
+        next.remaining.writes -= u8::from(matches!(input, Input::Write(_)));
+        next.remaining.extras -= u8::from(self.is_extra(state.histories[replica], input));
         next.histories[replica] = self.extend(state.histories[replica], input);
         next
     }
 
     fn check(&mut self, state: &State) -> Result<(), String> {
         for (name, history) in NAMES.iter().zip(state.histories) {
-            if let Some(broken) = &self.facts[history as usize].broken {
+            if let Some(broken) = &self.outcomes[history as usize].violation {
                 return Err(format!("{broken}, on {name}"));
             }
         }
@@ -190,13 +190,15 @@ impl Model for Documents {
 
     fn describe(&self, state: &State, (replica, input): Self::Step) -> String {
         let name = NAMES[replica];
-        let own = self.writes(state.histories[replica]).into_iter();
-        let number = 1 + own.filter(|write| usize::from(write.name.replica) == replica).count();
+        let seen_writes = self.writes(state.histories[replica]).into_iter();
+        let number = 1 + seen_writes.filter(|write| usize::from(write.name.replica) == replica).count();
         match input {
             Input::Start(_) => format!("{name} starts"),
             Input::Write(Edit::Add) => format!("{name} adds (write {name}{number})"),
             Input::Write(Edit::Remove) => format!("{name} removes all that it shows (write {name}{number})"),
-            Input::Delta(write) => format!("{name} merges the delta of {}", self.written(write).0.name),
+            Input::Delta(write) => {
+                format!("{name} merges the delta of {}", self.write_and_delta(write).0.name)
+            }
             Input::State(other) => {
                 let other = NAMES.iter().zip(state.histories).find(|(_, history)| *history == other);
                 format!("{name} merges the state of {}", other.map_or("", |(name, _)| name))

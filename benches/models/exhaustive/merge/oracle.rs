@@ -15,15 +15,15 @@ pub(super) enum Edit {
 
 /// Identifies a write.
 #[derive(Clone, Copy)]
-pub(super) struct Name {
+pub(super) struct WriteId {
     pub(super) replica: u8,
     /// The number of earlier restarts of the replica.
-    pub(super) start: u8,
+    pub(super) incarnation: u8,
     /// The number of earlier writes of the replica.
     pub(super) index: u8,
 }
 
-impl Name {
+impl WriteId {
     /// Returns a number below 24 that no other write of the run has.
     pub(super) fn number(self) -> u8 {
         self.replica * 8 + self.index
@@ -35,7 +35,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", NAMES[usize::from(self.replica)], self.index + 1)
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Name {
 /// A write, and the writes that its replica had observed.
 #[derive(Clone, Copy)]
 pub(super) struct Write {
-    pub(super) name: Name,
+    pub(super) name: WriteId,
     edit: Edit,
     /// The additions that this write removes from the set and the register.
     replaces: u32,
@@ -55,14 +55,14 @@ pub(super) struct Write {
 }
 
 impl Write {
-    pub(super) fn new(name: Name, edit: Edit, observed: &[Write]) -> Self {
+    pub(super) fn new(name: WriteId, edit: Edit, observed: &[Write]) -> Self {
         let earlier = tally(observed, name);
-        let replaces = left(observed, |write| write.replaces);
+        let replaces = live_additions(observed, |write| write.replaces);
         let amount = i128::from(name.bit());
         match edit {
             Edit::Add => Self { name, edit, replaces, deletes: 0, tally: earlier + amount },
             Edit::Remove => {
-                let deletes = left(observed, |write| write.deletes);
+                let deletes = live_additions(observed, |write| write.deletes);
                 Self { name, edit, replaces, deletes, tally: earlier - amount }
             }
         }
@@ -82,12 +82,16 @@ pub(super) struct Value {
 
 /// Compares the value of a replica with the writes that have reached it.
 pub(super) fn check(found: &Value, writes: &[Write]) -> Result<(), String> {
-    let live = left(writes, |write| write.replaces);
+    let live = live_additions(writes, |write| write.replaces);
     let expected = Value {
         is_in_set: live != 0,
         register: numbers(live).collect(),
-        text: numbers(left(writes, |write| write.deletes)).flat_map(|number| [number; 2]).collect(),
-        counter: writes.iter().filter(|write| is_last_of_start(write, writes)).map(|write| write.tally).sum(),
+        text: numbers(live_additions(writes, |write| write.deletes)).flat_map(|number| [number; 2]).collect(),
+        counter: writes
+            .iter()
+            .filter(|write| is_last_of_incarnation(write, writes))
+            .map(|write| write.tally)
+            .sum(),
     };
     if *found == expected {
         return Ok(());
@@ -103,21 +107,23 @@ fn numbers(set: u32) -> impl Iterator<Item = u8> {
 }
 
 /// Returns whether `writes` has no later write from the same incarnation of a replica.
-fn is_last_of_start(write: &Write, writes: &[Write]) -> bool {
-    of_start(writes, write.name).all(|sibling| sibling.name.index <= write.name.index)
+fn is_last_of_incarnation(write: &Write, writes: &[Write]) -> bool {
+    same_incarnation(writes, write.name).all(|sibling| sibling.name.index <= write.name.index)
 }
 
 /// Returns the additions that none of the writes removes.
-fn left(writes: &[Write], takes: fn(&Write) -> u32) -> u32 {
+fn live_additions(writes: &[Write], removed_by: fn(&Write) -> u32) -> u32 {
     let added = writes.iter().filter(|write| write.edit == Edit::Add).map(|write| write.name.bit());
-    added.sum::<u32>() & !writes.iter().fold(0, |taken, write| taken | takes(write))
+    added.sum::<u32>() & !writes.iter().fold(0, |taken, write| taken | removed_by(write))
 }
 
 /// Returns the tally of the last write in the same incarnation as `name`.
-fn tally(writes: &[Write], name: Name) -> i128 {
-    of_start(writes, name).max_by_key(|write| write.name.index).map_or(0, |write| write.tally)
+fn tally(writes: &[Write], name: WriteId) -> i128 {
+    same_incarnation(writes, name).max_by_key(|write| write.name.index).map_or(0, |write| write.tally)
 }
 
-fn of_start(writes: &[Write], name: Name) -> impl Iterator<Item = &Write> {
-    writes.iter().filter(move |write| (write.name.replica, write.name.start) == (name.replica, name.start))
+fn same_incarnation(writes: &[Write], name: WriteId) -> impl Iterator<Item = &Write> {
+    writes
+        .iter()
+        .filter(move |write| (write.name.replica, write.name.incarnation) == (name.replica, name.incarnation))
 }

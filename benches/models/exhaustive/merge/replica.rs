@@ -3,7 +3,7 @@
 use crdt_core::codec::Limits;
 use crdt_core::{Crdt, Delta, Doc, MvRegister, OrSet, PnCounter, Replica, ReplicaId, Text};
 
-use super::oracle::{Edit, Name, Value};
+use super::oracle::{Edit, Value, WriteId};
 
 #[derive(Crdt)]
 struct Fields {
@@ -13,17 +13,17 @@ struct Fields {
     counter: PnCounter,
 }
 
-pub(super) struct Running {
+pub(super) struct RunningReplica {
     doc: Doc<Fields>,
     writer: Replica,
     /// The name of the next write.
-    next: Name,
-    last_write: Option<(Name, Delta<Fields>)>,
+    next: WriteId,
+    last_write: Option<(WriteId, Delta<Fields>)>,
 }
 
-impl Running {
+impl RunningReplica {
     pub(super) fn new(replica: u8) -> Self {
-        let next = Name { replica, start: 0, index: 0 };
+        let next = WriteId { replica, incarnation: 0, index: 0 };
         Self { doc: Doc::with_key([0; 16]), writer: writer(next), next, last_write: None }
     }
 
@@ -58,12 +58,12 @@ impl Running {
     /// Loads the document from its bytes, and takes a new replica id (I7).
     pub(super) fn restart(&mut self) {
         self.doc = Doc::decode(&self.bytes(), &Limits::default()).expect("an encoded document is readable");
-        self.next.start += 1;
+        self.next.incarnation += 1;
         self.writer = writer(self.next);
     }
 
     /// Returns the name and the encoded delta of the last write.
-    pub(super) fn take_last_write(&mut self) -> (Name, Vec<u8>) {
+    pub(super) fn take_last_write(&mut self) -> (WriteId, Vec<u8>) {
         let (name, delta) = self.last_write.take().expect("the caller has written");
         (name, delta.encode().expect("numbers can be encoded"))
     }
@@ -85,6 +85,6 @@ impl Running {
     }
 }
 
-fn writer(Name { replica, start, .. }: Name) -> Replica {
+fn writer(WriteId { replica, incarnation: start, .. }: WriteId) -> Replica {
     Replica::new(ReplicaId::from_u128(u128::from_le_bytes([1 + replica + 3 * start; 16])))
 }

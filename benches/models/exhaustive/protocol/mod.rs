@@ -18,7 +18,7 @@ use crate::table::Table;
 /// After the faults, the nodes must converge before each has run its timers this many times.
 const ROUNDS: usize = 100;
 /// More steps than this without a timer count as a livelock.
-const STEPS_IN_A_ROUND: usize = 1_000;
+const MAX_STEPS_PER_ROUND: usize = 1_000;
 const PAIRS: [(u8, u8); 3] = [(0, 1), (0, 2), (1, 2)];
 const STORED: Input = Input::Batch { is_stored: true, is_reported: true };
 
@@ -139,7 +139,7 @@ impl Cluster {
     /// Ends the run without further faults and writes, in one fixed order.
     fn settle(&mut self, mut state: State) -> Result<(), String> {
         for _ in 0..ROUNDS {
-            if oracle::check_agreement(self.observed(&state)).is_ok() {
+            if oracle::check_convergence(self.observed(&state)).is_ok() {
                 return Ok(());
             }
             for node in 0..3 {
@@ -147,13 +147,13 @@ impl Cluster {
                 self.drain(&mut state).map_err(|broken| format!("{broken}, after the faults"))?;
             }
         }
-        let agreement = oracle::check_agreement(self.observed(&state));
+        let agreement = oracle::check_convergence(self.observed(&state));
         agreement.map_err(|reason| format!("convergence: after {ROUNDS} rounds without a fault, {reason}"))
     }
 
     /// Delivers all packets and stores all batches.
     fn drain(&mut self, state: &mut State) -> Result<(), String> {
-        for _ in 0..STEPS_IN_A_ROUND {
+        for _ in 0..MAX_STEPS_PER_ROUND {
             self.check_safety(state)?;
             let Some(action) = self.pending(state) else { return Ok(()) };
             self.act(state, action);
@@ -178,7 +178,7 @@ impl Cluster {
     }
 
     fn pending(&self, state: &State) -> Option<Action> {
-        let batch = self.writing(state).next().map(|node| Action::Local(node, STORED));
+        let batch = self.writing_nodes(state).next().map(|node| Action::Local(node, STORED));
         batch.or(state.transit.first().map(|_| Action::Deliver(0)))
     }
 
@@ -186,7 +186,7 @@ impl Cluster {
         heads(state).find(|index| self.histories.packets[state.transit[*index].packet].is_greeting())
     }
 
-    fn writing(&self, state: &State) -> impl Iterator<Item = u8> {
+    fn writing_nodes(&self, state: &State) -> impl Iterator<Item = u8> {
         (0..3).filter(|node| self.histories.outcome(state.nodes[usize::from(*node)]).is_writing)
     }
 
@@ -221,7 +221,9 @@ impl Cluster {
             }
             Fault::FailedBatch => {
                 let inputs = [false, true].map(|is_stored| Input::Batch { is_stored, is_reported: false });
-                self.writing(state).flat_map(|node| inputs.map(|input| Action::Local(node, input))).collect()
+                self.writing_nodes(state)
+                    .flat_map(|node| inputs.map(|input| Action::Local(node, input)))
+                    .collect()
             }
         }
     }
@@ -248,7 +250,7 @@ impl Model for Cluster {
             }
         }
         steps.extend(heads(state).map(|index| (Action::Deliver(index), 0)));
-        steps.extend(self.writing(state).map(|node| (Action::Local(node, STORED), 0)));
+        steps.extend(self.writing_nodes(state).map(|node| (Action::Local(node, STORED), 0)));
         let is_unused = |index: usize| state.faults >> index & 1 == 0;
         for (index, kinds) in self.bounds.faults.iter().enumerate() {
             // Symmetry reduction: equal fault allowances are used in order.

@@ -83,7 +83,7 @@ pub(super) struct Node {
     index: u8,
     bounds: Bounds,
     engine: Engine<Maps>,
-    starts: u8,
+    incarnation: u8,
     /// Each node has its own clock. Only its timers advance the clock.
     now: Now,
     links: [Option<PeerId>; 3],
@@ -94,10 +94,10 @@ pub(super) struct Node {
     /// The token of each write in `observed`.
     tokens: Vec<Token>,
     /// All values that this incarnation has shown.
-    ever: Writes,
+    ever_shown: Writes,
     observed: Observed,
     /// Whether the store has changed since the last read of it.
-    is_store_new: bool,
+    has_store_changed: bool,
 }
 
 impl Node {
@@ -108,7 +108,7 @@ impl Node {
             index,
             bounds,
             engine: engine.expect("an empty store and this configuration are valid"),
-            starts: 0,
+            incarnation: 0,
             now,
             links: [None; 3],
             connections: 0,
@@ -116,9 +116,9 @@ impl Node {
             members: Vec::new(),
             batch: None,
             tokens: Vec::new(),
-            ever: 0,
+            ever_shown: 0,
             observed: Observed::default(),
-            is_store_new: bounds.stores[usize::from(index)] != Store::None,
+            has_store_changed: bounds.stores[usize::from(index)] != Store::None,
         }
     }
 
@@ -127,7 +127,7 @@ impl Node {
         if let Err(error) =
             self.apply(input, packets).and_then(|()| self.poll()).and_then(|()| self.observe())
         {
-            self.observed.broken.get_or_insert(error.to_string());
+            self.observed.violation.get_or_insert(error.to_string());
         }
         let mut sent = Vec::new();
         for (to, peer) in (0..).zip(self.links) {
@@ -144,10 +144,10 @@ impl Node {
 
     /// Returns the results so far. They include the read of an engine that starts from the store.
     pub(super) fn observed(&mut self) -> Observed {
-        if std::mem::take(&mut self.is_store_new) {
-            match self.next_start() {
+        if std::mem::take(&mut self.has_store_changed) {
+            match self.next_incarnation() {
                 Ok(engine) => self.observed.store = Some(view(&engine)),
-                Err(error) => self.observed.broken = Some(format!("the store does not start: {error}")),
+                Err(error) => self.observed.violation = Some(format!("the store does not start: {error}")),
             }
         }
         self.observed.clone()
@@ -161,11 +161,11 @@ impl Node {
         match input {
             Input::Start(_) => {}
             Input::Restart => {
-                self.engine = self.next_start()?;
-                self.starts += 1;
+                self.engine = self.next_incarnation()?;
+                self.incarnation += 1;
                 self.links = [None; 3];
                 self.batch = None;
-                self.ever = 0;
+                self.ever_shown = 0;
                 self.observed.memory = View::default();
             }
             Input::Leave => self.engine.leave(self.now),
@@ -199,11 +199,11 @@ impl Node {
         let (_, edit) = self.bounds.writes[usize::from(index)];
         let (Edit::Put(key) | Edit::Add(key) | Edit::Remove(key)) = edit;
         let doc = self.engine.doc();
-        let values = doc.values.get(&key).map_or(0, shown);
+        let values = doc.values.get(&key).map_or(0, register_writes);
         let replaces = match edit {
             Edit::Put(_) => values,
             Edit::Add(_) => 0,
-            Edit::Remove(_) => values | doc.sums.get(&key).map_or(0, counted),
+            Edit::Remove(_) => values | doc.sums.get(&key).map_or(0, counter_writes),
         };
         let len = if self.bounds.has_short_log { LONG_VALUE } else { 1 };
         let value = char::from(b'0' + index).to_string().repeat(len);
@@ -242,7 +242,7 @@ impl Node {
             if let Some(members) = batch.members {
                 self.members = members;
             }
-            self.is_store_new = true;
+            self.has_store_changed = true;
         }
         if is_reported { self.engine.persisted(self.now) } else { self.engine.persist_failed(self.now) }
     }
@@ -269,8 +269,8 @@ impl Node {
 
     fn observe(&mut self) -> Result<(), Box<dyn Error>> {
         let now = view(&self.engine);
-        oracle::check_progress(&self.observed.memory, &now, self.ever)?;
-        self.ever |= now.shown;
+        oracle::check_progress(&self.observed.memory, &now, self.ever_shown)?;
+        self.ever_shown |= now.shown;
         self.observed.memory = now;
         if self.bounds.reuses_ids() {
             self.observed.replica = self.engine.status().replica;
@@ -283,15 +283,15 @@ impl Node {
         Ok(())
     }
 
-    fn next_start(&self) -> Result<Engine<Maps>, Box<dyn Error>> {
-        start(self.index, &self.bounds, self.starts + 1, self.now, (&self.stored, &self.members))
+    fn next_incarnation(&self) -> Result<Engine<Maps>, Box<dyn Error>> {
+        start(self.index, &self.bounds, self.incarnation + 1, self.now, (&self.stored, &self.members))
     }
 }
 
 fn start(
     index: u8,
     bounds: &Bounds,
-    starts: u8,
+    incarnation: u8,
     now: Now,
     (stored, members): (&Stored, &[u8]),
 ) -> Result<Engine<Maps>, Box<dyn Error>> {
@@ -305,7 +305,7 @@ fn start(
         config.log_bytes = SHORT_LOG;
         config.store_log_bytes = 0;
     }
-    let seed = [index + 3 * starts; 32];
+    let seed = [index + 3 * incarnation; 32];
     if bounds.stores[usize::from(index)] == Store::None {
         return Ok(Engine::new(config, seed, now)?);
     }
@@ -320,8 +320,8 @@ fn view(engine: &Engine<Maps>) -> View {
         shown: doc
             .values
             .values()
-            .map(shown)
-            .chain(doc.sums.values().map(counted))
+            .map(register_writes)
+            .chain(doc.sums.values().map(counter_writes))
             .fold(0, Writes::saturating_add),
         applied: dots(engine.vector()),
         is_partial: engine.is_partial(),
@@ -329,11 +329,11 @@ fn view(engine: &Engine<Maps>) -> View {
     }
 }
 
-fn shown(register: &MvRegister<String>) -> Writes {
+fn register_writes(register: &MvRegister<String>) -> Writes {
     register.siblings().map(|value| 1 << (value.as_bytes()[0] - b'0')).sum()
 }
 
-fn counted(counter: &GCounter) -> Writes {
+fn counter_writes(counter: &GCounter) -> Writes {
     counter.value().try_into().unwrap_or(Writes::MAX)
 }
 

@@ -49,24 +49,24 @@ pub(super) struct Observed {
     pub(super) store: Option<View>,
     pub(super) writes: Vec<Write>,
     /// A property violation that the node has detected locally.
-    pub(super) broken: Option<String>,
+    pub(super) violation: Option<String>,
 }
 
 impl Observed {
     /// Returns the data that counts as a copy: the store, or the memory of a node without one.
-    fn kept(&self) -> &View {
+    fn retained_view(&self) -> &View {
         self.store.as_ref().unwrap_or(&self.memory)
     }
 }
 
 /// Checks a read against the previous one in the same incarnation. `ever_shown` has all values that this incarnation
 /// has shown.
-pub(super) fn check_progress(before: &View, now: &View, ever: Writes) -> Result<(), String> {
-    let returned = now.shown & ever & !before.shown;
+pub(super) fn check_progress(before: &View, now: &View, ever_shown: Writes) -> Result<(), String> {
+    let returned = now.shown & ever_shown & !before.shown;
     if returned != 0 {
-        return Err(format!("removed data returns: the values {} show again", list(returned)));
+        return Err(format!("removed data returns: the values {} show again", format_writes(returned)));
     }
-    if !has(now, &before.applied) {
+    if !has_applied(now, &before.applied) {
         return Err("an applied update is lost without a restart".to_owned());
     }
     Ok(())
@@ -76,23 +76,24 @@ pub(super) fn check_progress(before: &View, now: &View, ever: Writes) -> Result<
 pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
     check_ids(nodes)?;
     for (name, node) in NAMES.iter().zip(nodes) {
-        if let Some(broken) = &node.broken {
+        if let Some(broken) = &node.violation {
             return Err(format!("{broken}, on {name}"));
         }
         check_value(&node.memory, nodes).map_err(|broken| format!("{broken}, on {name}"))?;
-        check_value(node.kept(), nodes).map_err(|broken| format!("{broken}, in the store of {name}"))?;
+        check_value(node.retained_view(), nodes)
+            .map_err(|broken| format!("{broken}, in the store of {name}"))?;
         for write in &node.writes {
             let lost =
                 |reason| Err(format!("an acknowledged write is lost: write {} {reason}", write.index + 1));
-            let is_here = has(node.kept(), &write.token);
-            let copies = nodes.iter().filter(|node| has(node.kept(), &write.token)).count();
-            if write.was_durable && !(is_here && has(&node.memory, &write.token)) {
+            let has_local_copy = has_applied(node.retained_view(), &write.token);
+            let copies = nodes.iter().filter(|node| has_applied(node.retained_view(), &write.token)).count();
+            if write.was_durable && !(has_local_copy && has_applied(&node.memory, &write.token)) {
                 return lost(format!("was durable, but a start of {name} from its store lacks it"));
             }
-            if write.copies > copies - usize::from(is_here) {
+            if write.copies > copies - usize::from(has_local_copy) {
                 return lost(format!("has fewer copies than the {} that {name} reports", write.copies));
             }
-            if write.was_replicated && copies == 0 && !has(&node.memory, &write.token) {
+            if write.was_replicated && copies == 0 && !has_applied(&node.memory, &write.token) {
                 return lost("was replicated, but no node keeps it".to_owned());
             }
         }
@@ -103,10 +104,10 @@ pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
 /// Checks causal consistency: each node and each store has the causal past of all its updates.
 pub(super) fn check_order(nodes: [&Observed; 3]) -> Result<(), String> {
     for (name, node) in NAMES.iter().zip(nodes) {
-        for (view, place) in [(&node.memory, "on"), (node.kept(), "in the store of")] {
+        for (view, place) in [(&node.memory, "on"), (node.retained_view(), "in the store of")] {
             for write in writes(nodes) {
                 let is_applied = write.update.is_some_and(|update| view.applied.contains(&update));
-                if is_applied && !has(view, &write.token) {
+                if is_applied && !has_applied(view, &write.token) {
                     return Err(format!(
                         "causal order: write {} lacks its past, {place} {name}",
                         write.index + 1
@@ -119,18 +120,19 @@ pub(super) fn check_order(nodes: [&Observed; 3]) -> Result<(), String> {
 }
 
 /// Checks that all nodes and all stores have the same updates and the same state.
-pub(super) fn check_agreement(nodes: [&Observed; 3]) -> Result<(), String> {
+pub(super) fn check_convergence(nodes: [&Observed; 3]) -> Result<(), String> {
     let first = &nodes[0].memory;
     for (name, node) in NAMES.iter().zip(nodes) {
         let view = &node.memory;
         if (view.shown, &view.applied, view.fingerprint) != (first.shown, &first.applied, first.fingerprint) {
-            let [one, other] = [first, view].map(|it| (list(it.shown), list(applied(it, nodes))));
+            let [one, other] =
+                [first, view].map(|it| (format_writes(it.shown), format_writes(applied(it, nodes))));
             return Err(format!(
                 "a shows {} and has the writes {}, {name} shows {} and has the writes {}",
                 one.0, one.1, other.0, other.1
             ));
         }
-        if node.kept().applied != view.applied {
+        if node.retained_view().applied != view.applied {
             return Err(format!("the store of {name} stays incomplete"));
         }
     }
@@ -175,7 +177,12 @@ fn check_value(view: &View, nodes: [&Observed; 3]) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    Err(format!("{property}: the writes {} show {}, not {}", list(applied), list(view.shown), list(expected)))
+    Err(format!(
+        "{property}: the writes {} show {}, not {}",
+        format_writes(applied),
+        format_writes(view.shown),
+        format_writes(expected)
+    ))
 }
 
 fn writes(nodes: [&Observed; 3]) -> impl Iterator<Item = &Write> {
@@ -187,10 +194,10 @@ fn applied(view: &View, nodes: [&Observed; 3]) -> Writes {
     applied.map(|write| 1 << write.index).sum()
 }
 
-fn has(view: &View, updates: &[Dot]) -> bool {
+fn has_applied(view: &View, updates: &[Dot]) -> bool {
     updates.iter().all(|update| view.applied.contains(update))
 }
 
-fn list(writes: Writes) -> String {
+fn format_writes(writes: Writes) -> String {
     format!("{:?}", (1..=8).filter(|number| writes >> (number - 1) & 1 == 1).collect::<Vec<u8>>())
 }

@@ -11,13 +11,13 @@ use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, NetConfig, Node};
 use tokio::time::sleep;
 
-use crate::machine::{Scratch, processor_seconds, resident};
+use crate::machine::{Scratch, cpu_seconds, resident_bytes};
 
 type Board = LwwMap<u64, u64>;
 
 const FREE_PORT: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
 const SECOND: Duration = Duration::from_secs(1);
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn open(host: &Host, number: u64) -> Result<Node<Board>, Failure> {
     Ok(host.open(&format!("boards/{number}")).await?)
@@ -32,10 +32,10 @@ async fn start(ca: &Ca, directory: &Path, name: &str) -> Result<Host, Failure> {
 }
 
 /// Waits until these hosts have evicted all documents.
-async fn rest(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
-    let begun = Instant::now();
+async fn wait_for_eviction(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
+    let started_at = Instant::now();
     while hosts.iter().any(|host| host.resting() as u64 != documents) {
-        if begun.elapsed() > LIMIT {
+        if started_at.elapsed() > TIMEOUT {
             return Err("the documents do not come to rest".into());
         }
         sleep(SECOND / 20).await;
@@ -47,7 +47,7 @@ async fn rest(hosts: &[&Host], documents: u64) -> Result<(), Failure> {
 async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
     b.add_peer(a.local_addr())?;
     sleep(SECOND).await;
-    rest(&[a, b], documents).await?;
+    wait_for_eviction(&[a, b], documents).await?;
     let traffic = b.status().traffic;
     Ok((traffic.bytes_sent + traffic.bytes_received) as f64 / 1e3)
 }
@@ -61,26 +61,26 @@ pub(crate) async fn resting(quick: bool) -> Result<(), Failure> {
     for number in 0..documents {
         open(&a, number).await?.update(|board| board.insert(0, number))?;
     }
-    rest(&[&a], documents).await?;
+    wait_for_eviction(&[&a], documents).await?;
     let b = start(&ca, scratch.path(), "b").await?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     link(&a, &b, documents).await?;
-    let copied = begun.elapsed().as_secs_f64();
+    let copied = started_at.elapsed().as_secs_f64();
     b.shutdown().await;
 
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let b = start(&ca, scratch.path(), "b").await?;
-    let started = begun.elapsed().as_secs_f64();
+    let started = started_at.elapsed().as_secs_f64();
     let equal = link(&a, &b, documents).await?;
-    let before = processor_seconds()?;
+    let before = cpu_seconds()?;
     sleep(10 * SECOND).await;
-    let idle = (processor_seconds()? - before) * 10.0;
+    let idle = (cpu_seconds()? - before) * 10.0;
     b.shutdown().await;
 
     for number in 0..100 {
         open(&a, number).await?.update(|board| board.insert(1, 1))?;
     }
-    rest(&[&a], documents).await?;
+    wait_for_eviction(&[&a], documents).await?;
     let b = start(&ca, scratch.path(), "b").await?;
     let changed = link(&a, &b, documents).await?;
     a.shutdown().await;
@@ -104,7 +104,7 @@ pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
     const ROUNDS: u32 = 20;
     let documents = if quick { 1_000 } else { 10_000 };
     let ca = Ca::generate("boards")?;
-    let before = resident()?;
+    let before = resident_bytes()?;
     let mut hosts = Vec::<Host>::new();
     let mut boards = Vec::new();
     for name in ["a", "b", "c"] {
@@ -122,25 +122,25 @@ pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
         hosts.push(host);
     }
     sleep(2 * SECOND).await;
-    let begun = Instant::now();
-    let used = processor_seconds()?;
+    let started_at = Instant::now();
+    let cpu_before = cpu_seconds()?;
     for round in 0..ROUNDS {
-        sleep((round * SECOND).saturating_sub(begun.elapsed())).await;
+        sleep((round * SECOND).saturating_sub(started_at.elapsed())).await;
         for number in 0..documents {
             boards[number as usize % 3][number as usize]
                 .update(|board| board.insert(round.into(), number))?;
         }
     }
     for (number, board) in boards.iter().flat_map(|opened| (0..).zip(opened)) {
-        board.wait_for(&boards[number as usize % 3][number as usize].token()?, LIMIT).await?;
+        board.wait_for(&boards[number as usize % 3][number as usize].token()?, TIMEOUT).await?;
         if !board.read(|board| (0..ROUNDS.into()).all(|key: u64| board.get(&key) == Some(&number)))? {
             return Err(format!("document {number} has lost a value").into());
         }
     }
     let writes = documents as f64 * f64::from(ROUNDS);
-    let rate = writes / begun.elapsed().max(ROUNDS * SECOND).as_secs_f64();
-    let each = resident()?.saturating_sub(before) as f64 / 3e3 / documents as f64;
-    let micros = (processor_seconds()? - used) / writes * 1e6;
+    let rate = writes / started_at.elapsed().max(ROUNDS * SECOND).as_secs_f64();
+    let each = resident_bytes()?.saturating_sub(before) as f64 / 3e3 / documents as f64;
+    let micros = (cpu_seconds()? - cpu_before) / writes * 1e6;
     println!("writes to {documents} documents: {rate:.0}/s");
     println!("processor time of three hosts for one write: {micros:.0} µs");
     println!("resident memory of an open document with 20 keys: {each:.1} kB");

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use crdt_benches::Failure;
 
 /// Resident memory of this process in bytes.
-pub(crate) fn resident() -> Result<u64, Failure> {
+pub(crate) fn resident_bytes() -> Result<u64, Failure> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
 /// Returns the user and system CPU time of this process, to a hundredth of a second.
-pub(crate) fn processor_seconds() -> Result<f64, Failure> {
+pub(crate) fn cpu_seconds() -> Result<f64, Failure> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     // The program name may contain any character, so the fields are read after the last parenthesis.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();

@@ -21,15 +21,17 @@ use tokio::task::{JoinHandle, spawn_blocking};
 type Map = LwwMap<u64, String>;
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-const LIMIT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const INTERVAL: Duration = Duration::from_millis(1);
 
 fn main() -> Outcome {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
-        [keys] => runtime.block_on(donate(keys.parse()?, 0)),
-        [keys, own] => runtime.block_on(donate(keys.parse()?, own.parse()?)),
-        [keys, own, secret, donor] => runtime.block_on(receive(keys.parse()?, own.parse()?, secret, donor)),
+        [keys] => runtime.block_on(run_donor(keys.parse()?, 0)),
+        [keys, own] => runtime.block_on(run_donor(keys.parse()?, own.parse()?)),
+        [keys, own, secret, donor] => {
+            runtime.block_on(run_receiver(keys.parse()?, own.parse()?, secret, donor))
+        }
         _ => Err("usage: join KEYS [OWN_KEYS]".into()),
     }
 }
@@ -58,38 +60,38 @@ fn value(key: u64) -> String {
     format!("{key:092}")
 }
 
-async fn donate(keys: u64, own: u64) -> Outcome {
+async fn run_donor(keys: u64, shared_keys: u64) -> Outcome {
     let secret = Identity::new_secret();
-    let node = start("donor", &secret, keys..keys + own).await?;
+    let node = start("donor", &secret, keys..keys + shared_keys).await?;
     for key in 0..keys {
         node.update(|map| map.insert(key, value(key)))?;
     }
     let mut receiver = Command::new(std::env::current_exe()?);
-    receiver.args([keys.to_string(), own.to_string(), secret, node.local_addr().to_string()]);
+    receiver.args([keys.to_string(), shared_keys.to_string(), secret, node.local_addr().to_string()]);
     let status = spawn_blocking(move || receiver.status()).await??;
     if status.success() { Ok(()) } else { Err("the receiver failed".into()) }
 }
 
-async fn receive(keys: u64, own: u64, secret: &str, donor: &str) -> Outcome {
-    let node = start("receiver", secret, keys..keys + own).await?;
+async fn run_receiver(keys: u64, shared_keys: u64, secret: &str, donor: &str) -> Outcome {
+    let node = start("receiver", secret, keys..keys + shared_keys).await?;
     let is_over = Arc::new(AtomicBool::new(false));
     let same = keep_writing(node.clone(), is_over.clone());
     let other = keep_writing(node.host().open::<Map>("other").await?, is_over.clone());
     let cpu_before = cpu_time()?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     node.add_peer(donor.parse::<std::net::SocketAddr>()?)?;
     while node.status()?.engine.counters.walks_in_complete == 0 {
-        if begun.elapsed() > LIMIT {
+        if started_at.elapsed() > TIMEOUT {
             return Err("no state transfer has ended; use at least 20,000 keys".into());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(INTERVAL).await;
     }
-    let time = begun.elapsed();
+    let time = started_at.elapsed();
     let cpu = cpu_time()?.saturating_sub(cpu_before);
     is_over.store(true, Ordering::Relaxed);
     let same = same.await??;
     let other = other.await??;
-    if !node.read(|map| (0..keys + own).all(|key| map.get(&key) == Some(&value(key))))? {
+    if !node.read(|map| (0..keys + shared_keys).all(|key| map.get(&key) == Some(&value(key))))? {
         return Err("the receiver lacks a value".into());
     }
     let status = std::fs::read_to_string("/proc/self/status")?;
@@ -104,12 +106,12 @@ async fn receive(keys: u64, own: u64, secret: &str, donor: &str) -> Outcome {
 fn keep_writing(node: Node<Map>, is_over: Arc<AtomicBool>) -> JoinHandle<Outcome<Duration>> {
     spawn_blocking(move || {
         let mut longest = Duration::ZERO;
-        let begun = Instant::now();
-        while !is_over.load(Ordering::Relaxed) && begun.elapsed() < LIMIT {
+        let started_at = Instant::now();
+        while !is_over.load(Ordering::Relaxed) && started_at.elapsed() < TIMEOUT {
             let called = Instant::now();
             node.update(|map| map.insert(u64::MAX, String::new()))?;
             longest = longest.max(called.elapsed());
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(INTERVAL);
         }
         Ok(longest)
     })
@@ -119,8 +121,8 @@ fn keep_writing(node: Node<Map>, is_over: Arc<AtomicBool>) -> JoinHandle<Outcome
 fn cpu_time() -> Outcome<Duration> {
     let mut sum = Duration::ZERO;
     for thread in std::fs::read_dir("/proc/self/task")? {
-        let figures = std::fs::read_to_string(thread?.path().join("schedstat"))?;
-        sum += Duration::from_nanos(figures.split(' ').next().unwrap_or_default().parse()?);
+        let stats = std::fs::read_to_string(thread?.path().join("schedstat"))?;
+        sum += Duration::from_nanos(stats.split(' ').next().unwrap_or_default().parse()?);
     }
     Ok(sum)
 }

@@ -22,7 +22,7 @@ const REMOVALS_PER_UPDATE: usize = 1_000;
 /// More than the default of `Config::walk_stash`.
 const REMOVALS_IN_SNAPSHOT: usize = 20_000;
 /// The limit for each wait, in virtual time.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(3600);
 const LINK: PeerId = PeerId(1);
 
 fn main() -> Result {
@@ -33,7 +33,7 @@ fn main() -> Result {
     };
     ensure(keys >= 2 * REMOVALS_IN_SNAPSHOT, "--keys takes at least 40000")?;
     println!("| cause, with {keys} keys | longest hold, ms | total, ms | calls |\n|---|---:|---:|---:|");
-    life_of_counters(keys)?;
+    counter_lifecycle(keys)?;
     snapshots(keys)?;
     nested_get(keys)?;
     state_transfer(keys)
@@ -41,20 +41,20 @@ fn main() -> Result {
 
 /// The durations of the calls since the last report.
 #[derive(Default)]
-struct Holds {
+struct LockHoldStats {
     longest: Duration,
     total: Duration,
     calls: usize,
 }
 
 /// An engine with its clock.
-struct Timed<T: Wire> {
+struct TimedEngine<T: Wire> {
     engine: Engine<T>,
     now: Now,
-    holds: Holds,
+    holds: LockHoldStats,
 }
 
-impl<T: Wire> Timed<T> {
+impl<T: Wire> TimedEngine<T> {
     fn new(number: u8, store: Option<&Stored>) -> Result<Self> {
         let mut config = Config::new("pauses");
         config.name = format!("node-{number}");
@@ -63,13 +63,13 @@ impl<T: Wire> Timed<T> {
             Some(store) => Engine::recover(config, [number; 32], now, store)?,
             None => Engine::new(config, [number; 32], now)?,
         };
-        Ok(Self { engine, now, holds: Holds::default() })
+        Ok(Self { engine, now, holds: LockHoldStats::default() })
     }
 
     fn call<R>(&mut self, call: impl FnOnce(&mut Engine<T>, Now) -> R) -> R {
-        let begun = ThreadTime::now();
+        let started_at = ThreadTime::now();
         let result = call(&mut self.engine, self.now);
-        let held = begun.elapsed();
+        let held = started_at.elapsed();
         self.holds.longest = self.holds.longest.max(held);
         self.holds.total += held;
         self.holds.calls += 1;
@@ -100,7 +100,7 @@ impl<T: Wire> Timed<T> {
         if self.engine.poll_timeout().is_some_and(|due| due <= self.now.mono) {
             self.call(Engine::handle_timeout);
         }
-        ensure(self.now.mono < PATIENCE, "the scenario did not end within an hour of virtual time")
+        ensure(self.now.mono < TIMEOUT, "the scenario did not end within an hour of virtual time")
     }
 
     /// Commits all batches to a store that discards them. Returns whether they have completed a snapshot.
@@ -125,20 +125,20 @@ impl<T: Wire> Timed<T> {
     }
 
     fn report(&mut self, cause: &str) {
-        let Holds { longest, total, calls } = std::mem::take(&mut self.holds);
+        let LockHoldStats { longest, total, calls } = std::mem::take(&mut self.holds);
         let [longest, total] = [longest, total].map(|time| time.as_secs_f64() * 1e3);
         println!("| {cause} | {longest:.2} | {total:.1} | {calls} |");
     }
 }
 
 /// Returns the counters of a rate limit. Half of them belong to minute 0, and half to minute 1.
-fn counters(keys: usize) -> Result<Timed<Counters>> {
-    let mut node = Timed::<Counters>::new(1, None)?;
+fn counters(keys: usize) -> Result<TimedEngine<Counters>> {
+    let mut node = TimedEngine::<Counters>::new(1, None)?;
     node.edit(0..keys, WRITES_PER_UPDATE, |map, key| map.entry(&(2 * key / keys, client(key))).add(1))?;
     Ok(node)
 }
 
-fn life_of_counters(keys: usize) -> Result {
+fn counter_lifecycle(keys: usize) -> Result {
     let mut node = counters(keys)?;
     node.report("table growth: insert all counters, 100 in each update");
     while node.now.mono < Duration::from_secs(120) {
@@ -160,7 +160,7 @@ fn life_of_counters(keys: usize) -> Result {
 }
 
 fn snapshots(keys: usize) -> Result {
-    let mut node = Timed::<Sessions>::new(1, Some(&Stored::default()))?;
+    let mut node = TimedEngine::<Sessions>::new(1, Some(&Stored::default()))?;
     for first in (0..keys).step_by(WRITES_PER_UPDATE) {
         write_sessions(&mut node, first..keys.min(first + WRITES_PER_UPDATE))?;
         node.persist();
@@ -185,10 +185,10 @@ fn snapshots(keys: usize) -> Result {
 }
 
 /// Overwrites the first keys until the first batch of a snapshot is in flight. Returns whether that batch is also the last.
-fn begin_snapshot(node: &mut Timed<Sessions>, keys: usize) -> Result<bool> {
+fn begin_snapshot(node: &mut TimedEngine<Sessions>, keys: usize) -> Result<bool> {
     for first in (0..keys).step_by(WRITES_PER_UPDATE).cycle().take(keys) {
         write_sessions(node, first..keys.min(first + WRITES_PER_UPDATE))?;
-        node.holds = Holds::default();
+        node.holds = LockHoldStats::default();
         while let Some(batch) = node.call(|engine, _| engine.poll_persist()) {
             if batch.snapshot.is_some() {
                 return Ok(completes_snapshot(&batch));
@@ -199,16 +199,16 @@ fn begin_snapshot(node: &mut Timed<Sessions>, keys: usize) -> Result<bool> {
     Err("no snapshot has begun".into())
 }
 
-fn write_sessions(node: &mut Timed<Sessions>, keys: Range<usize>) -> Result {
+fn write_sessions(node: &mut TimedEngine<Sessions>, keys: Range<usize>) -> Result {
     node.edit(keys, WRITES_PER_UPDATE, |map, key| {
         map.insert(client(key), format!("user={key};role=member;lang=en;theme=dark;region=eu-1"));
     })
 }
 
 fn nested_get(keys: usize) -> Result {
-    let mut node = Timed::<OrMap<u8, OrMap<String, GCounter>>>::new(1, None)?;
+    let mut node = TimedEngine::<OrMap<u8, OrMap<String, GCounter>>>::new(1, None)?;
     node.edit(0..keys, WRITES_PER_UPDATE, |tenants, key| tenants.entry(&0).entry(&client(key)).add(1))?;
-    node.holds = Holds::default();
+    node.holds = LockHoldStats::default();
     node.edit(0..10, 1, |tenants, key| {
         if let Some(clients) = tenants.get(&0) {
             clients.entry(&client(key)).add(1);
@@ -221,8 +221,8 @@ fn nested_get(keys: usize) -> Result {
 
 fn state_transfer(keys: usize) -> Result {
     let mut donor = counters(keys)?;
-    let mut receiver = Timed::<Counters>::new(2, None)?;
-    donor.holds = Holds::default();
+    let mut receiver = TimedEngine::<Counters>::new(2, None)?;
+    donor.holds = LockHoldStats::default();
     donor.call(|engine, now| engine.connected(LINK, "node-2", now));
     receiver.call(|engine, now| engine.connected(LINK, "node-1", now));
     while receiver.engine.vector() != donor.engine.vector() {

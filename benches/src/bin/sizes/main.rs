@@ -25,17 +25,20 @@ fn main() -> Result<(), Failure> {
 }
 
 fn forks() -> Result<(), Failure> {
-    let registers = forked::<LwwRegister<u32>>(10_000, |register, number| register.set(number))?;
+    let registers = size_after_forks::<LwwRegister<u32>>(10_000, |register, number| register.set(number))?;
     println!("| 10,000 forks that set an `LwwRegister<u32>` | {registers} |");
-    let doc = written::<LwwRegister<u32>>(10_000, |register, number| register.set(number));
+    let doc = build_doc::<LwwRegister<u32>>(10_000, |register, number| register.set(number));
     println!("| the same with a new `Replica` for each | {} |", doc.encode()?.len());
-    let counter = forked::<PnCounter>(300, |counter, _| counter.add(1))?;
+    let counter = size_after_forks::<PnCounter>(300, |counter, _| counter.add(1))?;
     println!("| 300 forks that add 1 to a `PnCounter` | {counter} |");
     Ok(())
 }
 
 /// Returns the encoded size of a document that forks have edited one after another.
-fn forked<T: Wire + Clone>(forks: u32, edit: impl Fn(T::Editor<'_>, u32)) -> Result<usize, Failure> {
+fn size_after_forks<T: Wire + Clone>(
+    forks: u32,
+    edit: impl Fn(T::Editor<'_>, u32),
+) -> Result<usize, Failure> {
     let mut doc = Doc::<T>::new();
     for number in 0..forks {
         let mut fork = Fork::of(&doc);
@@ -47,10 +50,10 @@ fn forked<T: Wire + Clone>(forks: u32, edit: impl Fn(T::Editor<'_>, u32)) -> Res
 
 fn replica_ids(ids: u32) -> Result<(), Failure> {
     let row = |place: &str, bytes| print_each(&format!("one of {ids} ids: {place}"), bytes, ids);
-    row("memory of a document", heap(written::<Set>(ids, |set, _| set.insert(7))));
-    row("the same with a live entry", heap(written::<Set>(ids, |set, number| set.insert(number))));
+    row("memory of a document", heap_bytes(build_doc::<Set>(ids, |set, _| set.insert(7))));
+    row("the same with a live entry", heap_bytes(build_doc::<Set>(ids, |set, number| set.insert(number))));
 
-    let mut old = restarted(ids)?;
+    let mut old = restarted_engine(ids)?;
     let mut disk = Stored::default();
     let mut new = start(2, &disk)?;
     link(PeerId(0), [&mut old, &mut new])?;
@@ -64,7 +67,7 @@ fn replica_ids(ids: u32) -> Result<(), Failure> {
     }
     row("stored state", disk.state.iter().map(Vec::len).sum());
     row("new link between equal nodes, each direction", link(PeerId(1), [&mut old, &mut new])? / 2);
-    row("memory of a node", heap(new));
+    row("memory of a node", heap_bytes(new));
     Ok(())
 }
 
@@ -77,7 +80,7 @@ fn start(seed: u8, disk: &Stored) -> Result<Engine<Set>, Failure> {
 }
 
 /// Returns a node whose earlier incarnations have each overwritten the same element.
-fn restarted(ids: u32) -> Result<Engine<Set>, Failure> {
+fn restarted_engine(ids: u32) -> Result<Engine<Set>, Failure> {
     let mut disk = Stored::default();
     disk.apply(&start(0, &disk)?.poll_persist().ok_or("a new node stores no state")?);
     let mut doc = Doc::<Set>::new();
@@ -113,34 +116,38 @@ fn link(peer: PeerId, [mut from, mut to]: [&mut Engine<Set>; 2]) -> Result<usize
 
 fn counters(writers: u32) {
     const KEYS: u32 = 1_000;
-    let map = written::<OrMap<u32, PnCounter>>(writers, |map, _| {
+    let map = build_doc::<OrMap<u32, PnCounter>>(writers, |map, _| {
         for key in 0..KEYS {
             map.entry(&key).add(1);
         }
     });
-    print_each(&format!("counter in an `OrMap`, for each of {writers} writers"), heap(map), KEYS * writers);
-    let json = written::<Json>(writers, |root, _| {
+    print_each(
+        &format!("counter in an `OrMap`, for each of {writers} writers"),
+        heap_bytes(map),
+        KEYS * writers,
+    );
+    let json = build_doc::<Json>(writers, |root, _| {
         for key in 0..KEYS {
             root.entry(&key.to_string()).and_then(|it| it.add(1)).expect("the key has a counter");
         }
     });
-    print_each("the same in `Json`", heap(json), KEYS * writers);
+    print_each("the same in `Json`", heap_bytes(json), KEYS * writers);
 }
 
 fn json() {
     const VALUES: u32 = 10_000;
-    let map = written::<Json>(1, |root, _| {
+    let map = build_doc::<Json>(1, |root, _| {
         for key in 0..VALUES {
             root.entry(&key.to_string()).and_then(|it| it.set(key)).expect("the root is a map");
         }
     });
-    print_each("number in a large `Json` map", heap(map), VALUES);
-    let list = written::<Json>(1, |root, _| root.set(Vec::from_iter(0..VALUES)).expect("the list is flat"));
-    print_each("number in a large `Json` list", heap(list), VALUES);
+    print_each("number in a large `Json` map", heap_bytes(map), VALUES);
+    let list = build_doc::<Json>(1, |root, _| root.set(Vec::from_iter(0..VALUES)).expect("the list is flat"));
+    print_each("number in a large `Json` list", heap_bytes(list), VALUES);
 }
 
 /// Returns a document that each writer has edited once.
-fn written<T: Crdt>(writers: u32, edit: impl Fn(T::Editor<'_>, u32)) -> Doc<T> {
+fn build_doc<T: Crdt>(writers: u32, edit: impl Fn(T::Editor<'_>, u32)) -> Doc<T> {
     let mut doc = Doc::<T>::new();
     for number in 0..writers {
         let _ = doc.update(&mut Replica::new(id(number)), |root| edit(root, number));
@@ -154,7 +161,7 @@ fn id(number: u32) -> ReplicaId {
 }
 
 /// Returns the bytes that dropping the value frees.
-fn heap<T>(value: T) -> usize {
+fn heap_bytes<T>(value: T) -> usize {
     allocation_counter::measure(|| drop(value)).bytes_current.unsigned_abs() as usize
 }
 

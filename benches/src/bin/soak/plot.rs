@@ -36,9 +36,9 @@ pub(crate) fn svg(with_reuse: &[Row], without_reuse: &[Row]) -> String {
 fn panel(index: usize, with_reuse: &[Row], without_reuse: &[Row]) -> String {
     let (title, unit) = PANELS[index];
     let days = with_reuse.len();
-    let most = with_reuse.iter().chain(without_reuse).map(|row| row[index]).fold(1, usize::max);
+    let max_value = with_reuse.iter().chain(without_reuse).map(|row| row[index]).fold(1, usize::max);
     let x = |day: usize| LEFT + day * (RIGHT - LEFT) / days;
-    let y = |value: usize| BOTTOM - value * (BOTTOM - TOP) / most;
+    let y = |value: usize| BOTTOM - value * (BOTTOM - TOP) / max_value;
     let curve = |rows: &[Row], colour: &str| {
         let point = |(day, row): (usize, &Row)| format!("{},{}", x(day), y(row[index]));
         let points = Vec::from_iter((1..).zip(rows).map(point)).join(" ");

@@ -18,8 +18,8 @@ type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const CONNECTIONS: usize = 8;
 /// The number of requests that a connection sends before it reads their responses.
-const PIPELINED: usize = 64;
-const LIMIT: Duration = Duration::from_secs(600);
+const PIPELINE_DEPTH: usize = 64;
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -80,14 +80,14 @@ fn measure(program: &str, data: &Path, documents: usize) -> Outcome<()> {
 fn create(address: &str, first: usize, documents: usize) -> Outcome<()> {
     let mut client = Client::connect(address)?;
     let numbers: Vec<usize> = (first..documents).step_by(CONNECTIONS).collect();
-    for batch in numbers.chunks(PIPELINED) {
+    for batch in numbers.chunks(PIPELINE_DEPTH) {
         let mut requests = String::new();
         for &number in batch {
             requests += &encode("PUT", &format!("{}?commit=gathered", path(number)), &value(number));
         }
         client.send(&requests)?;
         for &number in batch {
-            let (status, answer) = client.answer()?;
+            let (status, answer) = client.read_response()?;
             if !matches!(status, 200 | 202) {
                 return Err(format!("PUT {} gave {status}: {answer}", path(number)).into());
             }
@@ -123,7 +123,7 @@ fn value(number: usize) -> String {
 struct Host {
     process: Child,
     address: String,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Host {
@@ -135,14 +135,14 @@ impl Host {
         command.env("RUST_LOG", "error").stdout(Stdio::piped());
         let begun = Instant::now();
         let process = command.spawn().map_err(|error| format!("cannot start {program}: {error}"))?;
-        let mut host = Self { process, address: String::new(), begun };
+        let mut host = Self { process, address: String::new(), started_at: begun };
         let mut line = String::new();
         BufReader::new(host.process.stdout.as_mut().ok_or("the host has no output")?).read_line(&mut line)?;
         let address = line.split_whitespace().find_map(|word| word.strip_prefix("http://"));
         address.ok_or("the host did not start")?.clone_into(&mut host.address);
         let mut client = Client::connect(&host.address)?;
         while client.request("GET", "/ready", "")?.0 != 200 {
-            if begun.elapsed() > LIMIT {
+            if begun.elapsed() > TIMEOUT {
                 return Err("the host does not become ready".into());
             }
             thread::sleep(Duration::from_millis(10));
@@ -152,7 +152,7 @@ impl Host {
 
     /// Prints a row with the resource usage since the start of the process.
     fn report(&self, row: &str, data: &Path) -> Outcome<()> {
-        let seconds = self.begun.elapsed().as_secs_f64();
+        let seconds = self.started_at.elapsed().as_secs_f64();
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
         // The fields 14 and 15 count hundredths of a second. The second field is a name in parentheses.
@@ -180,13 +180,13 @@ struct Client(BufReader<TcpStream>);
 impl Client {
     fn connect(address: &str) -> Outcome<Self> {
         let stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(LIMIT))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self(BufReader::new(stream)))
     }
 
     fn request(&mut self, method: &str, target: &str, body: &str) -> Outcome<(u16, String)> {
         self.send(&encode(method, target, body))?;
-        self.answer()
+        self.read_response()
     }
 
     fn send(&mut self, requests: &str) -> Outcome<()> {
@@ -194,13 +194,13 @@ impl Client {
     }
 
     /// Returns the status and the body of the next response.
-    fn answer(&mut self) -> Outcome<(u16, String)> {
-        let mut head = String::new();
-        while self.0.read_line(&mut head)? > "\r\n".len() {}
-        let status = head.split(' ').nth(1).ok_or("the host closed the connection")?.parse()?;
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let mut answer = vec![0; length.ok_or("the answer has no length")?.parse()?];
-        self.0.read_exact(&mut answer)?;
-        Ok((status, String::from_utf8(answer)?.trim_end().to_owned()))
+    fn read_response(&mut self) -> Outcome<(u16, String)> {
+        let mut headers = String::new();
+        while self.0.read_line(&mut headers)? > "\r\n".len() {}
+        let status = headers.split(' ').nth(1).ok_or("the host closed the connection")?.parse()?;
+        let length = headers.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let mut body = vec![0; length.ok_or("the answer has no length")?.parse()?];
+        self.0.read_exact(&mut body)?;
+        Ok((status, String::from_utf8(body)?.trim_end().to_owned()))
     }
 }

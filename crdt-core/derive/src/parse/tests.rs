@@ -9,35 +9,35 @@ fn parse(source: &str) -> Result<Struct, syn::Error> {
 }
 
 /// Returns the error text, and the source code that it points to.
-fn refused(source: &str) -> (String, String) {
+fn parse_error(source: &str) -> (String, String) {
     let error = parse(source).err().expect("it is refused");
     (error.to_string(), error.span().source_text().unwrap())
 }
 
 #[track_caller]
-fn assert_refused(source: &str, message: &str, at: &str) {
-    assert_eq!(refused(source), (message.to_owned(), at.to_owned()));
+fn assert_rejected(source: &str, message: &str, span_text: &str) {
+    assert_eq!(parse_error(source), (message.to_owned(), span_text.to_owned()));
 }
 
 #[test]
 fn a_type_without_fields_is_refused() {
     let winner = "only structs can derive Crdt: of two variants written at once, which would win?";
-    assert_refused("pub enum Pick { A(OrSet<u8>) }", winner, "enum");
-    assert_refused("union Both { a: u8 }", "only structs can derive Crdt", "union");
+    assert_rejected("pub enum Pick { A(OrSet<u8>) }", winner, "enum");
+    assert_rejected("union Both { a: u8 }", "only structs can derive Crdt", "union");
     let nothing = "a struct without fields has nothing to replicate";
-    assert_refused("struct Unit;", nothing, "Unit");
-    assert_refused("struct Braces {}", nothing, "Braces");
-    assert_refused("struct Tuple();", nothing, "Tuple");
+    assert_rejected("struct Unit;", nothing, "Unit");
+    assert_rejected("struct Braces {}", nothing, "Braces");
+    assert_rejected("struct Tuple();", nothing, "Tuple");
     let borrows = "a replicated type owns its data and borrows nothing";
-    assert_refused("struct Shelf<'a, V> { a: LwwRegister<&'a V> }", borrows, "'a");
+    assert_rejected("struct Shelf<'a, V> { a: LwwRegister<&'a V> }", borrows, "'a");
 }
 
 #[test]
 fn a_struct_that_holds_itself_is_refused_where_it_does() {
     let end = "a replicated type cannot hold itself, not in a map either: paths would have no end; keep all of \
                them in one map, and let each name the key of its parent";
-    assert_refused("struct Dir { name: A, below: OrMap<String, Dir> }", end, "Dir");
-    assert_refused("struct Dir(OrMap<String, (A, Self)>);", end, "Self");
+    assert_rejected("struct Dir { name: A, below: OrMap<String, Dir> }", end, "Dir");
+    assert_rejected("struct Dir(OrMap<String, (A, Self)>);", end, "Self");
     assert!(parse("struct Dir { a: LwwRegister<disk::Dir>, dir: A, b: LwwRegister<Dirs> }").is_ok());
 }
 
@@ -45,35 +45,39 @@ fn a_struct_that_holds_itself_is_refused_where_it_does() {
 fn tags_that_are_no_numbers_from_1_are_refused() {
     let range = "a tag is a number from 1 to 4294967295";
     for tag in ["0", "-1", "4294967296"] {
-        assert_refused(&format!("struct S {{ #[crdt(tag = {tag})] a: A }}"), range, tag);
+        assert_rejected(&format!("struct S {{ #[crdt(tag = {tag})] a: A }}"), range, tag);
     }
-    assert_refused("struct S { #[crdt(tag = \"7\")] a: A }", "expected integer literal", "\"7\"");
+    assert_rejected("struct S { #[crdt(tag = \"7\")] a: A }", "expected integer literal", "\"7\"");
 }
 
 #[test]
 fn two_fields_with_one_tag_are_refused_at_the_one_that_was_written() {
     let by_place = "tag 1 is already that of `type`, by its place";
-    assert_refused("struct S { r#type: A, #[crdt(tag = 0x1)] b: B }", by_place, "0x1");
+    assert_rejected("struct S { r#type: A, #[crdt(tag = 0x1)] b: B }", by_place, "0x1");
     let by_place = "tag 2 is already that of `b`, by its place";
-    assert_refused("struct S { #[crdt(tag = 2)] a: A, b: B }", by_place, "2");
+    assert_rejected("struct S { #[crdt(tag = 2)] a: A, b: B }", by_place, "2");
     let by_place = "tag 1 is already that of `0`, by its place";
-    assert_refused("struct S(A, #[crdt(tag = 1)] B);", by_place, "1");
+    assert_rejected("struct S(A, #[crdt(tag = 1)] B);", by_place, "1");
     let written = "tag 7 is already that of `a`";
-    assert_refused("struct S { #[crdt(tag = 7)] a: A, #[crdt(tag = 7u32)] b: B }", written, "7u32");
+    assert_rejected("struct S { #[crdt(tag = 7)] a: A, #[crdt(tag = 7u32)] b: B }", written, "7u32");
 }
 
 #[test]
 fn options_that_mean_nothing_are_refused() {
-    assert_refused("struct S { #[crdt(tga = 1)] a: A }", "a field takes `tag = number` or `required`", "tga");
-    assert_refused(
+    assert_rejected(
+        "struct S { #[crdt(tga = 1)] a: A }",
+        "a field takes `tag = number` or `required`",
+        "tga",
+    );
+    assert_rejected(
         "struct S { #[crdt(crate = x)] a: A }",
         "a field takes `tag = number` or `required`",
         "crate",
     );
-    assert_refused("#[crdt(tag = 1)] struct S { a: A }", "a struct takes `crate = path`", "tag");
-    assert_refused("struct S { #[crdt(tag = 1, tag = 2)] a: A }", "this is said twice", "tag = 2");
+    assert_rejected("#[crdt(tag = 1)] struct S { a: A }", "a struct takes `crate = path`", "tag");
+    assert_rejected("struct S { #[crdt(tag = 1, tag = 2)] a: A }", "this is said twice", "tag = 2");
     let twice = "#[crdt(crate = a)] #[crdt(crate = b)] struct S { a: A }";
-    assert_refused(twice, "this is said twice", "crate = b");
+    assert_rejected(twice, "this is said twice", "crate = b");
 }
 
 #[test]

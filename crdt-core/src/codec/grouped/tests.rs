@@ -27,12 +27,16 @@ fn decode(bytes: &[u8]) -> Result<Doc<Carts>, DecodeError> {
     let doc = Doc::<Carts>::decode(bytes, &Limits::default());
     let delta = Delta::<Carts>::decode(bytes, &Limits::default());
     // A document converts some errors to `OtherType`.
-    let alike = delta.clone().map(Doc::from).map_err(DecodeError::of_document);
-    assert_eq!(alike, doc.map_err(DecodeError::of_document), "a delta and a document are read alike");
+    let via_delta = delta.clone().map(Doc::from).map_err(DecodeError::into_document_error);
+    assert_eq!(
+        via_delta,
+        doc.map_err(DecodeError::into_document_error),
+        "a delta and a document are read alike"
+    );
     delta.map(Doc::from)
 }
 
-fn shown(doc: &Doc<Carts>) -> Vec<(String, Vec<u8>)> {
+fn contents(doc: &Doc<Carts>) -> Vec<(String, Vec<u8>)> {
     let carts = doc.sorted().into_iter();
     carts.map(|(key, cart)| (key.clone(), cart.sorted().into_iter().copied().collect())).collect()
 }
@@ -47,7 +51,7 @@ fn the_entries_of_a_key_are_written_together() {
     assert_eq!(doc.encode_compact().unwrap(), expected);
     let back = decode(&expected).unwrap();
     assert_eq!(back, doc);
-    assert_eq!(shown(&back), [("a".to_owned(), vec![1, 3]), ("b".to_owned(), vec![2])]);
+    assert_eq!(contents(&back), [("a".to_owned(), vec![1, 3]), ("b".to_owned(), vec![2])]);
     // Without two entries under one key, the versions are 1 and 2.
     assert_eq!(carts(&[("a", 1), ("b", 2)]).encode().unwrap()[0], 1);
     assert_eq!(carts(&[("a", 1), ("b", 2)]).encode_compact().unwrap()[0], 2);
@@ -63,21 +67,21 @@ fn a_decoded_document_can_be_edited() {
         carts.entry("a").remove(&1);
         carts.entry("c").insert(6);
     });
-    assert_eq!(shown(&back), [("a".to_owned(), vec![3]), ("c".to_owned(), vec![5, 6])]);
+    assert_eq!(contents(&back), [("a".to_owned(), vec![3]), ("c".to_owned(), vec![5, 6])]);
 }
 
 #[test]
 fn each_dot_has_one_entry() {
     const FIRST: &[u8] = &[0, 0, 3, 0xa1, b'a', 1];
-    let again = |step: &[u8]| decode(&grouped(3, &[FIRST, step, &[5, 2], &[0, 5, 3]]));
-    let refused = Err(DecodeError::Malformed { rule: "every dot has one entry" });
-    assert!(again(&[0]).is_ok() && again(&[1]).is_ok() && again(&[2]).is_ok());
-    assert_eq!(again(&[3]), refused, "beyond the last");
-    assert_eq!(again(&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]), refused);
+    let with_step = |step: &[u8]| decode(&grouped(3, &[FIRST, step, &[5, 2], &[0, 5, 3]]));
+    let rejected = Err(DecodeError::Malformed { rule: "every dot has one entry" });
+    assert!(with_step(&[0]).is_ok() && with_step(&[1]).is_ok() && with_step(&[2]).is_ok());
+    assert_eq!(with_step(&[3]), rejected, "beyond the last");
+    assert_eq!(with_step(&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]), rejected);
     let twice = grouped(3, &[&[2], &FIRST[1..], &[0, 5, 2], &[2, 5, 3]]);
-    assert_eq!(decode(&twice), refused);
+    assert_eq!(decode(&twice), rejected);
     let late = grouped(3, &[&[2], &FIRST[1..], &[0, 5, 2], &[0, 5, 3]]);
-    assert_eq!(shown(&decode(&late).unwrap()), [("a".to_owned(), vec![1, 2, 3])]);
+    assert_eq!(contents(&decode(&late).unwrap()), [("a".to_owned(), vec![1, 2, 3])]);
 }
 
 #[test]
@@ -105,11 +109,11 @@ fn keys_in_full_count_against_the_limit() {
     let writes: Vec<_> = (0..100).map(|element| (key.as_str(), element)).collect();
     let bytes = carts(&writes).encode().unwrap();
     assert!(bytes.len() < 500, "{}", bytes.len());
-    let of = |max_bytes| Doc::<Carts>::decode(&bytes, &Limits { max_bytes, ..Limits::default() });
+    let decode_within = |max_bytes| Doc::<Carts>::decode(&bytes, &Limits { max_bytes, ..Limits::default() });
     // A marker with a length, the key, the element.
     let in_full = 100 * (2 + 50 + 1);
-    assert!(of(in_full).is_ok());
-    assert_eq!(of(in_full - 1), Err(DecodeError::TooLarge { limit: "max_bytes" }));
+    assert!(decode_within(in_full).is_ok());
+    assert_eq!(decode_within(in_full - 1), Err(DecodeError::TooLarge { limit: "max_bytes" }));
 }
 
 /// Keys with a common prefix stay distinct, even if that prefix exceeds the maximum shared length.
@@ -120,42 +124,43 @@ fn keys_that_begin_alike_stay_apart() {
     let writes: Vec<_> = keys.iter().map(String::as_str).zip(1..).collect();
     let back = decode(&carts(&writes).encode().unwrap()).unwrap();
     let expected = [("x", vec![5]), ("xx", vec![4, 6]), (&keys[0], vec![1, 3]), (&keys[1], vec![2])];
-    assert_eq!(shown(&back), expected.map(|(key, cart)| (key.to_owned(), cart)));
+    assert_eq!(contents(&back), expected.map(|(key, cart)| (key.to_owned(), cart)));
 }
 
 #[test]
 fn groups_of_different_fields_are_different() {
-    let of =
+    let group_of =
         |slot, tags: &[u32]| tags.iter().try_fold(Group::of_key(slot), |group, tag| group.in_field(*tag));
-    let ways: [&[u32]; 8] = [&[], &[1], &[2], &[1, 1], &[1, 2], &[2, 1], &[u32::MAX], &[u32::MAX, u32::MAX]];
-    let groups: Vec<_> = ways.iter().flat_map(|tags| [of(1, tags), of(u32::MAX >> 1, tags)]).collect();
+    let paths: [&[u32]; 8] = [&[], &[1], &[2], &[1, 1], &[1, 2], &[2, 1], &[u32::MAX], &[u32::MAX, u32::MAX]];
+    let groups: Vec<_> =
+        paths.iter().flat_map(|tags| [group_of(1, tags), group_of(u32::MAX >> 1, tags)]).collect();
     assert!(groups.iter().all(Option::is_some));
-    for (at, group) in groups.iter().enumerate() {
-        assert!(!groups[..at].contains(group), "{group:?}");
+    for (index, group) in groups.iter().enumerate() {
+        assert!(!groups[..index].contains(group), "{group:?}");
     }
-    assert_eq!(of(1, &[1, 1, 1]), None, "three structs deep they stay apart");
+    assert_eq!(group_of(1, &[1, 1, 1]), None, "three structs deep they stay apart");
 }
 
 /// A naive reference encoder that follows the specification, and writes the entries in the given order.
-fn by_hand(writes: &[(String, u8)], order: &[usize]) -> Vec<u8> {
-    let (mut out, mut taken, mut before) = (Writer::default(), vec![], vec![]);
-    for (place, &number) in order.iter().enumerate() {
+fn reference_encode(writes: &[(String, u8)], order: &[usize]) -> Vec<u8> {
+    let (mut out, mut taken, mut previous) = (Writer::default(), vec![], vec![]);
+    for (position, &number) in order.iter().enumerate() {
         let least = (0..).find(|number| !taken.contains(number)).unwrap();
-        let last = place.checked_sub(1).map(|place| order[place]);
+        let last = position.checked_sub(1).map(|place| order[place]);
         let same_key = |last: &usize| *last < number && writes[*last].0 == writes[number].0;
         let is_first = number == least && !last.as_ref().is_some_and(same_key);
         out.number(if is_first { 0 } else { (number - last.unwrap()) as u64 });
         taken.push(number);
         let (key, element) = &writes[number];
         let entry = [&[0xa0 + key.len() as u8], key.as_bytes(), &[*element]].concat();
-        let shared = (0..=entry.len()).rfind(|&shared| before.starts_with(&entry[..shared])).unwrap();
-        let is_as_long = entry.len() == before.len();
+        let shared = (0..=entry.len()).rfind(|&shared| previous.starts_with(&entry[..shared])).unwrap();
+        let is_as_long = entry.len() == previous.len();
         out.number((shared * 2 + usize::from(is_as_long)) as u64);
         if !is_as_long {
             out.number((entry.len() - shared) as u64);
         }
         out.raw(&entry[shared..]);
-        before = entry;
+        previous = entry;
     }
     grouped(writes.len() as u8, &[&out.into_bytes()])
 }
@@ -167,12 +172,12 @@ fn order(len: usize, choices: &[prop::sample::Index]) -> Vec<usize> {
     for choice in choices.iter().take(len) {
         let left: Vec<usize> = (0..len).filter(|number| !order.contains(number)).collect();
         let last = order.last().copied();
-        let can: Vec<usize> = left
+        let candidates: Vec<usize> = left
             .iter()
             .copied()
             .filter(|number| *number == left[0] || last.is_some_and(|last| *number > last))
             .collect();
-        order.push(*choice.get(&can));
+        order.push(*choice.get(&candidates));
     }
     order
 }
@@ -189,9 +194,9 @@ proptest! {
         let writes: Vec<_> = writes.into_iter().zip(0u8..).map(|((key, _), number)| (key, number)).collect();
         let by_dots: Vec<_> = writes.iter().map(|(key, element)| (key.as_str(), *element)).collect();
         let doc = carts(&by_dots);
-        let back = decode(&by_hand(&writes, &order(writes.len(), &choices)))?;
+        let back = decode(&reference_encode(&writes, &order(writes.len(), &choices)))?;
         prop_assert_eq!(&back, &doc);
-        prop_assert_eq!(shown(&back), shown(&doc));
+        prop_assert_eq!(contents(&back), contents(&doc));
         prop_assert_eq!(back.encode(), doc.encode(), "equal documents have equal bytes");
         // Keys in the order of their first dots, and the dots of each key in order.
         let first = |key: &str| writes.iter().position(|(other, _)| other == key);
@@ -200,7 +205,7 @@ proptest! {
         let has_several = own.windows(2).any(|pair| writes[pair[0]].0 == writes[pair[1]].0);
         prop_assert_eq!(doc.encode()?[0], if has_several { 3 } else { 1 });
         if has_several {
-            prop_assert_eq!(doc.encode()?, by_hand(&writes, &own));
+            prop_assert_eq!(doc.encode()?, reference_encode(&writes, &own));
         }
     }
 }

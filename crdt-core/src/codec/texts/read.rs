@@ -11,23 +11,23 @@ use serde::de::DeserializeOwned;
 
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::entries::{Arrival, IntoDelta, IntoDoc, decode_entries};
-use crate::codec::head::{GROUPED, PLAIN, encode_head};
+use crate::codec::entries::{DeltaSink, DocSink, EntryOrder, decode_entries};
+use crate::codec::head::{GROUPED, PLAIN, encode_header};
 use crate::codec::path::encode_path;
-use crate::codec::pieces::{self, Part, Writers};
-use crate::codec::v6::allowance;
+use crate::codec::pieces::{self, DecodedText, ReplicaTable};
+use crate::codec::v6::copy_budget;
 use crate::codec::{DecodeError, Limits, Reader, Wire, Writer, unread};
-use crate::doc::{Delta, Doc, Filling};
+use crate::doc::{Delta, Doc, DocBuilder};
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::Sequence;
 use crate::sort;
-use crate::view::runs::bytes_of;
+use crate::view::runs::byte_offset;
 
 /// A decoded text, and the remaining steps of its path: see [`Wire::put_text`].
 pub struct NewText<'a, 'b> {
     steps: usize,
     path: Reader<'a>,
-    part: &'b mut Part<'a>,
+    part: &'b mut DecodedText<'a>,
 }
 
 impl fmt::Debug for NewText<'_, '_> {
@@ -39,7 +39,7 @@ impl fmt::Debug for NewText<'_, '_> {
 impl<'a> NewText<'a, '_> {
     /// Returns the tag of the field that contains the text. Returns `None` if it is not in a struct.
     pub fn field(&mut self) -> Option<u32> {
-        let step = self.step()?;
+        let step = self.next_step()?;
         if step & 1 == FIELD { u32::try_from(step >> 1).ok() } else { None }
     }
 
@@ -54,12 +54,12 @@ impl<'a> NewText<'a, '_> {
         &mut self,
         read: impl FnOnce(&mut Reader<'a>) -> Result<K, DecodeError>,
     ) -> Option<K> {
-        let step = self.step()?;
+        let step = self.next_step()?;
         if step & 1 == FIELD {
             return None;
         }
         let key = self.path.raw(usize::try_from(step >> 1).ok()?).ok()?;
-        let mut key = self.path.at(key);
+        let mut key = self.path.with_bytes(key);
         let value = read(&mut key).ok()?;
         key.finish().ok()?;
         Some(value)
@@ -70,7 +70,7 @@ impl<'a> NewText<'a, '_> {
         self.path.enter().is_ok()
     }
 
-    fn step(&mut self) -> Option<u64> {
+    fn next_step(&mut self) -> Option<u64> {
         self.steps = self.steps.checked_sub(1)?;
         self.path.number().ok()
     }
@@ -106,22 +106,22 @@ impl<T: Wire> Doc<T> {
     pub(in crate::codec) fn decode_texts(
         mut input: Reader<'_>,
         limits: &Limits,
-        (others, entries): (&[(ReplicaId, Intervals)], usize),
-        rest: &CausalContext,
+        (live, entries): (&[(ReplicaId, Intervals)], usize),
+        remaining: &CausalContext,
     ) -> Result<Self, DecodeError> {
-        let mut filling = Filling::<T>::new(others, entries);
-        let unknown = read_texts(&mut input, limits, (others, entries), rest, &mut |runs, text| {
-            filling.put_runs(runs, |root, at, each| root.put_text(at, text, each))
+        let mut filling = DocBuilder::<T>::new(live, entries);
+        let unknown = read_texts(&mut input, limits, (live, entries), remaining, &mut |runs, text| {
+            filling.insert_text(runs, |root, at, each| root.put_text(at, text, each))
         })?;
-        let mut into = IntoDoc::new(filling);
-        decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
-        let mut doc = into.finish();
+        let mut sink = DocSink::new(filling);
+        decode_entries(GROUPED, &mut input, live, limits.max_bytes, &mut sink)?;
+        let mut doc = sink.finish();
         if let Some(unknown) = unknown {
             doc.merge(Delta::decode(&unknown, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
         // This must follow the merge. `remaining` includes the dots of the unknown characters, and a merge ignores
         // entries whose dots are already in the causal context.
-        doc.see(rest.clone());
+        doc.mark_seen(remaining.clone());
         doc.check_type().map(|()| doc)
     }
 }
@@ -133,20 +133,21 @@ impl<T: Wire> Delta<T> {
     pub(in crate::codec) fn decode_texts(
         mut input: Reader<'_>,
         limits: &Limits,
-        (others, entries): (&[(ReplicaId, Intervals)], usize),
-        rest: &CausalContext,
+        (live, entries): (&[(ReplicaId, Intervals)], usize),
+        remaining: &CausalContext,
     ) -> Result<Self, DecodeError> {
         if T::HAS_TEXTS {
-            return Doc::<T>::decode_texts(input, limits, (others, entries), rest).map(|doc| doc.to_delta());
+            return Doc::<T>::decode_texts(input, limits, (live, entries), remaining)
+                .map(|doc| doc.to_delta());
         }
-        let unknown = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
-        let mut into = IntoDelta::new(others, entries, CausalContext::default());
-        decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
-        let mut delta = into.finish(Arrival::Unordered);
+        let unknown = read_texts(&mut input, limits, (live, entries), remaining, &mut |_, _| false)?;
+        let mut sink = DeltaSink::new(live, entries, CausalContext::default());
+        decode_entries(GROUPED, &mut input, live, limits.max_bytes, &mut sink)?;
+        let mut delta = sink.finish(EntryOrder::Unordered);
         if let Some(unknown) = unknown {
             delta.merge(Self::decode(&unknown, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
-        delta.dead = rest.difference(&delta.live());
+        delta.dead = remaining.difference(&delta.live());
         unread::check_type(delta.unreadable(), delta.entries.is_empty()).map(|()| delta)
     }
 }
@@ -155,11 +156,11 @@ impl<T: Wire> Delta<T> {
 fn read_texts(
     input: &mut Reader<'_>,
     limits: &Limits,
-    (others, entries): (&[(ReplicaId, Intervals)], usize),
-    rest: &CausalContext,
+    (live, entries): (&[(ReplicaId, Intervals)], usize),
+    remaining: &CausalContext,
     put: &mut dyn FnMut(&[Run], &mut NewText<'_, '_>) -> bool,
 ) -> Result<Option<Vec<u8>>, DecodeError> {
-    let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
+    let mut writers = ReplicaTable::new(live.iter().map(|(id, _)| *id).collect());
     let mut runs = Vec::new();
     let mut unknown = UnknownCharacters::default();
     // `decode_header` has checked `entries` against the limit, so this cannot underflow.
@@ -167,7 +168,7 @@ fn read_texts(
     let mut previous_path = &[][..];
     // Each unknown character gets a copy of its whole path. Without a budget, a long key above a long text
     // would take memory quadratic in the size of the input.
-    let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
+    let max_bytes = limits.max_copied(copy_budget(input.len())).min(limits.max_bytes as u64);
     let texts = input.count()?;
     if texts == 0 {
         return Err(DecodeError::Malformed { rule: "only documents with text have version 4" });
@@ -185,14 +186,14 @@ fn read_texts(
         entries_left = entries_left
             .checked_sub(part.sequence.order.len())
             .ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
-        let from = runs.len();
+        let first_run = runs.len();
         runs.extend(part.runs());
         let mut text = NewText { steps, path: path.clone(), part: &mut part };
-        if !put(&runs[from..], &mut text) {
+        if !put(&runs[first_run..], &mut text) {
             unknown.add((steps, path), &part, &writers, max_bytes)?;
         }
     }
-    check_runs(&mut runs, &writers, rest)?;
+    check_runs(&mut runs, &writers, remaining)?;
     Ok((!unknown.entries.is_empty()).then(|| unknown.encode()))
 }
 
@@ -206,15 +207,19 @@ fn skip_path<'a>(input: &mut Reader<'a>) -> Result<(usize, Reader<'a>), DecodeEr
             input.raw(usize::try_from(step >> 1).map_err(|_| DecodeError::Truncated)?)?;
         }
     }
-    Ok((steps.into(), input.at(&start[..start.len() - input.len()])))
+    Ok((steps.into(), input.with_bytes(&start[..start.len() - input.len()])))
 }
 
 /// Checks that no two characters share a dot, and that all their dots are in `remaining`, which excludes the dots of
 /// ordinary entries. The index of a document holds only one entry per dot.
-fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Result<(), DecodeError> {
+fn check_runs(
+    runs: &mut [Run],
+    writers: &ReplicaTable,
+    remaining: &CausalContext,
+) -> Result<(), DecodeError> {
     sort::ascending(runs);
     let is_seen = |(writer, first, last): &Run| {
-        rest.get(writers.ids[*writer as usize]).is_some_and(|rest| rest.covers(*first, *last))
+        remaining.get(writers.ids[*writer as usize]).is_some_and(|rest| rest.covers(*first, *last))
     };
     let is_after = |one: &Run, next: &Run| one.0 < next.0 || one.2 < next.1;
     if runs.iter().all(is_seen) && runs.is_sorted_by(is_after) {
@@ -223,12 +228,12 @@ fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Resu
     Err(DecodeError::Malformed { rule: "each character has its own dot" })
 }
 
-impl Part<'_> {
+impl DecodedText<'_> {
     /// Returns the pieces with their characters.
     fn pieces(&self) -> impl Iterator<Item = (&crate::sequence::Piece, &str)> + '_ {
         let mut rest = self.text;
         self.pieces.iter().map(move |piece| {
-            let (text, after) = rest.split_at(bytes_of(rest, piece.len.into()));
+            let (text, after) = rest.split_at(byte_offset(rest, piece.len.into()));
             rest = after;
             (piece, text)
         })
@@ -244,7 +249,7 @@ impl Part<'_> {
     /// Returns the position of the replica that wrote the elements of a branch.
     fn writer(&self, branch: u32) -> u32 {
         let writer = self.sequence.nodes().get(branch).writer;
-        writer.expect("the branch of an element has a writer").place
+        writer.expect("the branch of an element has a writer").index
     }
 }
 
@@ -253,8 +258,8 @@ impl UnknownCharacters {
     fn add(
         &mut self,
         (steps, mut path): (usize, Reader<'_>),
-        part: &Part<'_>,
-        writers: &Writers,
+        part: &DecodedText<'_>,
+        writers: &ReplicaTable,
         max_bytes: u64,
     ) -> Result<(), DecodeError> {
         let mut outer = Vec::with_capacity(steps);
@@ -266,10 +271,10 @@ impl UnknownCharacters {
         for (piece, text) in part.pieces() {
             let is_back = piece.key < 0;
             let writer = part.writer(piece.branch);
-            let mut place = Writer::default();
-            encode_path(&part.sequence.nodes().path(piece.branch), is_back, &mut place);
+            let mut path_bytes = Writer::default();
+            encode_path(&part.sequence.nodes().path(piece.branch), is_back, &mut path_bytes);
             for (key, character) in (piece.key..).zip(text.chars()) {
-                let mut entry = place.clone();
+                let mut entry = path_bytes.clone();
                 entry.raw(character.encode_utf8(&mut [0; 4]).as_bytes());
                 // Wrap the character from the inside out, because each field needs the length of its content.
                 let entry = outer.iter().rev().fold(entry, |inner, (step, key)| {
@@ -297,7 +302,7 @@ impl UnknownCharacters {
     fn encode(mut self) -> Vec<u8> {
         sort::by_dot(&mut self.entries);
         let live = self.entries.iter().map(|(dot, _)| *dot).collect();
-        let mut bytes = encode_head(PLAIN, &live, &CausalContext::default(), self.entries.len());
+        let mut bytes = encode_header(PLAIN, &live, &CausalContext::default(), self.entries.len());
         for (_, entry) in &self.entries {
             bytes.raw(entry);
         }

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use super::{FIELD, KEY};
 use crate::clock::CausalContext;
 use crate::codec::grouped::Groups;
-use crate::codec::head::{TEXTS, encode_head};
-use crate::codec::pieces::{self, Writers};
+use crate::codec::head::{TEXTS, encode_header};
+use crate::codec::pieces::{self, ReplicaTable};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::doc::Doc;
 use crate::sequence::Sequence;
@@ -58,7 +58,7 @@ impl<'a> Texts<'a> {
         key: &K,
         inner: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let mut bytes = Writer::checked();
+        let mut bytes = Writer::verifying();
         bytes.checked_value(key)?;
         let mut step = Writer::with_capacity(bytes.len() + 2);
         // The length lets a decoder skip the key without knowing its type.
@@ -117,10 +117,11 @@ impl<T: Wire> Doc<T> {
         })?;
         // 3. Write the header. Live characters are listed together with the removed dots, so deletions in a
         // text do not fragment the runs. The last argument is only a capacity hint.
-        let mut out = encode_head(TEXTS, &entry_dots, &context.difference(&entry_dots), self.live_len() / 8);
+        let mut out =
+            encode_header(TEXTS, &entry_dots, &context.difference(&entry_dots), self.live_len() / 8);
         // 4. Write the texts. Pieces refer to replicas by index, so these ids must equal those in the header.
         // All texts share `writers`, because delta encoding continues from one text to the next.
-        let mut writers = Writers::new(context.iter().map(|(id, _)| id).collect());
+        let mut writers = ReplicaTable::new(context.iter().map(|(id, _)| id).collect());
         out.number(texts.len() as u64);
         for (path, text) in texts {
             out.raw(&path);
@@ -128,7 +129,9 @@ impl<T: Wire> Doc<T> {
         }
         // 5. Write the other entries. The decoder expects the layout of version 3, even if no two entries
         // share a key.
-        Groups::of(self).unwrap_or_else(|| Groups::none(entry_dots.len() as usize)).encode(self, &mut out)?;
+        Groups::from_doc(self)
+            .unwrap_or_else(|| Groups::singletons(entry_dots.len() as usize))
+            .encode(self, &mut out)?;
         Ok(Some(out.into_bytes()))
     }
 }

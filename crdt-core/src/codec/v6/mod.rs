@@ -25,7 +25,7 @@ mod stem;
 mod unknown;
 mod write;
 
-pub(super) use route::COPIES;
+pub(super) use route::BUDGET_EXCEEDED;
 pub(crate) use route::Leaf;
 pub use route::Route;
 pub use scale::Scale;
@@ -37,7 +37,7 @@ use super::DecodeError;
 /// The first byte of version 6.
 pub(super) const V6: u8 = 6;
 /// The deepest path becomes the stem if it has at least this many steps.
-pub(super) const DEEP: usize = 32;
+pub(super) const MIN_STEM_DEPTH: usize = 32;
 
 /// The kinds of parts.
 const FIELD: u8 = 0;
@@ -46,7 +46,7 @@ const KNOWN_KEY: u8 = 2;
 const ITEM: u8 = 3;
 const ENTRY: u8 = 4;
 const TEXT: u8 = 5;
-const PLACES: u8 = 6;
+const POSITIONS: u8 = 6;
 const NAME: u8 = 7;
 
 /// Item names of at least this value enter a dictionary, so that later parts can refer to them by index.
@@ -59,16 +59,16 @@ const SHORT_KEY: usize = 64;
 const STEP_BYTES: u64 = 64;
 /// The copy budget is this amount plus `BUDGET_PER_BYTE` per byte of input. Both are part of the format, because the
 /// encoder computes its padding from them.
-const FREE_BYTES: u64 = 16 << 20;
-const BYTES_PER_BYTE: u64 = 256;
+const BASE_BUDGET: u64 = 16 << 20;
+const BUDGET_PER_BYTE: u64 = 256;
 
 /// A document stores the common bytes of unknown characters once. So only this many characters of a piece are
 /// charged in full, and the cost of each later one is divided by this number.
-const SHARERS: u64 = 8;
+const SHARING_FACTOR: u64 = 8;
 
 /// Returns the copy budget in bytes for an input of this length.
-pub(super) fn allowance(input: usize) -> u64 {
-    FREE_BYTES.saturating_add((input as u64).saturating_mul(BYTES_PER_BYTE))
+pub(super) fn copy_budget(input_len: usize) -> u64 {
+    BASE_BUDGET.saturating_add((input_len as u64).saturating_mul(BUDGET_PER_BYTE))
 }
 
 const fn malformed(rule: &'static str) -> DecodeError {

@@ -6,7 +6,7 @@ use core::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{SHARERS, STEP_BYTES};
+use super::{SHARING_FACTOR, STEP_BYTES};
 use crate::clock::Stamp;
 use crate::codec::path::{CONTENT, INSERTION, MOVE, encode_item, encode_path};
 use crate::codec::{DecodeError, Reader, Wire, Writer};
@@ -25,9 +25,9 @@ pub struct Route<'a> {
     /// Whether a field was entered. Only the outermost field of an entry omits its length.
     pub(super) has_field: bool,
     /// The remaining copy budget in bytes.
-    pub(super) room: u64,
+    pub(super) budget: u64,
     /// Whether the type cannot read a run of characters, so the parser must split the run.
-    pub(super) needs_singles: bool,
+    pub(super) needs_split: bool,
     /// Whether a character in an unknown field will share its bytes with earlier ones.
     pub(super) is_shared: bool,
     /// Whether the entry was such a character, shared or not.
@@ -73,7 +73,7 @@ impl<'a> Route<'a> {
     ) -> Result<Option<K>, DecodeError> {
         let [Hop::Key(key), rest @ ..] = self.steps else { return Ok(None) };
         self.steps = rest;
-        let mut input = self.input.of_part(key, false);
+        let mut input = self.input.for_part(key, false);
         let key = input.checked_value()?;
         input.finish().map(|()| Some(key))
     }
@@ -107,33 +107,33 @@ impl<'a> Route<'a> {
     /// As [`Wire::decode_entry`].
     #[inline(never)]
     pub fn entry<T: Wire>(&mut self) -> Result<T::Entry, DecodeError> {
-        let spelled;
+        let flattened;
         let bytes = if let Some(Leaf::Entry(bytes)) = self.leaf() {
             *bytes
         } else {
-            spelled = self.spell()?;
-            &spelled
+            flattened = self.flatten()?;
+            &flattened
         };
-        let mut input = self.input.of_part(bytes, T::ENDS_WITH_FIELD && !self.has_field);
+        let mut input = self.input.for_part(bytes, T::ENDS_WITH_FIELD && !self.has_field);
         let entry = T::decode_entry(&mut input)?;
         self.is_unknown_character = matches!(self.leaf, Leaf::Characters(..)) && T::opaque(&entry).is_some();
         if self.is_unknown_character && self.is_shared {
             // `flatten` has charged the full size. Refund the share that the document does not store again.
-            self.room += (bytes.len() as u64 + STEP_BYTES) / SHARERS * (SHARERS - 1);
+            self.budget += (bytes.len() as u64 + STEP_BYTES) / SHARING_FACTOR * (SHARING_FACTOR - 1);
         }
         input.finish().map(|()| entry)
     }
 
     /// Re-encodes the remaining route and its leaf as a version 2 entry, and charges the bytes to the copy budget.
     #[cold]
-    pub(super) fn spell(&mut self) -> Result<Vec<u8>, DecodeError> {
-        let other = |item: &Dot| Some(item.replica).filter(|id| *id != self.dot.replica);
+    pub(super) fn flatten(&mut self) -> Result<Vec<u8>, DecodeError> {
+        let foreign_replica = |item: &Dot| Some(item.replica).filter(|id| *id != self.dot.replica);
         let mut out = Writer::default();
         match self.leaf {
             Leaf::Entry(bytes) => out.raw(bytes),
             Leaf::Characters(path, is_back, characters) => {
-                self.needs_singles = characters.len() > 1;
-                if self.needs_singles {
+                self.needs_split = characters.len() > 1;
+                if self.needs_split {
                     // A version 2 entry holds one character. This error only aborts the attempt: `Parser::try_emit`
                     // sees the flag and discards the error.
                     return Err(DecodeError::Truncated);
@@ -143,7 +143,7 @@ impl<'a> Route<'a> {
             }
             Leaf::Position(path, is_back, moved) => {
                 if let Some((item, stamp)) = moved {
-                    encode_item(MOVE, other(item), item.seq, &mut out);
+                    encode_item(MOVE, foreign_replica(item), item.seq, &mut out);
                     out.raw(&stamp.to_bits().to_be_bytes());
                 } else {
                     out.number(INSERTION);
@@ -160,27 +160,27 @@ impl<'a> Route<'a> {
         } else {
             self.steps.iter().position(|step| matches!(step, Hop::Field(_)))
         };
-        for (at, step) in self.steps.iter().enumerate().rev() {
+        for (index, step) in self.steps.iter().enumerate().rev() {
             out.clear();
             match step {
                 Hop::Field(tag) => {
                     out.number(*tag);
-                    if Some(at) != outermost {
+                    if Some(index) != outermost {
                         out.number(bytes.len() as u64);
                     }
                 }
                 Hop::Key(key) => out.raw(key),
-                Hop::Item(item) => encode_item(CONTENT, other(item), item.seq, &mut out),
+                Hop::Item(item) => encode_item(CONTENT, foreign_replica(item), item.seq, &mut out),
             }
             bytes.extend(out.bytes().iter().rev());
         }
         bytes.reverse();
-        self.room = self.room.checked_sub(bytes.len() as u64 + STEP_BYTES).ok_or(COPIES)?;
+        self.budget = self.budget.checked_sub(bytes.len() as u64 + STEP_BYTES).ok_or(BUDGET_EXCEEDED)?;
         Ok(bytes)
     }
 }
 
 /// The error for an input that exceeds the copy budget.
-pub(in crate::codec) const COPIES: DecodeError = DecodeError::Malformed {
+pub(in crate::codec) const BUDGET_EXCEEDED: DecodeError = DecodeError::Malformed {
     rule: "entries under long keys or unknown fields take at most 256 times their bytes, unless the limits are `TRUSTED`",
 };

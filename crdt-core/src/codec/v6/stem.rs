@@ -18,23 +18,23 @@ use crate::sequence::{OWN, Step};
 #[must_use]
 pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
     let mut input = Reader::new(delta.strip_prefix(&[V6])?, &Limits::TRUSTED);
-    let at = |input: &Reader<'_>| delta.len() - input.len();
+    let offset = |input: &Reader<'_>| delta.len() - input.len();
     let len = input.count().ok().filter(|len| *len > 0)?;
-    let start = at(&input);
+    let start = offset(&input);
     input.raw(len).ok()?;
     let ids = input.count().ok()?;
     input.raw(ids.checked_mul(16)?).ok()?;
-    let stem = start..at(&input);
+    let stem = start..offset(&input);
     (0..ids).try_for_each(|_| decode_runs(&mut input).map(drop)).ok()?;
-    let mut route = at(&input)..at(&input);
+    let mut route = offset(&input)..offset(&input);
     loop {
-        let head = input.wide().ok()?;
-        match (head >> 1 & 7) as u8 {
+        let header = input.wide().ok()?;
+        match (header >> 1 & 7) as u8 {
             FIELD => {}
-            KEY => _ = input.raw(usize::try_from(head >> 4).ok()?).ok()?,
+            KEY => _ = input.raw(usize::try_from(header >> 4).ok()?).ok()?,
             _ => return Some([stem, route]),
         }
-        route.end = at(&input);
+        route.end = offset(&input);
     }
 }
 
@@ -49,9 +49,9 @@ pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
         if step.owner != owner {
             owner = step.owner;
             let next = owners.len();
-            let number = *owners.entry(owner).or_insert(next);
-            out.number(number as u64);
-            if number == next {
+            let index = *owners.entry(owner).or_insert(next);
+            out.number(index as u64);
+            if index == next {
                 out.raw(&owner.to_be_bytes());
             }
         }
@@ -63,7 +63,7 @@ pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
 pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Step>, DecodeError> {
     let len = from.count()?;
     let stem = from.raw(len)?;
-    let mut input = from.at(stem);
+    let mut input = from.with_bytes(stem);
     let mut steps = Vec::new();
     let mut owners = Vec::new();
     let mut owner = OWN;
@@ -71,11 +71,11 @@ pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Step>, DecodeError> {
     while !input.is_empty() {
         let (step, (has_owner, more)) = decode_step(&mut input, &mut last_key)?;
         if has_owner {
-            let number = usize::try_from(input.number()?).unwrap_or(usize::MAX);
-            if number == owners.len() {
+            let index = usize::try_from(input.number()?).unwrap_or(usize::MAX);
+            if index == owners.len() {
                 owners.push(u32::from_be_bytes(input.array()?));
             }
-            owner = owners.get(number).copied().unwrap_or(OWN);
+            owner = owners.get(index).copied().unwrap_or(OWN);
         }
         if owner == OWN || more {
             return Err(malformed("each step of the stem has an owner, and the bit `more` is 0"));

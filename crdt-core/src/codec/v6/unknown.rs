@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use super::read::{Parser, Purpose};
 use super::route::{Hop, Leaf};
 use super::write::Tree;
-use crate::codec::unread::KEPT;
+use crate::codec::unread::NO_LIMITS;
 use crate::codec::{EncodeError, Wire};
 use crate::doc::Doc;
 use crate::dot::Dot;
@@ -46,8 +46,8 @@ impl<T: Wire> Doc<T> {
     /// Encodes the document in version 6, with the characters that occur in `loaded` as pieces. `loaded` must
     /// have passed `decode_v6`. The document must have live entries, and none that is unreadable or partly
     /// read.
-    pub(in crate::codec) fn encode_like(&self, loaded: &[u8]) -> Result<Vec<u8>, EncodeError> {
-        let pieces = pieces_of(loaded);
+    pub(in crate::codec) fn encode_with_source(&self, loaded: &[u8]) -> Result<Vec<u8>, EncodeError> {
+        let pieces = collect_pieces(loaded);
         let mut tree = Tree::new();
         self.try_for_each_run(|(dot, entry)| {
             let span = runs::span::<T>(entry);
@@ -65,12 +65,12 @@ impl<T: Wire> Doc<T> {
 }
 
 /// Returns the pieces of all texts in a tree, ascending by dot.
-fn pieces_of(tree: &[u8]) -> Vec<Piece> {
+fn collect_pieces(tree: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     // This cannot fail. `Doc::decode_v6` retains the bytes only after the same parser has accepted them, `NO_LIMITS`
     // lifts every limit, and the callback returns no error. A missing piece would only cost space, because
     // `encode_with_source` falls back to the opaque entry.
-    let parsed = Parser::parse(tree, &KEPT, Purpose::Check, &mut |route| {
+    let parsed = Parser::parse(tree, &NO_LIMITS, Purpose::Check, &mut |route| {
         let Leaf::Characters(path, is_back, characters) = route.leaf else { return Ok(()) };
         let steps = route.steps.iter().map(|hop| match *hop {
             Hop::Field(tag) => Step::Field(tag),

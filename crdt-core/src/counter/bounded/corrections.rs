@@ -11,12 +11,12 @@ use alloc::collections::BTreeMap;
 use super::BoundedCounterEditor;
 use super::records::{Line, Lines, Record};
 #[cfg(feature = "derive")]
-use super::{BoundedCounter, HERE, RightsEntry};
+use super::{BoundedCounter, PATH_MARKER, RightsEntry};
 use crate::dot::ReplicaId;
 use crate::view::LocalDot;
 
 /// The reserved counterparty of all corrections. Its balance is the number of withheld units.
-pub(super) const NOBODY: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"corrected rights"));
+pub(super) const CORRECTION_ID: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"corrected rights"));
 /// The reserved id that holds the units which belong to no replica yet. Like `CORRECTION_ID`, it never writes.
 pub(crate) const POOL: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"undivided rights"));
 
@@ -25,9 +25,9 @@ pub(crate) const POOL: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"u
 #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` corrects its counters"))]
 pub(crate) enum Correction {
     /// An addition does not count.
-    VoidDelivery(ReplicaId, u64),
+    VoidAddition(ReplicaId, u64),
     /// A subtraction does not count.
-    VoidSale(ReplicaId, u64),
+    VoidSubtraction(ReplicaId, u64),
     /// An addition counts, but gives no rights yet.
     Hold(ReplicaId, u64),
 }
@@ -36,20 +36,20 @@ impl Lines {
     /// Appends the temporary records that represent `corrections`.
     pub(super) fn corrected(mut self, corrections: &[Correction]) -> Self {
         let mut lines = BTreeMap::<Line, (u128, u128)>::new();
-        let mut add = |of, to, (more, less): (u64, u64)| {
+        let mut add = |of, to, (added, subtracted): (u64, u64)| {
             let totals = lines.entry(Line { of, to }).or_default();
-            *totals = (totals.0 + u128::from(more), totals.1 + u128::from(less));
+            *totals = (totals.0 + u128::from(added), totals.1 + u128::from(subtracted));
         };
         for correction in corrections {
             match *correction {
-                Correction::Hold(of, units) => add(of, Some(NOBODY), (units, 0)),
-                Correction::VoidDelivery(of, units) => {
-                    add(of, Some(NOBODY), (units, 0));
-                    add(NOBODY, None, (0, units));
+                Correction::Hold(writer, units) => add(writer, Some(CORRECTION_ID), (units, 0)),
+                Correction::VoidAddition(writer, units) => {
+                    add(writer, Some(CORRECTION_ID), (units, 0));
+                    add(CORRECTION_ID, None, (0, units));
                 }
-                Correction::VoidSale(of, units) => {
-                    add(NOBODY, None, (units, 0));
-                    add(NOBODY, Some(of), (units, 0));
+                Correction::VoidSubtraction(writer, units) => {
+                    add(CORRECTION_ID, None, (units, 0));
+                    add(CORRECTION_ID, Some(writer), (units, 0));
                 }
             }
         }
@@ -64,7 +64,7 @@ impl Lines {
 impl BoundedCounter {
     /// Returns the sums of the additions and of the subtractions.
     pub(crate) fn corrected_totals(&self, corrections: &[Correction]) -> (u128, u128) {
-        self.records.read(|lines| lines.clone().corrected(corrections).accounts())
+        self.records.read(|lines| lines.clone().corrected(corrections).account_totals())
     }
 
     /// Works like [`Crdt::rights_of`](crate::view::Crdt::rights_of).
@@ -75,7 +75,7 @@ impl BoundedCounter {
         each: &mut dyn FnMut(RightsEntry),
     ) {
         if self.records.read(|lines| lines.clone().corrected(corrections).rights(holder)) > 0 {
-            each(HERE);
+            each(PATH_MARKER);
         }
     }
 }
@@ -89,17 +89,17 @@ impl<'a> BoundedCounterEditor<'a> {
     /// Returns the sums of the additions and of the subtractions.
     #[cfg(feature = "derive")]
     pub(crate) fn totals(&self) -> (u128, u128) {
-        self.balanced().accounts()
+        self.corrected_lines().account_totals()
     }
 
     /// Makes the node check this counter's escrow rights after the edit, as it does after a subtraction.
     #[cfg(feature = "derive")]
-    pub(crate) fn draw_attention(&self) {
+    pub(crate) fn request_escrow_check(&self) {
         self.scratch.drawn.set(self.scratch.drawn.get().max(Some(0)));
     }
 
     /// Returns the entries that the edit sees, with the corrections.
-    pub(super) fn balanced(&self) -> Lines {
-        self.seen().corrected(self.corrections)
+    pub(super) fn corrected_lines(&self) -> Lines {
+        self.live_lines().corrected(self.corrections)
     }
 }

@@ -19,6 +19,6 @@ impl BoundedCounterEditor<'_> {
     /// Transfers units from the pool to a replica. The writer's id must have no other use, because its balance goes
     /// negative.
     pub(crate) fn draw(&self, to: ReplicaId, units: u64) {
-        self.grow(Some(to), (units.into(), 0));
+        self.add_to_totals(Some(to), (units.into(), 0));
     }
 }

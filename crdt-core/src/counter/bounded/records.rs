@@ -62,13 +62,13 @@ impl Records {
                 records.reserve_exact(1);
                 records.insert(rank, record);
             }
-            _ => self.add_to_many(record),
+            _ => self.add_to_tree(record),
         }
     }
 
     /// Adds a record to the tree. Creates the tree from the list if necessary.
     #[cold]
-    fn add_to_many(&mut self, record: Record) {
+    fn add_to_tree(&mut self, record: Record) {
         if let Self::Few(Lines { records }) = self {
             let mut tree = Box::<OverflowTree>::default();
             for record in records {
@@ -84,16 +84,16 @@ impl Records {
     pub(super) fn remove(&mut self, dot: LocalDot) {
         match self {
             Self::Few(Lines { records }) => {
-                if let Some(at) = records.iter().rposition(|record| record.dot == dot) {
-                    records.remove(at);
+                if let Some(index) = records.iter().rposition(|record| record.dot == dot) {
+                    records.remove(index);
                 }
             }
-            Self::Many(_) => self.remove_one_of_many(dot),
+            Self::Many(_) => self.remove_from_tree(dot),
         }
     }
 
     #[cold]
-    fn remove_one_of_many(&mut self, dot: LocalDot) {
+    fn remove_from_tree(&mut self, dot: LocalDot) {
         let Self::Many(tree) = self else { return };
         if let Some(record) = tree.by_dot.remove(&dot) {
             tree.ordered.remove(&record);
@@ -168,12 +168,12 @@ impl Lines {
     }
 
     pub(super) fn value(&self) -> u128 {
-        let (made, used) = self.accounts();
+        let (made, used) = self.account_totals();
         made.saturating_sub(used)
     }
 
     /// Returns the sum of all additions and the sum of all subtractions.
-    pub(super) fn accounts(&self) -> (u128, u128) {
+    pub(super) fn account_totals(&self) -> (u128, u128) {
         let accounts = self.newest().filter(|record| record.line.to.is_none());
         accounts.fold((0, 0), |(made, used), Record { totals, .. }| {
             (made.saturating_add(totals.0), used.saturating_add(totals.1))
@@ -181,24 +181,24 @@ impl Lines {
     }
 
     /// Returns the balance of a replica, or zero if it is negative. Ignores the marks of takeovers.
-    pub(super) fn rights(&self, of: ReplicaId) -> u128 {
-        let (mut held, mut debits) = self.totals(Line { of, to: None });
+    pub(super) fn rights(&self, replica: ReplicaId) -> u128 {
+        let (mut credits, mut debits) = self.totals(Line { of: replica, to: None });
         for Record { line, totals, .. } in self.newest() {
-            if line.to == Some(of) {
-                held = held.saturating_add(totals.0);
+            if line.to == Some(replica) {
+                credits = credits.saturating_add(totals.0);
             }
-            if line.of == of && line.to.is_some() {
+            if line.of == replica && line.to.is_some() {
                 debits = debits.saturating_add(totals.0);
             }
         }
-        held.saturating_sub(debits)
+        credits.saturating_sub(debits)
     }
 
     /// Returns the sum of the balances of these replicas, or zero if it is negative. `replica_ids` must be sorted.
     ///
     /// Only the sum is clamped. Clamping each balance would drop the debt of a transfer id, and count its takeover twice.
-    pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
-        let is_included = |id: ReplicaId| of.binary_search(&id).is_ok();
+    pub(super) fn combined_balance(&self, replica_ids: &[ReplicaId]) -> u128 {
+        let is_included = |id: ReplicaId| replica_ids.binary_search(&id).is_ok();
         let mut credits = 0u128;
         let mut debits = 0u128;
         for Record { line, totals, .. } in self.newest() {
@@ -218,13 +218,13 @@ impl Lines {
     pub(super) fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
         let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
         for Record { line, totals, .. } in self.newest() {
-            let of = sums.entry(line.of).or_default();
+            let writer = sums.entry(line.of).or_default();
             match line.to {
-                None => *of = (of.0.saturating_add(totals.0), of.1.saturating_add(totals.1)),
+                None => *writer = (writer.0.saturating_add(totals.0), writer.1.saturating_add(totals.1)),
                 Some(to) => {
-                    of.1 = of.1.saturating_add(totals.0);
-                    let to = sums.entry(to).or_default();
-                    to.0 = to.0.saturating_add(totals.0);
+                    writer.1 = writer.1.saturating_add(totals.0);
+                    let receiver = sums.entry(to).or_default();
+                    receiver.0 = receiver.0.saturating_add(totals.0);
                 }
             }
         }

@@ -28,23 +28,23 @@ use crate::sort;
 
 impl Lines {
     /// Returns the marked ids and their markers, sorted.
-    fn ended(&self) -> Vec<ReplicaId> {
+    fn settled_ids(&self) -> Vec<ReplicaId> {
         let marks = self.newest().filter(|record| record.totals.0 == 0);
         let pairs = marks.filter_map(|record| Some([record.line.of, record.line.to?]));
-        let mut ended: Vec<ReplicaId> = pairs.flatten().collect();
-        sort::ascending(&mut ended);
-        ended.dedup();
-        ended
+        let mut settled: Vec<ReplicaId> = pairs.flatten().collect();
+        sort::ascending(&mut settled);
+        settled.dedup();
+        settled
     }
 
     /// Returns the holders without the rights that were taken over.
     pub(super) fn net_holders(&self) -> Vec<(ReplicaId, u128)> {
-        let ended = self.ended();
+        let settled = self.settled_ids();
         // Rights can reach a settled id after the takeover. Only their sum is known, so they are attributed to the
         // settled holders in id order, which need not match the actual receiver.
-        let mut remaining = self.together(&ended);
+        let mut remaining = self.combined_balance(&settled);
         let mut holders = self.holders();
-        for (_, held) in holders.iter_mut().filter(|(id, _)| ended.binary_search(id).is_ok()) {
+        for (_, held) in holders.iter_mut().filter(|(id, _)| settled.binary_search(id).is_ok()) {
             *held = remaining.min(*held);
             remaining -= *held;
         }
@@ -53,11 +53,11 @@ impl Lines {
     }
 
     /// Returns the rights of a replica without those that were taken over.
-    pub(super) fn net_rights(&self, of: ReplicaId) -> u128 {
-        if self.ended().binary_search(&of).is_err() {
-            return self.rights(of);
+    pub(super) fn net_rights(&self, replica: ReplicaId) -> u128 {
+        if self.settled_ids().binary_search(&replica).is_err() {
+            return self.rights(replica);
         }
-        self.net_holders().into_iter().find(|(id, _)| *id == of).map_or(0, |(_, held)| held)
+        self.net_holders().into_iter().find(|(id, _)| *id == replica).map_or(0, |(_, held)| held)
     }
 }
 
@@ -65,7 +65,7 @@ impl BoundedCounterEditor<'_> {
     /// Removes the entries that the edit sees. The rest no longer adds up, so nothing may read this counter again.
     #[cfg(feature = "derive")]
     pub(crate) fn discard(&self) {
-        for record in self.seen().records {
+        for record in self.live_lines().records {
             self.tx.supersede(record.dot);
             self.scratch.records.borrow_mut().remove(record.dot);
         }
@@ -73,28 +73,31 @@ impl BoundedCounterEditor<'_> {
 
     /// Marks at most one predecessor, and returns whether unmarked ones remain. `predecessor_ids` must be sorted. See
     /// [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
-    pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
-        let seen = self.balanced();
-        let own = self.tx.replica();
+    pub(super) fn mark_next_predecessor(&self, predecessor_ids: &[ReplicaId]) -> bool {
+        let lines = self.corrected_lines();
+        let transfer_id = self.tx.replica();
         // The takeover is incomplete: its transfer failed or took only a part, or more rights have arrived.
-        if seen.together(of) > 0 {
+        if lines.combined_balance(predecessor_ids) > 0 {
             return false;
         }
-        let ended = seen.ended();
+        let settled = lines.settled_ids();
         // An id with a balance of zero affects no sum, so its mark would only waste an entry.
         let mut unmarked = Vec::new();
-        for (id, (credits, debits)) in seen.balances() {
-            if credits != debits && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
+        for (id, (credits, debits)) in lines.balances() {
+            if credits != debits
+                && predecessor_ids.binary_search(&id).is_ok()
+                && settled.binary_search(&id).is_err()
+            {
                 unmarked.push(id);
             }
         }
         // A mark also settles its writer, so the writer marks itself only if no other id is left.
         if unmarked.len() > 1 {
-            unmarked.retain(|id| *id != own);
+            unmarked.retain(|id| *id != transfer_id);
         }
-        let line = |id| Line { of: own, to: Some(id) };
+        let line = |id| Line { of: transfer_id, to: Some(id) };
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
-        unmarked.retain(|id| seen.totals(line(*id)) == (0, 0));
+        unmarked.retain(|id| lines.totals(line(*id)) == (0, 0));
         let Some(id) = unmarked.pop() else { return false };
         // `add_to_totals` skips a transfer of zero, so add the record directly.
         self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::Serialize;
 
-use super::touched::{Before, Step, Touched};
+use super::touched::{OldValue, Step, Touched};
 use crate::doc::{Delta, Doc};
 use crate::json::path;
 use crate::json::{Json, Kind, Value};
@@ -15,7 +15,7 @@ use crate::sort;
 use crate::text::Text;
 
 /// The size of a [`Patch::Text`] without its text. A shorter string is replaced as a whole.
-const TEXT_PATCH: usize = 64;
+const TEXT_PATCH_OVERHEAD: usize = 64;
 
 /// One step from an earlier JSON value to a later one. `at` is a JSON Pointer into the result of the steps before.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -84,14 +84,14 @@ impl Doc<Json> {
         let has_unreadable = delta.unreadable_len() + self.unreadable_len() > 0;
         let hid_fragments = self.hides_fragments() || self.kind().is_none();
         let changed = self.merge(delta);
-        let is_all_new = has_unreadable || (self.hides_fragments() && !hid_fragments);
+        let replaces_all = has_unreadable || (self.hides_fragments() && !hid_fragments);
 
         let mut by_pointer = Vec::with_capacity(pointers.len());
         for (pointer, before) in pointers.iter().zip(before) {
             let mut patches = Vec::new();
             match locate(self, pointer) {
                 _ if !changed => {}
-                Some((steps, json)) if before.as_ref() == Ok(&steps) && !is_all_new => {
+                Some((steps, json)) if before.as_ref() == Ok(&steps) && !replaces_all => {
                     if let Some(node) = root.find(&steps) {
                         node.compare(json, "", &mut patches);
                     }
@@ -109,7 +109,7 @@ impl Doc<Json> {
 fn locate<'a>(mut json: &'a Json, pointer: &str) -> Option<(Vec<Step>, &'a Json)> {
     let mut steps = Vec::new();
     for key in path::steps(pointer).ok()? {
-        let step = match json.showing(Kind::List) {
+        let step = match json.as_kind(Kind::List) {
             Some(list) => Step::Item(list.id(json.index(&key)?)?),
             None => Step::Key(key),
         };
@@ -134,10 +134,10 @@ impl Touched {
     /// Records the values of this node and its children before the merge.
     fn record(&mut self, json: &Json) {
         let before = match json.kind() {
-            Some(Kind::Map) => Before::Map,
-            Some(Kind::List) => Before::List,
-            Some(Kind::Text) => Before::Text(json.size(), self.margins(json.as_text())),
-            _ => Before::Plain(json.value()),
+            Some(Kind::Map) => OldValue::Map,
+            Some(Kind::List) => OldValue::List,
+            Some(Kind::Text) => OldValue::Text(json.size(), self.margins(json.as_text())),
+            _ => OldValue::Plain(json.value()),
         };
         self.before = Some((0, before));
         for (step, node) in &mut self.children {
@@ -166,20 +166,20 @@ impl Touched {
     /// Appends the patches of a node that was visible before the merge.
     fn compare(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
         match (self.before.as_ref().map(|(_, before)| before), json.kind()) {
-            (Some(Before::Map), Some(Kind::Map)) => self.compare_keys(json, at, patches),
-            (Some(Before::List), Some(Kind::List)) => self.compare_items(json, at, patches),
-            (Some(Before::Text(..)), Some(Kind::Text)) if self.characters.is_empty() => {}
-            (Some(Before::Text(len, (head, tail))), Some(Kind::Text)) => {
-                let new = json.size();
+            (Some(OldValue::Map), Some(Kind::Map)) => self.compare_keys(json, at, patches),
+            (Some(OldValue::List), Some(Kind::List)) => self.compare_items(json, at, patches),
+            (Some(OldValue::Text(..)), Some(Kind::Text)) if self.characters.is_empty() => {}
+            (Some(OldValue::Text(len, (head, tail))), Some(Kind::Text)) => {
+                let new_len = json.size();
                 let margins = self.margins(json.as_text());
                 let index = margins.0.min(*head);
-                let tail = margins.1.min(*tail).min(new.min(*len) - index);
-                let insert = json.as_text().map(|text| text.slice(index..new - tail)).unwrap_or_default();
-                patches.extend(splice(at, (index, len - tail - index, insert), new, || json.value()));
+                let tail = margins.1.min(*tail).min(new_len.min(*len) - index);
+                let insert = json.as_text().map(|text| text.slice(index..new_len - tail)).unwrap_or_default();
+                patches.extend(splice(at, (index, len - tail - index, insert), new_len, || json.value()));
             }
             (before, _) => match (before, json.value()) {
-                (Some(Before::Plain(old)), new) if *old == new => {}
-                (Some(Before::Plain(Value::String(old))), Value::String(new)) => {
+                (Some(OldValue::Plain(old)), new) if *old == new => {}
+                (Some(OldValue::Plain(Value::String(old))), Value::String(new)) => {
                     patches
                         .extend(splice(at, difference(old, &new), new.len(), || Value::String(new.clone())));
                 }
@@ -205,21 +205,21 @@ impl Touched {
     }
 
     fn compare_items(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         let mut present = Vec::new();
         for (step, node) in &self.children {
             let after = child(json, step);
             let stays = !node.is_placed && node.before.is_some() && after.is_some();
             if !stays && let Some((index, _)) = &node.before {
-                gone.push(*index);
+                removed.push(*index);
             }
             if let Some((index, json)) = after {
                 present.push((index, json, stays.then_some(node)));
             }
         }
         // Remove from the back, so that the remaining indices stay valid.
-        sort::ascending(&mut gone);
-        patches.extend(gone.into_iter().rev().map(|index| Patch::Remove { at: format!("{at}/{index}") }));
+        sort::ascending(&mut removed);
+        patches.extend(removed.into_iter().rev().map(|index| Patch::Remove { at: format!("{at}/{index}") }));
         // Apply the rest from the front, so that all earlier items are already at their new indices.
         sort::by_key(&mut present, |(index, ..)| *index);
         for (index, json, node) in present {
@@ -245,7 +245,7 @@ fn splice(
 ) -> Option<Patch> {
     match change {
         (_, 0, insert) if insert.is_empty() => None,
-        (_, _, insert) if insert.len() + TEXT_PATCH >= len => Some(set(at, whole())),
+        (_, _, insert) if insert.len() + TEXT_PATCH_OVERHEAD >= len => Some(set(at, whole())),
         (index, remove, insert) => Some(Patch::Text { at: at.to_owned(), index, remove, insert }),
     }
 }

@@ -27,12 +27,12 @@ pub struct Touched {
     pub(in crate::json) is_placed: bool,
     has_marker: bool,
     /// The list index and the value before a merge, if the node was visible. Only patches need them.
-    pub(in crate::json) before: Option<(usize, Before)>,
+    pub(in crate::json) before: Option<(usize, OldValue)>,
 }
 
 /// The state of a node before a merge, in as much detail as its patches need.
 #[derive(PartialEq)]
-pub(in crate::json) enum Before {
+pub(in crate::json) enum OldValue {
     Map,
     List,
     /// The length, and the numbers of characters before and after the removed ones.
@@ -129,7 +129,7 @@ impl Touched {
     /// Returns the changes that led to the current text of this node, in order.
     #[must_use]
     pub fn text_changes(&self, text: &Text) -> Vec<TextChange> {
-        text.changes_by(&self.characters)
+        text.changes_from_entries(&self.characters)
     }
 }
 

@@ -37,29 +37,29 @@ impl Json {
 
     /// Returns the items of a list in their order, and nothing for other kinds.
     pub fn iter(&self) -> impl Iterator<Item = &Self> + '_ {
-        self.showing(Kind::List).into_iter().flat_map(Self::items).map(|(_, json)| json)
+        self.as_kind(Kind::List).into_iter().flat_map(Self::items).map(|(_, json)| json)
     }
 
     /// Returns the keys of a map with their values, in the order of the keys. Returns nothing for other kinds.
     pub fn entries(&self) -> impl Iterator<Item = (&str, &Self)> + '_ {
-        self.showing(Kind::Map).into_iter().flat_map(Self::fields)
+        self.as_kind(Kind::Map).into_iter().flat_map(Self::fields)
     }
 
     /// Returns the [id](crate::List::id) of the list item at an index. It stays the same when the item moves.
     #[must_use]
     pub fn id(&self, index: usize) -> Option<Dot> {
-        self.showing(Kind::List)?.id_at(index)
+        self.as_kind(Kind::List)?.id_at(index)
     }
 
     /// Returns the ids of the items of a list in their order, and nothing for other kinds.
     pub fn ids(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.showing(Kind::List).into_iter().flat_map(Self::items).map(|(id, _)| id)
+        self.as_kind(Kind::List).into_iter().flat_map(Self::items).map(|(id, _)| id)
     }
 
     /// Returns the index of the item with this [id](Json::id), if this is a list that has it.
     #[must_use]
     pub fn index_of(&self, item: Dot) -> Option<usize> {
-        self.showing(Kind::List)?.position_of(item)
+        self.as_kind(Kind::List)?.position_of(item)
     }
 }
 

@@ -35,10 +35,10 @@ pub(in crate::json) fn changes<T: Ord>(old: &[T], new: &[T]) -> Vec<Change> {
     let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
     let old = &old[..old.len() - end];
     let new = &new[..new.len() - end];
-    let most = MAX_DIFFERENCES.min(MAX_STEPS / (old.len() + new.len()).max(1));
-    let (mut pairs, reached) = search(old, new, most, &T::eq);
+    let max_edits = MAX_DIFFERENCES.min(MAX_STEPS / (old.len() + new.len()).max(1));
+    let (mut pairs, reached) = myers_search(old, new, max_edits, &T::eq);
     if reached != (old.len(), new.len()) {
-        pairs = anchored(old, new);
+        pairs = patience_diff(old, new);
     }
     pairs.push((old.len(), new.len()));
     let mut changes = Vec::new();
@@ -53,27 +53,27 @@ pub(in crate::json) fn changes<T: Ord>(old: &[T], new: &[T]) -> Vec<Change> {
 }
 
 /// Returns the pairs of matching elements, or `None` if there are more than `FEW_DIFFERENCES` differences.
-pub(in crate::json) fn few_pairs<T>(
+pub(in crate::json) fn bounded_matches<T>(
     old: &[T],
     new: &[T],
-    alike: &dyn Fn(&T, &T) -> bool,
+    matches: &dyn Fn(&T, &T) -> bool,
 ) -> Option<Vec<Pair>> {
-    let (pairs, reached) = search(old, new, FEW_DIFFERENCES, alike);
+    let (pairs, reached) = myers_search(old, new, FEW_DIFFERENCES, matches);
     (reached == (old.len(), new.len())).then_some(pairs)
 }
 
 /// Returns the matched elements of sequences with many differences. Elements that are unique in both serve as anchors.
-fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
+fn patience_diff<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
     // For each side: the element's number of occurrences, and its last index.
-    let mut places: BTreeMap<&T, [(usize, usize); 2]> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&T, [(usize, usize); 2]> = BTreeMap::new();
     for (side, elements) in [old, new].into_iter().enumerate() {
         for (at, element) in elements.iter().enumerate() {
-            let (count, last) = &mut places.entry(element).or_default()[side];
+            let (count, last) = &mut occurrences.entry(element).or_default()[side];
             *count += 1;
             *last = at;
         }
     }
-    let mut unique: Vec<Pair> = places
+    let mut unique: Vec<Pair> = occurrences
         .values()
         .filter(|[old, new]| (old.0, new.0) == (1, 1))
         .map(|[old, new]| (old.1, new.1))
@@ -83,7 +83,8 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
     let mut from = (0, 0);
     for (x, y) in sort::longest_ascending(&unique).into_iter().chain([(old.len(), new.len())]) {
         while from.0 < x && from.1 < y {
-            let (found, reached) = search(&old[from.0..x], &new[from.1..y], MAX_DIFFERENCES / 4, &T::eq);
+            let (found, reached) =
+                myers_search(&old[from.0..x], &new[from.1..y], MAX_DIFFERENCES / 4, &T::eq);
             // Give up if less than 60% match. Even unrelated texts have half of their elements in common: the spaces.
             if (from.0 + reached.0, from.1 + reached.1) != (x, y)
                 && 10 * found.len() < 3 * (reached.0 + reached.1)
@@ -101,19 +102,24 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
 }
 
 /// Runs Myers' search for up to `max_edits` differences. Returns the matched elements and the furthest indices reached.
-fn search<T>(old: &[T], new: &[T], most: usize, alike: &dyn Fn(&T, &T) -> bool) -> (Vec<Pair>, Pair) {
-    let most = most.min(old.len() + new.len());
+fn myers_search<T>(
+    old: &[T],
+    new: &[T],
+    max_edits: usize,
+    matches: &dyn Fn(&T, &T) -> bool,
+) -> (Vec<Pair>, Pair) {
+    let max_edits = max_edits.min(old.len() + new.len());
     // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + most + 1.
-    let mut furthest = vec![0_usize; 2 * most + 3];
-    let middle = most + 1;
+    let mut furthest = vec![0_usize; 2 * max_edits + 3];
+    let middle = max_edits + 1;
     let mut steps = Vec::new();
     let mut best = ((0, 0), 1);
-    for count in 0..=most {
+    for count in 0..=max_edits {
         steps.push(furthest[middle - count..=middle + count].to_vec());
         for diagonal in (middle - count..=middle + count).step_by(2) {
-            let (mut x, _) = next(&furthest, diagonal, middle - count..=middle + count);
+            let (mut x, _) = next_step(&furthest, diagonal, middle - count..=middle + count);
             let mut y = x + middle - diagonal;
-            while x < old.len() && y < new.len() && alike(&old[x], &new[y]) {
+            while x < old.len() && y < new.len() && matches(&old[x], &new[y]) {
                 x += 1;
                 y += 1;
             }
@@ -126,23 +132,23 @@ fn search<T>(old: &[T], new: &[T], most: usize, alike: &dyn Fn(&T, &T) -> bool) 
             break;
         }
     }
-    (trace(&steps[..best.1], best.0), best.0)
+    (backtrack(&steps[..best.1], best.0), best.0)
 }
 
 /// Returns the first index in `old` that the next step reaches on a diagonal, and whether the step is an
 /// insertion.
-fn next(furthest: &[usize], diagonal: usize, range: RangeInclusive<usize>) -> (usize, bool) {
+fn next_step(furthest: &[usize], diagonal: usize, range: RangeInclusive<usize>) -> (usize, bool) {
     let is_insertion = diagonal == *range.start()
         || (diagonal != *range.end() && furthest[diagonal - 1] < furthest[diagonal + 1]);
     if is_insertion { (furthest[diagonal + 1], true) } else { (furthest[diagonal - 1] + 1, false) }
 }
 
 /// Follows the steps back from the end, and returns the pairs of matching elements.
-fn trace(steps: &[Vec<usize>], (mut x, mut y): (usize, usize)) -> Vec<(usize, usize)> {
+fn backtrack(steps: &[Vec<usize>], (mut x, mut y): (usize, usize)) -> Vec<(usize, usize)> {
     let mut pairs = Vec::new();
     for (count, before) in steps.iter().enumerate().skip(1).rev() {
         // The element for diagonal k is at k + count.
-        let (start, is_insertion) = next(before, x + count - y, 0..=2 * count);
+        let (start, is_insertion) = next_step(before, x + count - y, 0..=2 * count);
         while x > start {
             x -= 1;
             y -= 1;
@@ -161,7 +167,7 @@ mod tests {
     use super::changes;
 
     /// Returns the length of the longest common subsequence, by the textbook table.
-    fn common(old: &[u8], new: &[u8]) -> usize {
+    fn lcs_len(old: &[u8], new: &[u8]) -> usize {
         let mut table = vec![vec![0; new.len() + 1]; old.len() + 1];
         for x in 0..old.len() {
             for y in 0..new.len() {
@@ -174,14 +180,15 @@ mod tests {
 
     #[test]
     fn the_changes_lead_from_the_old_sequence_to_the_new_one_and_are_shortest() {
-        let mut dice = 7_u64;
-        let mut roll = |end: u64| {
-            dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (dice >> 33) % end
+        let mut rng_state = 7_u64;
+        let mut random = |end: u64| {
+            rng_state = rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (rng_state >> 33) % end
         };
         for _ in 0..3000 {
-            let mut some = |most| (0..roll(most)).map(|_| roll(3) as u8).collect::<Vec<_>>();
-            let (old, new) = (some(12), some(12));
+            let mut random_bytes =
+                |max_len| (0..random(max_len)).map(|_| random(3) as u8).collect::<Vec<_>>();
+            let (old, new) = (random_bytes(12), random_bytes(12));
             let (mut built, mut from, mut kept) = (Vec::new(), 0, 0);
             for change in changes(&old, &new) {
                 built.extend(&old[from..change.old.start]);
@@ -191,7 +198,7 @@ mod tests {
             }
             built.extend(&old[from..]);
             kept += old.len() - from;
-            assert_eq!((&built, kept), (&new, common(&old, &new)), "from {old:?}");
+            assert_eq!((&built, kept), (&new, lcs_len(&old, &new)), "from {old:?}");
         }
     }
 

@@ -30,7 +30,7 @@ pub(in crate::json) enum Naming {
     Index,
     /// The index, inside an item that an [idempotent request](JsonEditor::once) inserts. Its values have a timestamp in
     /// 1970, so that a duplicate execution does not overwrite edits made after the first one.
-    Step,
+    RequestStep,
     /// A dot. The node is in a new item that no other replica can write.
     Dot,
 }
@@ -69,7 +69,7 @@ impl<'a> Item<'a> {
     /// Returns the hash that names this item when it replaces `old`. The hash uses the old id, because an index would
     /// differ after a concurrent removal. All successive rows of one cell give the same result, because another browser
     /// client may have seen only the first one.
-    fn key_in_place_of(&self, old: Dot) -> u64 {
+    fn replacement_key(&self, old: Dot) -> u64 {
         let name = if old.is_name() {
             old.seq - 1
         } else {
@@ -100,7 +100,7 @@ impl JsonEditor<'_> {
     /// Inserts an item that is new even if the list has an equal one.
     pub(in crate::json) fn insert_item(&self, at: usize) -> Self {
         let Some(step) = self.next_step() else { return self.new_item(at, None, Naming::Dot) };
-        let item = self.new_item(at, Some((step, &mut 0)), Naming::Step);
+        let item = self.new_item(at, Some((step, &mut 0)), Naming::RequestStep);
         item.write(Atom::Null);
         item
     }
@@ -114,9 +114,9 @@ impl JsonEditor<'_> {
 
     /// Inserts an item. `name` is a hash, and the number of items with this hash so far. The caller writes content into a
     /// named item.
-    fn new_item(&self, at: usize, name: Option<(u64, &mut u64)>, below: Naming) -> Self {
+    fn new_item(&self, at: usize, name: Option<(u64, &mut u64)>, child_naming: Naming) -> Self {
         let list = self.list.open();
-        let item = match (self.place.naming.get(), name) {
+        let item = match (self.context.naming.get(), name) {
             (Naming::Dot, _) | (_, None) => list.insert(at),
             // Probe until the name is unused, because a list can contain equal items.
             (naming, Some((hash, repeats))) => loop {
@@ -126,13 +126,13 @@ impl JsonEditor<'_> {
                 *repeats += 1;
                 if list.index_of(name).is_none() {
                     let item = list.insert_named(at, name);
-                    item.place.needs_content.set(true);
+                    item.context.needs_content.set(true);
                     break item;
                 }
             },
         };
-        item.place.naming.set(below);
-        item.place.is_appended.set(at + 1 == list.len());
+        item.context.naming.set(child_naming);
+        item.context.is_appended.set(at + 1 == list.len());
         self.child_item(item, at)
     }
 
@@ -142,28 +142,31 @@ impl JsonEditor<'_> {
         let item = self.item(at)?;
         let kinds = self.kinds();
         let before = item.value();
-        let old = Item::new(&before, kinds.id(), item.is_pinned());
-        let new = Item::new(&value, kinds.id(), false);
-        let is_same =
-            if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
+        let old = Item::new(&before, kinds.id_field(), item.is_pinned());
+        let new = Item::new(&value, kinds.id_field(), false);
+        let is_same = if old.has_id || new.has_id {
+            old.key == new.key
+        } else {
+            is_similar(&old, &new, SIMILARITY_LEVELS - 1)
+        };
         if is_same || item.is_whole() || !old.is_container() || matches!(value, Value::Null) {
             return item.set(value);
         }
         item.check(&value)?;
         let key = match self.list.open().id(at) {
-            Some(replaced) if self.is_own_row(&new) => new.key_in_place_of(replaced),
+            Some(replaced) if self.is_distinct_row(&new) => new.replacement_key(replaced),
             _ => new.key,
         };
         self.remove_item(at)?;
-        let below = if new.has_id { Naming::Content } else { Naming::Index };
-        self.new_item(at, Some((key, &mut 0)), below).assign(&value)
+        let child_naming = if new.has_id { Naming::Content } else { Naming::Index };
+        self.new_item(at, Some((key, &mut 0)), child_naming).assign(&value)
     }
 
     /// Returns whether the item must stay distinct from an equal new item of another writer, such as a second blank
     /// row. This applies only to browser clients, because a host cannot distinguish such an item from a retry. Equal
     /// plain values, items with equal ids and the items of new lists are always deduplicated.
-    fn is_own_row(&self, item: &Item<'_>) -> bool {
-        if !self.tx.json.is_page.get() || !item.is_container() || item.has_id {
+    fn is_distinct_row(&self, item: &Item<'_>) -> bool {
+        if !self.tx.json.is_browser.get() || !item.is_container() || item.has_id {
             return false;
         }
         self.base.and_then(Json::kind) == Some(Kind::List)
@@ -182,30 +185,32 @@ impl JsonEditor<'_> {
             });
         }
         let old = values.iter().enumerate().map(|(at, (value, is_settled))| {
-            Item::new(value, kinds.id(), !is_settled && list.entry(at).is_pinned())
+            Item::new(value, kinds.id_field(), !is_settled && list.entry(at).is_pinned())
         });
         let old: Vec<Item<'_>> = old.collect();
-        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
-        let sources = sources(&old, &new);
-        let replaced = if self.tx.json.is_page.get() { replaced(&list, &sources) } else { Vec::new() };
+        let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id_field(), false)).collect();
+        let sources = match_items(&old, &new);
+        let replaced = if self.tx.json.is_browser.get() { replaced_ids(&list, &sources) } else { Vec::new() };
         let adds_one = sources.iter().filter(|source| source.is_none()).count() == 1;
         reorder(&list, &sources);
         let mut repeats = BTreeMap::new();
         for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
-            let editor = match (source, self.place.naming.get()) {
+            let editor = match (source, self.context.naming.get()) {
                 (Some(old), _) if values[old.at].1 && values[old.at].0 == *item.value => continue,
                 (Some(_), _) => self.item(at)?,
                 (None, Naming::Content) => {
                     // Several new items are often default content that every browser client writes, so deduplicate
                     // them.
-                    let key = if adds_one && self.is_own_row(item) {
-                        replaced[at].map(|old| item.key_in_place_of(old))
+                    let key = if adds_one && self.is_distinct_row(item) {
+                        replaced[at].map(|old| item.replacement_key(old))
                     } else {
                         Some(item.key)
                     };
-                    let below = if item.has_id { Naming::Content } else { Naming::Index };
+                    let child_naming = if item.has_id { Naming::Content } else { Naming::Index };
                     match key {
-                        Some(key) => self.new_item(at, Some((key, repeats.entry(key).or_default())), below),
+                        Some(key) => {
+                            self.new_item(at, Some((key, repeats.entry(key).or_default())), child_naming)
+                        }
                         None => self.insert_item(at),
                     }
                 }
@@ -218,7 +223,7 @@ impl JsonEditor<'_> {
 }
 
 /// Returns the id of the old item that each new one replaces: the next removed item after the same unmoved neighbour.
-fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> Vec<Option<Dot>> {
+fn replaced_ids<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> Vec<Option<Dot>> {
     let mut is_removed = vec![true; list.len()];
     for source in sources.iter().flatten() {
         is_removed[source.at] = false;
@@ -263,7 +268,7 @@ pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Sour
 }
 
 /// Returns the source of each new item. Each old item is the source of at most one.
-pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
+pub(super) fn match_items(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
     let mut sources = vec![None; new.len()];
     if old.is_empty() {
         return sources;
@@ -282,42 +287,45 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
         to = gap.new.end;
     }
     // Pass 2: a key that is removed in one gap and added in another is a move.
-    let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
+    let mut removed: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
     for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
-        lost.entry(old[at].key).or_default().push_back(at);
+        removed.entry(old[at].key).or_default().push_back(at);
     }
     let mut is_moved = vec![false; old.len()];
     for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
-        if let Some(at) = lost.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
+        if let Some(at) = removed.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
             sources[to] = Some(Source { at, is_moved: true });
             is_moved[at] = true;
         }
     }
     // Pass 3: within each gap, match the remaining items without ids by similarity.
     for gap in gaps {
-        let free: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
-        let open: Vec<usize> = gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
-        let alike = |at: &usize, to: &usize, level| is_alike(&old[*at], &new[*to], level);
-        pair_up((&free, &open), 0, &alike, &mut |at, to| sources[to] = Some(Source { at, is_moved: false }));
+        let unmatched_old: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
+        let unmatched_new: Vec<usize> =
+            gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
+        let similar = |at: &usize, to: &usize, level| is_similar(&old[*at], &new[*to], level);
+        pair_up((&unmatched_old, &unmatched_new), 0, &similar, &mut |at, to| {
+            sources[to] = Some(Source { at, is_moved: false })
+        });
     }
     sources
 }
 
 /// The number of similarity levels of [`is_similar`].
-const LEVELS: u8 = 3;
+const SIMILARITY_LEVELS: u8 = 3;
 
 /// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
-fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
+fn is_similar(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
     // `null` frees a slot. As a new item, it would be the same one for all slots.
     let frees_slot = matches!(new.value, Value::Null);
     let are_plain = !old.is_container() && !new.is_container();
-    if level == LEVELS - 1 && (old.is_pinned || frees_slot || are_plain) {
+    if level == SIMILARITY_LEVELS - 1 && (old.is_pinned || frees_slot || are_plain) {
         return true;
     }
     if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
         return false;
     }
-    let kept = kept(old.value, new.value);
+    let kept = unchanged_weight(old.value, new.value);
     let weight = weight(old.value);
     [kept == weight, 2 * kept > weight, 2 * kept >= weight][usize::from(level)]
 }
@@ -326,58 +334,58 @@ fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
 fn pair_up(
     (old, new): (&[usize], &[usize]),
     level: u8,
-    alike: &dyn Fn(&usize, &usize, u8) -> bool,
+    similar: &dyn Fn(&usize, &usize, u8) -> bool,
     pair: &mut dyn FnMut(usize, usize),
 ) {
-    if level == LEVELS || old.is_empty() || new.is_empty() {
+    if level == SIMILARITY_LEVELS || old.is_empty() || new.is_empty() {
         return;
     }
-    let is_alike = |at: &usize, to: &usize| alike(at, to, level);
-    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| {
-        let in_order = (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at]));
+    let matches = |at: &usize, to: &usize| similar(at, to, level);
+    let pairs = diff::bounded_matches(old, new, &matches).unwrap_or_else(|| {
+        let in_order = (0..old.len().min(new.len())).filter(|at| matches(&old[*at], &new[*at]));
         in_order.map(|at| (at, at)).collect()
     });
     let mut x = 0;
     let mut y = 0;
     for (at, to) in pairs {
-        pair_up((&old[x..at], &new[y..to]), level + 1, alike, pair);
+        pair_up((&old[x..at], &new[y..to]), level + 1, similar, pair);
         pair(old[at], new[to]);
         x = at + 1;
         y = to + 1;
     }
-    pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
+    pair_up((&old[x..], &new[y..]), level + 1, similar, pair);
 }
 
 /// The weight of a string relative to other plain values. It is higher because strings usually identify items.
-pub(super) const STRING: usize = 3;
+pub(super) const STRING_WEIGHT: usize = 3;
 
 /// Returns the weight of the plain values in an item.
 pub(super) fn weight(value: &Value) -> usize {
     match value {
         Value::Map(map) => map.values().map(weight).sum(),
         Value::List(items) => items.iter().map(weight).sum(),
-        Value::String(_) => STRING,
+        Value::String(_) => STRING_WEIGHT,
         _ => 1,
     }
 }
 
 /// Returns the weight of the plain values that are unchanged at their paths. A string counts as unchanged if it only
 /// grows or shrinks at one end.
-pub(super) fn kept(old: &Value, new: &Value) -> usize {
+pub(super) fn unchanged_weight(old: &Value, new: &Value) -> usize {
     match (old, new) {
         (Value::Map(old), Value::Map(new)) => {
-            old.iter().filter_map(|(key, old)| Some(kept(old, new.get(key)?))).sum()
+            old.iter().filter_map(|(key, old)| Some(unchanged_weight(old, new.get(key)?))).sum()
         }
         (Value::List(old), Value::List(new)) => {
             // An insertion or a removal shifts the later items, so also compare from the end.
-            let forward = old.iter().zip(new).map(|(old, new)| kept(old, new)).sum::<usize>();
+            let forward = old.iter().zip(new).map(|(old, new)| unchanged_weight(old, new)).sum::<usize>();
             let equal = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new);
             forward.max(equal.map(|(old, _)| weight(old)).sum())
         }
         (Value::String(old), Value::String(new)) => {
             let (short, long) = if old.len() < new.len() { (old, new) } else { (new, old) };
             let is_part = long.starts_with(short.as_str()) || long.ends_with(short.as_str());
-            if is_part && (!short.is_empty() || old.is_empty()) { STRING } else { 0 }
+            if is_part && (!short.is_empty() || old.is_empty()) { STRING_WEIGHT } else { 0 }
         }
         _ => usize::from(old == new),
     }

@@ -11,11 +11,11 @@ use crate::json::Value;
 use crate::sort;
 
 /// A set of struct fields. Each is a path of field indices, which applies to all map keys and list items on the way.
-pub(super) type Fields = BTreeSet<Vec<usize>>;
+pub(super) type FieldPaths = BTreeSet<Vec<usize>>;
 
 /// Returns a key or value as its type serializes it, for example a UUID in lower case. Returns `None` if it does not
 /// fit the type.
-type Respell<T> = fn(&T) -> Option<T>;
+type Canonicalize<T> = fn(&T) -> Option<T>;
 
 /// The structure of the plain value of a type.
 #[doc(hidden)]
@@ -24,15 +24,15 @@ pub enum Layout {
     /// Any value, or `null` without content.
     Whole,
     /// A value of one Rust type, or `null` without content.
-    Register(Respell<Value>),
+    Register(Canonicalize<Value>),
     /// A text, a flag or a counter.
     Scalar,
     /// A set of elements of one Rust type.
-    Set(Respell<Value>),
+    Set(Canonicalize<Value>),
     /// One value, or a list of concurrent ones.
-    Siblings(Respell<Value>),
+    Siblings(Canonicalize<Value>),
     /// A map with its keys, or a list.
-    Each(Box<Self>, Respell<String>),
+    Each(Box<Self>, Canonicalize<String>),
     /// A tuple struct, with the layouts of its fields.
     Tuple(Vec<Self>),
     /// A struct: the Rust names and the serde names of its fields, and their layouts.
@@ -78,7 +78,7 @@ impl Layout {
                     map.retain(|_, value| !value.is_skipped());
                 }
                 let each = if let Self::Each(each, _) = self { each } else { &Self::Whole };
-                for part in parts(value) {
+                for part in children_mut(value) {
                     each.drop_stray_placeholders(part);
                 }
             }
@@ -86,21 +86,22 @@ impl Layout {
     }
 
     /// Rewrites a value canonically, so that equivalent values compare equal. Returns the fields that the value lacks.
-    pub(super) fn normalize(&self, value: &mut Value) -> Fields {
-        let below = |at: usize, fields: Fields| fields.into_iter().map(move |path| [&[at], &*path].concat());
-        let mut missing = Fields::new();
+    pub(super) fn normalize(&self, value: &mut Value) -> FieldPaths {
+        let prefixed =
+            |at: usize, fields: FieldPaths| fields.into_iter().map(move |path| [&[at], &*path].concat());
+        let mut missing = FieldPaths::new();
         match (self, value) {
             (Self::Set(respell), Value::List(elements)) => {
                 for element in elements.iter_mut() {
-                    if let Some(usual) = respell(element) {
-                        *element = usual;
+                    if let Some(canonical) = respell(element) {
+                        *element = canonical;
                     }
                 }
                 sort_distinct(elements);
             }
-            (Self::Register(respell), value) => _ = respell_id(value, *respell),
+            (Self::Register(respell), value) => _ = canonicalize_id(value, *respell),
             (Self::Siblings(respell), value) => {
-                respell_id(value, *respell);
+                canonicalize_id(value, *respell);
                 if let Value::List(values) = value {
                     sort_distinct(values);
                     if values.len() <= 1 {
@@ -116,11 +117,11 @@ impl Layout {
                         .map(|(key, part)| (respell(&key).unwrap_or(key), part))
                         .collect();
                 }
-                missing.extend(parts(value).flat_map(|part| each.normalize(part)));
+                missing.extend(children_mut(value).flat_map(|part| each.normalize(part)));
             }
             (Self::Tuple(fields), Value::List(values)) => {
                 for (at, (field, value)) in fields.iter().zip(values).enumerate() {
-                    missing.extend(below(at, field.normalize(value)));
+                    missing.extend(prefixed(at, field.normalize(value)));
                 }
             }
             (Self::Struct([names, aliases], fields), Value::Map(map)) => {
@@ -131,7 +132,7 @@ impl Layout {
                         missing.insert([at].into());
                         continue;
                     };
-                    missing.extend(below(at, fields[at].normalize(&mut value)));
+                    missing.extend(prefixed(at, fields[at].normalize(&mut value)));
                     map.insert(names[at].into(), value);
                 }
             }
@@ -141,7 +142,7 @@ impl Layout {
     }
 
     /// Returns a normalized value without these fields, and whether any of them had content.
-    pub(super) fn without(&self, value: &Value, fields: &Fields) -> (Value, bool) {
+    pub(super) fn without(&self, value: &Value, fields: &FieldPaths) -> (Value, bool) {
         let mut rest = value.clone();
         let had_content = fields.iter().fold(false, |any, path| self.remove(&mut rest, path) | any);
         (rest, had_content)
@@ -151,7 +152,7 @@ impl Layout {
     fn remove(&self, value: &mut Value, path: &[usize]) -> bool {
         match (self, value, path) {
             (Self::Each(each, _), value, _) => {
-                parts(value).fold(false, |any, part| each.remove(part, path) | any)
+                children_mut(value).fold(false, |any, part| each.remove(part, path) | any)
             }
             (Self::Tuple(fields), Value::List(values), [at, rest @ ..]) => {
                 values.get_mut(*at).is_some_and(|value| fields[*at].remove(value, rest))
@@ -190,24 +191,24 @@ pub(super) fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliase
 }
 
 /// Canonicalizes a string, or the field `id` of a record. Other parts stay, because a `HashSet` would change its order.
-fn respell_id(value: &mut Value, respell: Respell<Value>) -> Option<()> {
+fn canonicalize_id(value: &mut Value, canonicalize: Canonicalize<Value>) -> Option<()> {
     if value.get("id").unwrap_or(value).as_str().is_none() || value.is_skipped() {
         return None;
     }
-    match (respell(value)?, value) {
-        (usual, Value::Map(fields)) => _ = fields.insert("id".into(), usual.get("id")?.clone()),
-        (usual, value) => *value = usual,
+    match (canonicalize(value)?, value) {
+        (canonical, Value::Map(fields)) => _ = fields.insert("id".into(), canonical.get("id")?.clone()),
+        (canonical, value) => *value = canonical,
     }
     Some(())
 }
 
-fn parts(value: &mut Value) -> impl Iterator<Item = &mut Value> {
-    let parts: Vec<_> = match value {
+fn children_mut(value: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let children: Vec<_> = match value {
         Value::Map(map) => map.values_mut().collect(),
         Value::List(items) => items.iter_mut().collect(),
         _ => Vec::new(),
     };
-    parts.into_iter()
+    children.into_iter()
 }
 
 fn sort_distinct(values: &mut Vec<Value>) {

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use core::cell::{Cell, OnceCell, RefCell};
 use core::fmt;
 
-use super::creation::strengthened;
+use super::creation::strong_stamp;
 use super::node::child::Child;
 use super::node::lazy::{Lazy, LazyEditor};
 use super::node::notes::Notes;
@@ -41,7 +41,7 @@ use items::Naming;
 #[derive(Clone, Copy)]
 pub struct JsonEditor<'a> {
     pub(super) base: Option<&'a Json>,
-    pub(super) place: &'a Context,
+    pub(super) context: &'a Context,
     pub(super) tx: &'a Tx<'a>,
     pub(super) value: HeldEditor<'a>,
     pub(super) map: LazyEditor<'a, OrMap<String, Child>>,
@@ -56,9 +56,9 @@ pub struct JsonEditor<'a> {
 #[derive(Default)]
 pub struct JsonScratch {
     pub(super) parts: parts::JsonScratch,
-    place: Context,
+    context: Context,
     /// The expanded representation of a compact node, which the editors of maps and lists read.
-    copy: OnceCell<Box<parts::Json>>,
+    expanded: OnceCell<Box<parts::Json>>,
 }
 
 /// The data that a node inherits from its ancestors when an edit opens it.
@@ -74,12 +74,12 @@ pub(super) struct Context {
     pub(super) naming: Cell<Naming>,
     pub(super) pooled: Cell<Option<PooledDelivery>>,
     kinds: RefCell<Option<Box<Kinds>>>,
-    selected: RefCell<Option<Box<pointer::Selected>>>,
+    selected: RefCell<Option<Box<pointer::CachedSelection>>>,
 }
 
 impl JsonScratch {
-    pub(super) fn of_child() -> Self {
-        Self { place: Context { is_child: true, ..Context::default() }, ..Self::default() }
+    pub(super) fn for_child() -> Self {
+        Self { context: Context { is_child: true, ..Context::default() }, ..Self::default() }
     }
 }
 
@@ -100,14 +100,14 @@ impl fmt::Debug for JsonEditor<'_> {
 impl<'a> JsonEditor<'a> {
     pub(super) fn new(
         base: Option<&'a Json>,
-        JsonScratch { parts: scratch, place, copy }: &'a JsonScratch,
+        JsonScratch { parts: scratch, context, expanded }: &'a JsonScratch,
         tx: &'a Tx<'a>,
     ) -> Self {
-        let parts = base.and_then(|base| base.parts_in(copy));
+        let parts = base.and_then(|base| base.expanded_cached(expanded));
         let parts::JsonEditor { map, list, text, count, notes, stocks, .. } =
             parts::Json::edit(parts, scratch, tx);
-        let value = Held::edit(base.map(Json::held), &scratch.value, tx);
-        Self { base, place, tx, value, map, list, text, count, notes, stocks }
+        let value = Held::edit(base.map(Json::register), &scratch.value, tx);
+        Self { base, context, tx, value, map, list, text, count, notes, stocks }
     }
 
     pub(super) fn parts(&self) -> parts::JsonEditor<'a> {
@@ -119,7 +119,7 @@ impl<'a> JsonEditor<'a> {
     #[must_use]
     pub fn with_kinds(self, kinds: &Kinds) -> Self {
         let declared = if kinds.is_empty() { None } else { Some(Box::new(kinds.clone())) };
-        self.place.kinds.replace(declared);
+        self.context.kinds.replace(declared);
         self
     }
 
@@ -127,7 +127,7 @@ impl<'a> JsonEditor<'a> {
     /// merges with another user's.
     #[doc(hidden)]
     pub fn use_rules_of_page(&self) {
-        self.tx.json.is_page.set(true);
+        self.tx.json.is_browser.set(true);
     }
 
     /// Returns this node as it was before the update. It includes data that an
@@ -148,8 +148,8 @@ impl<'a> JsonEditor<'a> {
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         let hides = self.hides_fragments();
-        let has = |kind| self.has(kind);
-        self.value.inner.read(|seen| Kind::shown(seen.first().map(|first| &first.value), hides, &has))
+        let has = |kind| self.has_content(kind);
+        self.value.inner.read(|seen| Kind::visible(seen.first().map(|first| &first.value), hides, &has))
     }
 
     pub(super) fn hides_fragments(&self) -> bool {
@@ -157,7 +157,7 @@ impl<'a> JsonEditor<'a> {
     }
 
     /// Returns whether there is content of this kind, even if another kind is visible.
-    pub(super) fn has(&self, kind: Kind) -> bool {
+    pub(super) fn has_content(&self, kind: Kind) -> bool {
         match kind {
             Kind::Map => !self.map.is_empty(),
             Kind::List => !self.list.is_empty(),
@@ -186,21 +186,21 @@ impl<'a> JsonEditor<'a> {
     /// Returns the editor of a key, if this is a map that has it.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Self> {
-        let is_in = self.kind() == Some(Kind::Map) && self.map.open().contains_key(key);
+        let exists = self.kind() == Some(Kind::Map) && self.map.open().contains_key(key);
         self.select_kinds(&|wanted| self.matches(wanted));
-        is_in.then(|| self.key(key))
+        exists.then(|| self.key(key))
     }
 
     /// Removes a key and the observed part of its value. Returns whether the key was in the map.
     pub fn remove(&self, key: &str) -> bool {
-        let is_in = self.get(key).is_some();
-        if is_in {
-            self.keep_kind(Atom::Map);
+        let exists = self.get(key).is_some();
+        if exists {
+            self.ensure_kind(Atom::Map);
         }
         if self.kind() == Some(Kind::Map) {
             self.map.open().remove(key);
         }
-        is_in
+        exists
     }
 
     /// Returns the number of keys, items or characters. It is 0 for a counter and a plain value.
@@ -221,7 +221,7 @@ impl<'a> JsonEditor<'a> {
     pub fn item(&self, index: usize) -> Result<Self, Error> {
         self.check_index(index, 0)?;
         let item = self.child_item(self.list.open().entry(index), index);
-        item.place.needs_content.set(self.list.open().needs_content(index));
+        item.context.needs_content.set(self.list.open().needs_content(index));
         Ok(item)
     }
 
@@ -252,7 +252,7 @@ impl<'a> JsonEditor<'a> {
     /// If this is not a list, or the index is out of bounds.
     pub fn remove_item(&self, index: usize) -> Result<(), Error> {
         self.check_index(index, 0)?;
-        self.keep_kind(Atom::List);
+        self.ensure_kind(Atom::List);
         self.list.open().remove(index);
         Ok(())
     }
@@ -264,7 +264,7 @@ impl<'a> JsonEditor<'a> {
     pub fn move_item(&self, from: usize, to: usize) -> Result<(), Error> {
         self.check_index(from, 0)?;
         self.check_index(to, 0)?;
-        self.keep_kind(Atom::List);
+        self.ensure_kind(Atom::List);
         self.list.open().move_to(from, to);
         Ok(())
     }
@@ -281,15 +281,15 @@ impl<'a> JsonEditor<'a> {
         if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
             let string = self.stored_string();
             // Keep the old timestamp, so that a concurrent write wins as it would against the string.
-            self.create_text(strengthened(stamp), &plain);
+            self.create_text(strong_stamp(stamp), &plain);
             if let Some(string) = string {
-                self.note_copy(string, self.tx.next_seq());
+                self.record_copy(string, self.tx.next_seq());
             }
         } else {
             self.skip_dots_of_copy();
         }
         self.declare(Atom::Text)?;
-        self.note_values();
+        self.track_write();
         Ok(self.text.open())
     }
 
@@ -297,7 +297,7 @@ impl<'a> JsonEditor<'a> {
     /// `null`.
     pub fn clear(&self) {
         self.remove_content();
-        if self.place.needs_content.get() {
+        if self.context.needs_content.get() {
             self.write(Atom::Null);
         }
     }
@@ -337,7 +337,7 @@ impl<'a> JsonEditor<'a> {
                 .unwrap_or_default(),
             Some(Kind::Map) => {
                 let map = self.map.open();
-                Value::Map(sort::map_of(
+                Value::Map(sort::collect_map(
                     map.keys().into_iter().map(|key| (key.clone(), map.entry(&key).value())),
                 ))
             }
@@ -357,39 +357,39 @@ impl<'a> JsonEditor<'a> {
     }
 
     /// Passes this node's context to a child. `child_kinds` selects the child's declarations.
-    pub(super) fn child(&self, child: Self, below: impl FnOnce(&Kinds) -> Kinds) -> Self {
-        child.place.depth.set(self.place.depth.get() + 1);
-        child.place.naming.set(self.place.naming.get().max(child.place.naming.get()));
-        match &*self.place.kinds.borrow() {
-            Some(kinds) => child.with_kinds(&below(kinds)),
+    pub(super) fn child(&self, child: Self, child_kinds: impl FnOnce(&Kinds) -> Kinds) -> Self {
+        child.context.depth.set(self.context.depth.get() + 1);
+        child.context.naming.set(self.context.naming.get().max(child.context.naming.get()));
+        match &*self.context.kinds.borrow() {
+            Some(kinds) => child.with_kinds(&child_kinds(kinds)),
             None => child,
         }
     }
 
     /// Passes this node's context to the list item at an index.
     fn child_item(&self, item: Self, index: usize) -> Self {
-        let item = self.child(item, |kinds| kinds.below_item(index, item.place.is_appended.get()));
+        let item = self.child(item, |kinds| kinds.below_item(index, item.context.is_appended.get()));
         item.select_kinds(&|wanted| item.matches(wanted));
         item
     }
 
     /// Applies the declarations that name this list item by a field. Each access repeats that, because an edit can write the field.
     fn select_kinds(&self, matches: &dyn Fn(&Selector<'_>) -> bool) {
-        if let Some(kinds) = &mut *self.place.kinds.borrow_mut() {
+        if let Some(kinds) = &mut *self.context.kinds.borrow_mut() {
             kinds.select(matches);
         }
     }
 
     pub(super) fn depth(&self) -> usize {
-        self.place.depth.get().into()
+        self.context.depth.get().into()
     }
 
     pub(super) fn kinds(&self) -> Kinds {
-        self.place.kinds.borrow().as_deref().cloned().unwrap_or_default()
+        self.context.kinds.borrow().as_deref().cloned().unwrap_or_default()
     }
 
     pub(super) fn declared_kind(&self) -> Option<Kind> {
-        self.place.kinds.borrow().as_ref()?.kind()
+        self.context.kinds.borrow().as_ref()?.kind()
     }
 
     pub(super) fn check_depth(&self) -> Result<(), Error> {
@@ -416,13 +416,13 @@ impl<'a> JsonEditor<'a> {
             (None, _) => self.drop_hidden(needed),
             (Some(_), _) => {}
         }
-        self.keep_kind(atom);
+        self.ensure_kind(atom);
         Ok(())
     }
 
     /// Writes the kind if the register is empty. That happens if the node is new, or if another replica removed it
     /// concurrently with a write to its content.
-    pub(super) fn keep_kind(&self, atom: Atom) {
+    pub(super) fn ensure_kind(&self, atom: Atom) {
         if self.value.inner.is_empty() {
             self.write(atom);
         }
@@ -458,16 +458,18 @@ impl<'a> JsonEditor<'a> {
     pub(super) fn stamp(&self) -> Stamp {
         match self.tx.json.creation.get() {
             Some((weak, _)) => weak,
-            None if self.place.naming.get() == Naming::Step => self.stamp_of_run().unwrap_or_default(),
+            None if self.context.naming.get() == Naming::RequestStep => {
+                self.stamp_of_run().unwrap_or_default()
+            }
             None => self.value.inner.stamp(),
         }
     }
 
     pub(super) fn write_stamped(&self, stamp: Stamp, value: Atom) {
-        if !self.place.is_child && self.base.is_none_or(Json::is_bottom) {
+        if !self.context.is_child && self.base.is_none_or(Json::is_bottom) {
             self.hide_fragments();
         }
-        self.note_values();
+        self.track_write();
         self.value.inner.write(Stamped { stamp, value });
     }
 }

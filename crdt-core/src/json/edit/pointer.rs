@@ -16,7 +16,7 @@ const ID_STEP: &str = "id=";
 
 /// The cached result of the last search in a list. It is valid while the edit has this
 /// [version](crate::view::Tx::version).
-pub(super) struct Selected {
+pub(super) struct CachedSelection {
     step: String,
     version: u64,
     index: Option<usize>,
@@ -42,7 +42,7 @@ impl Json {
         let mut json = self;
         for (depth, step) in steps.iter().enumerate() {
             if json.kind()? == Kind::Value {
-                return path::inside(&json.value(), &steps[depth..]).cloned();
+                return path::lookup(&json.value(), &steps[depth..]).cloned();
             }
             json = json.step(step)?;
         }
@@ -55,25 +55,26 @@ impl Json {
 
     /// Resolves a pointer step to an index in this list.
     pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
-        let Some(wanted) = Selector::of(step) else { return path::index(step) };
+        let Some(wanted) = Selector::parse(step) else { return path::index(step) };
         self.iter().position(|item| item.may_match(&wanted) && item.matches(&wanted))
     }
 
     /// Returns whether this item matches the selector, as a map or as a whole value.
-    fn matches(&self, wanted: &Selector<'_>) -> bool {
-        match self.get(wanted.field) {
-            Some(field) => wanted.matches(&field.value()),
-            None => self.kind() == Some(Kind::Value) && wanted.matches_item(&self.value()),
+    fn matches(&self, selector: &Selector<'_>) -> bool {
+        match self.get(selector.field) {
+            Some(field) => selector.matches(&field.value()),
+            None => self.kind() == Some(Kind::Value) && selector.matches_item(&self.value()),
         }
     }
 
     /// A conservative prefilter. Returns `false` only if the item cannot match, even for an edit that sees only some of
     /// its entries.
-    fn may_match(&self, wanted: &Selector<'_>) -> bool {
-        let in_map = self.stored_field(wanted.field).is_some_and(|field| {
-            !field.is_plain() || field.held().inner.iter().any(|written| wanted.admits(&written.value))
+    fn may_match(&self, selector: &Selector<'_>) -> bool {
+        let in_map = self.stored_field(selector.field).is_some_and(|field| {
+            !field.is_plain()
+                || field.register().inner.iter().any(|written| selector.may_match(&written.value))
         });
-        in_map || self.held().inner.iter().any(|written| wanted.matches_whole(&written.value))
+        in_map || self.register().inner.iter().any(|written| selector.matches_whole(&written.value))
     }
 }
 
@@ -81,7 +82,7 @@ impl Value {
     /// Returns the part at a [pointer](Json::pointer), if there is one.
     #[must_use]
     pub fn pointer(&self, pointer: &str) -> Option<&Self> {
-        path::inside(self, &path::steps(pointer).ok()?)
+        path::lookup(self, &path::steps(pointer).ok()?)
     }
 }
 
@@ -98,13 +99,13 @@ impl JsonEditor<'_> {
     }
 
     fn walk(&self, steps: &[String]) -> Result<Self, Error> {
-        steps.iter().try_fold(*self, |place, step| match place.is_list() {
-            true if step == "-" => place.push(),
-            true => place.item(place.index(step)?),
-            false if step.starts_with(ID_STEP) && place.kind().is_none() => {
+        steps.iter().try_fold(*self, |node, step| match node.is_list() {
+            true if step == "-" => node.push(),
+            true => node.item(node.index(step)?),
+            false if step.starts_with(ID_STEP) && node.kind().is_none() => {
                 Err(Error::Absent { step: step.clone() })
             }
-            false => place.entry(step),
+            false => node.entry(step),
         })
     }
 
@@ -118,14 +119,15 @@ impl JsonEditor<'_> {
     /// # Errors
     /// If the step is neither, or no item has the field with this value.
     pub fn index(&self, step: &str) -> Result<usize, Error> {
-        let found = Selector::of(step).map_or_else(|| path::index(step), |wanted| self.select(step, &wanted));
+        let found =
+            Selector::parse(step).map_or_else(|| path::index(step), |wanted| self.select(step, &wanted));
         found.ok_or_else(|| Error::Absent { step: step.into() })
     }
 
     /// Searches the list, and opens only the items that may match. A write resolves its pointer twice, so the result is
     /// cached.
-    fn select(&self, step: &str, wanted: &Selector<'_>) -> Option<usize> {
-        let selected = &self.place.selected;
+    fn select(&self, step: &str, selector: &Selector<'_>) -> Option<usize> {
+        let selected = &self.context.selected;
         let version = self.tx.version();
         if let Some(last) =
             selected.borrow().as_ref().filter(|last| last.version == version && last.step == step)
@@ -135,24 +137,24 @@ impl JsonEditor<'_> {
         if self.kind() != Some(Kind::List) {
             return None;
         }
-        let matches = |at| self.list.open().entry(at).matches(wanted);
-        let index = self.list.open().position(&|item| item.json.may_match(wanted), &matches);
-        selected.replace(Some(Box::new(Selected { step: step.into(), version, index })));
+        let matches = |at| self.list.open().entry(at).matches(selector);
+        let index = self.list.open().position(&|item| item.json.may_match(selector), &matches);
+        selected.replace(Some(Box::new(CachedSelection { step: step.into(), version, index })));
         index
     }
 
     /// Returns whether this item matches the selector. It reads no declarations, because they depend on the result.
-    pub(super) fn matches(&self, wanted: &Selector<'_>) -> bool {
+    pub(super) fn matches(&self, selector: &Selector<'_>) -> bool {
         if self.kind() != Some(Kind::Map) {
             return self
                 .value
                 .inner
-                .read(|seen| seen.first().is_some_and(|first| wanted.matches_whole(&first.value)));
+                .read(|seen| seen.first().is_some_and(|first| selector.matches_whole(&first.value)));
         }
         let map = self.map.open();
-        map.contains_key(wanted.field) && {
-            let field = map.entry(wanted.field);
-            !matches!(field.kind(), Some(Kind::Map | Kind::List)) && wanted.matches(&field.value())
+        map.contains_key(selector.field) && {
+            let field = map.entry(selector.field);
+            !matches!(field.kind(), Some(Kind::Map | Kind::List)) && selector.matches(&field.value())
         }
     }
 
@@ -170,17 +172,17 @@ impl JsonEditor<'_> {
         let value = value.into();
         self.edit_at(pointer, |root, pointer| {
             let steps = path::steps(pointer)?;
-            let Some((last, way)) = steps.split_last() else { return root.set(value) };
-            let parent = root.walk(way)?;
+            let Some((last, parent_path)) = steps.split_last() else { return root.set(value) };
+            let parent = root.walk(parent_path)?;
             if let (Some(Kind::List), Some(index)) = (parent.kind(), path::index(last)) {
                 return parent.set_item(index, value);
             }
             let selector = last.split_once('=');
-            let id = selector
-                .and_then(|(field, text)| value.get(field).filter(|id| path::is_written_as(id, text)));
+            let id =
+                selector.and_then(|(field, text)| value.get(field).filter(|id| path::equals_text(id, text)));
             let is_new_list = parent.kind().is_none() && id.is_some() && last.starts_with(ID_STEP);
             if selector.is_none() || !(parent.is_list() || is_new_list) {
-                return parent.walk(&steps[way.len()..])?.set(value);
+                return parent.walk(&steps[parent_path.len()..])?.set(value);
             }
             match (parent.index(last), id) {
                 (_, None) => Err(Error::OtherItem { step: last.clone() }),
@@ -221,7 +223,7 @@ impl JsonEditor<'_> {
         } else {
             child.remove_below(rest)?;
         }
-        self.keep_kind(Atom::Map);
+        self.ensure_kind(Atom::Map);
         Ok(())
     }
 
@@ -256,19 +258,19 @@ impl JsonEditor<'_> {
     /// Finds the first node on a path that is, or is declared as, an array or object that is replaced as a whole.
     /// Returns the number of steps to it, and its current value if it has one.
     fn find_whole(&self, steps: &[String]) -> Option<(usize, Option<Value>)> {
-        let mut place = *self;
+        let mut node = *self;
         for depth in 0..=steps.len().min(crate::json::MAX_DEPTH - self.depth()) {
-            if place.is_whole() || place.kind().is_none() && place.declared_kind() == Some(Kind::Value) {
-                return Some((depth, place.kind().map(|_| place.value())));
+            if node.is_whole() || node.kind().is_none() && node.declared_kind() == Some(Kind::Value) {
+                return Some((depth, node.kind().map(|_| node.value())));
             }
             let step = steps.get(depth)?;
-            if step == "-" && place.is_list() {
-                let kinds = place.kinds().below_item(place.size(), true);
+            if step == "-" && node.is_list() {
+                let kinds = node.kinds().below_item(node.size(), true);
                 return Some((depth + 1 + kinds.steps_to_whole(&steps[depth + 1..])?, None));
             }
-            place = match place.kind() {
-                Some(Kind::List) => place.item(place.index(step).ok()?).ok()?,
-                Some(Kind::Map) | None => place.key(step),
+            node = match node.kind() {
+                Some(Kind::List) => node.item(node.index(step).ok()?).ok()?,
+                Some(Kind::Map) | None => node.key(step),
                 Some(_) => return None,
             };
         }

@@ -59,14 +59,14 @@ impl JsonEditor<'_> {
     pub fn merge_patch(&self, patch: &Value) -> Result<(), Error> {
         // The patch can change the field by which its own path has selected this item.
         self.select_kinds(&|wanted| wanted.matches_item(patch) || self.matches(wanted));
-        check(patch, self.depth())?;
+        check_limits(patch, self.depth())?;
         self.kinds().check(patch)?;
         self.patch(patch)
     }
 
     /// Checks the limits and the declared kinds for a value here.
     pub(in crate::json) fn check(&self, value: &Value) -> Result<(), Error> {
-        check(value, self.depth())?;
+        check_limits(value, self.depth())?;
         self.select_kinds(&|wanted| wanted.matches_item(value));
         self.kinds().check(value)
     }
@@ -75,12 +75,12 @@ impl JsonEditor<'_> {
         let Value::Map(pairs) = patch else { return self.assign(patch) };
         let kind = self.kind();
         if self.is_whole() || self.declared_kind() == Some(Kind::Value) || kind == Some(Kind::Stock) {
-            return self.assign(&patched(self.value(), patch));
+            return self.assign(&apply_merge_patch(self.value(), patch));
         }
         if kind != Some(Kind::Map) {
             self.remove_content();
         }
-        self.keep_kind(Atom::Map);
+        self.ensure_kind(Atom::Map);
         for (key, value) in pairs {
             if *value == Value::Null {
                 self.map.open().remove(key);
@@ -99,8 +99,9 @@ impl JsonEditor<'_> {
             self.remove_content();
         }
         let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
-        let wanted = self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
-        match (value, integer, wanted) {
+        let target_kind =
+            self.declared_kind().or(kind.filter(|kind| *kind != Kind::Value || self.is_whole()));
+        match (value, integer, target_kind) {
             _ if kind == Some(Kind::Stock) => return self.assign_units(integer),
             (_, Some(units), Some(Kind::Stock)) => self.assign_stock(units)?,
             (_, Some(number), Some(Kind::Counter)) => {
@@ -112,11 +113,11 @@ impl JsonEditor<'_> {
                 if self.edits_declared_text() && self.value() != *value =>
             {
                 replace_words(&self.text()?, new);
-                self.settle(Atom::Text);
+                self.set_atom(Atom::Text);
             }
             (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
-                self.settle(Atom::Text);
-                self.note_values();
+                self.set_atom(Atom::Text);
+                self.track_write();
                 replace_words(&self.text.open(), new);
             }
             // An unchanged string keeps its entry. A conversion would add a writer, and a new entry would hide a concurrent edit.
@@ -126,10 +127,10 @@ impl JsonEditor<'_> {
             }
             (Value::String(new), _, Some(Kind::Text)) => self.create_text(self.stamp(), new),
             (Value::Map(_) | Value::List(_), _, Some(Kind::Value)) => {
-                self.settle(Atom::Whole(Box::new(value.clone())))
+                self.set_atom(Atom::Whole(Box::new(value.clone())))
             }
             (Value::Map(new), ..) => {
-                self.settle(Atom::Map);
+                self.set_atom(Atom::Map);
                 let map = self.map.open();
                 for key in &map.keys() {
                     if !new.contains_key(key) {
@@ -138,19 +139,19 @@ impl JsonEditor<'_> {
                 }
                 map.drop_leftovers();
                 for (key, value) in new {
-                    if self.settled_value(map.unopened(key)).as_ref() != Some(value) {
+                    if self.settled_value(map.untouched_value(key)).as_ref() != Some(value) {
                         self.key(key).assign(value)?;
                     }
                 }
             }
             (Value::List(new), ..) => {
-                self.settle(Atom::List);
+                self.set_atom(Atom::List);
                 self.assign_items(new)?;
             }
-            (Value::String(text), ..) => self.settle(Atom::String(text.clone())),
-            (Value::Number(number), ..) => self.settle(Atom::Number(*number)),
-            (Value::Bool(value), ..) => self.settle(Atom::Bool(*value)),
-            (Value::Null, ..) => self.settle(Atom::Null),
+            (Value::String(text), ..) => self.set_atom(Atom::String(text.clone())),
+            (Value::Number(number), ..) => self.set_atom(Atom::Number(*number)),
+            (Value::Bool(value), ..) => self.set_atom(Atom::Bool(*value)),
+            (Value::Null, ..) => self.set_atom(Atom::Null),
         }
         Ok(())
     }
@@ -158,7 +159,7 @@ impl JsonEditor<'_> {
     /// Returns whether a browser client writes to a declared text that already exists, as a text or as a plain string
     /// that still needs conversion.
     fn edits_declared_text(&self) -> bool {
-        self.tx.json.is_page.get()
+        self.tx.json.is_browser.get()
             && self.declared_kind() == Some(Kind::Text)
             && (self.kind() == Some(Kind::Text) || self.stored_string().is_some())
     }
@@ -167,22 +168,22 @@ impl JsonEditor<'_> {
     /// opening an editor.
     pub(super) fn settled_value(&self, child: Option<&Child>) -> Option<Value> {
         let json = &child?.json;
-        if self.place.kinds.borrow().is_some() {
+        if self.context.kinds.borrow().is_some() {
             return None;
         }
         json.is_settled(&|dot| self.tx.is_superseded(dot)).then(|| json.value())
     }
 
     /// Makes `atom` the only value of the register, and removes the content of other kinds.
-    fn settle(&self, atom: Atom) {
+    fn set_atom(&self, atom: Atom) {
         self.remove_content_except(atom.kind());
-        let (shows, is_only) = self.value.inner.read(|seen| {
+        let (is_visible, is_only) = self.value.inner.read(|seen| {
             (
                 seen.first().is_some_and(|first| first.value == atom),
                 seen.iter().all(|seen| seen.value == atom),
             )
         });
-        match (shows, is_only) {
+        match (is_visible, is_only) {
             (true, true) => {}
             // Keep the existing entry. A new one would survive a concurrent removal, but without its content.
             (true, false) if atom.kind() != Kind::Value => self.value.inner.retain(|seen| seen.value == atom),
@@ -195,18 +196,18 @@ impl JsonEditor<'_> {
         self.remove_content_except(Kind::Value);
         self.write_stamped(stamp, Atom::Text);
         self.text.open().push_str(content);
-        self.note_original(content);
+        self.record_original(content);
     }
 }
 
 /// Returns a plain value after a JSON Merge Patch.
-fn patched(value: Value, patch: &Value) -> Value {
+fn apply_merge_patch(value: Value, patch: &Value) -> Value {
     let Value::Map(pairs) = patch else { return patch.clone() };
     let mut map = if let Value::Map(map) = value { map } else { Default::default() };
     for (key, patch) in pairs {
         let old = map.remove(key).unwrap_or_default();
         if *patch != Value::Null {
-            map.insert(key.clone(), patched(old, patch));
+            map.insert(key.clone(), apply_merge_patch(old, patch));
         }
     }
     Value::Map(map)
@@ -223,15 +224,16 @@ pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
     for change in changes(&old, &new).into_iter().rev() {
         end -= old[change.old.end..last].iter().map(|word| word.chars().count()).sum::<usize>();
         last = change.old.start;
-        let gone: Vec<char> = old[change.old].iter().flat_map(|word| word.chars()).collect();
-        let come: Vec<char> = new[change.new].iter().flat_map(|word| word.chars()).collect();
-        let at = end - gone.len();
-        let head = gone.iter().zip(&come).take_while(|(gone, come)| gone == come).count();
-        let gone = &gone[head..];
-        let come = &come[head..];
-        let tail = gone.iter().rev().zip(come.iter().rev()).take_while(|(gone, come)| gone == come).count();
-        let come: String = come[..come.len() - tail].iter().collect();
-        text.replace(at + head..at + head + gone.len() - tail, &come);
+        let removed: Vec<char> = old[change.old].iter().flat_map(|word| word.chars()).collect();
+        let added: Vec<char> = new[change.new].iter().flat_map(|word| word.chars()).collect();
+        let at = end - removed.len();
+        let head = removed.iter().zip(&added).take_while(|(gone, come)| gone == come).count();
+        let removed = &removed[head..];
+        let added = &added[head..];
+        let tail =
+            removed.iter().rev().zip(added.iter().rev()).take_while(|(gone, come)| gone == come).count();
+        let inserted: String = added[..added.len() - tail].iter().collect();
+        text.replace(at + head..at + head + removed.len() - tail, &inserted);
         end = at;
     }
 }
@@ -254,15 +256,15 @@ fn words(text: &str) -> Vec<&str> {
 }
 
 /// Checks the limits of a value that will be this many levels below the root.
-fn check(value: &Value, depth: usize) -> Result<(), Error> {
+fn check_limits(value: &Value, depth: usize) -> Result<(), Error> {
     if depth > MAX_DEPTH {
         return Err(Error::TooDeep);
     }
     match value {
         Value::String(text) if text.len() > MAX_STRING_BYTES => Err(Error::LongString),
-        Value::List(items) => items.iter().try_for_each(|item| check(item, depth + 1)),
+        Value::List(items) => items.iter().try_for_each(|item| check_limits(item, depth + 1)),
         Value::Map(map) => map.iter().try_for_each(|(key, value)| {
-            if key.len() > MAX_KEY_BYTES { Err(Error::LongKey) } else { check(value, depth + 1) }
+            if key.len() > MAX_KEY_BYTES { Err(Error::LongKey) } else { check_limits(value, depth + 1) }
         }),
         _ => Ok(()),
     }

@@ -30,27 +30,27 @@ pub struct Child {
 
 impl Child {
     /// Returns the fixed-size slot for `slot`, which has gained `dots` entries.
-    fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
+    fn intern_slot(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         match &mut self.json.0 {
-            Node::Full(full) => full.routes.fold(slot, dots),
+            Node::Full(full) => full.routes.intern(slot, dots),
             _ => ChildSlot::BY_DOT,
         }
     }
 
-    fn unfold(&self, slot: ChildSlot) -> JsonSlot {
-        self.json.full().map_or(JsonSlot::Value(()), |full| full.routes.unfold(slot))
+    fn resolve_slot(&self, slot: ChildSlot) -> JsonSlot {
+        self.json.full().map_or(JsonSlot::Value(()), |full| full.routes.resolve(slot))
     }
 
     /// Returns the current slot of an entry. It differs from `slot` if the node was promoted from small to full since.
-    fn present(&self, dot: LocalDot, slot: ChildSlot) -> ChildSlot {
+    fn current_slot(&self, dot: LocalDot, slot: ChildSlot) -> ChildSlot {
         if slot != ChildSlot::BY_DOT {
             return slot;
         }
-        self.json.full().and_then(|full| full.moved.get(dot)).unwrap_or(slot)
+        self.json.full().and_then(|full| full.relocated.get(dot)).unwrap_or(slot)
     }
 
-    fn find(&self, dot: LocalDot, slot: ChildSlot) -> JsonSlot {
-        self.unfold(self.present(dot, slot))
+    fn locate(&self, dot: LocalDot, slot: ChildSlot) -> JsonSlot {
+        self.resolve_slot(self.current_slot(dot, slot))
     }
 
     /// Returns whether the node can store this entry and stay plain or small.
@@ -102,21 +102,21 @@ impl Crdt for Child {
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): ChildEntry) -> ChildSlot {
         if self.fits(at, dot, &entry) {
-            small::put(&mut self.json, at, dot, *entry);
+            small::insert(&mut self.json, at, dot, *entry);
             return ChildSlot::BY_DOT;
         }
         let dots = span::<Json>(&entry);
         let slot = self.json.take_in(at, dot, *entry);
-        self.fold(slot, dots)
+        self.intern_slot(slot, dots)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, ChildEntry(entry): &ChildEntry) -> ChildSlot {
         if self.fits(at, dot, entry) {
-            small::put(&mut self.json, at, dot, JsonEntry::clone(entry));
+            small::insert(&mut self.json, at, dot, JsonEntry::clone(entry));
             return ChildSlot::BY_DOT;
         }
         let slot = self.json.take_in_copy(at, dot, entry);
-        self.fold(slot, span::<Json>(entry))
+        self.intern_slot(slot, span::<Json>(entry))
     }
 
     fn take_in_from(
@@ -125,27 +125,27 @@ impl Crdt for Child {
         dot: LocalDot,
         other: &Self,
         look: Look<'_>,
-        (there, slot): (LocalDot, ChildSlot),
+        (other_dot, slot): (LocalDot, ChildSlot),
     ) -> ChildSlot {
         if self.json.full().is_none() || slot == ChildSlot::BY_DOT {
-            return self.take_in(at, dot, other.entry_at(look, there, slot));
+            return self.take_in(at, dot, other.entry_at(look, other_dot, slot));
         }
-        let slot = self.json.take_in_from(at, dot, &other.json, look, (there, other.unfold(slot)));
-        self.fold(slot, 1)
+        let slot = self.json.take_in_from(at, dot, &other.json, look, (other_dot, other.resolve_slot(slot)));
+        self.intern_slot(slot, 1)
     }
 
     fn look_ahead(&self, other: &Self, slot: ChildSlot) -> u32 {
-        self.json.look_ahead(&other.json, other.unfold(slot))
+        self.json.look_ahead(&other.json, other.resolve_slot(slot))
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: ChildSlot) {
-        let slot = self.present(dot, slot);
-        self.json.take_out(at, dot, self.unfold(slot));
+        let slot = self.current_slot(dot, slot);
+        self.json.take_out(at, dot, self.resolve_slot(slot));
         self.release(slot, 1);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: ChildSlot) -> ChildEntry {
-        ChildEntry(Box::new(self.json.entry_at(at, dot, self.find(dot, slot))))
+        ChildEntry(Box::new(self.json.entry_at(at, dot, self.locate(dot, slot))))
     }
 
     fn is_same_slot(one: ChildSlot, other: ChildSlot) -> bool {
@@ -165,7 +165,7 @@ impl Crdt for Child {
         let mut count = 0;
         let entries = run.map(|ChildEntry(entry)| &**entry).inspect(|_| count += 1);
         let slot = self.json.take_in_run(at, first, &mut { entries });
-        self.fold(slot, count)
+        self.intern_slot(slot, count)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
@@ -175,7 +175,7 @@ impl Crdt for Child {
             }
             return;
         }
-        self.json.take_out_run(at, first, count, self.unfold(slot));
+        self.json.take_out_run(at, first, count, self.resolve_slot(slot));
         self.release(slot, count as u32);
     }
 
@@ -194,11 +194,11 @@ impl Crdt for Child {
             return;
         }
         let each = &mut |entry| each(ChildEntry(Box::new(entry)));
-        self.json.run_at(at, first, count, self.unfold(slot), each);
+        self.json.run_at(at, first, count, self.resolve_slot(slot), each);
     }
 
     fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: ChildSlot) -> Option<ChildEntry> {
-        let entry = self.json.run_entry(at, first, count, self.unfold(slot))?;
+        let entry = self.json.run_entry(at, first, count, self.resolve_slot(slot))?;
         Some(ChildEntry(Box::new(entry)))
     }
 
@@ -211,7 +211,7 @@ impl Crdt for Child {
     }
 
     fn siblings(&self, dot: LocalDot, slot: ChildSlot, each: &mut dyn FnMut(LocalDot)) {
-        self.json.siblings(dot, self.find(dot, slot), each);
+        self.json.siblings(dot, self.locate(dot, slot), each);
     }
 
     fn is_bottom(&self) -> bool {
@@ -233,7 +233,7 @@ impl Crdt for Child {
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a ChildScratch, tx: &'a Tx<'a>) -> JsonEditor<'a> {
         Json::edit(
             base.map(|base| &base.json),
-            scratch.0.get_or_init(|| Box::new(JsonScratch::of_child())),
+            scratch.0.get_or_init(|| Box::new(JsonScratch::for_child())),
             tx,
         )
     }
@@ -247,7 +247,7 @@ impl Crdt for Child {
     }
 
     fn contest(&self, dot: LocalDot, slot: ChildSlot) -> Option<LocalDot> {
-        self.json.contest(dot, self.find(dot, slot))
+        self.json.contest(dot, self.locate(dot, slot))
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
@@ -265,7 +265,7 @@ impl Crdt for Child {
     }
 
     fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
-        let content = change.part(|of| Some(&of.json));
+        let content = change.part(|child| Some(&child.json));
         Json::take_back(editor, &content.as_item(change.is_new_item(), change.is_restored_item()));
     }
 
@@ -277,9 +277,9 @@ impl Crdt for Child {
         view: Option<&Self>,
         ChildEntry(entry): &ChildEntry,
         dot: Dot,
-        of: Vetting<'_>,
+        vetting: Vetting<'_>,
     ) -> Result<(), Flaw> {
-        Json::vet(view.map(|child| &child.json), entry, dot, of)
+        Json::vet(view.map(|child| &child.json), entry, dot, vetting)
     }
 
     fn rename_items(ChildEntry(entry): &mut ChildEntry, dot: Dot, names: &Renames) {
@@ -296,7 +296,7 @@ impl Crdt for Child {
 
     fn rights_drawn(scratch: &ChildScratch, each: &mut dyn FnMut(ChildEntry, u64)) {
         if let Some(scratch) = scratch.0.get() {
-            Json::rights_drawn(scratch, &mut |at, lacking| each(ChildEntry(Box::new(at)), lacking));
+            Json::rights_drawn(scratch, &mut |at, shortfall| each(ChildEntry(Box::new(at)), shortfall));
         }
     }
 }
@@ -334,7 +334,7 @@ impl Wire for Child {
         slot: ChildSlot,
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
-        self.json.encode_slot(at, dot, self.find(dot, slot), out)
+        self.json.encode_slot(at, dot, self.locate(dot, slot), out)
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<ChildEntry, DecodeError> {
@@ -361,22 +361,22 @@ impl Wire for Child {
         if self.json.full().is_none() {
             return Ok(self.take_in(at, dot, Self::decode_entry(input)?));
         }
-        let before = before.map(|slot| self.unfold(slot));
+        let before = before.map(|slot| self.resolve_slot(slot));
         let slot = input.nested(|input| self.json.decode_slot(at, dot, before, input))?;
-        Ok(self.fold(slot, 1))
+        Ok(self.intern_slot(slot, 1))
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
         input.nested(|input| Json::trace(input, trace))
     }
 
-    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
+    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_present: bool) {
         let marked = entry.nested(|entry| {
-            self.json.mark(at, dot, entry, is_in);
+            self.json.mark(at, dot, entry, is_present);
             Ok(())
         });
         if marked.is_err() {
-            at.mark(dot, is_in);
+            at.mark(dot, is_present);
         }
     }
 
@@ -397,10 +397,10 @@ impl Wire for Child {
         each: &mut dyn FnMut(ChildSlot),
     ) -> bool {
         let mut slots = Vec::new();
-        let is_here = text.nest() && self.json.put_text(at, text, &mut |slot| slots.push(slot));
+        let is_stored = text.nest() && self.json.put_text(at, text, &mut |slot| slots.push(slot));
         for slot in slots {
-            each(self.fold(slot, 1));
+            each(self.intern_slot(slot, 1));
         }
-        is_here
+        is_stored
     }
 }

@@ -42,17 +42,17 @@ impl<T> Lazy<T> {
         self.0.as_deref_mut()
     }
 
-    fn full(&self) -> &T {
+    fn expect_inner(&self) -> &T {
         self.get().expect("a value with an entry has a box")
     }
 }
 
 impl<T: Crdt + Default> Lazy<T> {
-    pub(super) fn open(&mut self) -> &mut T {
+    pub(super) fn get_or_init(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
 
-    fn drop_bottom(&mut self) {
+    fn free_if_bottom(&mut self) {
         if self.get().is_some_and(T::is_bottom) {
             self.0 = None;
         }
@@ -73,11 +73,11 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
     const HAS_RIGHTS: bool = T::HAS_RIGHTS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: T::Entry) -> T::Slot {
-        self.open().take_in(at, dot, entry)
+        self.get_or_init().take_in(at, dot, entry)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &T::Entry) -> T::Slot {
-        self.open().take_in_copy(at, dot, entry)
+        self.get_or_init().take_in_copy(at, dot, entry)
     }
 
     fn take_in_from(
@@ -88,20 +88,20 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         look: Look<'_>,
         from: (LocalDot, T::Slot),
     ) -> T::Slot {
-        self.open().take_in_from(at, dot, other.full(), look, from)
+        self.get_or_init().take_in_from(at, dot, other.expect_inner(), look, from)
     }
 
     fn look_ahead(&self, other: &Self, slot: T::Slot) -> u32 {
-        self.get().map_or(0, |own| own.look_ahead(other.full(), slot))
+        self.get().map_or(0, |inner| inner.look_ahead(other.expect_inner(), slot))
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: T::Slot) {
-        self.open().take_out(at, dot, slot);
-        self.drop_bottom();
+        self.get_or_init().take_out(at, dot, slot);
+        self.free_if_bottom();
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: T::Slot) -> T::Entry {
-        self.full().entry_at(at, dot, slot)
+        self.expect_inner().entry_at(at, dot, slot)
     }
 
     fn is_same_slot(one: T::Slot, other: T::Slot) -> bool {
@@ -118,12 +118,12 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         first: LocalDot,
         run: &mut dyn Iterator<Item = &T::Entry>,
     ) -> T::Slot {
-        self.open().take_in_run(at, first, run)
+        self.get_or_init().take_in_run(at, first, run)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: T::Slot) {
-        self.open().take_out_run(at, first, count, slot);
-        self.drop_bottom();
+        self.get_or_init().take_out_run(at, first, count, slot);
+        self.free_if_bottom();
     }
 
     fn run_at(
@@ -134,11 +134,11 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         slot: T::Slot,
         each: &mut dyn FnMut(T::Entry),
     ) {
-        self.full().run_at(at, first, count, slot, each);
+        self.expect_inner().run_at(at, first, count, slot, each);
     }
 
     fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: T::Slot) -> Option<T::Entry> {
-        self.full().run_entry(at, first, count, slot)
+        self.expect_inner().run_entry(at, first, count, slot)
     }
 
     fn positioned(entry: &T::Entry) -> Option<Positioned<'_>> {
@@ -150,7 +150,7 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
     }
 
     fn siblings(&self, dot: LocalDot, slot: T::Slot, each: &mut dyn FnMut(LocalDot)) {
-        self.full().siblings(dot, slot, each);
+        self.expect_inner().siblings(dot, slot, each);
     }
 
     fn is_bottom(&self) -> bool {
@@ -178,7 +178,7 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
     }
 
     fn contest(&self, dot: LocalDot, slot: T::Slot) -> Option<LocalDot> {
-        self.full().contest(dot, slot)
+        self.expect_inner().contest(dot, slot)
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
@@ -208,8 +208,8 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
         T::standing(view.and_then(Self::get), entry, dot)
     }
 
-    fn vet(view: Option<&Self>, entry: &T::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        T::vet(view.and_then(Self::get), entry, dot, of)
+    fn vet(view: Option<&Self>, entry: &T::Entry, dot: Dot, vetting: Vetting<'_>) -> Result<(), Flaw> {
+        T::vet(view.and_then(Self::get), entry, dot, vetting)
     }
 
     fn rename_items(entry: &mut T::Entry, dot: Dot, names: &Renames) {
@@ -258,7 +258,7 @@ impl<T: Wire + Default> Wire for Lazy<T> {
         slot: T::Slot,
         out: &mut Writer,
     ) -> Result<(), EncodeError> {
-        self.full().encode_slot(at, dot, slot, out)
+        self.expect_inner().encode_slot(at, dot, slot, out)
     }
 
     fn decode_entry(input: &mut Reader<'_>) -> Result<T::Entry, DecodeError> {
@@ -280,16 +280,16 @@ impl<T: Wire + Default> Wire for Lazy<T> {
         before: Option<T::Slot>,
         input: &mut Reader<'_>,
     ) -> Result<T::Slot, DecodeError> {
-        self.open().decode_slot(at, dot, before, input)
+        self.get_or_init().decode_slot(at, dot, before, input)
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
         T::trace(input, trace)
     }
 
-    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
-        self.open().mark(at, dot, entry, is_in);
-        self.drop_bottom();
+    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_present: bool) {
+        self.get_or_init().mark(at, dot, entry, is_present);
+        self.free_if_bottom();
     }
 
     fn group(slot: T::Slot) -> Option<Group> {
@@ -312,9 +312,9 @@ impl<T: Wire + Default> Wire for Lazy<T> {
         text: &mut NewText<'_, '_>,
         each: &mut dyn FnMut(T::Slot),
     ) -> bool {
-        let is_here = self.open().put_text(at, text, each);
-        self.drop_bottom();
-        is_here
+        let is_stored = self.get_or_init().put_text(at, text, each);
+        self.free_if_bottom();
+        is_stored
     }
 }
 

@@ -3,8 +3,8 @@
 //! A node has one of three representations: plain, small or full. It inherits the `hides_fragments` flag, which keeps
 //! removed values removed, from its ancestors.
 
-mod below;
 pub(super) mod child;
+mod children;
 pub(super) mod lazy;
 pub(super) mod notes;
 pub(super) mod parts;
@@ -35,7 +35,7 @@ use lazy::Lazy;
 use notes::Notes;
 use parts::Json as Parts;
 use register::Held;
-use routes::{Moved, Routes};
+use routes::{RelocatedSlots, Routes};
 use small::Small;
 
 /// The representation of a node. Most nodes are plain values, and use no memory for other parts.
@@ -52,7 +52,7 @@ pub(super) struct Full {
     pub(super) parts: Parts,
     /// The routes to descendants. Empty for the root, because the document stores its slots.
     routes: Routes,
-    moved: Moved,
+    relocated: RelocatedSlots,
     /// The number of bounded counter entries in this subtree.
     stock_entries: u32,
     note_index: Option<Box<notes::Index>>,
@@ -67,10 +67,10 @@ impl Default for Json {
 }
 
 impl Json {
-    pub(super) fn held(&self) -> &Held {
+    pub(super) fn register(&self) -> &Held {
         match &self.0 {
-            Node::Plain(held) => held,
-            Node::Small(small) => &small.head.held,
+            Node::Plain(register) => register,
+            Node::Small(small) => &small.header.register,
             Node::Full(full) => &full.parts.value,
         }
     }
@@ -94,7 +94,7 @@ impl Json {
     }
 
     /// Returns the parts of a node that has an entry outside its register.
-    fn stored(&self) -> &Parts {
+    fn expect_parts(&self) -> &Parts {
         self.parts().expect("a node with such an entry has all parts")
     }
 
@@ -103,21 +103,22 @@ impl Json {
     pub fn hides_fragments(&self) -> bool {
         match &self.0 {
             Node::Plain(_) => false,
-            Node::Small(small) => small.head.hides_fragments,
+            Node::Small(small) => small.header.hides_fragments,
             Node::Full(full) => full.hides_fragments,
         }
     }
 
     /// Converts the node to the full representation. The slots of its entries stay valid.
-    fn grow(&mut self, hides_fragments: bool) {
+    fn promote(&mut self, hides_fragments: bool) {
         let mut full = Box::new(Full { hides_fragments, ..Full::default() });
         match mem::take(self).0 {
-            Node::Plain(held) => full.parts.value = held,
+            Node::Plain(register) => full.parts.value = register,
             Node::Small(small) => {
                 let routes = &mut full.routes;
                 let mut slots = Vec::new();
-                full.parts = small.into_parts(Some(&mut |dot, slot| slots.push((dot, routes.fold(slot, 1)))));
-                full.moved = Moved::new(slots);
+                full.parts =
+                    small.into_parts(Some(&mut |dot, slot| slots.push((dot, routes.intern(slot, 1)))));
+                full.relocated = RelocatedSlots::new(slots);
             }
             Node::Full(same) => full = same,
         }
@@ -125,38 +126,38 @@ impl Json {
     }
 
     /// Promotes the node if necessary, and calls `change` with its parts.
-    pub(super) fn change<R>(
+    pub(super) fn with_parts_mut<R>(
         &mut self,
         at: &mut At<'_>,
         change: impl FnOnce(&mut Parts, &mut At<'_>) -> R,
     ) -> R {
         if self.full().is_none() {
-            self.grow(at.hides_fragments);
+            self.promote(at.hides_fragments);
         }
         let Node::Full(full) = &mut self.0 else { unreachable!("the node has just been given this form") };
         let hides_fragments = full.hides_fragments;
         let result = change(&mut full.parts, &mut At { unknown: &mut *at.unknown, hides_fragments, ..*at });
-        self.pass_rule(at);
+        self.propagate_hiding(at);
         result
     }
 
     /// Propagates `hides_fragments` to the descendants if a marker was added or removed. This happens about once in the
     /// life of a document.
-    fn pass_rule(&mut self, at: &mut At<'_>) {
+    fn propagate_hiding(&mut self, at: &mut At<'_>) {
         let full = match &mut self.0 {
             Node::Plain(_) => return,
-            Node::Small(small) => return small.set_rule(at.hides_fragments),
+            Node::Small(small) => return small.set_hides_fragments(at.hides_fragments),
             Node::Full(full) => full,
         };
         let hides_fragments = at.hides_fragments || full.parts.notes.get().is_some_and(notes::has_marker);
         if mem::replace(&mut full.hides_fragments, hides_fragments) != hides_fragments {
             let at = At { unknown: &mut *at.unknown, hides_fragments, ..*at };
-            let pass = |child: &mut Child, at: &mut At<'_>| child.json.pass_rule(at);
+            let propagate = |child: &mut Child, at: &mut At<'_>| child.json.propagate_hiding(at);
             if let Some(map) = full.parts.map.get_mut() {
-                map.change_all(&at, &pass);
+                map.change_all(&at, &propagate);
             }
             if let Some(list) = full.parts.list.get_mut() {
-                list.change_all(&at, &pass);
+                list.change_all(&at, &propagate);
             }
         }
     }
@@ -166,7 +167,7 @@ impl Json {
         let mut has_field = false;
         self.each_field(&mut |_, _, _| has_field = true);
         has_field
-            || Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
+            || Kind::CONTAINERS.into_iter().any(|kind| self.has_content(kind))
             || self.leftover_items().next().is_some()
             || self.parts().is_some_and(|parts| !(parts.notes.is_bottom() && parts.stocks.is_bottom()))
     }
@@ -178,13 +179,13 @@ impl Json {
     }
 
     /// Records that `count` entries, starting at `dot`, were added to a slot.
-    fn added(&mut self, at: &At<'_>, dot: LocalDot, slot: JsonSlot, count: i32) -> JsonSlot {
-        self.counted(slot, count, self.topic_at(slot), Some((at.ids(), dot)));
+    fn record_added(&mut self, at: &At<'_>, dot: LocalDot, slot: JsonSlot, count: i32) -> JsonSlot {
+        self.update_indexes(slot, count, self.topic_at(slot), Some((at.ids(), dot)));
         slot
     }
 
     /// Updates the count of bounded counter entries and the note index after entries were added or removed.
-    fn counted(
+    fn update_indexes(
         &mut self,
         slot: JsonSlot,
         change: i32,
@@ -213,21 +214,21 @@ impl Crdt for Json {
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: JsonEntry) -> JsonSlot {
         let slot = match (&mut self.0, entry) {
-            (Node::Plain(held), JsonEntry::Value(entry)) => {
-                held.take_in(at, dot, entry);
+            (Node::Plain(register), JsonEntry::Value(entry)) => {
+                register.take_in(at, dot, entry);
                 JsonSlot::Value(())
             }
-            (_, entry) => self.change(at, |parts, at| parts.take_in(at, dot, entry)),
+            (_, entry) => self.with_parts_mut(at, |parts, at| parts.take_in(at, dot, entry)),
         };
-        self.added(at, dot, slot, 1)
+        self.record_added(at, dot, slot, 1)
     }
 
     fn take_in_copy(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &JsonEntry) -> JsonSlot {
         if let JsonEntry::Value(_) = entry {
             return self.take_in(at, dot, entry.clone());
         }
-        let slot = self.change(at, |parts, at| parts.take_in_copy(at, dot, entry));
-        self.added(at, dot, slot, 1)
+        let slot = self.with_parts_mut(at, |parts, at| parts.take_in_copy(at, dot, entry));
+        self.record_added(at, dot, slot, 1)
     }
 
     fn take_in_from(
@@ -236,28 +237,29 @@ impl Crdt for Json {
         dot: LocalDot,
         other: &Self,
         look: Look<'_>,
-        (there, slot): (LocalDot, JsonSlot),
+        (other_dot, slot): (LocalDot, JsonSlot),
     ) -> JsonSlot {
         if let JsonSlot::Value(()) = slot {
-            return self.take_in(at, dot, other.entry_at(look, there, slot));
+            return self.take_in(at, dot, other.entry_at(look, other_dot, slot));
         }
-        let slot =
-            self.change(at, |parts, at| parts.take_in_from(at, dot, other.stored(), look, (there, slot)));
-        self.added(at, dot, slot, 1)
+        let slot = self.with_parts_mut(at, |parts, at| {
+            parts.take_in_from(at, dot, other.expect_parts(), look, (other_dot, slot))
+        });
+        self.record_added(at, dot, slot, 1)
     }
 
     fn look_ahead(&self, other: &Self, slot: JsonSlot) -> u32 {
-        self.parts().zip(other.parts()).map_or(0, |(own, other)| own.look_ahead(other, slot))
+        self.parts().zip(other.parts()).map_or(0, |(parts, other)| parts.look_ahead(other, slot))
     }
 
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: JsonSlot) {
         let topic = self.topic_at(slot);
         match &mut self.0 {
-            Node::Plain(held) => held.take_out(at, dot, ()),
-            Node::Small(_) => _ = small::take(self, at, dot),
-            Node::Full(_) => self.change(at, |parts, at| parts.take_out(at, dot, slot)),
+            Node::Plain(register) => register.take_out(at, dot, ()),
+            Node::Small(_) => _ = small::remove(self, at, dot),
+            Node::Full(_) => self.with_parts_mut(at, |parts, at| parts.take_out(at, dot, slot)),
         }
-        self.counted(slot, -1, topic, None);
+        self.update_indexes(slot, -1, topic, None);
     }
 
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: JsonSlot) -> JsonEntry {
@@ -292,19 +294,19 @@ impl Crdt for Json {
             return JsonSlot::Value(());
         }
         let mut count = 0i32;
-        let slot = self.change(at, |parts, at| {
+        let slot = self.with_parts_mut(at, |parts, at| {
             parts.take_in_run(at, first, &mut run.inspect(|_| count = count.wrapping_add(1)))
         });
-        self.added(at, first, slot, count)
+        self.record_added(at, first, slot, count)
     }
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: JsonSlot) {
         let topic = self.topic_at(slot);
         match &mut self.0 {
-            Node::Plain(held) => held.take_out_run(at, first, count, ()),
-            _ => self.change(at, |parts, at| parts.take_out_run(at, first, count, slot)),
+            Node::Plain(register) => register.take_out_run(at, first, count, ()),
+            _ => self.with_parts_mut(at, |parts, at| parts.take_out_run(at, first, count, slot)),
         }
-        self.counted(slot, (count as i32).wrapping_neg(), topic, None);
+        self.update_indexes(slot, (count as i32).wrapping_neg(), topic, None);
     }
 
     fn run_at(
@@ -317,7 +319,7 @@ impl Crdt for Json {
     ) {
         match self.parts() {
             Some(parts) => parts.run_at(at, first, count, slot, each),
-            None => self.held().run_at(at, first, count, (), &mut |entry| each(JsonEntry::Value(entry))),
+            None => self.register().run_at(at, first, count, (), &mut |entry| each(JsonEntry::Value(entry))),
         }
     }
 
@@ -335,9 +337,9 @@ impl Crdt for Json {
 
     fn siblings(&self, dot: LocalDot, slot: JsonSlot, each: &mut dyn FnMut(LocalDot)) {
         match &self.0 {
-            Node::Plain(held) => held.siblings(dot, (), each),
+            Node::Plain(register) => register.siblings(dot, (), each),
             Node::Small(_) => match small::register(self, dot) {
-                Some(held) => held.siblings(dot, (), each),
+                Some(register) => register.siblings(dot, (), each),
                 None => each(dot),
             },
             Node::Full(full) => full.parts.siblings(dot, slot, each),
@@ -345,15 +347,15 @@ impl Crdt for Json {
     }
 
     fn is_bottom(&self) -> bool {
-        self.held().is_bottom() && self.small().is_none() && self.parts().is_none_or(Parts::is_bottom)
+        self.register().is_bottom() && self.small().is_none() && self.parts().is_none_or(Parts::is_bottom)
     }
 
     fn is_empty(&self) -> bool {
-        self.held().inner.is_empty() && self.kind().is_none()
+        self.register().inner.is_empty() && self.kind().is_none()
     }
 
     fn is_leftover(&self) -> bool {
-        Crdt::is_empty(self) && (self.has(Kind::Map) || self.has_edits())
+        Crdt::is_empty(self) && (self.has_content(Kind::Map) || self.has_edits())
     }
 
     fn stamp(entry: &JsonEntry) -> Option<Stamp> {
@@ -370,14 +372,14 @@ impl Crdt for Json {
 
     fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Node::Plain(held) => held.heap_bytes(),
+            Node::Plain(register) => register.heap_bytes(),
             Node::Small(small) => small.heap_bytes(),
             Node::Full(full) => {
                 let index = full.note_index.as_deref().map_or(0, notes::Index::heap_bytes);
                 size_of::<Full>()
                     + full.parts.heap_bytes()
                     + full.routes.heap_bytes()
-                    + full.moved.heap_bytes()
+                    + full.relocated.heap_bytes()
                     + index
             }
         }
@@ -386,16 +388,16 @@ impl Crdt for Json {
     fn contest(&self, dot: LocalDot, slot: JsonSlot) -> Option<LocalDot> {
         match slot {
             JsonSlot::Value(()) if self.small().is_some() => small::register(self, dot)?.contest(dot, ()),
-            JsonSlot::Value(()) => self.held().contest(dot, ()),
+            JsonSlot::Value(()) => self.register().contest(dot, ()),
             JsonSlot::Notes(_) => None,
-            _ => self.stored().contest(dot, slot),
+            _ => self.expect_parts().contest(dot, slot),
         }
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         if let Some(parts) = self.parts() {
             parts.tombstones(each);
-            self.spare_notes(each);
+            self.collectable_notes(each);
         } else if let Some(small) = self.small() {
             small.tombstones(each);
         }
@@ -410,15 +412,15 @@ impl Crdt for Json {
     }
 
     fn take_back(editor: &JsonEditor<'_>, change: &Change<'_, Self>) {
-        undo::take_back(editor, change);
+        undo::undo(editor, change);
     }
 
     fn standing(view: Option<&Self>, entry: &JsonEntry, dot: Dot) -> Standing {
         undo::standing(view, entry, dot)
     }
 
-    fn vet(view: Option<&Self>, entry: &JsonEntry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        vet::vet(view, entry, dot, of)
+    fn vet(view: Option<&Self>, entry: &JsonEntry, dot: Dot, vetting: Vetting<'_>) -> Result<(), Flaw> {
+        vet::vet(view, entry, dot, vetting)
     }
 
     fn opaque(entry: &JsonEntry) -> Option<&Opaque> {
@@ -442,7 +444,7 @@ impl Crdt for Json {
 
     fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
         if self.has_rights() {
-            let parts = self.stored();
+            let parts = self.expect_parts();
             parts.map.rights_of(holder, &mut |at| each(JsonEntry::Map(at)));
             parts.list.rights_of(holder, &mut |at| each(JsonEntry::List(at)));
             self.stocks_of(holder, each);

@@ -45,7 +45,7 @@ pub(in crate::json) const FLOOR: u8 = 4;
 /// At the root: the end of a run, keyed like its claim. The value is the latest timestamp that the run has replaced.
 pub(in crate::json) const RUN: u8 = 5;
 /// At the root: the two halves of the stored response to a request, keyed like its claim.
-pub(in crate::json) const ANSWER: [u8; 2] = [6, 7];
+pub(in crate::json) const RESPONSE: [u8; 2] = [6, 7];
 /// At a bounded counter: the [`Units`] that a run has sold or delivered, keyed by their [`UnitsKey`].
 pub(in crate::json) const UNITS: u8 = 8;
 /// At a bounded counter: a copy of a delivery's [`UNITS`] note, which locks the units until it is causally stable.
@@ -97,7 +97,7 @@ pub(in crate::json) struct UnitsKey {
 }
 
 impl UnitsKey {
-    pub(in crate::json) fn of((_, step, units): Topic) -> Self {
+    pub(in crate::json) fn from_topic((_, step, units): Topic) -> Self {
         Self { step, units }
     }
 
@@ -113,16 +113,16 @@ pub(in crate::json) struct ShareKey {
     /// The lower half of the hash of the member's name.
     pub(in crate::json) member: u32,
     /// A hash of the list of replica hosts from which the member computed its share.
-    pub(in crate::json) list: u32,
+    pub(in crate::json) list_hash: u32,
 }
 
 impl ShareKey {
-    pub(in crate::json) fn of((_, delivery, taker): Topic) -> Self {
-        Self { delivery, member: (taker >> 32) as u32, list: taker as u32 }
+    pub(in crate::json) fn from_topic((_, delivery, packed): Topic) -> Self {
+        Self { delivery, member: (packed >> 32) as u32, list_hash: packed as u32 }
     }
 
     pub(in crate::json) fn topic(self) -> Topic {
-        (SHARE, self.delivery, u64::from(self.member) << 32 | u64::from(self.list))
+        (SHARE, self.delivery, u64::from(self.member) << 32 | u64::from(self.list_hash))
     }
 }
 
@@ -135,7 +135,7 @@ pub(in crate::json) struct BidKey {
 }
 
 impl BidKey {
-    pub(in crate::json) fn of((_, delivery, member): Topic) -> Self {
+    pub(in crate::json) fn from_topic((_, delivery, member): Topic) -> Self {
         Self { delivery, member }
     }
 
@@ -160,12 +160,12 @@ pub(in crate::json) enum Movement {
 }
 
 impl Units {
-    pub(in crate::json) fn of(note: &Note) -> Self {
+    pub(in crate::json) fn from_note(note: &Note) -> Self {
         let (is_sale, counter) = note.value;
         Self { movement: if is_sale { Movement::Sale } else { Movement::Delivery }, counter }
     }
 
-    pub(in crate::json) fn stamped(self, stamp: Stamp) -> Note {
+    pub(in crate::json) fn to_note(self, stamp: Stamp) -> Note {
         Stamped { stamp, value: (self.movement == Movement::Sale, self.counter) }
     }
 }
@@ -187,12 +187,12 @@ pub(in crate::json) enum Identity {
 }
 
 impl Claim {
-    pub(in crate::json) fn of(note: &Note) -> Self {
+    pub(in crate::json) fn from_note(note: &Note) -> Self {
         let (is_by_key, content) = note.value;
         Self { identity: if is_by_key { Identity::Key } else { Identity::KeyAndContent }, content }
     }
 
-    pub(in crate::json) fn stamped(self, stamp: Stamp) -> Note {
+    pub(in crate::json) fn to_note(self, stamp: Stamp) -> Note {
         Stamped { stamp, value: (self.identity == Identity::Key, self.content) }
     }
 }
@@ -217,7 +217,7 @@ impl Index {
         topic: Topic,
         added: Option<(&Ids, LocalDot)>,
     ) {
-        let least = match subject(topic) {
+        let min_notes = match subject(topic) {
             FLOOR | HOLD | OPEN | SHARE | BID => 1,
             CLAIM | RECEIPT | UNITS => 2,
             _ => return,
@@ -227,7 +227,7 @@ impl Index {
         {
             index.get_or_insert_default().writers.insert(dot.replica(), ids.id(dot.replica()));
         }
-        if notes.and_then(|notes| notes.get(&topic)).is_some_and(|place| place.len() >= least) {
+        if notes.and_then(|notes| notes.get(&topic)).is_some_and(|cell| cell.len() >= min_notes) {
             let index = index.get_or_insert_default();
             index.topics.insert(topic);
             index.repeats += u64::from(subject(topic) == CLAIM);
@@ -305,13 +305,13 @@ impl Json {
     }
 
     /// Returns the register cell with the concurrent notes on a topic.
-    pub(in crate::json) fn note_place(&self, topic: Topic) -> Option<&Place<Note, Latest>> {
+    pub(in crate::json) fn note_cell(&self, topic: Topic) -> Option<&Place<Note, Latest>> {
         self.parts()?.notes.get()?.get(&topic)
     }
 
     /// Returns the notes on a topic, the latest first.
     pub(in crate::json) fn notes_on(&self, topic: Topic) -> impl Iterator<Item = &Note> {
-        self.note_place(topic).into_iter().flat_map(Place::iter)
+        self.note_cell(topic).into_iter().flat_map(Place::iter)
     }
 
     pub(in crate::json) fn note_index(&self) -> Option<&Index> {
@@ -324,46 +324,52 @@ impl Json {
         subject: u8,
     ) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
         let topics = self.note_index().into_iter().flat_map(move |index| index.topics(subject));
-        topics.filter_map(|topic| Some((topic, self.note_place(topic)?)))
+        topics.filter_map(|topic| Some((topic, self.note_cell(topic)?)))
     }
 
     /// Returns whether a step has changed a bounded counter in one run, and a plain counter in another one.
-    pub(in crate::json) fn has_twin(&self, (subject, step, _): Topic, runs: &Place<Note, Latest>) -> bool {
+    pub(in crate::json) fn has_counterpart(
+        &self,
+        (subject, step, _): Topic,
+        runs: &Place<Note, Latest>,
+    ) -> bool {
         let units = runs.first().map_or(0, magnitude);
-        let twin = if subject == UNITS { receipt_topic(step) } else { UnitsKey { step, units }.topic(UNITS) };
-        self.note_place(twin).is_some()
+        let counterpart =
+            if subject == UNITS { receipt_topic(step) } else { UnitsKey { step, units }.topic(UNITS) };
+        self.note_cell(counterpart).is_some()
     }
 
     /// Calls `each` for the notes that can be garbage-collected once they are causally stable: holds, notes of steps
     /// that ran once, and notes that were written concurrently with the closing of their delivery.
-    pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
-        self.spare_notes_of(&[RECEIPT, UNITS, ORIGINAL], each);
+    pub(super) fn collectable_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        self.collectable_notes_of(&[RECEIPT, UNITS, ORIGINAL], each);
     }
 
     /// Like `collectable_notes`, but for the whole subtree. It skips the notes of creations, because a client replica
     /// can send another creation at any time.
-    fn spare_receipts(&self, each: &mut dyn FnMut(&[LocalDot])) {
+    fn collectable_receipts(&self, each: &mut dyn FnMut(&[LocalDot])) {
         if let Some(parts) = self.parts() {
-            self.spare_notes_of(&[RECEIPT, UNITS], each);
+            self.collectable_notes_of(&[RECEIPT, UNITS], each);
             let values = parts.map.get().into_iter().flat_map(|map| map.values());
             for child in values.chain(parts.list.get().into_iter().flatten()) {
-                child.json.spare_receipts(each);
+                child.json.collectable_receipts(each);
             }
         } else if let Some(small) = self.small() {
             for child in small.children() {
-                child.spare_receipts(each);
+                child.collectable_receipts(each);
             }
         }
     }
 
-    fn spare_notes_of(&self, steps: &[u8], each: &mut dyn FnMut(&[LocalDot])) {
+    fn collectable_notes_of(&self, subjects: &[u8], each: &mut dyn FnMut(&[LocalDot])) {
         let has_open = self.indexed_notes(OPEN).next().is_some();
-        for (topic, place) in self.notes() {
+        for (topic, cell) in self.notes() {
             let subject = subject(*topic);
-            let ran_once = steps.contains(&subject) && place.len() == 1 && !self.has_twin(*topic, place);
+            let ran_once =
+                subjects.contains(&subject) && cell.len() == 1 && !self.has_counterpart(*topic, cell);
             let is_of_closed_delivery = [SHARE, BID].contains(&subject) && !has_open;
             if ran_once || subject == HOLD || is_of_closed_delivery {
-                each(&place.dots().collect::<Vec<_>>());
+                each(&cell.dots().collect::<Vec<_>>());
             }
         }
     }
@@ -372,9 +378,9 @@ impl Json {
     #[doc(hidden)]
     #[must_use]
     pub fn floor(&self) -> Vec<(ReplicaId, u64)> {
-        let floors = self.indexed_notes(FLOOR).map(|((_, high, low), place)| {
+        let floors = self.indexed_notes(FLOOR).map(|((_, high, low), cell)| {
             let replica = ReplicaId::from_u128(u128::from(high) << 64 | u128::from(low));
-            (replica, place.iter().map(magnitude).max().unwrap_or(0))
+            (replica, cell.iter().map(magnitude).max().unwrap_or(0))
         });
         floors.collect()
     }
@@ -384,11 +390,11 @@ impl Doc<Json> {
     /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that removes the receipts of requests, with
     /// about `limit` dots. Only the replicas that run requests must have `stable`.
     #[doc(hidden)]
-    pub fn collect_receipts(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+    pub fn collect_receipts(&self, stable: &CausalContext, limit: usize) -> Delta<Json> {
         let mut dots = Vec::new();
-        self.spare_receipts(&mut |notes| {
+        self.collectable_receipts(&mut |notes| {
             let notes = notes.iter().map(|dot| self.ids().dot(*dot));
-            if dots.len() < most && notes.clone().all(|dot| stable.contains(dot)) {
+            if dots.len() < limit && notes.clone().all(|dot| stable.contains(dot)) {
                 dots.extend(notes);
             }
         });
@@ -427,7 +433,7 @@ impl<'a> JsonEditor<'a> {
     /// Rehashes the step id until its topic has no notes. A request whose key has expired runs again, and must not
     /// collide with its old notes.
     pub(in crate::json) fn unused_topic(&self, (subject, mut step, units): Topic) -> Topic {
-        let is_used = |topic| self.base.is_some_and(|base| base.note_place(topic).is_some());
+        let is_used = |topic| self.base.is_some_and(|base| base.note_cell(topic).is_some());
         while is_used((subject, step, units)) || subject == UNITS && is_used((OPEN, step, units)) {
             step = hash_of(&[step, 0]);
         }
@@ -436,12 +442,12 @@ impl<'a> JsonEditor<'a> {
 
     /// Works like [`unused_topic`](Self::unused_topic) for the notes about units.
     pub(in crate::json) fn unused_units_key(&self, key: UnitsKey) -> UnitsKey {
-        UnitsKey::of(self.unused_topic(key.topic(UNITS)))
+        UnitsKey::from_topic(self.unused_topic(key.topic(UNITS)))
     }
 
-    pub(in crate::json) fn remove_notes(&self, is_chosen: impl Fn(&Topic) -> bool) {
+    pub(in crate::json) fn remove_notes(&self, should_remove: impl Fn(&Topic) -> bool) {
         if !self.notes.is_untouched() {
-            self.notes.open().retain(|topic, _| !is_chosen(topic));
+            self.notes.open().retain(|topic, _| !should_remove(topic));
         }
     }
 

@@ -83,25 +83,25 @@ impl Atom {
 }
 
 impl Serialize for Atom {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Null => to.serialize_unit(),
-            Self::Bool(value) => to.serialize_bool(*value),
-            Self::Number(number) => number.serialize(to),
-            Self::String(text) => to.serialize_str(text),
-            Self::Map => to.serialize_bytes(&[0]),
-            Self::List => to.serialize_bytes(&[1]),
-            Self::Text => to.serialize_bytes(&[2]),
-            Self::Counter => to.serialize_bytes(&[3]),
-            Self::Stock(id) => to.serialize_bytes(&[&[4][..], &id.to_be_bytes()].concat()),
-            Self::Whole(value) => value.serialize(to),
+            Self::Null => serializer.serialize_unit(),
+            Self::Bool(value) => serializer.serialize_bool(*value),
+            Self::Number(number) => number.serialize(serializer),
+            Self::String(text) => serializer.serialize_str(text),
+            Self::Map => serializer.serialize_bytes(&[0]),
+            Self::List => serializer.serialize_bytes(&[1]),
+            Self::Text => serializer.serialize_bytes(&[2]),
+            Self::Counter => serializer.serialize_bytes(&[3]),
+            Self::Stock(id) => serializer.serialize_bytes(&[&[4][..], &id.to_be_bytes()].concat()),
+            Self::Whole(value) => value.serialize(serializer),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Atom {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(AtomVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(AtomVisitor)
     }
 }
 

@@ -78,9 +78,9 @@ struct Table {
 /// The new slots of the descendants' entries that a node had when it was promoted from small to full. The document
 /// still has [`ChildSlot::BY_DOT`] for them.
 #[derive(Clone, Default)]
-pub(super) struct Moved(Box<[(LocalDot, ChildSlot)]>);
+pub(super) struct RelocatedSlots(Box<[(LocalDot, ChildSlot)]>);
 
-impl Moved {
+impl RelocatedSlots {
     pub(super) fn new(slots: Vec<(LocalDot, ChildSlot)>) -> Self {
         Self(slots.into())
     }
@@ -100,7 +100,7 @@ struct Route {
     /// The rest of the route, as a route number of the child.
     next: u32,
     /// The number of dots that use this route.
-    uses: u32,
+    ref_count: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,12 +130,12 @@ impl Routes {
         let Table { routes, free, last } = &mut **self.0.get_or_insert_default();
         if let Some(route) = routes.get_mut(*last as usize)
             && (route.step, route.next) == (step, next)
-            && route.uses > 0
+            && route.ref_count > 0
         {
-            route.uses += dots;
+            route.ref_count += dots;
             return *last;
         }
-        let route = Route { step, next, uses: dots };
+        let route = Route { step, next, ref_count: dots };
         *last = match free.pop() {
             Some(number) => {
                 routes[number as usize] = route;
@@ -152,7 +152,7 @@ impl Routes {
     fn get(&self, number: u32) -> Route {
         if let Some(direct) = number.checked_sub(DIRECT) {
             let step = if direct % 2 == 1 { Step::Item(direct / 2) } else { Step::Key(direct / 2) };
-            return Route { step, next: HERE, uses: 1 };
+            return Route { step, next: HERE, ref_count: 1 };
         }
         let table = self.0.as_deref().expect("an entry has a route");
         table.routes[number as usize]
@@ -165,8 +165,8 @@ impl Routes {
         }
         let table = self.0.as_deref_mut().expect("an entry has a route");
         let route = &mut table.routes[number as usize];
-        route.uses -= dots;
-        if route.uses == 0 {
+        route.ref_count -= dots;
+        if route.ref_count == 0 {
             table.free.push(number);
             if table.free.len() == table.routes.len() {
                 self.0 = None;
@@ -182,7 +182,7 @@ impl Routes {
     }
 
     /// Converts a slot into a fixed-size one, and adds `dots` references to its route.
-    pub(in crate::json) fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
+    pub(in crate::json) fn intern(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         let here = |leaf| ChildSlot { route: HERE, leaf };
         let (step, ChildSlot { route, leaf }) = match slot {
             JsonSlot::Value(()) => return here(Leaf::Value),
@@ -206,7 +206,7 @@ impl Routes {
     }
 
     /// Converts a fixed-size slot back. This is the inverse of `intern`.
-    pub(in crate::json) fn unfold(&self, ChildSlot { route, leaf }: ChildSlot) -> JsonSlot {
+    pub(in crate::json) fn resolve(&self, ChildSlot { route, leaf }: ChildSlot) -> JsonSlot {
         if route == HERE {
             return match leaf {
                 Leaf::Value => JsonSlot::Value(()),

@@ -26,24 +26,24 @@ const MAX_ENTRIES: usize = 64;
 
 #[derive(Clone)]
 pub(in crate::json) struct Small {
-    pub(super) head: Box<Head>,
-    below: Below,
+    pub(super) header: Box<Header>,
+    children: Children,
 }
 
 #[derive(Clone)]
-pub(super) struct Head {
-    pub(super) held: Held,
+pub(super) struct Header {
+    pub(super) register: Held,
     /// The replica that wrote all position entries of a list, and all its unnamed items.
     writer: Option<ReplicaId>,
     /// The index of the writer in the id table. Valid once the list has a position entry.
-    writer_place: u32,
-    entries: u8,
+    writer_index: u32,
+    entry_count: u8,
     pub(super) hides_fragments: bool,
 }
 
 /// The children. There is at least one, and each has an entry.
 #[derive(Clone)]
-enum Below {
+enum Children {
     /// Sorted by key.
     Map(Box<[Field]>),
     /// Sorted by [`Header::sort_key`].
@@ -59,15 +59,15 @@ pub(super) struct Field {
 /// A map key. Most keys are short, and are stored inline without an allocation.
 #[derive(Clone)]
 pub(super) enum Key {
-    Short(u8, [u8; SHORT]),
+    Short(u8, [u8; MAX_INLINE_LEN]),
     Long(Box<Box<str>>),
 }
 
-const SHORT: usize = 14;
+const MAX_INLINE_LEN: usize = 14;
 
 impl Key {
     fn new(key: String) -> Self {
-        let mut bytes = [0; SHORT];
+        let mut bytes = [0; MAX_INLINE_LEN];
         let Some(part) = bytes.get_mut(..key.len()) else { return Self::Long(Box::new(key.into())) };
         part.copy_from_slice(key.as_bytes());
         Self::Short(key.len() as u8, bytes)
@@ -90,7 +90,7 @@ pub(super) struct Item {
     /// The sequence number of the item's id, with the [`NAMED`] bit set if the id is a name.
     id: u64,
     /// The sequence number of the item's position entry, or 0 if it has none.
-    place: u64,
+    position_seq: u64,
     stamp: Stamp,
     pub(super) json: Json,
 }
@@ -98,20 +98,20 @@ pub(super) struct Item {
 const NAMED: u64 = 1 << 63;
 
 impl Item {
-    fn number(id: Dot) -> u64 {
+    fn pack_id(id: Dot) -> u64 {
         if id.is_name() { id.seq | NAMED } else { id.seq }
     }
 
     pub(super) fn is_inserted(&self) -> bool {
-        self.place != 0 && self.id < NAMED
+        self.position_seq != 0 && self.id < NAMED
     }
 
-    pub(super) fn shows(&self) -> bool {
+    pub(super) fn is_visible(&self) -> bool {
         self.is_inserted() || !Crdt::is_empty(&self.json)
     }
 }
 
-impl Head {
+impl Header {
     pub(super) fn id(&self, item: &Item) -> Dot {
         match self.writer {
             Some(writer) if item.id < NAMED => Dot::new(writer, item.id),
@@ -119,24 +119,28 @@ impl Head {
         }
     }
 
-    fn place(&self, item: &Item) -> Option<LocalDot> {
-        (item.place != 0).then_some(LocalDot::new(self.writer_place, item.place))
+    fn position_dot(&self, item: &Item) -> Option<LocalDot> {
+        (item.position_seq != 0).then_some(LocalDot::new(self.writer_index, item.position_seq))
     }
 
     /// Reproduces the order of a [`List`](crate::List): items without a position come last, on one branch for each
     /// replica.
-    fn rank(&self, item: &Item) -> (u32, u64, Option<ReplicaId>) {
+    fn sort_key(&self, item: &Item) -> (u32, u64, Option<ReplicaId>) {
         let id = self.id(item);
-        if item.place == 0 { (tag_of(id.replica), id.seq, Some(id.replica)) } else { (0, item.place, None) }
+        if item.position_seq == 0 {
+            (tag_of(id.replica), id.seq, Some(id.replica))
+        } else {
+            (0, item.position_seq, None)
+        }
     }
 
     /// Moves the item at `at` to its sorted index, after it was added or has gained or lost its position.
-    fn settle(&self, items: &mut [Item], mut at: usize) {
-        while at > 0 && self.rank(&items[at]) < self.rank(&items[at - 1]) {
+    fn restore_order(&self, items: &mut [Item], mut at: usize) {
+        while at > 0 && self.sort_key(&items[at]) < self.sort_key(&items[at - 1]) {
             items.swap(at - 1, at);
             at -= 1;
         }
-        while at + 1 < items.len() && self.rank(&items[at + 1]) < self.rank(&items[at]) {
+        while at + 1 < items.len() && self.sort_key(&items[at + 1]) < self.sort_key(&items[at]) {
             items.swap(at, at + 1);
             at += 1;
         }
@@ -164,19 +168,19 @@ fn search(fields: &[Field], key: &str) -> Result<usize, usize> {
 pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
     let small = match node.map(|node| &node.0) {
         Some(Node::Full(_)) => return false,
-        Some(Node::Plain(held)) if held.inner.len() >= MAX_ENTRIES => return false,
-        Some(Node::Small(small)) if usize::from(small.head.entries) >= MAX_ENTRIES => return false,
+        Some(Node::Plain(register)) if register.inner.len() >= MAX_ENTRIES => return false,
+        Some(Node::Small(small)) if usize::from(small.header.entry_count) >= MAX_ENTRIES => return false,
         Some(Node::Small(small)) => Some(small),
         _ => None,
     };
-    match (entry, small.map(|small| &small.below)) {
+    match (entry, small.map(|small| &small.children)) {
         (JsonEntry::Value(_), _) => true,
-        (JsonEntry::Map((key, ChildEntry(entry))), None | Some(Below::Map(_))) => {
+        (JsonEntry::Map((key, ChildEntry(entry))), None | Some(Children::Map(_))) => {
             fits(small.and_then(|small| small.field(key)), dot, entry)
         }
-        (JsonEntry::List(entry), None | Some(Below::List(_))) => {
+        (JsonEntry::List(entry), None | Some(Children::List(_))) => {
             let id = entry.item(dot);
-            let writer = small.and_then(|small| small.head.writer);
+            let writer = small.and_then(|small| small.header.writer);
             let is_writer = |replica| writer.is_none_or(|writer| writer == replica);
             if id.seq >= NAMED || !id.is_name() && !is_writer(id.replica) {
                 return false;
@@ -185,8 +189,8 @@ pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
             match entry.content() {
                 Some(ChildEntry(entry)) => fits(item.map(|item| &item.json), dot, entry),
                 None => {
-                    let is_free = item.is_none_or(|item| item.place == 0);
-                    is_free && is_writer(dot.replica) && entry.simple_place(dot).is_some()
+                    let is_free = item.is_none_or(|item| item.position_seq == 0);
+                    is_free && is_writer(dot.replica) && entry.simple_position_stamp(dot).is_some()
                 }
             }
         }
@@ -195,115 +199,122 @@ pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
 }
 
 /// Adds an entry that [fits].
-pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEntry) {
-    if let Node::Plain(held) = &mut node.0 {
-        let below = match entry {
-            JsonEntry::Value(entry) => return held.take_in(at, dot, entry),
-            JsonEntry::Map(_) => Below::Map(Box::default()),
-            _ => Below::List(Box::default()),
+pub(super) fn insert(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEntry) {
+    if let Node::Plain(register) = &mut node.0 {
+        let children = match entry {
+            JsonEntry::Value(entry) => return register.take_in(at, dot, entry),
+            JsonEntry::Map(_) => Children::Map(Box::default()),
+            _ => Children::List(Box::default()),
         };
-        let entries = held.inner.len() as u8;
+        let entry_count = register.inner.len() as u8;
         let hides_fragments = at.hides_fragments;
-        let head = Head { held: mem::take(held), writer: None, writer_place: 0, entries, hides_fragments };
-        node.0 = Node::Small(Small { head: Box::new(head), below });
+        let header = Header {
+            register: mem::take(register),
+            writer: None,
+            writer_index: 0,
+            entry_count,
+            hides_fragments,
+        };
+        node.0 = Node::Small(Small { header: Box::new(header), children });
     }
-    let Node::Small(Small { head, below }) = &mut node.0 else { unreachable!("the entry fits") };
-    head.entries += 1;
-    match (entry, below) {
-        (JsonEntry::Value(entry), _) => head.held.take_in(at, dot, entry),
-        (JsonEntry::Map((key, ChildEntry(entry))), Below::Map(fields)) => {
+    let Node::Small(Small { header, children }) = &mut node.0 else { unreachable!("the entry fits") };
+    header.entry_count += 1;
+    match (entry, children) {
+        (JsonEntry::Value(entry), _) => header.register.take_in(at, dot, entry),
+        (JsonEntry::Map((key, ChildEntry(entry))), Children::Map(fields)) => {
             let index = search(fields, &key).unwrap_or_else(|index| {
                 splice(fields, index, Some(Field { key: Key::new(key), json: Json::default() }));
                 index
             });
-            put(&mut fields[index].json, at, dot, *entry);
+            insert(&mut fields[index].json, at, dot, *entry);
         }
-        (JsonEntry::List(entry), Below::List(items)) => {
-            let own = at.ids().dot(dot);
-            let id = entry.item(own);
+        (JsonEntry::List(entry), Children::List(items)) => {
+            let global_dot = at.ids().dot(dot);
+            let id = entry.item(global_dot);
             if !id.is_name() {
-                head.writer = Some(id.replica);
+                header.writer = Some(id.replica);
             }
-            let id = Item::number(id);
+            let id = Item::pack_id(id);
             let index = items.iter().rposition(|item| item.id == id).unwrap_or_else(|| {
                 splice(items, items.len(), Some(Item { id, ..Item::default() }));
                 items.len() - 1
             });
             let item = &mut items[index];
-            if let Some(stamp) = entry.simple_place(own) {
-                head.writer = Some(own.replica);
-                head.writer_place = dot.replica();
-                item.place = own.seq;
+            if let Some(stamp) = entry.simple_position_stamp(global_dot) {
+                header.writer = Some(global_dot.replica);
+                header.writer_index = dot.replica();
+                item.position_seq = global_dot.seq;
                 item.stamp = stamp;
             } else if let Some(ChildEntry(entry)) = entry.into_content() {
-                put(&mut item.json, at, dot, *entry);
+                insert(&mut item.json, at, dot, *entry);
             }
-            head.settle(items, index);
+            header.restore_order(items, index);
         }
         _ => unreachable!("the entry fits"),
     }
 }
 
 /// Removes the entry of a dot from a plain or small node, and returns whether it was there.
-pub(super) fn take(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
-    let is_own = node.held().inner.get(dot).is_some();
-    let Small { head, below } = match &mut node.0 {
+pub(super) fn remove(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
+    let in_register = node.register().inner.get(dot).is_some();
+    let Small { header, children } = match &mut node.0 {
         Node::Small(small) => small,
-        Node::Plain(held) if is_own => {
-            held.take_out(at, dot, ());
+        Node::Plain(register) if in_register => {
+            register.take_out(at, dot, ());
             return true;
         }
         _ => return false,
     };
-    match below {
-        _ if is_own => head.held.take_out(at, dot, ()),
-        Below::Map(fields) => {
-            let Some(index) = fields.iter_mut().position(|field| take(&mut field.json, at, dot)) else {
+    match children {
+        _ if in_register => header.register.take_out(at, dot, ()),
+        Children::Map(fields) => {
+            let Some(index) = fields.iter_mut().position(|field| remove(&mut field.json, at, dot)) else {
                 return false;
             };
             if fields[index].json.is_bottom() {
                 splice(fields, index, None);
             }
         }
-        Below::List(items) => {
-            let has_dot = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
+        Children::List(items) => {
+            let has_dot =
+                |item: &mut Item| header.position_dot(item) == Some(dot) || remove(&mut item.json, at, dot);
             let Some(index) = items.iter_mut().rposition(has_dot) else { return false };
             let item = &mut items[index];
-            if head.place(item) == Some(dot) {
-                item.place = 0;
+            if header.position_dot(item) == Some(dot) {
+                item.position_seq = 0;
             }
-            if item.place == 0 && item.json.is_bottom() {
+            if item.position_seq == 0 && item.json.is_bottom() {
                 splice(items, index, None);
             } else {
-                head.settle(items, index);
+                header.restore_order(items, index);
             }
         }
     }
-    head.entries -= 1;
+    header.entry_count -= 1;
     // If only register entries remain, the node becomes plain again.
-    if usize::from(head.entries) == head.held.inner.len() {
-        node.0 = Node::Plain(mem::take(&mut head.held));
+    if usize::from(header.entry_count) == header.register.inner.len() {
+        node.0 = Node::Plain(mem::take(&mut header.register));
     }
     true
 }
 
 /// Returns a copy of the entry of a dot, if a plain or small node has it.
 pub(super) fn entry(node: &Json, at: Look<'_>, dot: LocalDot) -> Option<JsonEntry> {
-    if let Some(written) = node.held().inner.get(dot) {
+    if let Some(written) = node.register().inner.get(dot) {
         return Some(JsonEntry::Value(written.clone()));
     }
-    let below = |json| entry(json, at, dot).map(|entry| ChildEntry(Box::new(entry)));
-    let Small { head, below: children } = node.small()?;
+    let child_entry = |json| entry(json, at, dot).map(|entry| ChildEntry(Box::new(entry)));
+    let Small { header, children } = node.small()?;
     match children {
-        Below::Map(fields) => fields.iter().find_map(|field| {
-            below(&field.json).map(|entry| JsonEntry::Map((field.key.as_str().to_owned(), entry)))
+        Children::Map(fields) => fields.iter().find_map(|field| {
+            child_entry(&field.json).map(|entry| JsonEntry::Map((field.key.as_str().to_owned(), entry)))
         }),
-        Below::List(items) => items.iter().find_map(|item| {
-            Some(JsonEntry::List(if head.place(item) == Some(dot) {
-                ListEntry::of_simple_place(head.id(item), item.stamp)
+        Children::List(items) => items.iter().find_map(|item| {
+            Some(JsonEntry::List(if header.position_dot(item) == Some(dot) {
+                ListEntry::from_simple_position(header.id(item), item.stamp)
             } else {
-                let entry = below(&item.json)?;
-                ListEntry::of_content(head.id(item), at.ids().dot(dot), entry)
+                let entry = child_entry(&item.json)?;
+                ListEntry::from_content(header.id(item), at.ids().dot(dot), entry)
             }))
         }),
     }
@@ -312,17 +323,17 @@ pub(super) fn entry(node: &Json, at: Look<'_>, dot: LocalDot) -> Option<JsonEntr
 /// Returns the register that has `dot`, in or below a plain or small node. Returns `None` for the dot of a position
 /// entry.
 pub(super) fn register(node: &Json, dot: LocalDot) -> Option<&Held> {
-    let own = Some(node.held()).filter(|held| held.inner.get(dot).is_some());
+    let own = Some(node.register()).filter(|held| held.inner.get(dot).is_some());
     own.or_else(|| node.small()?.children().find_map(|child| register(child, dot)))
 }
 
 /// Calls `each` with all dots of a plain or small node.
 fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
-    for dot in node.held().inner.dots() {
+    for dot in node.register().inner.dots() {
         each(dot);
     }
     let Some(small) = node.small() else { return };
-    for dot in small.items().iter().filter_map(|item| small.head.place(item)) {
+    for dot in small.items().iter().filter_map(|item| small.header.position_dot(item)) {
         each(dot);
     }
     for child in small.children() {
@@ -331,9 +342,9 @@ fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
 }
 
 /// Propagates `hides_fragments` to a child of a small node. A plain child has no content to hide.
-fn set_rule(child: &mut Json, hides_fragments: bool) {
+fn propagate_hiding(child: &mut Json, hides_fragments: bool) {
     if let Node::Small(small) = &mut child.0 {
-        small.set_rule(hides_fragments);
+        small.set_hides_fragments(hides_fragments);
     }
 }
 
@@ -341,33 +352,36 @@ impl Json {
     /// Returns whether this node and all its descendants are plain or small, with one value each and no leftovers.
     /// Setting such a node to its current value writes nothing. `is_hidden` selects the dots that the edit does not
     /// see.
-    pub(in crate::json) fn is_settled(&self, is_gone: &dyn Fn(LocalDot) -> bool) -> bool {
-        let held = &self.held().inner;
-        if held.len() != 1 {
+    pub(in crate::json) fn is_settled(&self, is_hidden: &dyn Fn(LocalDot) -> bool) -> bool {
+        let register = &self.register().inner;
+        if register.len() != 1 {
             return false;
         }
-        let Some(written) = held.iter().next() else { return false };
+        let Some(written) = register.iter().next() else { return false };
         let fits = match (&self.0, &written.value) {
             (Node::Plain(_), Atom::Text | Atom::Counter | Atom::Stock(_) | Atom::Whole(_)) => false,
             (Node::Plain(_), _) => true,
-            (Node::Small(small @ Small { below: Below::Map(_), .. }), Atom::Map)
-            | (Node::Small(small @ Small { below: Below::List(_), .. }), Atom::List) => {
-                small.items().iter().all(|item| small.head.place(item).is_some_and(|dot| !is_gone(dot)))
-                    && small.children().all(|child| child.is_settled(is_gone))
+            (Node::Small(small @ Small { children: Children::Map(_), .. }), Atom::Map)
+            | (Node::Small(small @ Small { children: Children::List(_), .. }), Atom::List) => {
+                small
+                    .items()
+                    .iter()
+                    .all(|item| small.header.position_dot(item).is_some_and(|dot| !is_hidden(dot)))
+                    && small.children().all(|child| child.is_settled(is_hidden))
             }
             _ => false,
         };
-        fits && !held.dots().any(is_gone)
+        fits && !register.dots().any(is_hidden)
     }
 }
 
 impl Small {
     pub(super) fn fields(&self) -> &[Field] {
-        if let Below::Map(fields) = &self.below { fields } else { &[] }
+        if let Children::Map(fields) = &self.children { fields } else { &[] }
     }
 
     pub(super) fn items(&self) -> &[Item] {
-        if let Below::List(items) = &self.below { items } else { &[] }
+        if let Children::List(items) = &self.children { items } else { &[] }
     }
 
     pub(super) fn field(&self, key: &str) -> Option<&Json> {
@@ -375,24 +389,24 @@ impl Small {
     }
 
     pub(super) fn item(&self, id: Dot) -> Option<&Item> {
-        self.items().iter().rfind(|item| self.head.id(item) == id)
+        self.items().iter().rfind(|item| self.header.id(item) == id)
     }
 
     pub(super) fn children(&self) -> impl Iterator<Item = &Json> {
         self.fields().iter().map(|field| &field.json).chain(self.items().iter().map(|item| &item.json))
     }
 
-    pub(super) fn set_rule(&mut self, hides_fragments: bool) {
-        self.head.hides_fragments = hides_fragments;
-        match &mut self.below {
-            Below::Map(fields) => {
+    pub(super) fn set_hides_fragments(&mut self, hides_fragments: bool) {
+        self.header.hides_fragments = hides_fragments;
+        match &mut self.children {
+            Children::Map(fields) => {
                 for field in fields {
-                    set_rule(&mut field.json, hides_fragments);
+                    propagate_hiding(&mut field.json, hides_fragments);
                 }
             }
-            Below::List(items) => {
+            Children::List(items) => {
                 for item in items {
-                    set_rule(&mut item.json, hides_fragments);
+                    propagate_hiding(&mut item.json, hides_fragments);
                 }
             }
         }
@@ -403,59 +417,60 @@ impl Small {
         for child in self.children() {
             child.tombstones(each);
         }
-        let hidden = self.items().iter().filter(|item| !item.shows());
-        for dot in hidden.filter_map(|item| self.head.place(item)) {
+        let hidden = self.items().iter().filter(|item| !item.is_visible());
+        for dot in hidden.filter_map(|item| self.header.position_dot(item)) {
             each(&[dot]);
         }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let own = size_of::<Head>() + size_of_val(self.fields()) + size_of_val(self.items());
-        own + self.head.held.heap_bytes() + self.children().map(Json::heap_bytes).sum::<usize>()
+        let shallow = size_of::<Header>() + size_of_val(self.fields()) + size_of_val(self.items());
+        shallow + self.header.register.heap_bytes() + self.children().map(Json::heap_bytes).sum::<usize>()
     }
 
     /// Converts this node to the full representation. Its children keep theirs. If given, `on_move` receives each dot
     /// outside the register with its new slot.
-    pub(super) fn into_parts(self, mut moved: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
-        let Self { mut head, below } = self;
+    pub(super) fn into_parts(self, mut on_move: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
+        let Self { mut header, children } = self;
         let mut parts = Parts::default();
         let mut report = |json: &Json, slot| {
-            if let Some(moved) = &mut moved {
-                dots(json, &mut |dot| moved(dot, slot));
+            if let Some(on_move) = &mut on_move {
+                dots(json, &mut |dot| on_move(dot, slot));
             }
         };
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         // A new map or list assigns its slots in ascending order.
-        match below {
-            Below::Map(fields) => {
+        match children {
+            Children::Map(fields) => {
                 for (slot, Field { key, json }) in (0..).zip(fields) {
                     report(&json, JsonSlot::Map((slot, ChildSlot::BY_DOT)));
-                    let taken = parts.map.open().adopt(key.as_str().to_owned(), Child { json });
-                    debug_assert_eq!(taken, slot);
+                    let assigned =
+                        parts.map.get_or_init().insert_value(key.as_str().to_owned(), Child { json });
+                    debug_assert_eq!(assigned, slot);
                 }
             }
-            Below::List(items) => {
+            Children::List(items) => {
                 for (slot, item) in (0..).zip(items) {
                     let part = ListPart::Content(ChildSlot::BY_DOT);
                     report(&item.json, JsonSlot::List(ListSlot { item: slot, part }));
-                    let id = head.id(&item);
-                    let dot = head.place(&item);
-                    let writer = head.writer.map(|id| Writer { place: head.writer_place, id });
-                    let place = dot.and(writer).map(|writer| (writer, item.place, item.stamp));
-                    let taken = parts.list.open().adopt(id, Child { json: item.json }, place);
-                    debug_assert_eq!(taken.item, slot);
+                    let id = header.id(&item);
+                    let dot = header.position_dot(&item);
+                    let writer = header.writer.map(|id| Writer { index: header.writer_index, id });
+                    let position = dot.and(writer).map(|writer| (writer, item.position_seq, item.stamp));
+                    let assigned = parts.list.get_or_init().adopt(id, Child { json: item.json }, position);
+                    debug_assert_eq!(assigned.item, slot);
                     if let Some(dot) = dot {
-                        places.push((dot, JsonSlot::List(taken)));
+                        positions.push((dot, JsonSlot::List(assigned)));
                     }
                 }
             }
         }
-        if let Some(moved) = moved {
-            for (dot, slot) in places {
-                moved(dot, slot);
+        if let Some(on_move) = on_move {
+            for (dot, slot) in positions {
+                on_move(dot, slot);
             }
         }
-        parts.value = mem::take(&mut head.held);
+        parts.value = mem::take(&mut header.register);
         parts
     }
 }

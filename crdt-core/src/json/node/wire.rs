@@ -57,16 +57,16 @@ impl Wire for Json {
         if let Node::Plain(_) = self.0 {
             return Ok(self.take_in(at, dot, Self::decode_entry(input)?));
         }
-        let slot = self.change(at, |parts, at| parts.decode_slot(at, dot, before, input))?;
-        Ok(self.added(at, dot, slot, 1))
+        let slot = self.with_parts_mut(at, |parts, at| parts.decode_slot(at, dot, before, input))?;
+        Ok(self.record_added(at, dot, slot, 1))
     }
 
     fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
         Parts::trace(input, trace)
     }
 
-    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
-        self.change(at, |parts, at| parts.mark(at, dot, entry, is_in));
+    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_present: bool) {
+        self.with_parts_mut(at, |parts, at| parts.mark(at, dot, entry, is_present));
     }
 
     fn group(slot: JsonSlot) -> Option<Group> {
@@ -87,6 +87,6 @@ impl Wire for Json {
         text: &mut NewText<'_, '_>,
         each: &mut dyn FnMut(JsonSlot),
     ) -> bool {
-        self.change(at, |parts, at| parts.put_text(at, text, each))
+        self.with_parts_mut(at, |parts, at| parts.put_text(at, text, each))
     }
 }

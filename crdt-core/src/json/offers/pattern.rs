@@ -31,11 +31,11 @@ impl PathPattern {
     #[must_use]
     pub fn permits(&self, write: &Write<'_>, doc: &Json, user: &str) -> bool {
         let steps = write.path.steps();
-        if !self.steps.iter().zip(steps).all(|(own, step)| matches(own, *step, user)) {
+        if !self.steps.iter().zip(steps).all(|(pattern, step)| matches(pattern, *step, user)) {
             return false;
         }
-        if let Some(above) = steps.get(..self.steps.len()) {
-            return write.is_removal || hides_nothing(doc, above, None);
+        if let Some(prefix) = steps.get(..self.steps.len()) {
+            return write.is_removal || hides_nothing(doc, prefix, None);
         }
         // The write targets an ancestor of the permitted paths.
         match write.content {
@@ -79,8 +79,8 @@ fn hides_nothing(mut json: &Json, steps: &[Step<'_>], last: Option<Kind>) -> boo
         if json.kind().is_some_and(|kind| kind != step.container()) {
             return false;
         }
-        let Some(below) = json.stored_at(*step) else { return true };
-        json = below;
+        let Some(child) = json.stored_child(*step) else { return true };
+        json = child;
     }
     json.kind().zip(last).is_none_or(|(kind, last)| kind == last)
 }

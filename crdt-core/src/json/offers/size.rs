@@ -11,7 +11,7 @@ use crate::dot::Dot;
 use crate::json::{Content, Json, Kind, Path, Step, Value, Write};
 
 /// A plain or bounded counter counts as the longest number, so that an addition never changes the size.
-const NUMBER: u64 = 20;
+const COUNTER_BYTES: u64 = 20;
 
 /// Checks the size of one document against a limit incrementally, so that it rarely reads the whole document.
 ///
@@ -31,68 +31,69 @@ impl SizeMeter {
     ///
     /// The cost is proportional to the changes since the last call, plus one comparison for each writer. The meter
     /// reads the whole document only if the bytes added since its last measurement could exceed the limit.
-    pub fn is_within(&mut self, doc: &Doc<Json>, most: u64) -> bool {
-        let news = self.progress.advance(doc, self.bound.is_some());
-        self.bound = self.bound.zip(news).map(|(bound, news)| {
+    pub fn is_within(&mut self, doc: &Doc<Json>, limit: u64) -> bool {
+        let added = self.progress.advance(doc, self.bound.is_some());
+        self.bound = self.bound.zip(added).map(|(bound, news)| {
             let writes = news.entries.iter().map(|(dot, entry)| Write::new(*dot, entry, false));
-            writes.fold(bound, |bound, write| bound.saturating_add(bound_of(&write)))
+            writes.fold(bound, |bound, write| bound.saturating_add(max_growth(&write)))
         });
-        if self.bound.is_none_or(|bound| bound > most && self.measured != doc.fingerprint()) {
-            self.bound = Some(doc.bytes());
+        if self.bound.is_none_or(|bound| bound > limit && self.measured != doc.fingerprint()) {
+            self.bound = Some(doc.json_size());
             self.measured = doc.fingerprint();
         }
-        self.bound.is_some_and(|bound| bound <= most)
+        self.bound.is_some_and(|bound| bound <= limit)
     }
 }
 
 /// Returns an upper bound on the bytes that an entry adds. The entry can make every node on its path visible.
-fn bound_of(write: &Write<'_>) -> u64 {
-    of_content(&write.content) + write.path.steps().iter().map(|step| frame(*step)).sum::<u64>()
+fn max_growth(write: &Write<'_>) -> u64 {
+    content_size(&write.content) + write.path.steps().iter().map(|step| child_overhead(*step)).sum::<u64>()
 }
 
 impl Json {
-    fn bytes(&self) -> u64 {
-        let written = self.held().inner.iter().map(|written| &written.value);
-        let own: u64 = written.map(|atom| atom.plain().as_ref().map_or(of_kind(atom.kind()), of_value)).sum();
+    fn json_size(&self) -> u64 {
+        let written = self.register().inner.iter().map(|written| &written.value);
+        let register: u64 =
+            written.map(|atom| atom.plain().as_ref().map_or(container_size(atom.kind()), value_size)).sum();
         let text = self.parts().and_then(|parts| parts.text.get());
-        let mut sum = own + text.map_or(0, |text| text.slice(..).len() as u64);
-        self.each_field(&mut |key, json, shows| {
-            sum += u64::from(shows) * frame(Step::Key(key)) + json.bytes()
+        let mut sum = register + text.map_or(0, |text| text.slice(..).len() as u64);
+        self.each_field(&mut |key, json, is_visible| {
+            sum += u64::from(is_visible) * child_overhead(Step::Key(key)) + json.json_size()
         });
-        sum += self.items().map(|(id, json)| frame(Step::Item(id)) + json.bytes()).sum::<u64>();
-        sum += self.leftover_items().map(|(_, json)| json.bytes()).sum::<u64>();
+        sum += self.items().map(|(id, json)| child_overhead(Step::Item(id)) + json.json_size()).sum::<u64>();
+        sum += self.leftover_items().map(|(_, json)| json.json_size()).sum::<u64>();
         sum
     }
 }
 
 /// Returns the bytes around a visible child: its quoted key with the colon, and its comma.
-fn frame(step: Step<'_>) -> u64 {
+fn child_overhead(step: Step<'_>) -> u64 {
     let key = if let Step::Key(key) = step { key.len() as u64 + 3 } else { 0 };
     key + 1
 }
 
-fn of_content(content: &Content<'_>) -> u64 {
+fn content_size(content: &Content<'_>) -> u64 {
     match content {
-        Content::Value(value) => of_value(value),
-        Content::Container(kind) => of_kind(*kind),
+        Content::Value(value) => value_size(value),
+        Content::Container(kind) => container_size(*kind),
         Content::Characters(text) => text.len() as u64,
         _ => 0,
     }
 }
 
-fn of_kind(kind: Kind) -> u64 {
-    if matches!(kind, Kind::Counter | Kind::Stock) { NUMBER } else { 2 }
+fn container_size(kind: Kind) -> u64 {
+    if matches!(kind, Kind::Counter | Kind::Stock) { COUNTER_BYTES } else { 2 }
 }
 
-fn of_value(value: &Value) -> u64 {
+fn value_size(value: &Value) -> u64 {
     match value {
         Value::Null | Value::Bool(true) => 4,
         Value::Bool(false) => 5,
         Value::Number(number) => number.to_string().len() as u64,
         Value::String(text) => text.len() as u64 + 2,
-        Value::List(items) => 2 + items.iter().map(|item| 1 + of_value(item)).sum::<u64>(),
+        Value::List(items) => 2 + items.iter().map(|item| 1 + value_size(item)).sum::<u64>(),
         Value::Map(map) => {
-            2 + map.iter().map(|(key, value)| frame(Step::Key(key)) + of_value(value)).sum::<u64>()
+            2 + map.iter().map(|(key, value)| child_overhead(Step::Key(key)) + value_size(value)).sum::<u64>()
         }
     }
 }
@@ -123,8 +124,8 @@ pub struct Length<'a> {
 
 /// The added minus the removed entries of one node, and the same for its descendants.
 #[derive(Default)]
-struct Balance<'a> {
-    below: BTreeMap<Step<'a>, Self>,
+struct NetChange<'a> {
+    children: BTreeMap<Step<'a>, Self>,
     values: isize,
     characters: isize,
     /// For a list item, 1 if its insertion entry is added, and -1 if it is removed.
@@ -140,53 +141,53 @@ impl Offered<'_, Json> {
     /// together.
     #[must_use]
     pub fn growth(&self, doc: &Doc<Json>) -> Growth<'_> {
-        let mut root = Balance::default();
+        let mut root = NetChange::default();
         let mut growth = Growth::default();
         for (entries, sign) in [(&self.added.entries, 1), (&self.removed.entries, -1)] {
             for (dot, entry) in entries.iter() {
                 let write = Write::new(*dot, entry, sign < 0);
-                growth.bytes += sign as i64 * of_content(&write.content) as i64;
+                growth.bytes += sign as i64 * content_size(&write.content) as i64;
                 root.add(&write, *dot, sign);
             }
         }
-        Survey { doc, path: Path::default(), growth: &mut growth }.visit(&root, Some(doc));
+        GrowthVisitor { doc, path: Path::default(), growth: &mut growth }.visit(&root, Some(doc));
         growth
     }
 }
 
-impl<'a> Balance<'a> {
+impl<'a> NetChange<'a> {
     fn add(&mut self, write: &Write<'a>, dot: Dot, sign: isize) {
         let steps = write.path.steps();
-        let place = steps.iter().fold(self, |place, step| place.below.entry(*step).or_default());
+        let node = steps.iter().fold(self, |place, step| place.children.entry(*step).or_default());
         match &write.content {
-            Content::Value(_) | Content::Container(_) => place.values += sign,
-            Content::Characters(text) => place.characters += sign * text.chars().count() as isize,
+            Content::Value(_) | Content::Container(_) => node.values += sign,
+            Content::Characters(text) => node.characters += sign * text.chars().count() as isize,
             // The id of an item is the dot of its insertion. A move has another one.
-            Content::Position if steps.last() == Some(&Step::Item(dot)) => place.insertions += sign,
-            Content::Amount if write.is_removal => place.loses_amount = true,
-            Content::Amount => place.gains_amount = true,
+            Content::Position if steps.last() == Some(&Step::Item(dot)) => node.insertions += sign,
+            Content::Amount if write.is_removal => node.loses_amount = true,
+            Content::Amount => node.gains_amount = true,
             _ => {}
         }
     }
 }
 
 /// Walks the touched nodes, and accumulates their growth.
-struct Survey<'a, 'b> {
+struct GrowthVisitor<'a, 'b> {
     doc: &'b Doc<Json>,
     path: Path<'a>,
     growth: &'b mut Growth<'a>,
 }
 
-impl<'a> Survey<'a, '_> {
+impl<'a> GrowthVisitor<'a, '_> {
     /// Records the growth of a subtree. `json` is its node before the change. Returns whether the node is visible
     /// afterwards.
-    fn visit(&mut self, balance: &Balance<'a>, json: Option<&Json>) -> bool {
+    fn visit(&mut self, change: &NetChange<'a>, json: Option<&Json>) -> bool {
         let mut keys = 0;
         let mut items = 0;
-        for (step, below) in &balance.below {
+        for (step, child) in &change.children {
             let gained = if step.container() == Kind::Map { &mut keys } else { &mut items };
             self.path.0.push(*step);
-            *gained += self.visit_child(*step, below, json);
+            *gained += self.visit_child(*step, child, json);
             self.path.0.pop();
         }
         let parts = json.and_then(Json::parts);
@@ -200,30 +201,31 @@ impl<'a> Survey<'a, '_> {
         let keys = len(Kind::Map, json.map(Json::field_count), keys);
         let items = len(Kind::List, json.map(Json::item_count), items);
         let characters =
-            len(Kind::Text, parts.and_then(|parts| Some(parts.text.get()?.len())), balance.characters);
+            len(Kind::Text, parts.and_then(|parts| Some(parts.text.get()?.len())), change.characters);
         let has_value =
-            json.map_or(0, |json| json.held().inner.iter().len()).saturating_add_signed(balance.values) > 0;
-        let counts = balance.gains_amount
-            || (!balance.loses_amount && json.is_some_and(|json| json.has(Kind::Counter)));
-        let is_fragment = !self.doc.hides_fragments() && (keys > 0 || characters > 0 || counts);
+            json.map_or(0, |json| json.register().inner.iter().len()).saturating_add_signed(change.values)
+                > 0;
+        let has_counter = change.gains_amount
+            || (!change.loses_amount && json.is_some_and(|json| json.has_content(Kind::Counter)));
+        let is_fragment = !self.doc.hides_fragments() && (keys > 0 || characters > 0 || has_counter);
         has_value || items > 0 || is_fragment
     }
 
     /// Visits a child of `parent`. Returns 1 if the child appears, -1 if it disappears, and otherwise 0.
-    fn visit_child(&mut self, step: Step<'a>, balance: &Balance<'a>, parent: Option<&Json>) -> isize {
-        let json = parent.and_then(|parent| parent.stored_at(step));
+    fn visit_child(&mut self, step: Step<'a>, change: &NetChange<'a>, parent: Option<&Json>) -> isize {
+        let json = parent.and_then(|parent| parent.stored_child(step));
         let was_inserted = match (step, parent) {
             (Step::Item(item), Some(parent)) => parent.is_inserted(item),
             _ => false,
         };
         let had_content = json.is_some_and(|json| json.kind().is_some());
-        let has_content = self.visit(balance, json);
-        let is_inserted = isize::from(was_inserted) + balance.insertions > 0;
+        let has_content = self.visit(change, json);
+        let is_inserted = isize::from(was_inserted) + change.insertions > 0;
         if is_inserted && !has_content && (had_content || !was_inserted) {
             self.growth.empty_items.push(self.path.clone());
         }
         let gained = isize::from(is_inserted || has_content) - isize::from(was_inserted || had_content);
-        self.growth.bytes += gained as i64 * frame(step) as i64;
+        self.growth.bytes += gained as i64 * child_overhead(step) as i64;
         gained
     }
 }

@@ -14,26 +14,30 @@ pub(in crate::json) fn vet(
     node: Option<&Json>,
     entry: &JsonEntry,
     dot: Dot,
-    of: Vetting<'_>,
+    vetting: Vetting<'_>,
 ) -> Result<(), Flaw> {
     let stock = node.filter(|node| node.is_marked_stock());
     match entry {
-        JsonEntry::Value(written) if matches!(written.value, Atom::Stock(_)) => Err(STOCK),
-        JsonEntry::Stocks(_) => Err(STOCK),
+        JsonEntry::Value(written) if matches!(written.value, Atom::Stock(_)) => Err(STOCK_FORBIDDEN),
+        JsonEntry::Stocks(_) => Err(STOCK_FORBIDDEN),
         // A plain counter in the same node would change the value of the bounded counter.
-        JsonEntry::Count(_) if stock.is_some() => Err(STOCK),
-        JsonEntry::Notes((topic, _)) if changes_stock(*topic, stock) => Err(STOCK),
+        JsonEntry::Count(_) if stock.is_some() => Err(STOCK_FORBIDDEN),
+        JsonEntry::Notes((topic, _)) if changes_stock(*topic, stock) => Err(STOCK_FORBIDDEN),
         // A client's `set` may resolve conflicts, but the first claim of a key must stay.
         JsonEntry::Notes((ACCEPTED, _)) if stock.is_some() => Ok(()),
-        JsonEntry::Notes((topic, note)) if of.is_removal() && is_rival_claim(node, *topic, note) => Ok(()),
+        JsonEntry::Notes((topic, note))
+            if vetting.is_removal() && is_conflicting_claim(node, *topic, note) =>
+        {
+            Ok(())
+        }
         JsonEntry::Notes((topic, _)) => {
-            let is_allowed = match of.is_removal() {
-                true => of.is_nested || *topic == START || notes::subject(*topic) == RECEIPT,
+            let is_allowed = match vetting.is_removal() {
+                true => vetting.is_nested || *topic == START || notes::subject(*topic) == RECEIPT,
                 false => *topic == START || *topic == MARKER,
             };
             if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change the notes of the server")) }
         }
-        _ => Parts::vet(node.and_then(Json::expanded).as_deref(), entry, dot, of),
+        _ => Parts::vet(node.and_then(Json::expanded).as_deref(), entry, dot, vetting),
     }
 }
 
@@ -43,18 +47,18 @@ fn changes_stock(topic: Topic, stock: Option<&Json>) -> bool {
     match notes::subject(topic) {
         UNITS | HOLD => true,
         OPEN | SHARE | BID => stock.is_some(),
-        RECEIPT => stock.is_some_and(|stock| stock.has(Kind::Counter)),
+        RECEIPT => stock.is_some_and(|stock| stock.has_content(Kind::Counter)),
         _ => topic == START && stock.is_some(),
     }
 }
 
 /// Returns whether a note is a claim that differs from the first claim of its key.
-fn is_rival_claim(node: Option<&Json>, topic: Topic, note: &Note) -> bool {
+fn is_conflicting_claim(node: Option<&Json>, topic: Topic, note: &Note) -> bool {
     if notes::subject(topic) != CLAIM {
         return false;
     }
     let first = node.and_then(|node| node.notes_on(topic).last());
-    first.is_some_and(|first| Claim::of(first) != Claim::of(note))
+    first.is_some_and(|first| Claim::from_note(first) != Claim::from_note(note))
 }
 
-const STOCK: Flaw = Flaw::Forbidden("change or remove a stock");
+const STOCK_FORBIDDEN: Flaw = Flaw::Forbidden("change or remove a stock");

@@ -8,7 +8,7 @@ use crate::counter::RunEntry;
 use crate::doc::Offered;
 use crate::dot::Dot;
 use crate::json::node::notes::{
-    self, ACCEPTED, ANSWER, BID, CLAIM, FLOOR, HOLD, LASTING, MARKER, OPEN, ORIGINAL, RECEIPT, RUN, SHARE,
+    self, ACCEPTED, BID, CLAIM, FLOOR, HOLD, LASTING, MARKER, OPEN, ORIGINAL, RECEIPT, RESPONSE, RUN, SHARE,
     START, UNITS,
 };
 use crate::json::path;
@@ -111,16 +111,16 @@ impl<'a> Write<'a> {
         let mut steps = Vec::new();
         let content = loop {
             entry = match entry {
-                JsonEntry::Map((key, below)) => {
+                JsonEntry::Map((key, child)) => {
                     steps.push(Step::Key(key));
-                    &below.0
+                    &child.0
                 }
                 JsonEntry::List(entry) => {
                     steps.push(Step::Item(entry.item(dot)));
-                    let Some(below) = entry.content() else { break Content::Position };
-                    &below.0
+                    let Some(child) = entry.content() else { break Content::Position };
+                    &child.0
                 }
-                _ => break Content::of(entry, steps.is_empty()),
+                _ => break Content::from_leaf(entry, steps.is_empty()),
             };
         };
         Self { path: Path(steps), content, is_removal }
@@ -129,7 +129,7 @@ impl<'a> Write<'a> {
 
 impl<'a> Content<'a> {
     /// Classifies a leaf entry.
-    fn of(entry: &'a JsonEntry, is_root: bool) -> Self {
+    fn from_leaf(entry: &'a JsonEntry, is_root: bool) -> Self {
         match entry {
             JsonEntry::Value(written) => {
                 written.value.plain().map_or(Self::Container(written.value.kind()), Self::Value)
@@ -143,7 +143,7 @@ impl<'a> Content<'a> {
                 RECEIPT | UNITS | HOLD | OPEN | SHARE | BID | ORIGINAL => Self::Receipt,
                 _ if *topic == ACCEPTED => Self::Receipt,
                 CLAIM | LASTING | FLOOR | RUN if is_root => Self::Note,
-                subject if is_root && ANSWER.contains(&subject) => Self::Note,
+                subject if is_root && RESPONSE.contains(&subject) => Self::Note,
                 _ => Self::Unknown,
             },
             _ => match Json::positioned(entry).and_then(|found| found.characters) {
@@ -184,12 +184,12 @@ impl Step<'_> {
 
 impl Json {
     /// Returns the node at the end of a path, even if it is hidden.
-    pub(in crate::json) fn stored_below(&self, path: &[Step<'_>]) -> Option<&Self> {
-        path.iter().try_fold(self, |node, step| node.stored_at(*step))
+    pub(in crate::json) fn stored_descendant(&self, path: &[Step<'_>]) -> Option<&Self> {
+        path.iter().try_fold(self, |node, step| node.stored_child(*step))
     }
 
     /// Returns a child of this node, even if it is hidden.
-    pub(in crate::json) fn stored_at(&self, step: Step<'_>) -> Option<&Self> {
+    pub(in crate::json) fn stored_child(&self, step: Step<'_>) -> Option<&Self> {
         match step {
             Step::Key(key) => self.stored_field(key),
             Step::Item(item) => self.stored_item(item),

@@ -18,7 +18,7 @@ impl Value {
     /// # Errors
     /// If the value does not fit the type. The error includes the path.
     pub fn to_serde<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
-        T::deserialize(Part { value: self, step: Step::Root })
+        T::deserialize(ValueDeserializer { value: self, step: Step::Root })
     }
 }
 
@@ -65,13 +65,13 @@ impl de::Error for Error {
 }
 
 /// Reads a key of any type from its text.
-pub(in crate::json) fn key_of<'a, K: Deserialize<'a>>(text: &'a str) -> Result<K, Error> {
-    K::deserialize(Key(text))
+pub(in crate::json) fn parse_key<'a, K: Deserialize<'a>>(text: &'a str) -> Result<K, Error> {
+    K::deserialize(KeyDeserializer(text))
 }
 
 /// A deserializer for one value. It keeps the value's key or index for error paths.
 #[derive(Clone, Copy)]
-struct Part<'a> {
+struct ValueDeserializer<'a> {
     value: &'a Value,
     step: Step<'a>,
 }
@@ -83,7 +83,7 @@ enum Step<'a> {
     Key(&'a str),
 }
 
-impl<'a> Part<'a> {
+impl<'a> ValueDeserializer<'a> {
     /// Runs `read`, and prepends this value's step to the path of an error.
     fn read<R>(self, read: impl FnOnce(Self) -> Result<R, Error>) -> Result<R, Error> {
         read(Self { step: Step::Root, ..self }).map_err(|error| match self.step {
@@ -93,13 +93,15 @@ impl<'a> Part<'a> {
         })
     }
 
-    fn pairs(self) -> MapDeserializer<'a, impl Iterator<Item = (Key<'a>, Self)>, Error> {
+    fn pairs(self) -> MapDeserializer<'a, impl Iterator<Item = (KeyDeserializer<'a>, Self)>, Error> {
         let pairs = self.value.as_map().into_iter().flatten();
-        MapDeserializer::new(pairs.map(|(key, value)| (Key(key), Self { value, step: Step::Key(key) })))
+        MapDeserializer::new(
+            pairs.map(|(key, value)| (KeyDeserializer(key), Self { value, step: Step::Key(key) })),
+        )
     }
 }
 
-impl<'a> Deserializer<'a> for Part<'a> {
+impl<'a> Deserializer<'a> for ValueDeserializer<'a> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -113,7 +115,10 @@ impl<'a> Deserializer<'a> for Part<'a> {
             },
             Value::String(text) => visitor.visit_borrowed_str(text),
             Value::List(items) => {
-                let items = items.iter().enumerate().map(|(at, value)| Part { value, step: Step::Index(at) });
+                let items = items
+                    .iter()
+                    .enumerate()
+                    .map(|(at, value)| ValueDeserializer { value, step: Step::Index(at) });
                 SeqDeserializer::new(items).deserialize_any(visitor)
             }
             Value::Map(_) => part.pairs().deserialize_any(visitor),
@@ -144,7 +149,9 @@ impl<'a> Deserializer<'a> for Part<'a> {
             // Concurrent writes of different variants merge into one map.
             Value::Map(map) if !map.is_empty() && map.keys().all(|key| variants.contains(&key.as_str())) => {
                 let first = variants.iter().find_map(|variant| map.get_key_value(*variant));
-                let pair = first.map(|(key, value)| (Key(key), Part { value, step: Step::Key(key) }));
+                let pair = first.map(|(key, value)| {
+                    (KeyDeserializer(key), ValueDeserializer { value, step: Step::Key(key) })
+                });
                 visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(pair.into_iter())))
             }
             _ => Err(Error::mismatch(
@@ -160,7 +167,7 @@ impl<'a> Deserializer<'a> for Part<'a> {
     }
 }
 
-impl<'a> IntoDeserializer<'a, Error> for Part<'a> {
+impl<'a> IntoDeserializer<'a, Error> for ValueDeserializer<'a> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -169,7 +176,7 @@ impl<'a> IntoDeserializer<'a, Error> for Part<'a> {
 }
 
 /// A deserializer for a map key. It parses numbers and booleans, because JSON keys are strings.
-struct Key<'a>(&'a str);
+struct KeyDeserializer<'a>(&'a str);
 
 macro_rules! parsed {
     ($($method:ident => $visit:ident),+) => {$(
@@ -182,7 +189,7 @@ macro_rules! parsed {
     )+};
 }
 
-impl<'a> Deserializer<'a> for Key<'a> {
+impl<'a> Deserializer<'a> for KeyDeserializer<'a> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -222,7 +229,7 @@ impl<'a> Deserializer<'a> for Key<'a> {
     }
 }
 
-impl<'a> IntoDeserializer<'a, Error> for Key<'a> {
+impl<'a> IntoDeserializer<'a, Error> for KeyDeserializer<'a> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {

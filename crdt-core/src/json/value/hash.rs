@@ -16,29 +16,29 @@ impl Value {
 }
 
 fn write(value: &Value, hasher: &mut SipHasher13) {
-    let mut head = |tag: u8, number: u64| {
+    let mut header = |tag: u8, number: u64| {
         hasher.write_u8(tag);
         hasher.write(&number.to_le_bytes());
     };
     match value {
-        Value::Null => head(0, 0),
-        Value::Bool(value) => head(1, u64::from(*value)),
+        Value::Null => header(0, 0),
+        Value::Bool(value) => header(1, u64::from(*value)),
         Value::Number(number) => match number.as_integer() {
-            Some(integer) => head(2 + u8::from(integer < 0), integer as u64),
-            None => head(4, number.as_f64().to_bits()),
+            Some(integer) => header(2 + u8::from(integer < 0), integer as u64),
+            None => header(4, number.as_f64().to_bits()),
         },
         Value::String(text) => {
-            head(5, text.len() as u64);
+            header(5, text.len() as u64);
             hasher.write(text.as_bytes());
         }
         Value::List(items) => {
-            head(6, items.len() as u64);
+            header(6, items.len() as u64);
             for item in items {
                 write(item, hasher);
             }
         }
         Value::Map(map) => {
-            head(7, map.len() as u64);
+            header(7, map.len() as u64);
             for (key, value) in map {
                 hasher.write(&(key.len() as u64).to_le_bytes());
                 hasher.write(key.as_bytes());

@@ -91,11 +91,11 @@ impl<K: Into<String>, V: Into<Self>> FromIterator<(K, V)> for Value {
 
 /// A JSON number: an integer from −2⁶³ to 2⁶⁴ − 1, or a finite floating-point number.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Number(Form);
+pub struct Number(Repr);
 
 /// Each number has exactly one representation, so that the derived equality is correct.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Form {
+enum Repr {
     Int(i64),
     /// Above `i64::MAX`.
     Large(u64),
@@ -106,16 +106,16 @@ impl Number {
     /// Converts a floating-point number. Returns `None` for infinity and NaN, which JSON does not have.
     #[must_use]
     pub fn from_f64(number: f64) -> Option<Self> {
-        number.is_finite().then_some(Self(Form::Float(number)))
+        number.is_finite().then_some(Self(Repr::Float(number)))
     }
 
     /// Returns the number if it is an integer.
     #[must_use]
     pub fn as_integer(self) -> Option<i128> {
         match self.0 {
-            Form::Int(number) => Some(number.into()),
-            Form::Large(number) => Some(number.into()),
-            Form::Float(_) => None,
+            Repr::Int(number) => Some(number.into()),
+            Repr::Large(number) => Some(number.into()),
+            Repr::Float(_) => None,
         }
     }
 
@@ -123,18 +123,18 @@ impl Number {
     #[must_use]
     pub fn as_f64(self) -> f64 {
         match self.0 {
-            Form::Int(number) => number as f64,
-            Form::Large(number) => number as f64,
-            Form::Float(number) => number,
+            Repr::Int(number) => number as f64,
+            Repr::Large(number) => number as f64,
+            Repr::Float(number) => number,
         }
     }
 
     /// Converts an integer. Outside the range of integers, the result is the nearest floating-point number.
     pub(super) fn from_wide(number: i128) -> Self {
         match (i64::try_from(number), u64::try_from(number)) {
-            (Ok(number), _) => Self(Form::Int(number)),
-            (_, Ok(number)) => Self(Form::Large(number)),
-            _ => Self(Form::Float(number as f64)),
+            (Ok(number), _) => Self(Repr::Int(number)),
+            (_, Ok(number)) => Self(Repr::Large(number)),
+            _ => Self(Repr::Float(number as f64)),
         }
     }
 }
@@ -197,39 +197,39 @@ impl<K: Into<String>, V: Into<Self>, const N: usize> From<[(K, V); N]> for Value
 impl fmt::Display for Number {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Form::Int(number) => number.fmt(f),
-            Form::Large(number) => number.fmt(f),
-            Form::Float(number) => number.fmt(f),
+            Repr::Int(number) => number.fmt(f),
+            Repr::Large(number) => number.fmt(f),
+            Repr::Float(number) => number.fmt(f),
         }
     }
 }
 
 impl Serialize for Number {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            Form::Int(number) => to.serialize_i64(number),
-            Form::Large(number) => to.serialize_u64(number),
-            Form::Float(number) => to.serialize_f64(number),
+            Repr::Int(number) => serializer.serialize_i64(number),
+            Repr::Large(number) => serializer.serialize_u64(number),
+            Repr::Float(number) => serializer.serialize_f64(number),
         }
     }
 }
 
 impl Serialize for Value {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Null => to.serialize_unit(),
-            Self::Bool(value) => to.serialize_bool(*value),
-            Self::Number(number) => number.serialize(to),
-            Self::String(text) => to.serialize_str(text),
-            Self::List(items) => to.collect_seq(items),
-            Self::Map(map) => to.collect_map(map),
+            Self::Null => serializer.serialize_unit(),
+            Self::Bool(value) => serializer.serialize_bool(*value),
+            Self::Number(number) => number.serialize(serializer),
+            Self::String(text) => serializer.serialize_str(text),
+            Self::List(items) => serializer.collect_seq(items),
+            Self::Map(map) => serializer.collect_map(map),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Value {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(ValueVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ValueVisitor)
     }
 }
 
@@ -250,8 +250,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
         Ok(Value::Null)
     }
 
-    fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Value, D::Error> {
-        Value::deserialize(from)
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        Value::deserialize(deserializer)
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Value, E> {
@@ -279,18 +279,18 @@ impl<'de> Visitor<'de> for ValueVisitor {
         Ok(Value::String(text))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<Value, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
         // Do not preallocate, because the size hint comes from untrusted input.
         let mut items = Vec::new();
-        while let Some(item) = from.next_element()? {
+        while let Some(item) = seq.next_element()? {
             items.push(item);
         }
         Ok(Value::List(items))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut from: A) -> Result<Value, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut map = BTreeMap::new();
-        while let Some((key, value)) = from.next_entry()? {
+        while let Some((key, value)) = entries.next_entry()? {
             map.insert(key, value);
         }
         Ok(Value::Map(map))

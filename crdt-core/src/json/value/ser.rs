@@ -19,12 +19,12 @@ impl Value {
     /// # Errors
     /// If JSON cannot represent a part: infinity, NaN, an integer beyond 64 bits, or a key that is not a plain value.
     pub fn from_serde<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
-        value.serialize(ToValue { marks_skipped: false })
+        value.serialize(ValueSerializer { marks_skipped: false })
     }
 
     /// Like `from_serde`, but inserts a placeholder for each field that `skip_serializing_if` omits.
     pub(in crate::json) fn from_form<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
-        value.serialize(ToValue { marks_skipped: true })
+        value.serialize(ValueSerializer { marks_skipped: true })
     }
 
     pub(in crate::json) fn is_skipped(&self) -> bool {
@@ -64,13 +64,13 @@ pub(in crate::json) fn key_text<K: Serialize + ?Sized>(key: &K) -> Result<String
 }
 
 #[derive(Clone, Copy)]
-struct ToValue {
+struct ValueSerializer {
     marks_skipped: bool,
 }
 
 /// A list or a map under construction.
-struct Collected<C> {
-    serializer: ToValue,
+struct Compound<C> {
+    serializer: ValueSerializer,
     content: C,
     /// The key of the next value of a map.
     key: String,
@@ -78,11 +78,11 @@ struct Collected<C> {
     variant: Option<&'static str>,
 }
 
-type Items = Collected<Vec<Value>>;
-type Fields = Collected<BTreeMap<String, Value>>;
+type Items = Compound<Vec<Value>>;
+type Fields = Compound<BTreeMap<String, Value>>;
 
-impl<C: Default + Into<Value>> Collected<C> {
-    fn new(serializer: ToValue, variant: Option<&'static str>) -> Self {
+impl<C: Default + Into<Value>> Compound<C> {
+    fn new(serializer: ValueSerializer, variant: Option<&'static str>) -> Self {
         Self { serializer, content: C::default(), key: String::new(), variant }
     }
 
@@ -114,7 +114,7 @@ macro_rules! plain {
     )+};
 }
 
-impl Serializer for ToValue {
+impl Serializer for ValueSerializer {
     type Ok = Value;
     type Error = Error;
     type SerializeSeq = Items;

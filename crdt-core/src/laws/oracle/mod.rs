@@ -13,9 +13,9 @@ pub use past::{Act, Event, Past};
 use super::Histories;
 use super::coverage::Coverage;
 use super::history::{History, Route, Step};
-use super::report::{self, Broken, Story};
+use super::report::{self, Broken, Trace};
 use super::subject::Subject;
-use super::world::{Check, Merges, Watch, World};
+use super::world::{Check, Merges, Observer, World};
 use crate::clock::Stamp;
 use replay::Replay;
 
@@ -78,44 +78,44 @@ pub(super) fn check_values_of<S: Specified>(
     merges: Merges<S::Crdt>,
     count: Histories,
 ) -> Result<Coverage, Broken> {
-    report::run::<S>("values are as specified", count, S::specified_edits(), |history, story, coverage| {
-        compare::<S>(history.clone(), merges, story, coverage)
+    report::run::<S>("values are as specified", count, S::specified_edits(), |history, trace, coverage| {
+        check_history::<S>(history.clone(), merges, trace, coverage)
     })
 }
 
 pub(super) fn check_copies_of<S: Specified>(count: Histories) -> Result<Coverage, Broken> {
-    report::run::<S>("one replica edits copies", count, S::specified_edits(), |history, story, coverage| {
+    report::run::<S>("one replica edits copies", count, S::specified_edits(), |history, trace, coverage| {
         let mut history = history.clone();
         // The first three replicas share one writer. A fourth keeps a separate one.
-        let ids = &mut history.setting.ids;
+        let ids = &mut history.settings.ids;
         for at in 1..ids.len().min(3) {
             ids[at] = ids[0];
         }
         history.steps.extend((0..ids.len()).map(|from| Step::Send { from, hop: 0, route: Route::Bytes }));
-        compare::<S>(history, Merges::REAL, story, coverage)
+        check_history::<S>(history, Merges::REAL, trace, coverage)
     })
 }
 
 /// Runs a history with causal delivery, and checks each state against the specification.
-fn compare<S: Specified>(
+fn check_history<S: Specified>(
     mut history: History,
     merges: Merges<S::Crdt>,
-    story: &Story,
+    trace: &Trace,
     coverage: &mut Coverage,
 ) -> Check {
-    history.setting.causal = true;
-    history.setting.observing = false;
-    let mut world = World::<S>::new(&history.setting, merges, story);
-    let check = world.play(&history, &mut Values::<S>(Replay::new(&history.setting)));
+    history.settings.causal = true;
+    history.settings.observes_stamps = false;
+    let mut world = World::<S>::new(&history.settings, merges, trace);
+    let check = world.play(&history, &mut ValueCheck::<S>(Replay::new(&history.settings)));
     coverage.add(&world.coverage);
     check
 }
 
 /// Compares the values with the expected ones.
-struct Values<S: Specified>(Replay<S>);
+struct ValueCheck<S: Specified>(Replay<S>);
 
-impl<S: Specified> Watch<S> for Values<S> {
-    fn stepped(&mut self, world: &World<'_, S>, at: usize) -> Check {
+impl<S: Specified> Observer<S> for ValueCheck<S> {
+    fn on_step(&mut self, world: &World<'_, S>, at: usize) -> Check {
         self.0.catch_up(&world.updates);
         let node = &world.nodes[at];
         let shown = S::show(&node.doc);

@@ -72,9 +72,9 @@ impl<E> Past<E> {
 
     /// Returns the edits that no superseding edit has observed. `over` selects the superseding edits.
     pub fn surviving(&self, over: impl Fn(usize, &Act<E>) -> bool) -> impl Iterator<Item = (usize, &Act<E>)> {
-        let over: Vec<usize> =
+        let superseding: Vec<usize> =
             self.acts().filter(|(number, act)| over(*number, act)).map(|(number, _)| number).collect();
-        self.acts().filter(move |(number, _)| !over.iter().any(|later| self.saw(*later, *number)))
+        self.acts().filter(move |(number, _)| !superseding.iter().any(|later| self.saw(*later, *number)))
     }
 
     /// Projects the history onto a part of the value, such as one key. `part` converts an edit, or returns `None` to

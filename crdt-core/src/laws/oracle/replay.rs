@@ -7,13 +7,13 @@ use super::Specified;
 use super::past::{Act, Event, Past};
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
-use crate::laws::history::Setting;
-use crate::laws::world::{Known, Update};
+use crate::laws::history::Settings;
+use crate::laws::world::{Update, UpdateSet};
 
 /// All edits so far. Their timestamps are computed independently of the type under test.
 pub(super) struct Replay<S: Specified> {
     events: Vec<Event>,
-    acts: Vec<S::Edit>,
+    edits: Vec<S::Edit>,
     /// The edits of each update, as a bitset of indices into `edits`.
     updates: Vec<u64>,
     /// The clock of each replica.
@@ -37,13 +37,13 @@ impl Clock {
 }
 
 impl<S: Specified> Replay<S> {
-    pub(super) fn new(setting: &Setting) -> Self {
+    pub(super) fn new(setting: &Settings) -> Self {
         let clocks = setting.ids.iter().zip(&setting.clocks).map(|(id, now)| Clock {
             id: ReplicaId::from_u128(u128::from(*id)),
             last: 0,
             now: now.unwrap_or(0),
         });
-        Self { events: Vec::new(), acts: Vec::new(), updates: Vec::new(), clocks: clocks.collect() }
+        Self { events: Vec::new(), edits: Vec::new(), updates: Vec::new(), clocks: clocks.collect() }
     }
 
     /// Replays the updates that were added since the last call.
@@ -51,30 +51,30 @@ impl<S: Specified> Replay<S> {
         for update in &updates[self.updates.len()..] {
             let base = self.edits_of(update.causes);
             // An edit sees its update's causal dependencies, and the earlier edits of the same transaction.
-            let mut now = base;
+            let mut visible = base;
             for edit in &update.edits {
-                let above = S::stamped_above(edit, &self.past_of(now), &self.past_of(base));
-                let clock = &mut self.clocks[update.by];
+                let above = S::stamped_above(edit, &self.past_of(visible), &self.past_of(base));
+                let clock = &mut self.clocks[update.writer];
                 let stamp = above.map(|above| clock.stamp(above));
-                self.events.push(Event { by: clock.id, stamp, saw: now });
-                self.acts.push(edit.clone());
-                now |= 1 << (self.events.len() - 1);
+                self.events.push(Event { by: clock.id, stamp, saw: visible });
+                self.edits.push(edit.clone());
+                visible |= 1 << (self.events.len() - 1);
             }
-            self.updates.push(now & !base);
+            self.updates.push(visible & !base);
         }
     }
 
     /// Returns the causal history of a replica that has exactly these updates.
-    pub(super) fn past(&self, known: Known) -> Past<S::Edit> {
+    pub(super) fn past(&self, known: UpdateSet) -> Past<S::Edit> {
         self.past_of(self.edits_of(known))
     }
 
-    fn edits_of(&self, known: Known) -> u64 {
+    fn edits_of(&self, known: UpdateSet) -> u64 {
         known.iter().fold(0, |edits, update| edits | self.updates[update])
     }
 
     fn past_of(&self, edits: u64) -> Past<S::Edit> {
-        let numbered = (0usize..).zip(&self.acts).filter(|(number, _)| edits >> number & 1 == 1);
+        let numbered = (0usize..).zip(&self.edits).filter(|(number, _)| edits >> number & 1 == 1);
         let acts = numbered.map(|(number, edit)| (number, Act::Edit(edit.clone()))).collect();
         Past::new(Rc::from(self.events.as_slice()), acts)
     }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::counter::{BoundedCounter, GCounter, PnCounter};
 use crate::dot::ReplicaId;
 use crate::laws::Case;
@@ -49,7 +49,7 @@ impl Subject for GCounter {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::ConcurrentRemovals])
+        common_cases_with([Case::ConcurrentRemovals])
     }
 }
 
@@ -113,16 +113,16 @@ impl Subject for BoundedCounter {
     }
 
     fn apply(editor: &<Self as Crdt>::Editor<'_>, edit: &Self::Edit) {
-        let held = editor.rights();
+        let rights = editor.rights();
         match *edit {
             BoundedEdit::Add(amount) => editor.add(amount),
             BoundedEdit::Sub(amount) => {
-                let fits = u128::from(amount) <= held;
-                assert_eq!(editor.sub(amount).is_ok(), fits, "a subtraction takes rights");
+                let has_rights = u128::from(amount) <= rights;
+                assert_eq!(editor.sub(amount).is_ok(), has_rights, "a subtraction takes rights");
             }
             BoundedEdit::Transfer(to, amount) => {
-                let fits = u128::from(amount) <= held;
-                assert_eq!(editor.transfer(to, amount).is_ok(), fits, "a transfer takes rights");
+                let has_rights = u128::from(amount) <= rights;
+                assert_eq!(editor.transfer(to, amount).is_ok(), has_rights, "a transfer takes rights");
             }
         }
     }
@@ -133,6 +133,6 @@ impl Subject for BoundedCounter {
 
     /// There are no removals. Each new total of a replica supersedes its previous one.
     fn hard_cases() -> Vec<Case> {
-        common_and([])
+        common_cases_with([])
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::flag::{DwFlag, EwFlag};
 use crate::laws::Case;
 use crate::laws::subject::Subject;
@@ -49,7 +49,7 @@ macro_rules! flag {
             }
 
             fn hard_cases() -> Vec<Case> {
-                common_and($cases)
+                common_cases_with($cases)
             }
         }
     };

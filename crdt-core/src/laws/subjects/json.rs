@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::json::{Json, JsonEditor, Kind, Value};
 use crate::laws::{Case, Subject};
 
@@ -43,13 +43,13 @@ pub enum JsonChange {
 }
 
 fn values() -> BoxedStrategy<Value> {
-    let plain = prop_oneof![
+    let scalar = prop_oneof![
         1 => Just(Value::Null),
         1 => any::<bool>().prop_map(Value::Bool),
         3 => (0..4u8).prop_map(Value::from),
         3 => prop_oneof!["a", "a b", "b c"].prop_map(Value::from),
     ];
-    let nested = plain.prop_recursive(2, 6, 3, |inner| {
+    let nested = scalar.prop_recursive(2, 6, 3, |inner| {
         let list = prop::collection::vec(inner.clone(), 0..3).prop_map(Value::List);
         let map = prop::collection::btree_map("[ab]", inner, 0..3).prop_map(Value::Map);
         prop_oneof![list, map]
@@ -58,32 +58,32 @@ fn values() -> BoxedStrategy<Value> {
 }
 
 /// Follows `path`, and stops early at a value that is not a container.
-fn find<'a>(mut place: JsonEditor<'a>, way: &[usize]) -> JsonEditor<'a> {
-    for step in way {
-        let next = match place.kind() {
-            Some(Kind::List) if place.size() > 0 => place.item(step % place.size()),
-            _ => place.entry(["a", "b"][step % 2]),
+fn resolve_path<'a>(mut current: JsonEditor<'a>, path: &[usize]) -> JsonEditor<'a> {
+    for step in path {
+        let next = match current.kind() {
+            Some(Kind::List) if current.size() > 0 => current.item(step % current.size()),
+            _ => current.entry(["a", "b"][step % 2]),
         };
-        let Ok(next) = next else { return place };
-        place = next;
+        let Ok(next) = next else { return current };
+        current = next;
     }
-    place
+    current
 }
 
 /// Collects all hidden concurrent values into `others`, by path.
-fn collect(json: &Json, path: &str, others: &mut BTreeMap<String, Vec<Value>>) {
-    let here = json.others();
-    if !here.is_empty() {
-        others.insert(path.into(), here);
+fn collect_hidden(json: &Json, path: &str, others: &mut BTreeMap<String, Vec<Value>>) {
+    let hidden = json.others();
+    if !hidden.is_empty() {
+        others.insert(path.into(), hidden);
     }
     for key in json.keys() {
         let child = json.get(key).expect("a listed key is in the map");
-        collect(child, &format!("{path}/{key}"), others);
+        collect_hidden(child, &format!("{path}/{key}"), others);
     }
     if json.kind() == Some(Kind::List) {
         for at in 0..json.size() {
             let item = json.item(at).expect("an index below the length has an item");
-            collect(item, &format!("{path}/{at}"), others);
+            collect_hidden(item, &format!("{path}/{at}"), others);
         }
     }
 }
@@ -110,35 +110,35 @@ impl Subject for Json {
     }
 
     fn apply(editor: &JsonEditor<'_>, JsonEdit { way, change }: &JsonEdit) {
-        let place = find(*editor, way);
-        let items = if place.kind() == Some(Kind::List) { place.size() } else { 0 };
+        let target = resolve_path(*editor, way);
+        let items = if target.kind() == Some(Kind::List) { target.size() } else { 0 };
         // A rejected call writes nothing, which is a valid edit.
         _ = match change {
             JsonChange::Set(value) => {
-                let done = place.set(value.clone());
-                assert_eq!(place.value(), *value, "a write is visible to its writer");
-                done
+                let result = target.set(value.clone());
+                assert_eq!(target.value(), *value, "a write is visible to its writer");
+                result
             }
-            JsonChange::Patch(patch) => place.merge_patch(patch),
+            JsonChange::Patch(patch) => target.merge_patch(patch),
             JsonChange::Clear => {
-                place.clear();
-                assert_eq!(place.value(), Value::Null, "a removal is visible to its writer");
+                target.clear();
+                assert_eq!(target.value(), Value::Null, "a removal is visible to its writer");
                 Ok(())
             }
-            JsonChange::Add(amount) => place.add(*amount),
-            JsonChange::Type(at, new) => place.text().map(|text| text.insert(at % (text.len() + 1), new)),
+            JsonChange::Add(amount) => target.add(*amount),
+            JsonChange::Type(at, new) => target.text().map(|text| text.insert(at % (text.len() + 1), new)),
             JsonChange::Insert(at, value) => {
-                place.insert(at % (items + 1)).and_then(|item| item.set(value.clone()))
+                target.insert(at % (items + 1)).and_then(|item| item.set(value.clone()))
             }
-            JsonChange::Move(from, to) if items > 0 => place.move_item(from % items, to % items),
-            JsonChange::Remove(at) if items > 0 => place.remove_item(at % items),
+            JsonChange::Move(from, to) if items > 0 => target.move_item(from % items, to % items),
+            JsonChange::Remove(at) if items > 0 => target.remove_item(at % items),
             JsonChange::Move(..) | JsonChange::Remove(_) => Ok(()),
         };
     }
 
     fn show(value: &Self) -> Self::Shown {
         let mut others = BTreeMap::new();
-        collect(value, "", &mut others);
+        collect_hidden(value, "", &mut others);
         (value.value(), others)
     }
 
@@ -147,6 +147,6 @@ impl Subject for Json {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::Tie, Case::RemovalOnly])
+        common_cases_with([Case::Tie, Case::RemovalOnly])
     }
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::laws::Case;
 use crate::laws::subject::{Sample, SampleKey, Subject};
 use crate::map::{LwwMap, OrMap};
@@ -43,10 +43,10 @@ impl<K: SampleKey, V: Sample> Subject for LwwMap<K, V> {
                 assert_eq!(editor.get(key).as_ref(), Some(value), "a write is visible to its writer");
             }
             LwwMapEdit::Remove(key) => {
-                let was_in = editor.contains_key(key);
+                let was_present = editor.contains_key(key);
                 assert_eq!(
                     editor.remove(key),
-                    was_in,
+                    was_present,
                     "a removal returns whether the item was visible to its writer"
                 );
                 assert!(!editor.contains_key(key), "a removal is visible to its writer");
@@ -68,7 +68,7 @@ impl<K: SampleKey, V: Sample> Subject for LwwMap<K, V> {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::Tie])
+        common_cases_with([Case::Tie])
     }
 }
 
@@ -98,10 +98,10 @@ impl<K: SampleKey, S: Subject<Crdt: Reset>> Subject for OrMap<K, S> {
         match edit {
             MapEdit::Entry(key, edit) => S::apply(&editor.entry(key), edit),
             MapEdit::Remove(key) => {
-                let was_in = editor.contains_key(key);
+                let was_present = editor.contains_key(key);
                 assert_eq!(
                     editor.remove(key),
-                    was_in,
+                    was_present,
                     "a removal returns whether the item was visible to its writer"
                 );
                 assert!(!editor.contains_key(key), "a removal is visible to its writer");

@@ -23,8 +23,8 @@ use alloc::vec::Vec;
 use super::Case;
 
 /// Returns the common hard cases plus `extra`.
-fn common_and<const N: usize>(more: [Case; N]) -> Vec<Case> {
+fn common_cases_with<const N: usize>(extra: [Case; N]) -> Vec<Case> {
     let mut cases = Vec::from(Case::COMMON);
-    cases.extend(more);
+    cases.extend(extra);
     cases
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::laws::Case;
 use crate::laws::subject::{Sample, Subject};
 use crate::register::{LwwRegister, Max, Min, MvRegister, Ranked, RankedRegister, Resolve, ResolvedRegister};
@@ -54,7 +54,7 @@ impl<V: Sample> Subject for LwwRegister<V> {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::RemovalOnly, Case::WrittenAgain, Case::Tie])
+        common_cases_with([Case::RemovalOnly, Case::WrittenAgain, Case::Tie])
     }
 }
 
@@ -94,7 +94,7 @@ impl<V: Sample> Subject for MvRegister<V> {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::RemovalOnly, Case::WrittenAgain])
+        common_cases_with([Case::RemovalOnly, Case::WrittenAgain])
     }
 }
 

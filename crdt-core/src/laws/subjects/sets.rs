@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::common_and;
+use super::common_cases_with;
 use crate::laws::Case;
 use crate::laws::subject::{SampleKey, Subject};
 use crate::set::{GSet, OrSet, RwSet};
@@ -25,7 +25,7 @@ pub enum SetEdit<K> {
 }
 
 /// Returns the elements. Panics if iteration disagrees with `len`, `is_empty` or `contains`.
-fn shown<'a, K: SampleKey>(
+fn collect_checked<'a, K: SampleKey>(
     elements: impl Iterator<Item = &'a K>,
     size: (usize, bool),
     contains: impl Fn(&K) -> bool,
@@ -54,10 +54,10 @@ impl<K: SampleKey> Subject for OrSet<K> {
         match edit {
             SetEdit::Insert(element) => editor.insert(element.clone()),
             SetEdit::Remove(element) => {
-                let was_in = editor.contains(element);
+                let was_present = editor.contains(element);
                 assert_eq!(
                     editor.remove(element),
-                    was_in,
+                    was_present,
                     "a removal returns whether the item was visible to its writer"
                 );
             }
@@ -66,7 +66,7 @@ impl<K: SampleKey> Subject for OrSet<K> {
     }
 
     fn show(value: &Self) -> Self::Shown {
-        shown(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
+        collect_checked(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
     }
 
     fn facts(value: &Self) -> BTreeSet<String> {
@@ -74,7 +74,7 @@ impl<K: SampleKey> Subject for OrSet<K> {
     }
 
     fn hard_cases() -> Vec<Case> {
-        common_and([Case::RemovalOnly, Case::ConcurrentRemovals, Case::WrittenAgain])
+        common_cases_with([Case::RemovalOnly, Case::ConcurrentRemovals, Case::WrittenAgain])
     }
 }
 
@@ -94,10 +94,10 @@ impl<K: SampleKey> Subject for RwSet<K> {
                 assert!(editor.contains(element), "an insertion is visible to its writer");
             }
             SetEdit::Remove(element) => {
-                let was_in = editor.contains(element);
+                let was_present = editor.contains(element);
                 assert_eq!(
                     editor.remove(element),
-                    was_in,
+                    was_present,
                     "a removal returns whether the item was visible to its writer"
                 );
                 assert!(!editor.contains(element), "a removal is visible to its writer");
@@ -110,7 +110,7 @@ impl<K: SampleKey> Subject for RwSet<K> {
     }
 
     fn show(value: &Self) -> Self::Shown {
-        shown(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
+        collect_checked(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
     }
 
     fn facts(value: &Self) -> BTreeSet<String> {
@@ -129,16 +129,16 @@ impl<K: SampleKey> Subject for GSet<K> {
     }
 
     fn apply(editor: &<Self as Crdt>::Editor<'_>, element: &K) {
-        let was_in = editor.contains(element);
+        let was_present = editor.contains(element);
         assert_eq!(
             editor.insert(element.clone()),
-            !was_in,
+            !was_present,
             "an insertion returns whether the element was absent"
         );
     }
 
     fn show(value: &Self) -> Self::Shown {
-        shown(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
+        collect_checked(value.iter(), (value.len(), value.is_empty()), |element| value.contains(element))
     }
 
     fn facts(value: &Self) -> BTreeSet<String> {

@@ -8,7 +8,7 @@ use crate::view::Change;
 
 impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     /// Reverts a change key by key, and restores the writes that it replaced with their original timestamps.
-    pub(super) fn take_back(&self, change: &Change<'_, LwwMap<K, V>>)
+    pub(super) fn undo(&self, change: &Change<'_, LwwMap<K, V>>)
     where
         K: Clone,
         V: Clone,
@@ -19,9 +19,9 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
             // the key.
             let base = self.base.map(|base| &base.writes);
             let had_value = self.contains_key(key);
-            let room = changed.clear_key(self.tx, key, base, |write| write.dot);
-            let lost = i32::from(had_value) - i32::from(self.contains_key(key));
-            self.scratch.borrow_mut().lost += lost;
+            let key_state = changed.clear_key(self.tx, key, base, |write| write.dot);
+            let superseded = i32::from(had_value) - i32::from(self.contains_key(key));
+            self.scratch.borrow_mut().superseded_keys += superseded;
             let base_writes = base.into_iter().flat_map(|base| base.chain_of(key));
             let remaining = base_writes.filter(|(_, write)| !self.tx.is_superseded(write.dot));
             let latest_remaining = remaining.map(|(_, write)| write.stamped.stamp).max();
@@ -30,12 +30,12 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
             let removed: Vec<_> = changed.removed_at(key).collect();
             for old in removed.into_iter().rev() {
                 let mut stamped = old.stamped.clone();
-                if room.is_tie(Some(stamped.stamp), latest_remaining) {
+                if key_state.is_tie(Some(stamped.stamp), latest_remaining) {
                     stamped.stamp = stamped.stamp.next();
                 }
-                if room.admits(Some(stamped.stamp), latest_remaining) {
+                if key_state.admits(Some(stamped.stamp), latest_remaining) {
                     let dot = self.tx.mint();
-                    change.renew(self.tx, old.dot, dot.seq());
+                    change.remap(self.tx, old.dot, dot.seq());
                     self.scratch.borrow_mut().add_winner(key.clone(), Write { dot, stamped });
                 }
             }

@@ -35,12 +35,12 @@ pub(super) const NONE: u32 = u32::MAX;
 /// short.
 pub(super) const DEEP: u32 = 8;
 /// Up to this many branches, a linear scan is faster than a lookup, and needs no table.
-const FEW: usize = 8;
+const LINEAR_SCAN_LIMIT: usize = 8;
 
 /// A position: a local branch number and a key on that branch. The key is the sequence number of the element's dot, or
 /// its negation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Spot {
+pub(crate) struct LocalPosition {
     pub(crate) branch: u32,
     pub(crate) key: i64,
 }
@@ -59,14 +59,14 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Writer {
     /// Its index in the document's id table, or `u32::MAX` while the document has no entry from it.
-    pub(crate) place: u32,
+    pub(crate) index: u32,
     pub(crate) id: ReplicaId,
 }
 
 impl Writer {
     /// Returns a writer that may have no entry in this document.
-    pub(crate) fn elsewhere(id: ReplicaId) -> Self {
-        Self { place: u32::MAX, id }
+    pub(crate) fn unindexed(id: ReplicaId) -> Self {
+        Self { index: u32::MAX, id }
     }
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct Branch {
     /// deep path does not make each comparison linear.
     jump: u32,
     /// Counts elements, child branches, twins, removal hints and callers that hold the branch.
-    users: u32,
+    ref_count: u32,
     /// The number of the *main* branch with this link, usually this one. If the tags of replicas collide, each
     /// further replica gets a *twin* with the same link, so that a position still identifies one dot (I33). Children
     /// are always attached to the main branch.
@@ -91,18 +91,18 @@ pub(crate) struct Branch {
 
 impl Branch {
     /// Records the writer of the branch. Replaces it when the replica gets an index in the id table.
-    fn name_writer(&mut self, writer: Option<Writer>) {
-        if writer.is_some_and(|writer| writer.place != u32::MAX) || self.writer.is_none() {
+    fn set_writer(&mut self, writer: Option<Writer>) {
+        if writer.is_some_and(|writer| writer.index != u32::MAX) || self.writer.is_none() {
             self.writer = writer;
         }
     }
 }
 
-static JUST_ROOT: [Branch; 1] = [Branch {
+static ROOT_ONLY: [Branch; 1] = [Branch {
     link: Link { parent: ROOT, after: 0, rank: 0, owner: 0 },
     depth: 0,
     jump: ROOT,
-    users: 1,
+    ref_count: 1,
     main: ROOT,
     writer: None,
     path: None,
@@ -127,7 +127,7 @@ pub(crate) struct Piece {
 
 impl Piece {
     /// Returns the elements with `len` consecutive dots on a branch.
-    pub(crate) fn of_dots(branch: u32, is_back: bool, first: LocalDot, len: u32) -> Self {
+    pub(crate) fn from_dots(branch: u32, is_back: bool, first: LocalDot, len: u32) -> Self {
         let key = key_of(first, is_back);
         Self { key: if is_back { key + 1 - i64::from(len) } else { key }, branch, len }
     }
@@ -136,8 +136,8 @@ impl Piece {
         self.key + i64::from(self.len)
     }
 
-    pub(crate) fn at(&self, offset: u32) -> Spot {
-        Spot { branch: self.branch, key: self.key + i64::from(offset) }
+    pub(crate) fn at(&self, offset: u32) -> LocalPosition {
+        LocalPosition { branch: self.branch, key: self.key + i64::from(offset) }
     }
 
     /// Returns the lowest and the highest sequence number of its dots.
@@ -153,7 +153,7 @@ impl Piece {
     }
 
     /// Returns the piece without its first `offset` elements.
-    pub(crate) fn from(&self, offset: u32) -> Self {
+    pub(crate) fn skip(&self, offset: u32) -> Self {
         Self { key: self.key + i64::from(offset), len: self.len - offset, ..*self }
     }
 }
@@ -181,7 +181,7 @@ impl Nodes<'_> {
     }
 
     /// Returns whether the writer of this branch always continues it, because it is neither a twin nor deep.
-    pub(super) fn is_plain(&self, branch: u32) -> bool {
+    pub(super) fn is_extendable(&self, branch: u32) -> bool {
         let at = self.get(branch);
         at.main == branch && at.depth < DEEP
     }
@@ -192,9 +192,9 @@ impl Nodes<'_> {
     }
 
     /// Returns the child of `parent` on the path to `from`, if `from` descends from `parent`. Neither may be a twin.
-    pub(crate) fn step(&self, from: u32, on: u32) -> Option<u32> {
-        let step = self.ancestor(from, self.depth(on) + 1)?;
-        (self.link(step).parent == on).then_some(step)
+    pub(crate) fn child_toward(&self, from: u32, parent: u32) -> Option<u32> {
+        let step = self.ancestor(from, self.depth(parent) + 1)?;
+        (self.link(step).parent == parent).then_some(step)
     }
 
     /// Returns the ancestor of `from` at this depth, which may be `from` itself.
@@ -213,7 +213,7 @@ impl Nodes<'_> {
 
     /// Compares two positions by the first step at which their paths differ. All replicas and releases must agree
     /// on this order, or they would show the same entries as different texts.
-    pub(crate) fn compare(&self, one: Spot, two: Spot) -> Ordering {
+    pub(crate) fn compare(&self, one: LocalPosition, two: LocalPosition) -> Ordering {
         if one.branch == two.branch {
             return one.key.cmp(&two.key);
         }
@@ -221,14 +221,14 @@ impl Nodes<'_> {
         let b = self.main(two.branch);
         if a == b {
             // Twins can have equal keys, so the full replica id breaks the tie.
-            let id = |spot: Spot| self.get(spot.branch).writer.map(|writer| writer.id);
+            let id = |pos: LocalPosition| self.get(pos.branch).writer.map(|writer| writer.id);
             return one.key.cmp(&two.key).then_with(|| id(one).cmp(&id(two)));
         }
-        if let Some(step) = self.step(b, a) {
+        if let Some(step) = self.child_toward(b, a) {
             // A branch that is attached after an element sorts after it.
             return if one.key <= self.link(step).after { Ordering::Less } else { Ordering::Greater };
         }
-        if let Some(step) = self.step(a, b) {
+        if let Some(step) = self.child_toward(a, b) {
             return if self.link(step).after < two.key { Ordering::Less } else { Ordering::Greater };
         }
         let (a, b) = self.fork(a, b);
@@ -254,26 +254,27 @@ impl Nodes<'_> {
     }
 
     /// Returns whether a position is before, in or after a piece.
-    pub(crate) fn side(&self, spot: Spot, piece: &Piece) -> Side {
-        let count = if spot.branch == piece.branch {
-            if spot.key >= piece.end() {
+    pub(crate) fn side(&self, pos: LocalPosition, piece: &Piece) -> Side {
+        let count = if pos.branch == piece.branch {
+            if pos.key >= piece.end() {
                 return Side::After;
             }
-            if spot.key == piece.key {
+            if pos.key == piece.key {
                 return Side::Inside(0);
             }
-            spot.key.saturating_sub(piece.key)
+            pos.key.saturating_sub(piece.key)
         } else {
-            let a = self.main(spot.branch);
+            let a = self.main(pos.branch);
             let b = self.main(piece.branch);
             if a == b {
                 // Of equal keys, the smaller id comes first.
-                let is_after = self.compare(spot, Spot { branch: piece.branch, key: spot.key }).is_gt();
-                spot.key.saturating_sub(piece.key).saturating_add(i64::from(is_after))
-            } else if let Some(step) = self.step(a, b) {
+                let is_after =
+                    self.compare(pos, LocalPosition { branch: piece.branch, key: pos.key }).is_gt();
+                pos.key.saturating_sub(piece.key).saturating_add(i64::from(is_after))
+            } else if let Some(step) = self.child_toward(a, b) {
                 self.link(step).after.saturating_sub(piece.key).saturating_add(1)
             } else {
-                let order = self.compare(spot, piece.at(0));
+                let order = self.compare(pos, piece.at(0));
                 return if order == Ordering::Less { Side::Before } else { Side::After };
             }
         };
@@ -305,19 +306,19 @@ pub(crate) struct Branches {
 struct Table {
     branches: HashTable<u32>,
     hasher: RandomState,
-    followed: paths::Followed,
+    segment_cache: paths::SegmentCache,
 }
 
 impl Branches {
     pub(crate) const EMPTY: Self = Self { list: Vec::new(), first: 0, free: None, deepest: 0, table: None };
 
     /// Creates an empty overlay for the branches that an edit adds to `base`.
-    pub(crate) fn on(base: &Self) -> Self {
+    pub(crate) fn overlay(base: &Self) -> Self {
         Self { first: base.nodes().base.len() as u32, ..Self::EMPTY }
     }
 
     pub(crate) fn nodes(&self) -> Nodes<'_> {
-        Nodes { base: if self.list.is_empty() { &JUST_ROOT } else { &self.list }, new: &[] }
+        Nodes { base: if self.list.is_empty() { &ROOT_ONLY } else { &self.list }, new: &[] }
     }
 
     /// Returns the number after that of the last branch. If none was ever freed, parents have lower numbers than their children.
@@ -340,7 +341,7 @@ impl Branches {
     pub(crate) fn find(&self, link: Link, writer: Option<Writer>) -> Option<u32> {
         let fits = |branch: u32| {
             let at = &self.list[(branch - self.first) as usize];
-            if at.link != link || at.users == 0 {
+            if at.link != link || at.ref_count == 0 {
                 return false;
             }
             match writer {
@@ -370,13 +371,13 @@ impl Branches {
     pub(crate) fn intern(&mut self, base: Option<&Self>, link: Link, writer: Option<Writer>) -> u32 {
         if let Some(found) = self.find(link, writer) {
             let branch = &mut self.list[(found - self.first) as usize];
-            branch.name_writer(writer);
-            branch.users += 1;
+            branch.set_writer(writer);
+            branch.ref_count += 1;
             return found;
         }
         if self.list.is_empty() && base.is_none() {
             self.list = Vec::with_capacity(2);
-            self.list.extend_from_slice(&JUST_ROOT);
+            self.list.extend_from_slice(&ROOT_ONLY);
         }
         let main = writer.and_then(|_| self.find(link, None).or_else(|| base?.find(link, None)));
         let nodes = base.map_or_else(|| self.nodes(), |base| self.nodes_on(base));
@@ -389,32 +390,32 @@ impl Branches {
         let depth = parent.depth + 1;
         let at = self.free.unwrap_or(self.first + self.list.len() as u32);
         let path = if (depth as usize).is_multiple_of(SEGMENT) { Some(nodes.path_to(link)) } else { None };
-        let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer, path };
+        let branch = Branch { link, depth, jump, ref_count: 1, main: main.unwrap_or(at), writer, path };
         self.deepest = self.deepest.max(depth);
-        self.hold(main.unwrap_or(link.parent));
+        self.retain(main.unwrap_or(link.parent));
         if self.free.is_some() {
             let old = core::mem::replace(&mut self.list[(at - self.first) as usize], branch);
             self.free = (old.link.parent != NONE).then_some(old.link.parent);
         } else {
             push_from_one(&mut self.list, branch);
         }
-        self.enter(at);
+        self.add_to_table(at);
         at
     }
 
     /// Adds a branch to the table. Creates the table if there are more than a few branches.
-    fn enter(&mut self, at: u32) {
+    fn add_to_table(&mut self, at: u32) {
         let Self { list, first, table, .. } = self;
         let link = |at: u32| list[(at - *first) as usize].link;
         let fresh = table.is_none();
-        if fresh && list.len() <= FEW {
+        if fresh && list.len() <= LINEAR_SCAN_LIMIT {
             return;
         }
         let Table { branches, hasher, .. } = &mut **table.get_or_insert_default();
         let hash = |at: &u32| hasher.hash_one(link(*at));
         if fresh {
             for at in (*first..).take(list.len()).skip(usize::from(*first == 0)) {
-                if list[(at - *first) as usize].users != 0 {
+                if list[(at - *first) as usize].ref_count != 0 {
                     branches.insert_unique(hash(&at), at, hash);
                 }
             }
@@ -424,28 +425,28 @@ impl Branches {
     }
 
     /// Adds a reference to a branch. An edit counts only for its own branches, because it cannot change the document.
-    pub(crate) fn hold(&mut self, branch: u32) {
-        self.hold_for(branch, 1);
+    pub(crate) fn retain(&mut self, branch: u32) {
+        self.retain_many(branch, 1);
     }
 
     /// Adds several references to a branch.
-    pub(crate) fn hold_for(&mut self, branch: u32, users: u32) {
+    pub(crate) fn retain_many(&mut self, branch: u32, count: u32) {
         if branch >= self.first {
-            self.list[(branch - self.first) as usize].users += users;
+            self.list[(branch - self.first) as usize].ref_count += count;
         }
     }
 
     /// Drops the references of all these elements except one, so the branch stays allocated.
     pub(crate) fn release_all_but_one(&mut self, branch: u32, elements: u32) {
-        self.list[branch as usize].users -= elements - 1;
+        self.list[branch as usize].ref_count -= elements - 1;
     }
 
     /// Drops a reference. Frees the branch if it was the last one, and likewise each ancestor that becomes unused.
     pub(crate) fn release(&mut self, mut branch: u32) {
         loop {
             let at = &mut self.list[branch as usize];
-            at.users -= 1;
-            if at.users > 0 {
+            at.ref_count -= 1;
+            if at.ref_count > 0 {
                 return;
             }
             let Branch { link, main, .. } = *at;
@@ -464,7 +465,7 @@ impl Branches {
 
     pub(crate) fn heap_bytes(&self) -> usize {
         let in_table = self.table.as_deref().map_or(0, |table| {
-            size_of::<Table>() + table.branches.allocation_size() + table.followed.heap_bytes()
+            size_of::<Table>() + table.branches.allocation_size() + table.segment_cache.heap_bytes()
         });
         self.list.capacity() * size_of::<Branch>() + in_table
     }

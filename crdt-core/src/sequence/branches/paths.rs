@@ -12,19 +12,19 @@ use crate::sequence::path::{OWN, Path, Pinned, SEGMENT, Step, tag_of};
 /// A cache from the address of a full segment to the branch at its end. The entries of a delta then pay for each
 /// shared step once, and not once per entry (I5).
 #[derive(Clone, Default)]
-pub(super) struct Followed(HashMap<usize, End, RandomState>);
+pub(super) struct SegmentCache(HashMap<usize, CacheEntry, RandomState>);
 
 #[derive(Clone)]
-struct End {
+struct CacheEntry {
     branch: u32,
     /// The address of the branch's cached path. If the branch now has another one, it was freed and this entry is
     /// stale.
-    own: usize,
+    path_address: usize,
     /// Keeps both addresses from being reused by other paths, which would cause a false cache hit.
     _pinned: [Pinned; 2],
 }
 
-impl Followed {
+impl SegmentCache {
     pub(super) fn heap_bytes(&self) -> usize {
         self.0.allocation_size()
     }
@@ -55,44 +55,44 @@ impl Branches {
     /// Returns the branch at the end of a path for the elements of a writer. The caller releases it.
     ///
     /// `hint` is a likely result, which is checked first.
-    pub(crate) fn follow(&mut self, path: &Path, writer: Writer, near: Option<u32>) -> u32 {
-        if let Some(near) = near.filter(|near| self.is_at(*near, path, writer)) {
-            self.list[near as usize].name_writer(Some(writer));
-            self.hold(near);
+    pub(crate) fn intern_path(&mut self, path: &Path, writer: Writer, hint: Option<u32>) -> u32 {
+        if let Some(near) = hint.filter(|hint| self.matches_path(*hint, path, writer)) {
+            self.list[near as usize].set_writer(Some(writer));
+            self.retain(near);
             return near;
         }
         let tag = tag_of(writer.id);
         // A segment with `OWN` leads to a different branch for each writer, so it must bypass the cache.
-        let has_tags = path.own() == tag;
+        let has_tags = path.writer_tag() == tag;
         let mut at = ROOT;
-        let mut unknown = Vec::new();
-        for segment in core::iter::successors(path.before(), |path| path.before()) {
-            if let Some(end) = self.end_of(segment)
+        let mut uncached = Vec::new();
+        for segment in core::iter::successors(path.prefix(), |path| path.prefix()) {
+            if let Some(end) = self.cached_branch(segment)
                 && has_tags
             {
-                self.hold(end);
+                self.retain(end);
                 at = end;
                 break;
             }
-            unknown.push(segment);
+            uncached.push(segment);
         }
-        for segment in unknown.into_iter().rev() {
-            at = self.descend(at, segment, (path.own(), tag), None);
+        for segment in uncached.into_iter().rev() {
+            at = self.descend(at, segment, (path.writer_tag(), tag), None);
             if has_tags {
-                self.remember(segment, at);
+                self.cache_branch(segment, at);
             }
         }
-        self.descend(at, path, (path.own(), tag), Some(writer))
+        self.descend(at, path, (path.writer_tag(), tag), Some(writer))
     }
 
     /// Follows the last segment of a path from the branch `at`. The final branch gets the writer, and the caller's
     /// reference moves to it.
-    fn descend(&mut self, mut at: u32, path: &Path, own: (u32, u32), writer: Option<Writer>) -> u32 {
+    fn descend(&mut self, mut at: u32, path: &Path, tags: (u32, u32), writer: Option<Writer>) -> u32 {
         let steps = path.last_segment();
-        for (place, step) in steps.iter().enumerate() {
-            let is_last = place + 1 == steps.len();
+        for (index, step) in steps.iter().enumerate() {
+            let is_last = index + 1 == steps.len();
             let writer = if is_last { writer } else { None };
-            let next = self.intern(None, link(at, *step, own), writer);
+            let next = self.intern(None, link(at, *step, tags), writer);
             if at != ROOT {
                 self.release(at);
             }
@@ -101,14 +101,14 @@ impl Branches {
         at
     }
 
-    fn end_of(&self, segment: &Path) -> Option<u32> {
-        let end = self.table.as_ref()?.followed.0.get(&segment.address())?;
-        (self.list[end.branch as usize].path.as_ref()?.address() == end.own).then_some(end.branch)
+    fn cached_branch(&self, segment: &Path) -> Option<u32> {
+        let end = self.table.as_ref()?.segment_cache.0.get(&segment.address())?;
+        (self.list[end.branch as usize].path.as_ref()?.address() == end.path_address).then_some(end.branch)
     }
 
-    fn remember(&mut self, segment: &Path, branch: u32) {
-        let (Some(table), Some(own)) = (&mut self.table, &self.list[branch as usize].path) else { return };
-        let ends = &mut table.followed.0;
+    fn cache_branch(&mut self, segment: &Path, branch: u32) {
+        let (Some(table), Some(path)) = (&mut self.table, &self.list[branch as usize].path) else { return };
+        let ends = &mut table.segment_cache.0;
         // Most segments are dropped with their deltas, so the cache would grow without limit. Refilling it costs no
         // more than these entries did.
         if ends.len() > self.list.len() {
@@ -116,39 +116,39 @@ impl Branches {
         }
         ends.insert(
             segment.address(),
-            End { branch, own: own.address(), _pinned: [segment.pin(), own.pin()] },
+            CacheEntry { branch, path_address: path.address(), _pinned: [segment.pin(), path.pin()] },
         );
     }
 
     /// Returns the branch at the end of a path. Searches `base` and this overlay, and creates missing branches in the
     /// overlay.
-    pub(crate) fn reach(&mut self, base: &Self, path: &Path, writer: Writer) -> u32 {
+    pub(crate) fn intern_overlay_path(&mut self, base: &Self, path: &Path, writer: Writer) -> u32 {
         let tag = tag_of(writer.id);
-        path.steps().enumerate().fold(ROOT, |parent, (place, step)| {
+        path.steps().enumerate().fold(ROOT, |parent, (index, step)| {
             let link = link(parent, step, (OWN, tag));
-            let writer = (place + 1 == path.depth()).then_some(writer);
+            let writer = (index + 1 == path.depth()).then_some(writer);
             base.find_for_edit(link, writer).unwrap_or_else(|| self.intern(Some(base), link, writer))
         })
     }
 
     /// Returns whether a branch is at the end of this path and has this writer. Returns false for deep paths.
-    fn is_at(&self, branch: u32, path: &Path, writer: Writer) -> bool {
+    fn matches_path(&self, branch: u32, path: &Path, writer: Writer) -> bool {
         let last = &self.list[branch as usize];
         let steps = path.last_segment();
-        let is_as_deep = last.depth as usize == steps.len() && path.before().is_none();
-        if !is_as_deep || last.writer.is_none_or(|other| other.id != writer.id) {
+        let has_same_depth = last.depth as usize == steps.len() && path.prefix().is_none();
+        if !has_same_depth || last.writer.is_none_or(|other| other.id != writer.id) {
             return false;
         }
         let mut at = branch;
         steps.iter().rev().all(|step| {
             let here = self.list[at as usize].link;
             at = here.parent;
-            link(at, *step, (path.own(), last.link.owner)) == here
+            link(at, *step, (path.writer_tag(), last.link.owner)) == here
         })
     }
 }
 
 /// Returns the link of a step. The owners `alias` and `OWN` both mean the writer with this tag.
-fn link(parent: u32, Step { after, rank, owner }: Step, (own, tag): (u32, u32)) -> Link {
-    Link { parent, after, rank, owner: if owner == own || owner == OWN { tag } else { owner } }
+fn link(parent: u32, Step { after, rank, owner }: Step, (alias, tag): (u32, u32)) -> Link {
+    Link { parent, after, rank, owner: if owner == alias || owner == OWN { tag } else { owner } }
 }

@@ -12,12 +12,12 @@ use alloc::boxed::Box;
 use core::mem;
 use core::ops::Range;
 
-use super::between::{Insertion, New, Target};
-use super::branches::{Branches, Nodes, Piece, Spot, Writer};
+use super::between::{Insertion, NewElements, Target};
+use super::branches::{Branches, LocalPosition, Nodes, Piece, Writer};
 use super::cursor::Cursor;
-use super::order::{Around, Order};
+use super::order::{Neighbours, Order};
 use super::path::{Path, tag_of};
-use super::{Element, REMOVED, Sequence, dot_at};
+use super::{Element, MAX_REMOVAL_HINTS, Sequence, dot_at};
 use crate::clock::Intervals;
 use crate::dot::ReplicaId;
 use crate::few::Few;
@@ -30,22 +30,22 @@ const BASE: u32 = u32::MAX;
 ///
 /// New elements are numbered in the order of their creation, so that callers can attach data to them.
 pub(crate) struct Draft {
-    seen: Seen,
+    view: View,
     branches: Branches,
     /// The new elements, ascending by dot.
     runs: Few<Run>,
     /// The first position of each recent removal.
-    removed: Few<Spot>,
+    removal_hints: Few<LocalPosition>,
     /// The end of the last insertion, if the next one can continue there.
     cursor: Option<Cursor>,
 }
 
 /// The elements that the edit sees. Most edits replace one range, and need no order index.
-enum Seen {
+enum View {
     /// The document, without a change.
-    All,
+    Unchanged,
     /// The document without the elements from `from` to `to`, and with new ones in their place.
-    One { from: usize, to: usize, new: Option<Piece> },
+    Splice { from: usize, to: usize, new: Option<Piece> },
     /// Ranges of the document's elements, and new elements between them.
     Parts(Box<Order>),
 }
@@ -82,10 +82,10 @@ impl Part {
 impl Default for Draft {
     fn default() -> Self {
         Self {
-            seen: Seen::All,
+            view: View::Unchanged,
             branches: Branches::EMPTY,
             runs: Few::default(),
-            removed: Few::default(),
+            removal_hints: Few::default(),
             cursor: None,
         }
     }
@@ -94,56 +94,56 @@ impl Default for Draft {
 impl Draft {
     /// Returns whether the edit has changed nothing and sees the whole document.
     pub(crate) fn is_untouched(&self, base: &Sequence, tx: &Tx<'_>) -> bool {
-        matches!(self.seen, Seen::All) && (tx.sees_all() || base.order.len() == 0)
+        matches!(self.view, View::Unchanged) && (tx.sees_all() || base.order.len() == 0)
     }
 
     /// Returns whether the draft has its order index.
     pub(crate) fn is_open(&self) -> bool {
-        matches!(self.seen, Seen::Parts(_))
+        matches!(self.view, View::Parts(_))
     }
 
     /// Returns the index of the change, if there is only one.
-    pub(crate) fn only_place(&self) -> Option<usize> {
-        if let Seen::One { from, .. } = self.seen { Some(from) } else { None }
+    pub(crate) fn splice_index(&self) -> Option<usize> {
+        if let View::Splice { from, .. } = self.view { Some(from) } else { None }
     }
 
     /// Builds the order index of the draft. If the edit has a limited view, `is_seen` selects its elements.
-    pub(crate) fn open(&mut self, base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(Spot) -> bool) {
-        let order = match self.seen {
-            Seen::All => {
-                self.branches = Branches::on(&base.branches);
-                seen(base, tx, is_seen)
+    pub(crate) fn open(&mut self, base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(LocalPosition) -> bool) {
+        let order = match self.view {
+            View::Unchanged => {
+                self.branches = Branches::overlay(&base.branches);
+                visible_order(base, tx, is_seen)
             }
-            Seen::One { from, to, new } => {
+            View::Splice { from, to, new } => {
                 let mut order = Order::EMPTY;
-                let parts = [part(0, from), new, part(to, base.order.len())];
+                let parts = [base_piece(0, from), new, base_piece(to, base.order.len())];
                 for piece in parts.into_iter().flatten() {
                     order.insert(order.gap(order.len()), piece, &[]);
                 }
                 order
             }
-            Seen::Parts(_) => return,
+            View::Parts(_) => return,
         };
-        self.seen = Seen::Parts(Box::new(order));
+        self.view = View::Parts(Box::new(order));
     }
 
     /// Returns whether a draft that is not open can replace this range of elements.
-    pub(crate) fn takes(&self, base: &Sequence, tx: &Tx<'_>, from: usize, to: usize) -> bool {
-        match self.seen {
-            Seen::All => self.is_untouched(base, tx),
-            Seen::One { from: at, new: None, .. } => (from, to) == (at, at),
-            Seen::One { .. } => false,
-            Seen::Parts(_) => true,
+    pub(crate) fn can_splice(&self, base: &Sequence, tx: &Tx<'_>, from: usize, to: usize) -> bool {
+        match self.view {
+            View::Unchanged => self.is_untouched(base, tx),
+            View::Splice { from: at, new: None, .. } => (from, to) == (at, at),
+            View::Splice { .. } => false,
+            View::Parts(_) => true,
         }
     }
 
     /// Returns the number of elements with the changes so far, or `None` if that requires opening the draft.
     pub(crate) fn known_len(&self, base: &Sequence, tx: &Tx<'_>) -> Option<usize> {
         let all = base.order.len();
-        match &self.seen {
-            Seen::All => self.is_untouched(base, tx).then_some(all),
-            Seen::One { from, to, new } => Some(all - (to - from) + new.map_or(0, |new| new.len as usize)),
-            Seen::Parts(order) => Some(order.len()),
+        match &self.view {
+            View::Unchanged => self.is_untouched(base, tx).then_some(all),
+            View::Splice { from, to, new } => Some(all - (to - from) + new.map_or(0, |new| new.len as usize)),
+            View::Parts(order) => Some(order.len()),
         }
     }
 
@@ -153,8 +153,8 @@ impl Draft {
     }
 
     fn order(&self) -> &Order {
-        match &self.seen {
-            Seen::Parts(order) => order,
+        match &self.view {
+            View::Parts(order) => order,
             _ => unreachable!("a draft is opened before it is used"),
         }
     }
@@ -179,34 +179,34 @@ impl Draft {
         if self.try_continue_branch(base, tx.replica(), at, (seq, len)) {
             return (seq, false);
         }
-        let (gap, around) = match &self.seen {
-            Seen::Parts(order) => {
+        let (gap, around) = match &self.view {
+            View::Parts(order) => {
                 let gap = order.gap(at);
-                (Some(gap), self.resolve(base, order.around(gap)))
+                (Some(gap), self.resolve(base, order.neighbours(gap)))
             }
-            Seen::All => {
-                self.branches = Branches::on(&base.branches);
-                (None, base.order.around(base.order.gap(at)))
+            View::Unchanged => {
+                self.branches = Branches::overlay(&base.branches);
+                (None, base.order.neighbours(base.order.gap(at)))
             }
-            Seen::One { from, to, .. } => {
-                let left = base.order.around(base.order.gap(*from)).left;
-                (None, Around { left, right: base.order.around(base.order.gap(*to)).right })
+            View::Splice { from, to, .. } => {
+                let left = base.order.neighbours(base.order.gap(*from)).left;
+                (None, Neighbours { left, right: base.order.neighbours(base.order.gap(*to)).right })
             }
         };
-        let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
+        let new = NewElements { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
         // Few insertions need these two values, so they are computed on demand.
         let in_word = || self.joins_words(base, tx, around, characters, len);
-        let removed = || self.removed_in(base, around);
+        let removed = || self.hint_between(base, around);
         let target = self.nodes(base).between(around, removed, new, Insertion::Fresh(&in_word));
-        let piece = self.piece_at(base, tx, target, new);
-        match (&mut self.seen, gap) {
-            (Seen::Parts(order), Some(gap)) => {
+        let piece = self.create_piece(base, tx, target, new);
+        match (&mut self.view, gap) {
+            (View::Parts(order), Some(gap)) => {
                 order.insert(gap, piece, &[]);
                 let nodes = self.branches.nodes_on(&base.branches);
-                self.cursor = Some(Cursor::behind(piece, at + len, around.right, nodes));
+                self.cursor = Some(Cursor::after(piece, at + len, around.right, nodes));
             }
-            (Seen::One { new, .. }, _) => *new = Some(piece),
-            (seen, _) => *seen = Seen::One { from: at, to: at, new: Some(piece) },
+            (View::Splice { new, .. }, _) => *new = Some(piece),
+            (view, _) => *view = View::Splice { from: at, to: at, new: Some(piece) },
         }
         (seq, piece.key < 0)
     }
@@ -216,7 +216,7 @@ impl Draft {
         &self,
         base: &Sequence,
         tx: &Tx<'_>,
-        around: Around,
+        around: Neighbours,
         characters: &[char],
         len: usize,
     ) -> [bool; 2] {
@@ -227,7 +227,7 @@ impl Draft {
             if new.is_whitespace() {
                 return false;
             }
-            let old = neighbour.and_then(|spot| self.character(base, tx.replica(), spot, characters));
+            let old = neighbour.and_then(|pos| self.character(base, tx.replica(), pos, characters));
             old.is_some_and(|old| !old.is_whitespace())
         })
     }
@@ -242,40 +242,53 @@ impl Draft {
     ) -> bool {
         let key = seq as i64;
         let keys = (key, key + len as i64 - 1);
-        match &mut self.seen {
-            Seen::All => {
-                let Some((branch, path)) = base.goes_on(at, writer, keys) else { return false };
-                self.branches = Branches::on(&base.branches);
+        match &mut self.view {
+            View::Unchanged => {
+                let Some((branch, path)) = base.extendable_branch(at, writer, keys) else { return false };
+                self.branches = Branches::overlay(&base.branches);
                 self.runs.push(Run { seq, number: 0, len, branch, is_back: false, path });
-                self.seen = Seen::One { from: at, to: at, new: Some(Piece { key, branch, len: len as u32 }) };
+                self.view =
+                    View::Splice { from: at, to: at, new: Some(Piece { key, branch, len: len as u32 }) };
                 true
             }
-            Seen::Parts(order) => {
+            View::Parts(order) => {
                 let nodes = self.branches.nodes_on(&base.branches);
                 let Some(cursor) = &mut self.cursor else { return false };
-                let Some(branch) = cursor.goes_on(at, nodes, keys) else { return false };
-                let is_in = cursor.insert(order, Piece { key, branch, len: len as u32 }, &[]);
-                if is_in {
+                let Some(branch) = cursor.extendable_branch(at, nodes, keys) else { return false };
+                let is_inserted = cursor.insert(order, Piece { key, branch, len: len as u32 }, &[]);
+                if is_inserted {
                     self.add_run(base, branch, false, seq, len);
                 }
-                is_in
+                is_inserted
             }
-            Seen::One { .. } => false,
+            View::Splice { .. } => false,
         }
     }
 
     /// Returns the character of an element. `new` are those of the new elements.
-    fn character(&self, base: &Sequence, writer: ReplicaId, spot: Spot, new: &[char]) -> Option<char> {
-        let is_own = self.nodes(base).get(spot.branch).writer.is_some_and(|owner| owner.id == writer);
-        match self.number(spot.key.unsigned_abs()) {
-            Some(number) if is_own => new.get(number).copied(),
-            _ => base.order.character(base.order.find(base.nodes(), spot)),
+    fn character(
+        &self,
+        base: &Sequence,
+        writer: ReplicaId,
+        pos: LocalPosition,
+        new: &[char],
+    ) -> Option<char> {
+        let is_local = self.nodes(base).get(pos.branch).writer.is_some_and(|owner| owner.id == writer);
+        match self.number(pos.key.unsigned_abs()) {
+            Some(number) if is_local => new.get(number).copied(),
+            _ => base.order.character(base.order.find(base.nodes(), pos)),
         }
     }
 
     /// Records new elements at a target, creating its branch if necessary, and returns them as a piece.
-    fn piece_at(&mut self, base: &Sequence, tx: &Tx<'_>, Target { link, key }: Target, new: New) -> Piece {
-        let writer = Writer { place: tx.me(), id: tx.replica() };
+    fn create_piece(
+        &mut self,
+        base: &Sequence,
+        tx: &Tx<'_>,
+        Target { link, key }: Target,
+        new: NewElements,
+    ) -> Piece {
+        let writer = Writer { index: tx.me(), id: tx.replica() };
         let branch = match base.branches.find_for_edit(link, Some(writer)) {
             Some(branch) => branch,
             None => self.branches.intern(Some(&base.branches), link, Some(writer)),
@@ -301,24 +314,25 @@ impl Draft {
     }
 
     /// Replaces neighbours that are base indices by their real positions.
-    fn resolve(&self, base: &Sequence, Around { left, right }: Around) -> Around {
+    fn resolve(&self, base: &Sequence, Neighbours { left, right }: Neighbours) -> Neighbours {
         if let (Some(left), Some(right)) = (left, right)
             && (left.branch, right.branch, left.key + 1) == (BASE, BASE, right.key)
         {
-            return base.order.around(base.order.gap(right.key as usize));
+            return base.order.neighbours(base.order.gap(right.key as usize));
         }
-        let spot = |spot: Spot| if spot.branch == BASE { base.order.at(spot.key as usize) } else { spot };
-        Around { left: left.map(spot), right: right.map(spot) }
+        let pos =
+            |spot: LocalPosition| if spot.branch == BASE { base.order.at(spot.key as usize) } else { spot };
+        Neighbours { left: left.map(pos), right: right.map(pos) }
     }
 
     /// Returns the first removal hint between two neighbours.
-    fn removed_in(&self, base: &Sequence, Around { left, right }: Around) -> Option<Spot> {
+    fn hint_between(&self, base: &Sequence, Neighbours { left, right }: Neighbours) -> Option<LocalPosition> {
         let nodes = self.nodes(base);
-        let is_between = |spot: &Spot| {
-            left.is_none_or(|left| nodes.compare(left, *spot).is_lt())
-                && right.is_none_or(|right| nodes.compare(*spot, right).is_lt())
+        let is_between = |pos: &LocalPosition| {
+            left.is_none_or(|left| nodes.compare(left, *pos).is_lt())
+                && right.is_none_or(|right| nodes.compare(*pos, right).is_lt())
         };
-        let removed = self.removed.iter().chain(&base.removed).copied().filter(is_between);
+        let removed = self.removal_hints.iter().chain(&base.removal_hints).copied().filter(is_between);
         removed.min_by(|one, two| nodes.compare(*one, *two))
     }
 
@@ -338,24 +352,24 @@ impl Draft {
             let other = dot_at(nodes, piece.at(piece.len - 1));
             each(one.min(other), one.max(other).seq());
         };
-        if let Seen::Parts(order) = &mut self.seen {
-            let mut left = (to - from) as u32;
+        if let View::Parts(order) = &mut self.view {
+            let mut remaining = (to - from) as u32;
             let mut cursor = self.cursor.take();
             // Fast path: a backspace at the cursor needs no search.
             if let Some(at) = &mut cursor
-                && let Some(Spot { branch, key }) = at.before(to)
-                && left == 1
-                && let Some(stays) = at.remove(order)
+                && let Some(LocalPosition { branch, key }) = at.before(to)
+                && remaining == 1
+                && let Some(is_valid) = at.remove(order)
             {
                 each_piece(self.branches.nodes_on(&base.branches), Piece { key, branch, len: 1 });
-                left = 0;
-                if stays {
+                remaining = 0;
+                if is_valid {
                     self.cursor = cursor;
                 }
             }
-            while left > 0 {
-                let piece = order.remove(order.gap(from), left);
-                left -= piece.len;
+            while remaining > 0 {
+                let piece = order.remove(order.gap(from), remaining);
+                remaining -= piece.len;
                 if piece.branch == BASE {
                     let from = piece.key as usize;
                     let to = piece.end() as usize;
@@ -367,7 +381,7 @@ impl Draft {
                 }
             }
         } else if from < to {
-            if let Some(Spot { branch, key }) = base.before(to)
+            if let Some(LocalPosition { branch, key }) = base.before(to)
                 && to - from == 1
             {
                 each_piece(base.nodes(), Piece { key, branch, len: 1 });
@@ -376,14 +390,14 @@ impl Draft {
                     each_piece(base.nodes(), piece);
                 }
             }
-            self.branches = Branches::on(&base.branches);
-            self.seen = Seen::One { from, to, new: None };
+            self.branches = Branches::overlay(&base.branches);
+            self.view = View::Splice { from, to, new: None };
         }
         if let Some(first) = first {
-            if self.removed.len() == REMOVED {
-                self.removed.remove(0);
+            if self.removal_hints.len() == MAX_REMOVAL_HINTS {
+                self.removal_hints.remove(0);
             }
-            self.removed.push(first);
+            self.removal_hints.push(first);
         }
     }
 
@@ -403,23 +417,23 @@ impl Draft {
             let seq = piece.key.unsigned_abs();
             let run = &self.runs[self.runs.partition_point(|run| run.seq <= seq) - 1];
             let in_run = (seq - run.seq) as usize;
-            let room = if run.is_back { in_run + 1 } else { run.len - in_run };
-            let len = room.min(piece.len as usize);
-            rest = Some(piece.from(len as u32)).filter(|rest| rest.len > 0);
+            let available = if run.is_back { in_run + 1 } else { run.len - in_run };
+            let len = available.min(piece.len as usize);
+            rest = Some(piece.skip(len as u32)).filter(|rest| rest.len > 0);
             Some(Part::New { number: run.number + in_run, len, is_back: run.is_back })
         })
     }
 
     /// Returns the position of the element at an index.
-    pub(crate) fn at(&self, base: &Sequence, index: usize) -> Spot {
-        let spot = self.order().at(index);
-        if spot.branch == BASE { base.order.at(spot.key as usize) } else { spot }
+    pub(crate) fn at(&self, base: &Sequence, index: usize) -> LocalPosition {
+        let pos = self.order().at(index);
+        if pos.branch == BASE { base.order.at(pos.key as usize) } else { pos }
     }
 
     /// Works like [`Sequence::find_anchor`], with the changes so far.
     pub(crate) fn find_anchor(&mut self, base: &Sequence, element: &Element) -> (usize, bool) {
-        let spot = element.locate(&mut self.branches, &base.branches);
-        self.find_spot(base, base.follow_copies(self.nodes(base), spot))
+        let pos = element.locate(&mut self.branches, &base.branches);
+        self.search(base, base.follow_copies(self.nodes(base), pos))
     }
 
     /// Returns the creation number of the new element with this sequence number.
@@ -430,32 +444,32 @@ impl Draft {
     }
 
     /// Returns the position of a new element.
-    pub(crate) fn spot(&self, number: usize) -> Spot {
+    pub(crate) fn position(&self, number: usize) -> LocalPosition {
         let run = &self.runs[self.runs.partition_point(|run| run.number <= number) - 1];
         let key = (run.seq + (number - run.number) as u64) as i64;
-        Spot { branch: run.branch, key: if run.is_back { -key } else { key } }
+        LocalPosition { branch: run.branch, key: if run.is_back { -key } else { key } }
     }
 
     /// Returns how many elements are before a position, and whether there is one at it.
-    pub(crate) fn find_spot(&self, base: &Sequence, spot: Spot) -> (usize, bool) {
+    pub(crate) fn search(&self, base: &Sequence, pos: LocalPosition) -> (usize, bool) {
         let nodes = self.nodes(base);
         let mut low = 0;
         let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
-            if nodes.compare(self.at(base, middle), spot).is_lt() {
+            if nodes.compare(self.at(base, middle), pos).is_lt() {
                 low = middle + 1;
             } else {
                 high = middle;
             }
         }
-        (low, low < self.len() && self.at(base, low) == spot)
+        (low, low < self.len() && self.at(base, low) == pos)
     }
 
     /// Calls `out` for each run of new elements that were not removed again, ascending by dot. It passes the first
     /// sequence number, the path, whether the keys are negative, and the creation numbers.
     pub(crate) fn drain(&mut self, mut out: impl FnMut(u64, Path, bool, Range<usize>)) {
-        let Seen::Parts(order) = mem::replace(&mut self.seen, Seen::All) else {
+        let View::Parts(order) = mem::replace(&mut self.view, View::Unchanged) else {
             return self
                 .runs
                 .drain(|run| out(run.seq, run.path, run.is_back, run.number..run.number + run.len));
@@ -490,7 +504,7 @@ impl Draft {
 }
 
 /// Returns this range of elements of the document as a piece. Returns `None` if the range is empty.
-fn part(from: usize, to: usize) -> Option<Piece> {
+fn base_piece(from: usize, to: usize) -> Option<Piece> {
     if from >= to {
         return None;
     }
@@ -498,10 +512,10 @@ fn part(from: usize, to: usize) -> Option<Piece> {
 }
 
 /// Returns the elements of the document that are visible to an edit.
-fn seen(base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(Spot) -> bool) -> Order {
+fn visible_order(base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(LocalPosition) -> bool) -> Order {
     let mut order = Order::EMPTY;
     let mut add = |from: usize, to: usize| {
-        if let Some(piece) = part(from, to) {
+        if let Some(piece) = base_piece(from, to) {
             order.insert(order.gap(order.len()), piece, &[]);
         }
     };

@@ -7,24 +7,24 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{BASE, Draft, Seen};
+use super::{BASE, Draft, View};
 use crate::dot::Dot;
-use crate::sequence::between::{Insertion, New, Target};
-use crate::sequence::branches::{Link, Nodes, Piece, Side, Spot};
-use crate::sequence::copies::{DEEPEST, MARK};
-use crate::sequence::order::Around;
+use crate::sequence::between::{Insertion, NewElements, Target};
+use crate::sequence::branches::{Link, LocalPosition, Nodes, Piece, Side};
+use crate::sequence::copies::{COPY_RANK, MAX_COPY_DEPTH};
+use crate::sequence::order::Neighbours;
 use crate::sequence::path::tag_of;
 use crate::sequence::{Element, Restored, Sequence};
 use crate::sort;
 use crate::view::Tx;
 
 /// Contiguous removed elements, which are restored together. They are one piece, unless they are too deep for a copy.
-pub(crate) struct Stretch {
+pub(crate) struct RemovedSpan {
     /// Their indices in the sequence of removed elements.
     pub(crate) range: Range<usize>,
-    last: Spot,
+    last: LocalPosition,
     /// The next element that this undo or a later one will restore.
-    limit: Option<Spot>,
+    limit: Option<LocalPosition>,
     /// The number of live elements before them.
     index: usize,
 }
@@ -33,44 +33,44 @@ pub(crate) struct Stretch {
 impl Draft {
     /// Inserts a new element in place of the removed one at `last`. It comes before all positions in `old` that are
     /// after that one. With `is_copy`, its path names the old position.
-    pub(crate) fn insert_again(
+    pub(crate) fn reinsert(
         &mut self,
         base: &Sequence,
         tx: &Tx<'_>,
-        (last, old): (Spot, &[Spot]),
+        (last, old): (LocalPosition, &[LocalPosition]),
         is_copy: bool,
     ) -> (u64, bool) {
         let nodes = self.nodes(base);
-        let limit = old.get(old.partition_point(|spot| nodes.compare(*spot, last).is_le())).copied();
-        self.insert_behind(base, tx, (last, limit), 1, is_copy)
+        let limit = old.get(old.partition_point(|pos| nodes.compare(*pos, last).is_le())).copied();
+        self.insert_after(base, tx, (last, limit), 1, is_copy)
     }
 
     /// Inserts the [copy](crate::sequence::copies) of removed characters.
-    pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, stretch: &Stretch) -> (u64, bool) {
-        self.insert_behind(base, tx, (stretch.last, stretch.limit), stretch.range.len(), true)
+    pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, span: &RemovedSpan) -> (u64, bool) {
+        self.insert_after(base, tx, (span.last, span.limit), span.range.len(), true)
     }
 
-    fn insert_behind(
+    fn insert_after(
         &mut self,
         base: &Sequence,
         tx: &Tx<'_>,
-        (last, limit): (Spot, Option<Spot>),
+        (last, limit): (LocalPosition, Option<LocalPosition>),
         len: usize,
         is_copy: bool,
     ) -> (u64, bool) {
         let seq = tx.mint_run(len as u64);
-        let gap = self.order().gap(self.find_spot(base, last).0);
-        let right = self.resolve(base, self.order().around(gap)).right;
+        let gap = self.order().gap(self.search(base, last).0);
+        let right = self.resolve(base, self.order().neighbours(gap)).right;
         let nodes = self.nodes(base);
         let right = right.into_iter().chain(limit).min_by(|one, two| nodes.compare(*one, *two));
-        let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let is_copy = is_copy && nodes.depth(last.branch) < DEEPEST;
+        let new = NewElements { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
+        let is_copy = is_copy && nodes.depth(last.branch) < MAX_COPY_DEPTH;
         let copy = if is_copy { self.copy_between(base, (last, right), new) } else { None };
-        let around = Around { left: Some(last), right };
+        let around = Neighbours { left: Some(last), right };
         let target =
             copy.unwrap_or_else(|| self.nodes(base).between(around, || None, new, Insertion::Restored));
-        let piece = self.piece_at(base, tx, target, new);
-        if let Seen::Parts(order) = &mut self.seen {
+        let piece = self.create_piece(base, tx, target, new);
+        if let View::Parts(order) = &mut self.view {
             order.insert(gap, piece, &[]);
         }
         self.cursor = None;
@@ -81,8 +81,8 @@ impl Draft {
     fn copy_between(
         &mut self,
         base: &Sequence,
-        (last, right): (Spot, Option<Spot>),
-        new: New,
+        (last, right): (LocalPosition, Option<LocalPosition>),
+        new: NewElements,
     ) -> Option<Target> {
         let rank = i32::try_from(new.len).ok()?;
         let copy_on = |parent| Link { parent, after: new.seq + new.len - 1, rank, owner: new.owner };
@@ -90,28 +90,33 @@ impl Draft {
         // A whole copy is restored as its own sibling. Alternating undo and redo would otherwise deepen the path each time.
         let whole =
             nodes.copy_steps(last.branch).filter(|(_, old)| (old.after, old.rank) == (last.key, rank));
-        let mark = Link { parent: nodes.main(last.branch), after: last.key, rank: MARK, owner: new.owner };
+        let mark =
+            Link { parent: nodes.main(last.branch), after: last.key, rank: COPY_RANK, owner: new.owner };
         let mark = match base.branches.find_for_edit(mark, None) {
             Some(branch) => branch,
             None => self.branches.intern(Some(&base.branches), mark, None),
         };
         let nodes = self.nodes(base);
-        let beside =
+        let sibling =
             whole.map(|(_, old)| copy_on(old.parent)).filter(|link| !nodes.is_link_before(*link, last));
-        let mut links = beside.into_iter().chain([copy_on(mark)]);
+        let mut links = sibling.into_iter().chain([copy_on(mark)]);
         let link = links.find(|link| right.is_none_or(|right| nodes.is_link_before(*link, right)))?;
         Some(Target { link, key: new.seq })
     }
 
     /// Finds the positions of elements that may have been removed.
-    pub(crate) fn locate(&mut self, base: &Sequence, elements: impl Iterator<Item = Element>) -> Vec<Spot> {
+    pub(crate) fn locate(
+        &mut self,
+        base: &Sequence,
+        elements: impl Iterator<Item = Element>,
+    ) -> Vec<LocalPosition> {
         elements.map(|element| element.locate(&mut self.branches, &base.branches)).collect()
     }
 
     /// Sorts positions.
-    pub(crate) fn sort(&self, base: &Sequence, spots: &mut [Spot]) {
+    pub(crate) fn sort(&self, base: &Sequence, positions: &mut [LocalPosition]) {
         let nodes = self.nodes(base);
-        sort::stable_by(spots, |one, two| nodes.compare(*one, *two));
+        sort::stable_by(positions, |one, two| nodes.compare(*one, *two));
     }
 
     /// Returns the pieces of another sequence at their positions in this one.
@@ -128,20 +133,20 @@ impl Draft {
         let mut ranges: Vec<Range<usize>> = Vec::new();
         for mut rest in self.locate_pieces(base, other) {
             while rest.len > 0 {
-                let (index, is_there) = self.find_spot(base, rest.at(0));
+                let (index, exists) = self.search(base, rest.at(0));
                 let Some(next) = self.piece_from(base, index) else { break };
-                let len = if is_there {
+                let len = if exists {
                     next.len.min(rest.len)
                 } else {
-                    before(self.nodes(base), next.at(0), &rest)
+                    count_before(self.nodes(base), next.at(0), &rest)
                 };
-                if is_there {
+                if exists {
                     match ranges.last_mut() {
                         Some(last) if last.end == index => last.end += len as usize,
                         _ => ranges.push(index..index + len as usize),
                     }
                 }
-                rest = rest.from(len);
+                rest = rest.skip(len);
             }
         }
         ranges
@@ -154,66 +159,69 @@ impl Draft {
         removed: &Sequence,
         is_known: &dyn Fn(Dot) -> bool,
     ) -> Restored {
-        let is_news =
-            |spot: &Spot| base.nodes().copy_steps(spot.branch).is_some() && !is_known(base.global_dot(*spot));
-        let present: Vec<Spot> = base.order.pieces().map(|piece| piece.at(0)).filter(is_news).collect();
-        let removed: Vec<Spot> = self.locate_pieces(base, removed).iter().map(|piece| piece.at(0)).collect();
+        let is_unseen_copy = |pos: &LocalPosition| {
+            base.nodes().copy_steps(pos.branch).is_some() && !is_known(base.global_dot(*pos))
+        };
+        let present: Vec<LocalPosition> =
+            base.order.pieces().map(|piece| piece.at(0)).filter(is_unseen_copy).collect();
+        let removed: Vec<LocalPosition> =
+            self.locate_pieces(base, removed).iter().map(|piece| piece.at(0)).collect();
         Restored::new(self.nodes(base), &present, &removed)
     }
 
     /// Splits the removed elements into spans wherever live elements, or those of `waiting`, lie between them. Skips
     /// the elements that are already restored.
-    pub(crate) fn stretches(
+    pub(crate) fn removed_spans(
         &mut self,
         base: &Sequence,
         removed: &Sequence,
         waiting: &Sequence,
         restored: &Restored,
-    ) -> Vec<Stretch> {
+    ) -> Vec<RemovedSpan> {
         let pieces = self.locate_pieces(base, removed);
         let waiting = self.locate_pieces(base, waiting);
         let nodes = self.nodes(base);
-        let mut stretches = Vec::<Stretch>::new();
-        let is_back = |spot| !restored.is_empty() && restored.contains(nodes, spot);
+        let mut spans = Vec::<RemovedSpan>::new();
+        let is_restored = |pos| !restored.is_empty() && restored.contains(nodes, pos);
         let mut from = 0;
         for mut rest in pieces {
             while rest.len > 0 {
-                if is_back(rest.at(0)) {
+                if is_restored(rest.at(0)) {
                     from += 1;
-                    rest = rest.from(1);
+                    rest = rest.skip(1);
                     continue;
                 }
-                let index = self.find_spot(base, rest.at(0)).0;
+                let index = self.search(base, rest.at(0)).0;
                 let limit = next_after(nodes, &waiting, rest.at(0));
                 let others = self.piece_from(base, index).map(|next| next.at(0)).into_iter().chain(limit);
-                let len = others.map(|other| before(nodes, other, &rest)).min().unwrap_or(rest.len);
-                let len = (1..len).find(|at| is_back(rest.at(*at))).unwrap_or(len);
+                let len = others.map(|other| count_before(nodes, other, &rest)).min().unwrap_or(rest.len);
+                let len = (1..len).find(|at| is_restored(rest.at(*at))).unwrap_or(len);
                 let last = rest.at(len - 1);
-                let is_deep = |spot: Spot| nodes.depth(spot.branch) >= DEEPEST;
-                let goes_on = |end: Spot| {
-                    let is_adjacent = Spot { key: end.key + 1, ..end } == rest.at(0);
+                let is_deep = |pos: LocalPosition| nodes.depth(pos.branch) >= MAX_COPY_DEPTH;
+                let continues = |end: LocalPosition| {
+                    let is_adjacent = LocalPosition { key: end.key + 1, ..end } == rest.at(0);
                     is_adjacent || (is_deep(end) && is_deep(last))
                 };
-                match stretches.last_mut() {
-                    Some(stretch)
-                        if (stretch.index, stretch.limit, stretch.range.end) == (index, limit, from)
-                            && goes_on(stretch.last) =>
+                match spans.last_mut() {
+                    Some(span)
+                        if (span.index, span.limit, span.range.end) == (index, limit, from)
+                            && continues(span.last) =>
                     {
-                        stretch.range.end = from + len as usize;
-                        stretch.last = last;
+                        span.range.end = from + len as usize;
+                        span.last = last;
                     }
                     before => {
                         if let Some(before) = before.filter(|before| before.limit == limit) {
                             before.limit = Some(rest.at(0));
                         }
-                        stretches.push(Stretch { range: from..from + len as usize, last, limit, index });
+                        spans.push(RemovedSpan { range: from..from + len as usize, last, limit, index });
                     }
                 }
                 from += len as usize;
-                rest = rest.from(len);
+                rest = rest.skip(len);
             }
         }
-        stretches
+        spans
     }
 
     /// Returns a piece that begins with the element at an index.
@@ -227,14 +235,14 @@ impl Draft {
 }
 
 /// Returns how many elements of a piece are before a position that comes after the first one.
-fn before(nodes: Nodes<'_>, spot: Spot, piece: &Piece) -> u32 {
-    if let Side::Inside(count) = nodes.side(spot, piece) { count.max(1) } else { piece.len }
+fn count_before(nodes: Nodes<'_>, pos: LocalPosition, piece: &Piece) -> u32 {
+    if let Side::Inside(count) = nodes.side(pos, piece) { count.max(1) } else { piece.len }
 }
 
 /// Returns the first element after a position, among pieces in their order.
-fn next_after(nodes: Nodes<'_>, pieces: &[Piece], spot: Spot) -> Option<Spot> {
+fn next_after(nodes: Nodes<'_>, pieces: &[Piece], pos: LocalPosition) -> Option<LocalPosition> {
     let piece =
-        pieces.get(pieces.partition_point(|piece| nodes.compare(piece.at(piece.len - 1), spot).is_le()))?;
-    let Side::Inside(count) = nodes.side(spot, piece) else { return Some(piece.at(0)) };
-    Some(piece.at(count + u32::from(piece.at(count) == spot)))
+        pieces.get(pieces.partition_point(|piece| nodes.compare(piece.at(piece.len - 1), pos).is_le()))?;
+    let Side::Inside(count) = nodes.side(pos, piece) else { return Some(piece.at(0)) };
+    Some(piece.at(count + u32::from(piece.at(count) == pos)))
 }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{BYTES, Inner, KIDS, Leaf, NIL, Order, PIECES, Width};
+use super::{Inner, Leaf, MAX_CHILDREN, MAX_LEAF_BYTES, MAX_PIECES, NIL, Order, Width};
 use crate::sequence::branches::Piece;
 
 /// Collects pieces into full leaves, and then adds the inner nodes.
@@ -22,11 +22,11 @@ impl Builder {
     /// Adds a piece after all others, with its text.
     pub(crate) fn push(&mut self, mut piece: Piece, mut text: &str) {
         while !text.is_empty() {
-            let mut bytes = text.len().min(BYTES - self.text.len());
+            let mut bytes = text.len().min(MAX_LEAF_BYTES - self.text.len());
             while !text.is_char_boundary(bytes) {
                 bytes -= 1;
             }
-            if self.pieces.len() == PIECES || bytes == 0 {
+            if self.pieces.len() == MAX_PIECES || bytes == 0 {
                 self.end_leaf();
                 continue;
             }
@@ -34,8 +34,8 @@ impl Builder {
             let len = if rest.is_empty() { piece.len } else { part.chars().count() as u32 };
             self.pieces.push(Piece { len, ..piece });
             self.text.extend_from_slice(part.as_bytes());
-            self.width += Width::of(len, part.as_bytes());
-            piece = piece.from(len);
+            self.width += Width::measure(len, part.as_bytes());
+            piece = piece.skip(len);
             text = rest;
         }
     }
@@ -52,7 +52,7 @@ impl Builder {
         // The copies have no unused capacity.
         let pieces = self.pieces.as_slice().into();
         let text = self.text.as_slice().into();
-        leaves.push(Leaf { up: NIL, prev, next: NIL, width: self.width, pieces, text });
+        leaves.push(Leaf { parent: NIL, prev, next: NIL, width: self.width, pieces, text });
         self.order.width += self.width;
         self.pieces.clear();
         self.text.clear();
@@ -68,8 +68,9 @@ impl Builder {
         let mut nodes: Vec<_> = (0u32..).zip(order.leaves.iter().map(|leaf| leaf.width)).collect();
         let mut over_leaves = true;
         while nodes.len() > 1 {
-            let above = nodes.chunks(KIDS).map(|kids| order.add_above(kids, over_leaves)).collect();
-            nodes = above;
+            let parents =
+                nodes.chunks(MAX_CHILDREN).map(|children| order.add_parent(children, over_leaves)).collect();
+            nodes = parents;
             over_leaves = false;
         }
         order.root = nodes.first().map_or(0, |(root, _)| *root);
@@ -80,15 +81,15 @@ impl Builder {
 
 impl Order {
     /// Adds a parent for these nodes, and returns its index and width.
-    fn add_above(&mut self, kids: &[(u32, Width)], over_leaves: bool) -> (u32, Width) {
+    fn add_parent(&mut self, children: &[(u32, Width)], over_leaves: bool) -> (u32, Width) {
         let at = self.inners.len() as u32;
-        let mut inner = Inner { len: kids.len() as u32, over_leaves, ..Inner::EMPTY };
+        let mut inner = Inner { len: children.len() as u32, over_leaves, ..Inner::EMPTY };
         let mut width = Width::default();
-        for (place, (kid, of_kid)) in kids.iter().enumerate() {
-            inner.kids[place] = *kid;
-            inner.widths[place] = *of_kid;
-            width += *of_kid;
-            self.set_up(*kid, over_leaves, at);
+        for (slot, (child, child_width)) in children.iter().enumerate() {
+            inner.children[slot] = *child;
+            inner.widths[slot] = *child_width;
+            width += *child_width;
+            self.set_parent(*child, over_leaves, at);
         }
         self.inners.push(inner);
         (at, width)

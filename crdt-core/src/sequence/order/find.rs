@@ -1,7 +1,7 @@
 //! Searches by index and by position.
 
-use super::{Around, Gap, Inner, Leaf, NIL, Order, Width};
-use crate::sequence::branches::{Nodes, Piece, Side, Spot};
+use super::{Gap, Inner, Leaf, NIL, Neighbours, Order, Width};
+use crate::sequence::branches::{LocalPosition, Nodes, Piece, Side};
 
 impl Order {
     /// Returns the gap before the element at this index. Between two pieces, it is given as the end of the first one.
@@ -18,12 +18,12 @@ impl Order {
         let mut is_leaf = self.inners.is_empty();
         while !is_leaf {
             let inner = &self.inners[at as usize];
-            let mut place = 0;
-            while place + 1 < inner.len as usize && index > size(&start) + size(&inner.widths[place]) {
-                start += inner.widths[place];
-                place += 1;
+            let mut slot = 0;
+            while slot + 1 < inner.len as usize && index > size(&start) + size(&inner.widths[slot]) {
+                start += inner.widths[slot];
+                slot += 1;
             }
-            at = inner.kids[place];
+            at = inner.children[slot];
             is_leaf = inner.over_leaves;
         }
         (at, start)
@@ -43,7 +43,7 @@ impl Order {
     }
 
     /// Returns the position of the element at an index, which must be in bounds.
-    pub(crate) fn at(&self, index: usize) -> Spot {
+    pub(crate) fn at(&self, index: usize) -> LocalPosition {
         let gap = self.gap(index + 1);
         self.leaves[gap.leaf as usize].pieces[gap.piece].at(gap.offset - 1)
     }
@@ -54,7 +54,7 @@ impl Order {
     }
 
     /// Makes the next search begin at this index, if it is in bounds.
-    pub(crate) fn look_at(&mut self, index: usize) {
+    pub(crate) fn seek(&mut self, index: usize) {
         if index <= self.len() {
             self.last = self.gap(index);
         }
@@ -66,20 +66,20 @@ impl Order {
     }
 
     /// Returns the element before the last change, if it is in the same leaf.
-    pub(crate) fn last_left(&self) -> Option<Spot> {
+    pub(crate) fn last_left(&self) -> Option<LocalPosition> {
         let before = self.last.offset.checked_sub(1)?;
         Some(self.leaves.get(self.last.leaf as usize)?.pieces.get(self.last.piece)?.at(before))
     }
 
     /// Returns the gap after an element, if the last change was there.
-    pub(crate) fn gap_after(&self, left: Spot) -> Option<Gap> {
+    pub(crate) fn gap_after(&self, left: LocalPosition) -> Option<Gap> {
         (self.last_left() == Some(left)).then_some(self.last)
     }
 
     /// Returns the elements on both sides of a gap.
-    pub(crate) fn around(&self, gap: Gap) -> Around {
+    pub(crate) fn neighbours(&self, gap: Gap) -> Neighbours {
         let Some(leaf) = self.leaves.get(gap.leaf as usize) else {
-            return Around { left: None, right: None };
+            return Neighbours { left: None, right: None };
         };
         let left = if gap.offset > 0 {
             leaf.pieces.get(gap.piece).map(|piece| piece.at(gap.offset - 1))
@@ -89,7 +89,7 @@ impl Order {
             let before = self.leaves.get(leaf.prev as usize).and_then(|leaf| leaf.pieces.last());
             before.map(|piece| piece.at(piece.len - 1))
         };
-        Around { left, right: self.pieces_from(gap).next().map(|piece| piece.at(0)) }
+        Neighbours { left, right: self.pieces_from(gap).next().map(|piece| piece.at(0)) }
     }
 
     /// Returns how many elements are before a gap.
@@ -101,15 +101,15 @@ impl Order {
     /// Returns the width of all leaves before this one.
     fn start_of(&self, leaf: u32) -> Width {
         let mut start = Width::default();
-        let mut kid = leaf;
-        let mut at = self.leaves.get(leaf as usize).map_or(NIL, |leaf| leaf.up);
+        let mut child = leaf;
+        let mut at = self.leaves.get(leaf as usize).map_or(NIL, |leaf| leaf.parent);
         while at != NIL {
             let inner = &self.inners[at as usize];
-            for width in &inner.widths[..inner.place(kid)] {
+            for width in &inner.widths[..inner.slot_of(child)] {
                 start += *width;
             }
-            kid = at;
-            at = inner.up;
+            child = at;
+            at = inner.parent;
         }
         start
     }
@@ -128,55 +128,55 @@ impl Order {
             return None;
         }
         let (leaf, start) = self.descend(|width| (width.len + width.wide) as usize, units);
-        let mut left = units - (start.len + start.wide) as usize;
+        let mut remaining = units - (start.len + start.wide) as usize;
         let Some(Leaf { text, width, .. }) = self.leaves.get(leaf as usize) else { return Some(0) };
         if width.wide == 0 {
-            return Some(start.len as usize + left);
+            return Some(start.len as usize + remaining);
         }
         let mut index = start.len as usize;
         for byte in text.iter().filter(|byte| **byte & 0xc0 != 0x80) {
-            if left == 0 {
+            if remaining == 0 {
                 break;
             }
-            left = left.checked_sub(if *byte >= 0xf0 { 2 } else { 1 })?;
+            remaining = remaining.checked_sub(if *byte >= 0xf0 { 2 } else { 1 })?;
             index += 1;
         }
         Some(index)
     }
 
     /// Returns the gap in which a position lies. For an element of the sequence, the gap before it.
-    pub(crate) fn find(&self, nodes: Nodes<'_>, spot: Spot) -> Gap {
-        self.find_near(nodes, spot).unwrap_or_else(|| self.find_far(nodes, spot))
+    pub(crate) fn find(&self, nodes: Nodes<'_>, pos: LocalPosition) -> Gap {
+        self.find_near(nodes, pos).unwrap_or_else(|| self.find_from_root(nodes, pos))
     }
 
     /// Searches the piece of the last change and its neighbours, because edits are usually close together.
-    fn find_near(&self, nodes: Nodes<'_>, spot: Spot) -> Option<Gap> {
-        let Gap { leaf: at, piece: place, before, .. } = self.last;
+    fn find_near(&self, nodes: Nodes<'_>, pos: LocalPosition) -> Option<Gap> {
+        let Gap { leaf: at, piece: slot, before, .. } = self.last;
         let leaf = self.leaves.get(at as usize)?;
-        let piece = leaf.pieces.get(place)?;
+        let piece = leaf.pieces.get(slot)?;
         let here = Gap { offset: 0, ..self.last };
-        match nodes.side(spot, piece) {
+        match nodes.side(pos, piece) {
             Side::Inside(offset) => Some(Gap { offset, ..here }),
             Side::After => {
                 let after = Gap { offset: piece.len, ..here };
-                let (next, gap) = if let Some(next) = leaf.pieces.get(place + 1) {
-                    (next, Gap { piece: place + 1, before: before + piece.len, ..here })
+                let (next, gap) = if let Some(next) = leaf.pieces.get(slot + 1) {
+                    (next, Gap { piece: slot + 1, before: before + piece.len, ..here })
                 } else if let Some(next) = self.leaves.get(leaf.next as usize) {
                     (next.pieces.first()?, Gap { leaf: leaf.next, piece: 0, offset: 0, before: 0 })
                 } else {
                     return Some(after);
                 };
-                match nodes.side(spot, next) {
+                match nodes.side(pos, next) {
                     Side::Before => Some(after),
                     Side::Inside(offset) => Some(Gap { offset, ..gap }),
                     Side::After => None,
                 }
             }
-            Side::Before if place == 0 => (leaf.prev == NIL).then_some(here),
+            Side::Before if slot == 0 => (leaf.prev == NIL).then_some(here),
             Side::Before => {
-                let last = &leaf.pieces[place - 1];
-                let gap = Gap { piece: place - 1, before: before - last.len, ..here };
-                match nodes.side(spot, last) {
+                let last = &leaf.pieces[slot - 1];
+                let gap = Gap { piece: slot - 1, before: before - last.len, ..here };
+                match nodes.side(pos, last) {
                     Side::Before => None,
                     Side::After => Some(Gap { offset: last.len, ..gap }),
                     Side::Inside(offset) => Some(Gap { offset, ..gap }),
@@ -186,51 +186,52 @@ impl Order {
     }
 
     /// Searches from the root, with a binary search over the first pieces of the children at each level.
-    fn find_far(&self, nodes: Nodes<'_>, spot: Spot) -> Gap {
+    fn find_from_root(&self, nodes: Nodes<'_>, pos: LocalPosition) -> Gap {
         let is_before =
-            |piece: Option<&Piece>| piece.is_some_and(|piece| nodes.side(spot, piece) == Side::Before);
+            |piece: Option<&Piece>| piece.is_some_and(|piece| nodes.side(pos, piece) == Side::Before);
         let mut at = self.root;
         let mut is_leaf = self.inners.is_empty();
         while !is_leaf {
-            let Inner { kids, len, over_leaves, .. } = &self.inners[at as usize];
-            let place =
-                last_not_after(*len as usize, |place| !is_before(self.first_of(kids[place], *over_leaves)));
-            at = kids[place];
+            let Inner { children, len, over_leaves, .. } = &self.inners[at as usize];
+            let slot = last_matching(*len as usize, |slot| {
+                !is_before(self.first_piece(children[slot], *over_leaves))
+            });
+            at = children[slot];
             is_leaf = *over_leaves;
         }
         let here = Gap { leaf: at, piece: 0, offset: 0, before: 0 };
         let Some(leaf) = self.leaves.get(at as usize).filter(|leaf| !leaf.pieces.is_empty()) else {
             return here;
         };
-        let place = last_not_after(leaf.pieces.len(), |place| !is_before(leaf.pieces.get(place)));
-        let before = leaf.pieces[..place].iter().map(|piece| piece.len).sum();
-        let piece = &leaf.pieces[place];
-        let offset = match nodes.side(spot, piece) {
+        let slot = last_matching(leaf.pieces.len(), |place| !is_before(leaf.pieces.get(place)));
+        let before = leaf.pieces[..slot].iter().map(|piece| piece.len).sum();
+        let piece = &leaf.pieces[slot];
+        let offset = match nodes.side(pos, piece) {
             Side::Before => 0,
             Side::Inside(offset) => offset,
             Side::After => piece.len,
         };
-        Gap { piece: place, offset, before, ..here }
+        Gap { piece: slot, offset, before, ..here }
     }
 
-    fn first_of(&self, mut kid: u32, mut is_leaf: bool) -> Option<&Piece> {
+    fn first_piece(&self, mut child: u32, mut is_leaf: bool) -> Option<&Piece> {
         while !is_leaf {
-            let inner = &self.inners[kid as usize];
-            kid = inner.kids[0];
+            let inner = &self.inners[child as usize];
+            child = inner.children[0];
             is_leaf = inner.over_leaves;
         }
-        self.leaves[kid as usize].pieces.first()
+        self.leaves[child as usize].pieces.first()
     }
 }
 
 /// Binary-searches for the last index that satisfies `predicate`, or returns 0. The predicate must hold for a prefix of
 /// `0..len`.
-fn last_not_after(len: usize, holds: impl Fn(usize) -> bool) -> usize {
+fn last_matching(len: usize, predicate: impl Fn(usize) -> bool) -> usize {
     let mut low = 0;
     let mut high = len;
     while high - low > 1 {
         let middle = low.midpoint(high);
-        if holds(middle) {
+        if predicate(middle) {
             low = middle;
         } else {
             high = middle;

@@ -24,18 +24,18 @@ use core::ops::AddAssign;
 #[cfg(feature = "codec")]
 pub(crate) use build::Builder;
 
-use super::branches::{Piece, Spot};
+use super::branches::{LocalPosition, Piece};
 
 /// No node.
 const NIL: u32 = u32::MAX;
 /// The largest number of pieces in a leaf.
-const PIECES: usize = 32;
+const MAX_PIECES: usize = 32;
 /// The largest number of bytes of text in a leaf.
-const BYTES: usize = 1024;
+const MAX_LEAF_BYTES: usize = 1024;
 /// The maximum number of characters in one insertion. Even at four bytes each, they fill only a quarter of a leaf.
-pub(crate) const AT_ONCE: u32 = (BYTES / 16) as u32;
+pub(crate) const MAX_INSERT: u32 = (MAX_LEAF_BYTES / 16) as u32;
 /// The largest number of children of an inner node.
-const KIDS: usize = 32;
+const MAX_CHILDREN: usize = 32;
 
 /// The number of elements, and the number of characters that take two units in UTF-16.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -46,12 +46,12 @@ pub(crate) struct Width {
 
 impl Width {
     /// Returns the width of a part of a text.
-    fn of(len: u32, text: &[u8]) -> Self {
+    fn measure(len: u32, text: &[u8]) -> Self {
         // Exactly the four-byte characters of UTF-8 need a surrogate pair, and only their first byte is this large.
         Self { len, wide: text.iter().filter(|byte| **byte >= 0xf0).count() as u32 }
     }
 
-    fn less(self, other: Self) -> Self {
+    fn minus(self, other: Self) -> Self {
         Self { len: self.len - other.len, wide: self.wide - other.wide }
     }
 }
@@ -65,7 +65,7 @@ impl AddAssign for Width {
 
 #[derive(Clone)]
 struct Leaf {
-    up: u32,
+    parent: u32,
     prev: u32,
     next: u32,
     width: Width,
@@ -75,14 +75,14 @@ struct Leaf {
 
 #[derive(Clone)]
 struct Inner {
-    up: u32,
+    parent: u32,
     len: u32,
     /// Whether the children are leaves.
     over_leaves: bool,
     /// The slot of the most recently used child, which lookups try first.
-    last: u32,
-    kids: [u32; KIDS],
-    widths: [Width; KIDS],
+    last_slot: u32,
+    children: [u32; MAX_CHILDREN],
+    widths: [Width; MAX_CHILDREN],
 }
 
 /// A location between two elements: before element `offset` of a piece, or at the end of the piece.
@@ -140,7 +140,7 @@ impl Order {
         let mut is_leaf = self.inners.is_empty();
         while !is_leaf {
             let inner = &self.inners[at as usize];
-            at = inner.kids[0];
+            at = inner.children[0];
             is_leaf = inner.over_leaves;
         }
         at
@@ -161,15 +161,15 @@ impl Order {
         let mut offset = gap.offset;
         let leaves = self.leaves_from(gap.leaf);
         let pieces = leaves.flat_map(move |leaf| leaf.pieces[core::mem::take(&mut skip)..].iter());
-        pieces.map(move |piece| piece.from(core::mem::take(&mut offset))).filter(|piece| piece.len > 0)
+        pieces.map(move |piece| piece.skip(core::mem::take(&mut offset))).filter(|piece| piece.len > 0)
     }
 
     /// Returns the pieces of a range of elements.
     pub(crate) fn pieces_in(&self, from: usize, to: usize) -> impl Iterator<Item = Piece> + '_ {
-        let mut left = (to - from) as u32;
+        let mut remaining = (to - from) as u32;
         self.pieces_from(self.gap(from)).map_while(move |piece| {
-            let len = piece.len.min(left);
-            left -= len;
+            let len = piece.len.min(remaining);
+            remaining -= len;
             (len > 0).then_some(Piece { len, ..piece })
         })
     }
@@ -181,15 +181,15 @@ impl Order {
 
     /// Appends the `len` characters after a gap to `to`.
     pub(crate) fn read(&self, gap: Gap, len: usize, to: &mut String) {
-        let mut left = len;
+        let mut remaining = len;
         for part in self.text_after(gap) {
-            let end = if part.len() <= left { None } else { part.char_indices().nth(left) };
+            let end = if part.len() <= remaining { None } else { part.char_indices().nth(remaining) };
             if let Some((end, _)) = end {
                 to.push_str(&part[..end]);
                 return;
             }
             to.push_str(part);
-            left -= if part.is_ascii() { part.len() } else { part.chars().count() };
+            remaining -= if part.is_ascii() { part.len() } else { part.chars().count() };
         }
     }
 
@@ -238,7 +238,7 @@ impl Leaf {
 
     /// Returns how many of the first `at` characters take two units in UTF-16.
     fn wide_before(&self, at: u32) -> u32 {
-        if self.width.wide == 0 { 0 } else { Width::of(at, &self.text[..self.byte_at(at)]).wide }
+        if self.width.wide == 0 { 0 } else { Width::measure(at, &self.text[..self.byte_at(at)]).wide }
     }
 }
 
@@ -254,27 +254,27 @@ fn byte_at(text: &[u8], len: u32, at: u32) -> usize {
 
 impl Inner {
     const EMPTY: Self = Self {
-        up: NIL,
+        parent: NIL,
         len: 0,
         over_leaves: true,
-        last: 0,
-        kids: [NIL; KIDS],
-        widths: [Width { len: 0, wide: 0 }; KIDS],
+        last_slot: 0,
+        children: [NIL; MAX_CHILDREN],
+        widths: [Width { len: 0, wide: 0 }; MAX_CHILDREN],
     };
 
     /// Returns the index of a child in `children`.
-    fn place(&self, kid: u32) -> usize {
-        if self.kids[self.last as usize] == kid && self.last < self.len {
-            return self.last as usize;
+    fn slot_of(&self, child: u32) -> usize {
+        if self.children[self.last_slot as usize] == child && self.last_slot < self.len {
+            return self.last_slot as usize;
         }
-        let place = self.kids[..self.len as usize].iter().position(|other| *other == kid);
-        place.expect("a child is known to its parent")
+        let slot = self.children[..self.len as usize].iter().position(|other| *other == child);
+        slot.expect("a child is known to its parent")
     }
 }
 
 /// The left and the right neighbour of a gap. `None` is an end of the sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Around {
-    pub(crate) left: Option<Spot>,
-    pub(crate) right: Option<Spot>,
+pub(crate) struct Neighbours {
+    pub(crate) left: Option<LocalPosition>,
+    pub(crate) right: Option<LocalPosition>,
 }

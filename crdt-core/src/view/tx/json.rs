@@ -8,13 +8,13 @@ use crate::dot::Dot;
 
 /// The state of an edit that all nodes of a `Json` share.
 #[derive(Default)]
-pub(crate) struct JsonRules {
+pub(crate) struct JsonTxState {
     /// If the edit creates the document: the timestamp of its values, and the sequence number of its first dot.
     pub(crate) creation: Cell<Option<(Stamp, u64)>>,
     pub(crate) has_text: Cell<bool>,
     /// Whether the writer is a browser client. Unlike a request to a host, its edit is never retried on a second
     /// replica.
-    pub(crate) is_page: Cell<bool>,
+    pub(crate) is_browser: Cell<bool>,
     /// The register entries whose string was converted to a text, each with the next sequence number after the
     /// conversion.
     pub(crate) copied: RefCell<Vec<(Dot, u64)>>,

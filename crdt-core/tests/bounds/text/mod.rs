@@ -4,4 +4,4 @@
 mod paths;
 pub(crate) mod samples;
 
-use super::heap::{held, requested};
+use super::heap::{allocated_bytes, retained_bytes};

@@ -6,7 +6,7 @@ use crdt_core::{
     Crdt, Delta, Doc, EwFlag, Json, JsonEditor, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, Text,
 };
 
-use crate::bounds::samples::{Visit, one};
+use crate::bounds::samples::{Visit, first_delta};
 use crate::size::EXHAUSTIVE;
 
 #[derive(Crdt, Debug)]
@@ -17,35 +17,40 @@ pub(crate) struct Note {
 }
 
 /// Applies `first` as replica 1, then returns the delta of `edit`, which is the first write of replica 7.
-fn second<T: Wire>(first: impl FnOnce(T::Editor<'_>), edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
+fn second_delta<T: Wire>(first: impl FnOnce(T::Editor<'_>), edit: impl FnOnce(T::Editor<'_>)) -> Delta<T> {
     let mut doc = Doc::<T>::default();
     let _ = doc.update(&mut Replica::new(ReplicaId::from_u128(1)), first);
     doc.update(&mut Replica::new(ReplicaId::from_u128(7)), edit)
 }
 
-pub(crate) fn each(visit: &mut impl Visit) {
-    visit.visit::<Text>("Text", &one::<Text>(|text| text.push_str("é")));
-    let inside = second::<Text>(|text| text.push_str("ab"), |text| text.insert(1, "😀"));
+pub(crate) fn visit_all(visit: &mut impl Visit) {
+    visit.visit::<Text>("Text", &first_delta::<Text>(|text| text.push_str("é")));
+    let inside = second_delta::<Text>(|text| text.push_str("ab"), |text| text.insert(1, "😀"));
     visit.visit::<Text>("Text within that of another", &inside);
-    visit
-        .visit::<OrMap<u8, Text>>("OrMap of Text", &one::<OrMap<_, Text>>(|map| map.entry(&7).push_str("a")));
-    visit.visit::<List<EwFlag>>("List", &one::<List<EwFlag>>(|list| _ = list.push()));
+    visit.visit::<OrMap<u8, Text>>(
+        "OrMap of Text",
+        &first_delta::<OrMap<_, Text>>(|map| map.entry(&7).push_str("a")),
+    );
+    visit.visit::<List<EwFlag>>("List", &first_delta::<List<EwFlag>>(|list| _ = list.push()));
     let moved =
-        second::<List<EwFlag>>(|list| (0..2).for_each(|_| _ = list.push()), |list| list.move_to(0, 1));
+        second_delta::<List<EwFlag>>(|list| (0..2).for_each(|_| _ = list.push()), |list| list.move_to(0, 1));
     visit.visit::<List<EwFlag>>("a move", &moved);
-    let content =
-        second::<List<LwwRegister<String>>>(|list| _ = list.push(), |list| list.entry(0).set("ab".into()));
+    let content = second_delta::<List<LwwRegister<String>>>(
+        |list| _ = list.push(),
+        |list| list.entry(0).set("ab".into()),
+    );
     visit.visit::<List<LwwRegister<String>>>("content of an item", &content);
-    let nested = second::<List<PnCounter>>(|list| _ = list.push(), |list| list.entry(0).add(300));
+    let nested = second_delta::<List<PnCounter>>(|list| _ = list.push(), |list| list.entry(0).add(300));
     visit.visit::<List<PnCounter>>("a counter in a list", &nested);
     if EXHAUSTIVE {
-        visit.visit::<Note>("a struct with a text", &one::<Note>(|note| note.body.push_str("a")));
-        let note = second::<List<Note>>(|list| _ = list.push(), |list| list.entry(0).body.push_str("a"));
+        visit.visit::<Note>("a struct with a text", &first_delta::<Note>(|note| note.body.push_str("a")));
+        let note =
+            second_delta::<List<Note>>(|list| _ = list.push(), |list| list.entry(0).body.push_str("a"));
         visit.visit::<List<Note>>("a list of structs with texts", &note);
     }
     let json = |edit: fn(JsonEditor<'_>)| {
         let places = |json: JsonEditor<'_>| json.set(vec![Value::from([("a", "b")])]).unwrap();
-        second::<Json>(places, edit)
+        second_delta::<Json>(places, edit)
     };
     visit.visit::<Json>(
         "a value in a JSON document",
@@ -53,10 +58,10 @@ pub(crate) fn each(visit: &mut impl Visit) {
     );
     visit.visit::<Json>(
         "a JSON document",
-        &second::<Json>(|json| json.hide_fragments(), |json| json.set(1.5).unwrap()),
+        &second_delta::<Json>(|json| json.hide_fragments(), |json| json.set(1.5).unwrap()),
     );
-    visit.visit::<Json>("a note in a JSON document", &one::<Json>(|json| json.hide_fragments()));
-    let text = second::<Json>(
+    visit.visit::<Json>("a note in a JSON document", &first_delta::<Json>(|json| json.hide_fragments()));
+    let text = second_delta::<Json>(
         |json| _ = json.at("/a/b").unwrap().text().unwrap(),
         |json| json.at("/a/b").unwrap().text().unwrap().push_str("é"),
     );

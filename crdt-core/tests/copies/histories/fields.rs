@@ -48,24 +48,24 @@ impl Resolve<u8> for Least {
 
 /// The part of the document that a write changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Place {
-    Nested(Home, Field),
+pub(super) enum Target {
+    Nested(Container, Field),
     Json(Field),
-    Grow,
-    Values,
+    GCounter,
+    MvRegister,
     Ranked,
     Resolved,
-    Most,
-    Least,
+    Max,
+    Min,
     EnableWins,
     DisableWins,
-    Kept,
+    GSet,
     RemoveWins,
     Settings,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Home {
+pub(super) enum Container {
     Struct,
     Map,
     List,
@@ -80,30 +80,30 @@ pub(super) enum Field {
     Items,
 }
 
-impl Place {
+impl Target {
     pub(super) fn from_byte(byte: u8) -> Self {
         // Counters continue earlier entries, so they get more histories.
         let fields =
             [Field::Count, Field::Count, Field::Count, Field::Value, Field::Set, Field::Text, Field::Items];
         let others = [
-            Self::Grow,
-            Self::Values,
+            Self::GCounter,
+            Self::MvRegister,
             Self::Ranked,
             Self::Resolved,
-            Self::Most,
-            Self::Least,
+            Self::Max,
+            Self::Min,
             Self::EnableWins,
             Self::DisableWins,
-            Self::Kept,
+            Self::GSet,
             Self::RemoveWins,
             Self::Settings,
         ];
         let index = usize::from(byte / 5);
         let field = fields[index % fields.len()];
         match byte % 5 {
-            0 => Self::Nested(Home::Struct, field),
-            1 => Self::Nested(Home::Map, field),
-            2 => Self::Nested(Home::List, field),
+            0 => Self::Nested(Container::Struct, field),
+            1 => Self::Nested(Container::Map, field),
+            2 => Self::Nested(Container::List, field),
             3 => Self::Json(field),
             _ => others[index % others.len()],
         }
@@ -111,7 +111,7 @@ impl Place {
 
     /// Creates the list item or the counter that all copies share.
     pub(super) fn prepare(self, root: &RootEditor<'_>) {
-        if matches!(self, Self::Nested(Home::List, _)) {
+        if matches!(self, Self::Nested(Container::List, _)) {
             let _ = root.list.push();
         } else if self == Self::Json(Field::Count) {
             root.json.entry("count").and_then(|count| count.add(0)).expect("a free key");
@@ -124,17 +124,17 @@ impl Place {
         match self {
             Self::Nested(home, field) => home.edit(root, |record| field.write(record, number)),
             Self::Json(field) => field.write_json(&root.json, number).expect("each key keeps its kind"),
-            Self::Grow => root.grow.add(u64::from(number) + 1),
-            Self::Values => root.values.set(number),
+            Self::GCounter => root.grow.add(u64::from(number) + 1),
+            Self::MvRegister => root.values.set(number),
             Self::Ranked => root.ranked.set((number, true)),
             Self::Resolved => root.resolved.set(number),
-            Self::Most => _ = root.most.raise(number),
-            Self::Least => _ = root.least.lower(number),
+            Self::Max => _ = root.most.raise(number),
+            Self::Min => _ = root.least.lower(number),
             Self::EnableWins if is_on => root.enable_wins.enable(),
             Self::EnableWins => root.enable_wins.disable(),
             Self::DisableWins if is_on => root.disable_wins.enable(),
             Self::DisableWins => root.disable_wins.disable(),
-            Self::Kept => _ = root.kept.insert(number),
+            Self::GSet => _ = root.kept.insert(number),
             Self::RemoveWins if is_on => root.remove_wins.insert(0),
             Self::RemoveWins => _ = root.remove_wins.remove(&0),
             Self::Settings => root.settings.insert(0, number),
@@ -144,15 +144,15 @@ impl Place {
     /// Removes the content, or returns false if the target has no plain removal.
     pub(super) fn remove(self, root: &RootEditor<'_>) -> bool {
         match self {
-            Self::Nested(Home::Map, _) => _ = root.map.remove(&0),
+            Self::Nested(Container::Map, _) => _ = root.map.remove(&0),
             Self::Nested(home, _) => home.edit(root, Record::reset),
             Self::Json(Field::Value) => _ = root.json.remove("value"),
             // The removal of the key would hide concurrent additions, as conflicts.
             Self::Json(Field::Count) => {
                 root.json.entry("count").and_then(|count| count.set(0)).expect("a counter")
             }
-            Self::Grow => root.grow.reset(),
-            Self::Values => root.values.clear(),
+            Self::GCounter => root.grow.reset(),
+            Self::MvRegister => root.values.clear(),
             _ => return false,
         }
         true
@@ -170,7 +170,7 @@ impl Place {
     pub(super) fn overwrites(self) -> bool {
         match self {
             Self::Nested(_, field) | Self::Json(field) => field == Field::Value,
-            _ => !matches!(self, Self::Grow | Self::Most | Self::Least | Self::Kept),
+            _ => !matches!(self, Self::GCounter | Self::Max | Self::Min | Self::GSet),
         }
     }
 
@@ -181,15 +181,15 @@ impl Place {
             Self::Json(field) => {
                 root.json.get(field.key()).map_or_else(Vec::new, |json| field.read_json(json))
             }
-            Self::Grow => count(root.grow.value() as i128),
-            Self::Values => sorted(root.values.siblings()),
+            Self::GCounter => count(root.grow.value() as i128),
+            Self::MvRegister => sorted(root.values.siblings()),
             Self::Ranked => sorted(root.ranked.get().map(|(number, _)| number)),
             Self::Resolved => sorted(root.resolved.get()),
-            Self::Most => sorted(root.most.get()),
-            Self::Least => sorted(root.least.get()),
+            Self::Max => sorted(root.most.get()),
+            Self::Min => sorted(root.least.get()),
             Self::EnableWins => count(root.enable_wins.is_enabled().into()),
             Self::DisableWins => count(root.disable_wins.is_enabled().into()),
-            Self::Kept => sorted(root.kept.iter()),
+            Self::GSet => sorted(root.kept.iter()),
             Self::RemoveWins => count(root.remove_wins.contains(&0).into()),
             Self::Settings => sorted(root.settings.get(&0)),
         }
@@ -199,25 +199,25 @@ impl Place {
     pub(super) fn expected(self, live: &[u8]) -> Vec<i128> {
         let is_on = |number: &u8| number.is_multiple_of(2);
         match self {
-            Self::Nested(_, Field::Count) | Self::Json(Field::Count) | Self::Grow => {
+            Self::Nested(_, Field::Count) | Self::Json(Field::Count) | Self::GCounter => {
                 count(live.iter().map(|number| i128::from(*number) + 1).sum())
             }
             Self::Nested(_, Field::Value)
             | Self::Json(Field::Value)
             | Self::Ranked
-            | Self::Most
+            | Self::Max
             | Self::Settings => sorted(live.last()),
-            Self::Resolved | Self::Least => sorted(live.first()),
+            Self::Resolved | Self::Min => sorted(live.first()),
             Self::EnableWins => count(live.iter().any(is_on).into()),
             Self::DisableWins | Self::RemoveWins => {
                 count((!live.is_empty() && live.iter().all(is_on)).into())
             }
-            Self::Nested(..) | Self::Json(_) | Self::Values | Self::Kept => sorted(live),
+            Self::Nested(..) | Self::Json(_) | Self::MvRegister | Self::GSet => sorted(live),
         }
     }
 }
 
-impl Home {
+impl Container {
     fn edit(self, root: &RootEditor<'_>, edit: impl FnOnce(&RecordEditor<'_>)) {
         match self {
             Self::Struct => edit(&root.record),

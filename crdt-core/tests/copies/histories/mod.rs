@@ -11,7 +11,7 @@ use crdt_core::clock::Clock;
 use crdt_core::codec::Limits;
 use crdt_core::{Doc, Replica, ReplicaId};
 
-use self::fields::{Place, Root};
+use self::fields::{Root, Target};
 
 const COPIES: usize = 4;
 /// Each step makes up to two writes, and each write has a bit in a `u128`.
@@ -21,9 +21,9 @@ const MAX_STEPS: usize = 64;
 pub(crate) fn run(bytes: &[u8]) {
     let Some((&[first, second], steps)) = bytes.split_first_chunk() else { return };
     // With only two targets, edits often conflict.
-    let mut world = World::new([first, second].map(Place::from_byte));
-    for [what, operand] in steps.as_chunks().0.iter().take(MAX_STEPS) {
-        world.perform(*what, *operand);
+    let mut world = World::new([first, second].map(Target::from_byte));
+    for [opcode, operand] in steps.as_chunks().0.iter().take(MAX_STEPS) {
+        world.perform(*opcode, *operand);
     }
     for from in 1..COPIES {
         world.merge(0, from);
@@ -31,46 +31,46 @@ pub(crate) fn run(bytes: &[u8]) {
 }
 
 struct World {
-    places: [Place; 2],
+    targets: [Target; 2],
     /// The first writer edits all copies. The second one is another device, which has only the last copy.
     writers: [Replica; 2],
-    copies: [(Doc<Root>, Known); COPIES],
+    copies: [(Doc<Root>, WriteSets); COPIES],
     /// The target of each write.
-    writes: Vec<Place>,
+    writes: Vec<Target>,
 }
 
 /// Sets of writes, as bits.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct WriteSets {
     received: u128,
     removed: u128,
 }
 
 /// Both writers share this clock, so the write with the larger number has the later timestamp.
-struct Ticking(Arc<AtomicU64>);
+struct SharedClock(Arc<AtomicU64>);
 
-impl Clock for Ticking {
+impl Clock for SharedClock {
     fn now_millis(&mut self) -> u64 {
         1_700_000_000_000 + self.0.fetch_add(1, Ordering::Relaxed)
     }
 }
 
 impl World {
-    fn new(places: [Place; 2]) -> Self {
+    fn new(targets: [Target; 2]) -> Self {
         let time = Arc::default();
         let mut writers =
-            [1, 2].map(|id| Replica::with_clock(ReplicaId::from_u128(id), Ticking(Arc::clone(&time))));
+            [1, 2].map(|id| Replica::with_clock(ReplicaId::from_u128(id), SharedClock(Arc::clone(&time))));
         let mut doc = Doc::<Root>::new();
-        let _ = doc.update(&mut writers[0], |root| places.map(|place| place.prepare(&root)));
-        let copies = std::array::from_fn(|_| (doc.clone(), Known::default()));
-        Self { places, writers, copies, writes: Vec::new() }
+        let _ = doc.update(&mut writers[0], |root| targets.map(|place| place.prepare(&root)));
+        let copies = std::array::from_fn(|_| (doc.clone(), WriteSets::default()));
+        Self { targets, writers, copies, writes: Vec::new() }
     }
 
-    fn perform(&mut self, what: u8, operand: u8) {
-        let at = usize::from(what / 16) % COPIES;
+    fn perform(&mut self, opcode: u8, operand: u8) {
+        let at = usize::from(opcode / 16) % COPIES;
         let other = (at + 1 + usize::from(operand) % (COPIES - 1)) % COPIES;
-        let place = self.places[usize::from(operand % 2)];
-        match what % 16 {
+        let target = self.targets[usize::from(operand % 2)];
+        match opcode % 16 {
             0..=5 => self.edit(0, at, &[operand]),
             6 => self.edit(0, at, &[operand, operand.rotate_left(4)]),
             7 => self.edit(1, COPIES - 1, &[operand]),
@@ -84,14 +84,14 @@ impl World {
             }
             14 => {
                 let _cancelled = self.copies[at].0.try_update(&mut self.writers[0], |root| {
-                    place.write(&root, 0);
+                    target.write(&root, 0);
                     Err::<(), ()>(())
                 });
             }
             _ => {
                 let _elsewhere = Doc::<Root>::new().update(&mut self.writers[0], |root| {
-                    place.prepare(&root);
-                    place.write(&root, 0);
+                    target.prepare(&root);
+                    target.write(&root, 0);
                 });
             }
         }
@@ -101,51 +101,51 @@ impl World {
         let (doc, known) = &mut self.copies[at];
         let _ = doc.update(&mut self.writers[writer], |root| {
             for operand in operands {
-                let place = self.places[usize::from(operand % 2)];
-                if operand / 2 % 4 == 0 && place.remove(&root) {
-                    known.remove(&self.writes, |other| place.removes(other));
+                let target = self.targets[usize::from(operand % 2)];
+                if operand / 2 % 4 == 0 && target.remove(&root) {
+                    known.remove(&self.writes, |other| target.removes(other));
                     continue;
                 }
-                if place.overwrites() {
-                    known.remove(&self.writes, |other| other == place);
+                if target.overwrites() {
+                    known.remove(&self.writes, |other| other == target);
                 }
-                place.write(&root, self.writes.len() as u8);
+                target.write(&root, self.writes.len() as u8);
                 known.received |= 1 << self.writes.len();
-                self.writes.push(place);
+                self.writes.push(target);
             }
         });
         self.check(at);
     }
 
     fn merge(&mut self, to: usize, from: usize) {
-        let [(doc, known), (other, news)] = self.copies.get_disjoint_mut([to, from]).expect("two copies");
+        let [(doc, known), (other, incoming)] = self.copies.get_disjoint_mut([to, from]).expect("two copies");
         doc.merge_from(other);
-        known.received |= news.received;
-        known.removed |= news.removed;
+        known.received |= incoming.received;
+        known.removed |= incoming.removed;
         self.check(to);
     }
 
     fn check(&self, at: usize) {
         let (doc, known) = &self.copies[at];
-        for place in self.places {
-            let live: Vec<u8> = known.live(&self.writes, |other| other == place).collect();
+        for target in self.targets {
+            let live: Vec<u8> = known.live(&self.writes, |other| other == target).collect();
             assert_eq!(
-                place.read(doc),
-                place.expected(&live),
-                "{place:?} of copy {at}, with the writes {live:?}"
+                target.read(doc),
+                target.expected(&live),
+                "{target:?} of copy {at}, with the writes {live:?}"
             );
         }
     }
 }
 
-impl Known {
-    fn remove(&mut self, writes: &[Place], is_wanted: impl Fn(Place) -> bool) {
+impl WriteSets {
+    fn remove(&mut self, writes: &[Target], is_wanted: impl Fn(Target) -> bool) {
         for number in self.live(writes, is_wanted) {
             self.removed |= 1 << number;
         }
     }
 
-    fn live(self, writes: &[Place], is_wanted: impl Fn(Place) -> bool) -> impl Iterator<Item = u8> {
+    fn live(self, writes: &[Target], is_wanted: impl Fn(Target) -> bool) -> impl Iterator<Item = u8> {
         let live = self.received & !self.removed;
         (0..writes.len() as u8)
             .filter(move |number| live >> number & 1 == 1 && is_wanted(writes[usize::from(*number)]))

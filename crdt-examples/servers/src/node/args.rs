@@ -83,33 +83,35 @@ pub(crate) struct Settings {
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short, Value};
     let mut args = Parser::from_args(args);
-    let mut given = Given::default();
+    let mut partial = PartialSettings::default();
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),
             Long("version") | Short('V') => return Ok(Task::Version),
-            Long("name") => once("--name", &mut given.name, args.value()?.string()?)?,
-            Long("listen") => once("--listen", &mut given.listen, args.value()?.parse()?)?,
-            Long("peer") => given.peers.push(peer(args.value()?.string()?)?),
-            Long("ca") => once("--ca", &mut given.ca, args.value()?.into())?,
-            Long("cert") => once("--cert", &mut given.cert, args.value()?.into())?,
-            Long("key") => once("--key", &mut given.key, args.value()?.into())?,
-            Long("data") => once("--data", &mut given.data, args.value()?.into())?,
-            Long("allow") => given.allow.push(args.value()?.string()?),
-            Long("http") => once("--http", &mut given.http, args.value()?.parse()?)?,
-            Long("service") => given.service = true,
-            Value(word) if word == "certs" && given == Given::default() => return certs(&mut args),
-            Value(word) if (word == "diff" || word == "doctor") && given == Given::default() => {
+            Long("name") => set_once("--name", &mut partial.name, args.value()?.string()?)?,
+            Long("listen") => set_once("--listen", &mut partial.listen, args.value()?.parse()?)?,
+            Long("peer") => partial.peers.push(validate_peer(args.value()?.string()?)?),
+            Long("ca") => set_once("--ca", &mut partial.ca, args.value()?.into())?,
+            Long("cert") => set_once("--cert", &mut partial.cert, args.value()?.into())?,
+            Long("key") => set_once("--key", &mut partial.key, args.value()?.into())?,
+            Long("data") => set_once("--data", &mut partial.data, args.value()?.into())?,
+            Long("allow") => partial.allow.push(args.value()?.string()?),
+            Long("http") => set_once("--http", &mut partial.http, args.value()?.parse()?)?,
+            Long("service") => partial.service = true,
+            Value(word) if word == "certs" && partial == PartialSettings::default() => {
+                return certs(&mut args);
+            }
+            Value(word) if (word == "diff" || word == "doctor") && partial == PartialSettings::default() => {
                 return diff(&mut args);
             }
             other => return Err(other.unexpected()),
         }
     }
-    given.complete().map(Task::Node)
+    partial.complete().map(Task::Node)
 }
 
 #[derive(Default, PartialEq)]
-struct Given {
+struct PartialSettings {
     name: Option<String>,
     listen: Option<SocketAddr>,
     peers: Vec<String>,
@@ -122,7 +124,7 @@ struct Given {
     service: bool,
 }
 
-impl Given {
+impl PartialSettings {
     fn complete(self) -> Result<Settings, Error> {
         Ok(Settings {
             name: self.name.ok_or_else(|| missing("--name"))?,
@@ -147,7 +149,7 @@ fn certs(args: &mut Parser) -> Result<Task, Error> {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),
             Long("version") | Short('V') => return Ok(Task::Version),
-            Long("dir") => once("--dir", &mut dir, args.value()?.into())?,
+            Long("dir") => set_once("--dir", &mut dir, args.value()?.into())?,
             Value(name) => names.push(name.string()?),
             other => return Err(other.unexpected()),
         }
@@ -177,15 +179,15 @@ fn diff(args: &mut Parser) -> Result<Task, Error> {
     }
 }
 
-fn once<T>(option: &str, place: &mut Option<T>, value: T) -> Result<(), Error> {
-    match place.replace(value) {
+fn set_once<T>(option: &str, slot: &mut Option<T>, value: T) -> Result<(), Error> {
+    match slot.replace(value) {
         None => Ok(()),
         Some(_) => Err(format!("{option} is given twice").into()),
     }
 }
 
 /// Checks that the address has a port. The node looks up the host when it dials.
-fn peer(text: String) -> Result<String, Error> {
+fn validate_peer(text: String) -> Result<String, Error> {
     let port =
         text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port.parse::<u16>());
     match port {

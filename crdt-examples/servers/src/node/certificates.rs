@@ -11,7 +11,7 @@ use super::args::Settings;
 pub(crate) const CLUSTER: &str = "gossip-node";
 
 /// Makes certificates for nodes with these names, and prints the options that use them.
-pub(crate) fn make(dir: &Path, names: &[String]) -> Result<(), String> {
+pub(crate) fn generate(dir: &Path, names: &[String]) -> Result<(), String> {
     certificates::make(CLUSTER, dir, names)?;
     for name in names {
         println!("{name}: --cert {0}/{name}.pem --key {0}/{name}.key --ca {0}/ca.pem", dir.display());

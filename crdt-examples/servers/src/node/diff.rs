@@ -12,30 +12,30 @@ use crdt_sync::store::{Difference, StoreFile};
 use super::certificates::CLUSTER;
 
 /// Up to this many different keys are listed. The others are only counted.
-const LISTED: usize = 100;
+const MAX_LISTED_KEYS: usize = 100;
 
 /// Compares the databases of two stopped nodes, and changes neither. Returns the differences as text.
 pub(crate) fn compare(one: &Path, other: &Path) -> Result<String, String> {
     let mut here = open(one)?;
     let mut there = open(other)?;
     let mut documents = here.compare(&mut there).map_err(|error| error.to_string())?;
-    let mut said = String::new();
+    let mut output = String::new();
     let mut is_same = true;
-    let shop_here = shop(&mut here, one)?;
-    let shop_there = shop(&mut there, other)?;
+    let shop_here = load_shop(&mut here, one)?;
+    let shop_there = load_shop(&mut there, other)?;
     if let (Some(here), Some(there)) = (shop_here, shop_there) {
         // The per-key comparison replaces the summary line for the unnamed document.
         documents.retain(|document| !document.name.is_empty());
-        is_same = compare_shops(&mut said, (&here, &stem(one)), (&there, &stem(other)));
+        is_same = compare_shops(&mut output, (&here, &stem(one)), (&there, &stem(other)));
     }
     for Difference { name, kind, .. } in &documents {
         let document = if name.is_empty() { "without a name".to_owned() } else { format!("{name:?}") };
-        line(&mut said, &format!("document {document}: {kind}"));
+        push_line(&mut output, &format!("document {document}: {kind}"));
     }
     if is_same && documents.is_empty() {
-        line(&mut said, "Both show the same.");
+        push_line(&mut output, "Both show the same.");
     }
-    Ok(said)
+    Ok(output)
 }
 
 fn open(path: &Path) -> Result<StoreFile, String> {
@@ -47,7 +47,7 @@ fn open(path: &Path) -> Result<StoreFile, String> {
 }
 
 /// Returns the document without a name, or `None` if another program has written the file.
-fn shop(file: &mut StoreFile, path: &Path) -> Result<Option<Engine<Shop>>, String> {
+fn load_shop(file: &mut StoreFile, path: &Path) -> Result<Option<Engine<Shop>>, String> {
     let stored = file.load("").map_err(|error| error.to_string())?.unwrap_or_default();
     // Nothing is written, so the engine draws no replica id.
     match Engine::recover(Config::new(CLUSTER), [0; 32], Now::default(), &stored) {
@@ -63,7 +63,7 @@ fn stem(path: &Path) -> String {
 
 /// Lists the updates and keys that only one node has. Returns whether both show the same.
 fn compare_shops(
-    said: &mut String,
+    output: &mut String,
     (here, a): (&Engine<Shop>, &str),
     (there, b): (&Engine<Shop>, &str),
 ) -> bool {
@@ -73,36 +73,42 @@ fn compare_shops(
     for (engine, name) in [(here, a), (there, b)] {
         let updates = engine.vector().len();
         let entries = engine.doc().live_len();
-        line(said, &format!("{name}: {updates} updates, {entries} entries, {:032x}", engine.fingerprint()));
+        push_line(
+            output,
+            &format!("{name}: {updates} updates, {entries} entries, {:032x}", engine.fingerprint()),
+        );
     }
-    updates(said, &here.vector().difference(there.vector()), a);
-    updates(said, &there.vector().difference(here.vector()), b);
+    list_updates(output, &here.vector().difference(there.vector()), a);
+    list_updates(output, &there.vector().difference(here.vector()), b);
     let found = here.doc().disagreements(there.doc());
-    for it in found.iter().take(LISTED) {
+    for it in found.iter().take(MAX_LISTED_KEYS) {
         let (holder, other) = if it.holder == Holder::Here { (a, b) } else { (b, a) };
         let why = if it.seen_by_other { "has replaced or removed it" } else { "has not received it" };
-        line(said, &format!("{} ({}) is in {holder}; {other} {why}", place(&it.entry), name(it.dot)));
+        push_line(
+            output,
+            &format!("{} ({}) is in {holder}; {other} {why}", place(&it.entry), format_dot(it.dot)),
+        );
     }
-    if found.len() > LISTED {
-        line(said, &format!("and {} more", found.len() - LISTED));
+    if found.len() > MAX_LISTED_KEYS {
+        push_line(output, &format!("and {} more", found.len() - MAX_LISTED_KEYS));
     }
     found.is_empty()
 }
 
 /// Lists the ids of the updates that only one database has.
-fn updates(said: &mut String, updates: &CausalContext, holder: &str) {
+fn list_updates(output: &mut String, updates: &CausalContext, holder: &str) {
     for (id, numbers) in updates.iter() {
         for (first, last) in numbers.iter() {
             let range = if first == last { first.to_string() } else { format!("{first}-{last}") };
-            line(
-                said,
+            push_line(
+                output,
                 &format!("only {holder} has update {}.{range}", short(&format!("{:032x}", id.as_u128()))),
             );
         }
     }
 }
 
-fn name(dot: Dot) -> String {
+fn format_dot(dot: Dot) -> String {
     format!("{}.{}", short(&format!("{:032x}", dot.replica.as_u128())), dot.seq)
 }
 
@@ -111,7 +117,7 @@ fn short(id: &str) -> &str {
     &id[..8]
 }
 
-fn line(said: &mut String, text: &str) {
+fn push_line(output: &mut String, text: &str) {
     // Writing to a string cannot fail.
-    let _ = writeln!(said, "{text}");
+    let _ = writeln!(output, "{text}");
 }

@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 /// The maximum size of the request line and headers, including the final empty line.
 const MAX_REQUEST: usize = 8 << 10;
 /// The time limit for a whole connection.
-const MAX_TIME: Duration = Duration::from_secs(5);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of concurrent connections. Others wait to be accepted.
 const MAX_CONNECTIONS: usize = 32;
 
@@ -39,7 +39,7 @@ const INDEX: &str = "\
 
 /// Serves the endpoints until the future is dropped. `axum::serve` would enforce none of the limits.
 pub(crate) async fn serve(listener: TcpListener, node: Node<Shop>, metrics: Figures) {
-    let routes = Router::new().fallback(answer).with_state((node, metrics));
+    let routes = Router::new().fallback(handle_request).with_state((node, metrics));
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     // The semaphore is never closed.
     while let Ok(permit) = permits.clone().acquire_owned().await {
@@ -47,7 +47,7 @@ pub(crate) async fn serve(listener: TcpListener, node: Node<Shop>, metrics: Figu
             Ok((stream, _)) => {
                 let routes = routes.clone();
                 tokio::spawn(async move {
-                    let _ = timeout(MAX_TIME, serve_connection(stream, routes)).await;
+                    let _ = timeout(CONNECTION_TIMEOUT, serve_connection(stream, routes)).await;
                     drop(permit);
                 });
             }
@@ -67,10 +67,14 @@ async fn serve_connection(mut stream: TcpStream, routes: Router) -> io::Result<(
     io::copy(&mut stream, &mut io::sink()).await.map(drop)
 }
 
-async fn answer(State((node, metrics)): State<(Node<Shop>, Figures)>, method: Method, uri: Uri) -> Response {
+async fn handle_request(
+    State((node, metrics)): State<(Node<Shop>, Figures)>,
+    method: Method,
+    uri: Uri,
+) -> Response {
     let response = if method == Method::GET || method == Method::HEAD {
         // An endpoint may have to wait for the document's lock.
-        block_in_place(|| page(&node, &metrics, uri.path()))
+        block_in_place(|| route(&node, &metrics, uri.path()))
     } else {
         let allow = [(header::ALLOW, "GET, HEAD")];
         (StatusCode::METHOD_NOT_ALLOWED, allow, "this server only answers questions\n").into_response()
@@ -78,24 +82,25 @@ async fn answer(State((node, metrics)): State<(Node<Shop>, Figures)>, method: Me
     ([(header::CACHE_CONTROL, "no-store")], response).into_response()
 }
 
-fn page(node: &Node<Shop>, metrics: &Figures, path: &str) -> Response {
+fn route(node: &Node<Shop>, metrics: &Figures, path: &str) -> Response {
     match path {
         "/" => INDEX.into_response(),
         "/ready" => ready(&node.readiness()),
         "/live" if node.readiness().needs_restart() => ready(&node.readiness()),
         "/live" => "alive\n".into_response(),
         "/status" => match node.status() {
-            Ok(status) => {
-                typed("application/json", format!("{:#}\n", health::status(&status, &node.readiness())))
-            }
+            Ok(status) => with_content_type(
+                "application/json",
+                format!("{:#}\n", health::status(&status, &node.readiness())),
+            ),
             Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
         },
-        "/metrics" => typed("text/plain; version=0.0.4; charset=utf-8", metrics.text()),
+        "/metrics" => with_content_type("text/plain; version=0.0.4; charset=utf-8", metrics.text()),
         _ => (StatusCode::NOT_FOUND, INDEX).into_response(),
     }
 }
 
-fn typed(content_type: &'static str, text: String) -> Response {
+fn with_content_type(content_type: &'static str, text: String) -> Response {
     ([(header::CONTENT_TYPE, content_type)], text).into_response()
 }
 

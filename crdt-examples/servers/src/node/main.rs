@@ -17,9 +17,9 @@ fn main() -> ExitCode {
     let done = match args::parse(std::env::args_os().skip(1)) {
         Ok(Task::Help) => stdout().write_all(args::HELP.as_bytes()).map_err(|error| error.to_string()),
         Ok(Task::Version) => return cli::version("gossip-node"),
-        Ok(Task::Certs { dir, names }) => certificates::make(&dir, &names),
+        Ok(Task::Certs { dir, names }) => certificates::generate(&dir, &names),
         Ok(Task::Diff { one, other }) => diff::compare(&one, &other)
-            .and_then(|said| stdout().write_all(said.as_bytes()).map_err(|error| error.to_string())),
+            .and_then(|output| stdout().write_all(output.as_bytes()).map_err(|error| error.to_string())),
         Ok(Task::Node(settings)) => run::run(&settings),
         Err(error) => {
             let error = format!("{error}; see gossip-node --help");

@@ -26,12 +26,12 @@ const MAX_LINE: u64 = 64 << 10;
 /// Runs a node until a command or a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let identity = certificates::load(settings)?;
-    let runtime = tokio::runtime::Runtime::new().map_err(text)?;
+    let runtime = tokio::runtime::Runtime::new().map_err(error_text)?;
     let ended = runtime.block_on(async {
         // From here on, a signal causes a graceful shutdown.
-        let signals = Signals::new().map_err(text)?;
-        let pages = match settings.http {
-            Some(address) => Some(Pages::prepare(address).await?),
+        let signals = Signals::new().map_err(error_text)?;
+        let http_server = match settings.http {
+            Some(address) => Some(HttpServer::prepare(address).await?),
             None => None,
         };
         let mut node = Node::<Shop>::builder()
@@ -47,11 +47,11 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         if let Some(dir) = &settings.data {
             fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
             let file = dir.join(format!("{}.redb", settings.name));
-            node = node.store(RedbStore::open(file).map_err(text)?);
+            node = node.store(RedbStore::open(file).map_err(error_text)?);
         }
-        let node = node.start().await.map_err(text)?;
+        let node = node.start().await.map_err(error_text)?;
         let session = Session { node: &node, settings, is_service };
-        let ended = session.run(pages, signals).await;
+        let ended = session.run(http_server, signals).await;
         if !node.shutdown().await {
             let _ = session.print("* stopped before every linked node and the file had everything\n");
         }
@@ -63,24 +63,24 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
 }
 
 /// The listener and the metrics, created before the node.
-struct Pages {
+struct HttpServer {
     listener: TcpListener,
     metrics: Figures,
 }
 
-impl Pages {
+impl HttpServer {
     async fn prepare(address: SocketAddr) -> Result<Self, String> {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|error| format!("cannot serve HTTP on {address}: {error}"))?;
         let metrics = Figures::default();
-        metrics::set_global_recorder(metrics.clone()).map_err(text)?;
+        metrics::set_global_recorder(metrics.clone()).map_err(error_text)?;
         Ok(Self { listener, metrics })
     }
 
     /// Starts to serve the endpoints. Returns their address.
     fn serve(self, node: Node<Shop>) -> Result<SocketAddr, String> {
-        let address = self.listener.local_addr().map_err(text)?;
+        let address = self.listener.local_addr().map_err(error_text)?;
         tokio::spawn(http::serve(self.listener, node, self.metrics));
         Ok(address)
     }
@@ -96,7 +96,7 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn run(&self, pages: Option<Pages>, mut signals: Signals) -> Result<(), String> {
+    async fn run(&self, http_server: Option<HttpServer>, mut signals: Signals) -> Result<(), String> {
         let node = self.node;
         let mut events = node.subscribe();
         let (sender, mut lines) = mpsc::channel(1);
@@ -105,12 +105,12 @@ impl Session<'_> {
         let mut shown = facts(node)?;
         let hint = if self.is_service { "" } else { "; type help" };
         self.print(&format!("{} listens on {}{hint}\n", node.name(), node.local_addr()))?;
-        if let Some(pages) = pages {
+        if let Some(pages) = http_server {
             self.print(&format!("{} answers on http://{}\n", node.name(), pages.serve(node.clone())?))?;
         }
         // Links that were made before the subscription have no event.
         let mut linked = BTreeSet::new();
-        for peer in node.status().map_err(text)?.engine.peers {
+        for peer in node.status().map_err(error_text)?.engine.peers {
             if peer.state != PeerState::Greeting && linked.insert(peer.name.clone()) {
                 self.print(&format!("* {} is here\n", peer.name))?;
             }
@@ -126,12 +126,12 @@ impl Session<'_> {
                         Err(error) => self.print(&format!("{}\n", one_line(&error)))?,
                     },
                     _ if self.is_service => has_input = false,
-                    Some(Err(error)) => return Err(text(error)),
+                    Some(Err(error)) => return Err(error_text(error)),
                     None => return Ok(()),
                 },
                 notice = events.next() => {
                     let Some(notice) = notice else { return Ok(()) };
-                    if let Some(change) = news(&notice, &mut linked) {
+                    if let Some(change) = describe_notice(&notice, &mut linked) {
                         self.print(&change)?;
                     }
                 }
@@ -178,19 +178,19 @@ impl Session<'_> {
 
     /// Loads the certificate from the files again.
     fn reload(&self) -> Result<(), String> {
-        let taken = certificates::load(self.settings)
-            .and_then(|identity| self.node.reload(identity).map_err(text))
+        let message = certificates::load(self.settings)
+            .and_then(|identity| self.node.reload(identity).map_err(error_text))
             .map_or_else(
                 |error| format!("* the certificate stays: {}\n", one_line(&error)),
                 |()| "* new certificate\n".to_owned(),
             );
-        self.print(&taken)
+        self.print(&message)
     }
 
-    fn print(&self, words: &str) -> Result<(), String> {
+    fn print(&self, message: &str) -> Result<(), String> {
         let mut out = stdout().lock();
-        match out.write_all(words.as_bytes()).and_then(|()| out.flush()) {
-            Err(error) if !self.is_service => Err(text(error)),
+        match out.write_all(message.as_bytes()).and_then(|()| out.flush()) {
+            Err(error) if !self.is_service => Err(error_text(error)),
             _ => Ok(()),
         }
     }
@@ -215,10 +215,10 @@ fn read_lines(lines: &mpsc::Sender<io::Result<String>>) {
 }
 
 fn status(node: &Node<Shop>) -> Result<String, String> {
-    let status = node.status().map_err(text)?;
+    let status = node.status().map_err(error_text)?;
     let mut lines = vec![
         node.readiness().to_string(),
-        format!("fingerprint {:032x}", node.fingerprint().map_err(text)?),
+        format!("fingerprint {:032x}", node.fingerprint().map_err(error_text)?),
         format!("{} updates, {} bytes of them in the log", status.engine.updates, status.engine.log_bytes),
         format!("sent {} bytes in {} frames", status.traffic.bytes_sent, status.traffic.frames_sent),
     ];
@@ -236,7 +236,7 @@ fn status(node: &Node<Shop>) -> Result<String, String> {
 }
 
 /// Returns the text for an event. Changes of the document are found by a comparison instead.
-fn news(notice: &Notice, linked: &mut BTreeSet<String>) -> Option<String> {
+fn describe_notice(notice: &Notice, linked: &mut BTreeSet<String>) -> Option<String> {
     match notice {
         Notice::Event(Event::PeerUp { name, .. }) => {
             let is_new = linked.insert(name.to_string());
@@ -259,9 +259,9 @@ fn difference(before: &BTreeSet<String>, now: &BTreeSet<String>) -> String {
 }
 
 fn facts(node: &Node<Shop>) -> Result<BTreeSet<String>, String> {
-    node.read(|shop| View::from(&**shop).facts()).map_err(text)
+    node.read(|shop| View::from(&**shop).facts()).map_err(error_text)
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -103,13 +103,13 @@ fn read_package(package: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
 
 fn routes(demo: Arc<Demo>) -> Router {
     Router::new()
-        .route("/", page("text/html; charset=utf-8", include_str!("index.html")))
-        .route("/style.css", page("text/css; charset=utf-8", include_str!("style.css")))
-        .route("/page.js", page(SCRIPT, include_str!("page.js")))
-        .route("/cards.js", page(SCRIPT, include_str!("cards.js")))
-        .route("/document.js", page(SCRIPT, include_str!("document.js")))
-        .route("/elements.js", page(SCRIPT, include_str!("elements.js")))
-        .route("/note.js", page(SCRIPT, include_str!("note.js")))
+        .route("/", static_file("text/html; charset=utf-8", include_str!("index.html")))
+        .route("/style.css", static_file("text/css; charset=utf-8", include_str!("style.css")))
+        .route("/page.js", static_file(SCRIPT, include_str!("page.js")))
+        .route("/cards.js", static_file(SCRIPT, include_str!("cards.js")))
+        .route("/document.js", static_file(SCRIPT, include_str!("document.js")))
+        .route("/elements.js", static_file(SCRIPT, include_str!("elements.js")))
+        .route("/note.js", static_file(SCRIPT, include_str!("note.js")))
         .route("/crdt-web/{*name}", get(package))
         .route("/regions/{name}", get(replica).post(switch))
         .route("/status", get(status))
@@ -117,8 +117,8 @@ fn routes(demo: Arc<Demo>) -> Router {
 }
 
 /// Serves a file that is compiled into the program.
-fn page(kind: &'static str, text: &'static str) -> MethodRouter<Arc<Demo>> {
-    get(async move || file(kind, text.into()))
+fn static_file(content_type: &'static str, text: &'static str) -> MethodRouter<Arc<Demo>> {
+    get(async move || file(content_type, text.into()))
 }
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -126,9 +126,9 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; frame-ancestors 'none'; form-action 'none'";
 
-fn file(kind: &'static str, bytes: Vec<u8>) -> Response {
+fn file(content_type: &'static str, bytes: Vec<u8>) -> Response {
     let headers = [
-        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_TYPE, content_type),
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::CACHE_CONTROL, "no-cache"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -160,7 +160,7 @@ async fn replica(
 }
 
 async fn status(State(demo): State<Arc<Demo>>, headers: HeaderMap) -> Response {
-    match demo.check(&headers) {
+    match demo.authorize(&headers) {
         Ok(()) => Json(demo.regions.status()).into_response(),
         Err(refused) => refused,
     }
@@ -178,7 +178,7 @@ async fn switch(
     headers: HeaderMap,
     Json(switch): Json<Switch>,
 ) -> Response {
-    if let Err(refused) = demo.check(&headers) {
+    if let Err(refused) = demo.authorize(&headers) {
         return refused;
     }
     let Some(node) = demo.regions.node(&name) else {
@@ -189,7 +189,7 @@ async fn switch(
 }
 
 impl Demo {
-    fn check(&self, headers: &HeaderMap) -> Result<(), Response> {
+    fn authorize(&self, headers: &HeaderMap) -> Result<(), Response> {
         let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         if given.and_then(|given| given.strip_prefix("Bearer ")) == Some(&self.token) {
             return Ok(());

@@ -32,7 +32,7 @@ pub(super) struct Status {
 
 impl Regions {
     pub(super) async fn start() -> Result<Self, String> {
-        let ca = Ca::generate("demo").map_err(text)?;
+        let ca = Ca::generate("demo").map_err(error_text)?;
         // A click toggles a link, so a short backoff keeps the demo responsive.
         let mut net = NetConfig::default();
         net.dial_backoff_min = Duration::from_millis(20);
@@ -41,10 +41,10 @@ impl Regions {
         for name in NAMES {
             let peers: Vec<SocketAddr> = nodes.iter().map(Node::local_addr).collect();
             let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-            let node = Node::builder().listen(any).identity(ca.issue(name).map_err(text)?).peers(peers);
-            nodes.push(node.net(net.clone()).start().await.map_err(text)?);
+            let node = Node::builder().listen(any).identity(ca.issue(name).map_err(error_text)?).peers(peers);
+            nodes.push(node.net(net.clone()).start().await.map_err(error_text)?);
         }
-        fill(&nodes[0]).map_err(text)?;
+        fill(&nodes[0]).map_err(error_text)?;
         Ok(Self { nodes, offline: Mutex::default() })
     }
 
@@ -114,6 +114,6 @@ fn card(title: &str, column: u8) -> Value {
     Value::from([("title", Value::from(title)), ("column", column.into())])
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::released::{KILLED, STOPPED, copy};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn gossip_node() -> Command {
     Command::new(env!("CARGO_BIN_EXE_gossip-node"))
@@ -31,7 +31,7 @@ fn certificates() -> TempDir {
 struct Terminal {
     name: String,
     node: Child,
-    keys: Option<ChildStdin>,
+    stdin: Option<ChildStdin>,
     lines: Receiver<String>,
 }
 
@@ -40,34 +40,34 @@ impl Terminal {
         Self::start_with(dir, name, &peer.map_or(vec![], |peer| vec!["--peer", peer]))
     }
 
-    fn start_with(dir: &Path, name: &str, more: &[&str]) -> Self {
-        Self::start_from(dir, name, more, Stdio::piped())
+    fn start_with(dir: &Path, name: &str, extra_args: &[&str]) -> Self {
+        Self::start_from(dir, name, extra_args, Stdio::piped())
     }
 
-    fn start_from(dir: &Path, name: &str, more: &[&str], input: Stdio) -> Self {
+    fn start_from(dir: &Path, name: &str, extra_args: &[&str], input: Stdio) -> Self {
         let file = |file: &str| dir.join(file).into_os_string();
         let mut command = gossip_node();
         command.args(["--name", name, "--listen", "127.0.0.1:0"]);
         command.arg("--ca").arg(file("ca.pem"));
         command.arg("--cert").arg(file(&format!("{name}.pem")));
         command.arg("--key").arg(file(&format!("{name}.key")));
-        command.args(more);
+        command.args(extra_args);
         let mut node = command.stdin(input).stdout(Stdio::piped()).spawn().expect("it starts");
         let (keys, output) = (node.stdin.take(), node.stdout.take().expect("piped"));
         let (sender, lines) = sync_channel(1024);
         std::thread::spawn(move || {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Self { name: name.to_owned(), node, keys, lines }
+        Self { name: name.to_owned(), node, stdin: keys, lines }
     }
 
     fn enter(&mut self, line: &str) {
-        writeln!(self.keys.as_mut().expect("piped"), "{line}").expect("it reads");
+        writeln!(self.stdin.as_mut().expect("piped"), "{line}").expect("it reads");
     }
 
     /// Returns the listen address from the node's first output line.
     fn address(&self) -> String {
-        let listens = self.reads(&format!("{} listens on ", self.name));
+        let listens = self.expect_line(&format!("{} listens on ", self.name));
         listens.split([' ', ';']).nth(3).expect("an address").to_owned()
     }
 
@@ -79,21 +79,21 @@ impl Terminal {
     }
 
     /// Returns whether the process is still running after half a second.
-    fn runs_on(&mut self) -> bool {
+    fn is_still_running(&mut self) -> bool {
         std::thread::sleep(Duration::from_millis(500));
         self.node.try_wait().expect("it is ours").is_none()
     }
 
     /// Waits for an output line with this prefix, and returns it.
-    fn reads(&self, begin: &str) -> String {
+    fn expect_line(&self, prefix: &str) -> String {
         let mut before = Vec::new();
-        while let Ok(line) = self.lines.recv_timeout(LIMIT) {
-            if line.starts_with(begin) {
+        while let Ok(line) = self.lines.recv_timeout(TIMEOUT) {
+            if line.starts_with(prefix) {
                 return line;
             }
             before.push(line);
         }
-        unreachable!("no line begins with {begin:?}: {before:?}")
+        unreachable!("no line begins with {prefix:?}: {before:?}")
     }
 }
 
@@ -109,57 +109,57 @@ fn input_of_one_node_is_printed_by_the_other() {
     let temporary = certificates();
     let dir = temporary.path();
     let mut a = Terminal::start(dir, "a", None);
-    let listens = a.reads("a listens on ");
+    let listens = a.expect_line("a listens on ");
     let address = listens.split([' ', ';']).nth(3).expect("an address");
     let mut b = Terminal::start(dir, "b", Some(address));
-    a.reads("* b is here");
-    b.reads("* a is here");
+    a.expect_line("* b is here");
+    b.expect_line("* a is here");
 
     a.enter("add alice green apple");
-    a.reads("+ cart alice: green apple");
-    b.reads("+ cart alice: green apple");
+    a.expect_line("+ cart alice: green apple");
+    b.expect_line("+ cart alice: green apple");
     b.enter("remove alice green apple");
-    a.reads("- cart alice: green apple");
+    a.expect_line("- cart alice: green apple");
 
     // Both nodes increment during a partition. After it heals, both show the sum.
     b.enter("cut");
-    a.reads("* b is gone");
+    a.expect_line("* b is gone");
     a.enter("count 10");
     b.enter("count 5");
-    a.reads("+ likes 10");
-    b.reads("+ likes 5");
+    a.expect_line("+ likes 10");
+    b.expect_line("+ likes 5");
     b.enter("heal");
-    a.reads("+ likes 15");
-    b.reads("+ likes 15");
+    a.expect_line("+ likes 15");
+    b.expect_line("+ likes 15");
 
     a.enter("status");
     b.enter("status");
-    assert_eq!(a.reads("  fingerprint"), b.reads("  fingerprint"));
+    assert_eq!(a.expect_line("  fingerprint"), b.expect_line("  fingerprint"));
     a.enter("dance");
-    a.reads("\"dance\" is no command");
+    a.expect_line("\"dance\" is no command");
     b.enter("retire a");
-    b.reads("* a stays: ");
+    b.expect_line("* a stays: ");
     a.enter("quit");
-    b.reads("* a is gone");
+    b.expect_line("* a is gone");
     assert!(a.node.wait().expect("it ends").success());
     b.enter("retire a");
-    b.reads("* all nodes refuse a from now on");
+    b.expect_line("* all nodes refuse a from now on");
 }
 
 #[test]
-fn a_node_with_a_directory_for_its_data_starts_again_with_it() {
+fn a_node_recovers_from_its_data_directory() {
     let temporary = certificates();
     let dir = temporary.path();
     let data = dir.join("made/by/it");
     let start = || Terminal::start_with(dir, "a", &["--data", data.to_str().expect("a path of ours")]);
     let mut a = start();
     a.enter("add alice green apple");
-    a.reads("+ cart alice: green apple");
+    a.expect_line("+ cart alice: green apple");
     a.enter("quit");
     assert!(a.node.wait().expect("it ends").success());
     let mut a = start();
     a.enter("show");
-    a.reads("  cart alice: green apple");
+    a.expect_line("  cart alice: green apple");
 }
 
 #[test]
@@ -172,18 +172,18 @@ fn the_doctor_names_the_differences_between_two_databases() {
         Terminal::start_with(dir, name, &args)
     };
     let mut a = start("a", &[]);
-    let listens = a.reads("a listens on ");
+    let listens = a.expect_line("a listens on ");
     let mut b = start("b", &["--peer", listens.split([' ', ';']).nth(3).expect("an address")]);
     // A node prints only the changes after its first line.
     b.address();
     a.enter("add alice apple");
-    b.reads("+ cart alice: apple");
+    b.expect_line("+ cart alice: apple");
     b.enter("cut");
-    a.reads("* b is gone");
+    a.expect_line("* b is gone");
     a.enter("remove alice apple");
-    a.reads("- cart alice: apple");
+    a.expect_line("- cart alice: apple");
     b.enter("add bob pear");
-    b.reads("+ cart bob: pear");
+    b.expect_line("+ cart bob: pear");
     for node in [&mut a, &mut b] {
         node.enter("quit");
         assert!(node.node.wait().expect("it ends").success());
@@ -193,9 +193,9 @@ fn the_doctor_names_the_differences_between_two_databases() {
         let files = [one, other].map(|name| dir.join(name));
         gossip_node().arg("doctor").args(files).output().expect("it runs")
     };
-    let said = doctor("a.redb", "b.redb");
-    let text = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.status.success() && said.stderr.is_empty(), "{said:?}");
+    let output = doctor("a.redb", "b.redb");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     let line = |begin: &str| text.lines().find(|line| line.starts_with(begin)).unwrap_or_default().to_owned();
     assert!(
         line("\"apple\" in the cart of \"alice\"").ends_with("is in b; a has replaced or removed it"),
@@ -235,30 +235,30 @@ fn the_end_of_its_input_ends_a_node() {
     let temporary = certificates();
     let dir = temporary.path();
     let mut a = Terminal::start(dir, "a", None);
-    a.reads("a listens on ");
-    a.keys = None;
+    a.expect_line("a listens on ");
+    a.stdin = None;
     assert!(a.node.wait().expect("it ends").success());
 }
 
 #[cfg(unix)]
 #[test]
-fn a_signal_to_stop_loses_no_line_that_was_confirmed() {
+fn a_shutdown_signal_loses_no_confirmed_write() {
     let temporary = certificates();
     let dir = temporary.path();
     for signal in ["TERM", "INT"] {
         let mut b = Terminal::start(dir, "b", None);
         let mut a = Terminal::start(dir, "a", Some(&b.address()));
-        a.reads("* b is here");
+        a.expect_line("* b is here");
         for number in 0..500 {
             a.enter(&format!("add cart item{number}"));
         }
-        a.reads("+ cart cart: item499");
+        a.expect_line("+ cart cart: item499");
         a.signal(signal);
         assert!(a.node.wait().expect("it ends").success(), "SIG{signal}");
-        b.reads("* a is gone");
+        b.expect_line("* a is gone");
         b.enter("show");
         // The earlier change notifications have a different prefix, so only the output of `show` counts.
-        let shown = (0..500).filter(|_| b.reads("  cart cart: item").contains("item")).count();
+        let shown = (0..500).filter(|_| b.expect_line("  cart cart: item").contains("item")).count();
         assert_eq!(shown, 500, "SIG{signal}");
     }
 }
@@ -270,17 +270,17 @@ fn a_service_runs_until_a_signal_even_if_its_input_ends() {
     let dir = temporary.path();
     let mut without = Terminal::start_from(dir, "a", &[], Stdio::null());
     let mut closed = Terminal::start_with(dir, "b", &["--service"]);
-    closed.keys = None;
+    closed.stdin = None;
     for node in [&mut without, &mut closed] {
         node.address();
-        assert!(node.runs_on(), "it ended with its input");
+        assert!(node.is_still_running(), "it ended with its input");
     }
     // SIGHUP reloads the certificate. If the file is missing, the node keeps the old one.
     closed.signal("HUP");
-    closed.reads("* new certificate");
+    closed.expect_line("* new certificate");
     fs::remove_file(dir.join("b.pem")).expect("made");
     closed.signal("HUP");
-    closed.reads("* the certificate stays: cannot read ");
+    closed.expect_line("* the certificate stays: cannot read ");
     for node in [&mut without, &mut closed] {
         node.signal("TERM");
         assert!(node.node.wait().expect("it ends").success());
@@ -288,44 +288,45 @@ fn a_service_runs_until_a_signal_even_if_its_input_ends() {
 }
 
 /// Sends a request and returns the status and the whole response.
-fn ask(address: &str, request: &str) -> (u16, String) {
+fn send_request(address: &str, request: &str) -> (u16, String) {
     let mut connection = TcpStream::connect(address).expect("it answers there");
-    connection.set_read_timeout(Some(LIMIT)).expect("a time");
+    connection.set_read_timeout(Some(TIMEOUT)).expect("a time");
     connection.write_all(request.as_bytes()).expect("it reads");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).expect("it answers in time");
-    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-    (status.unwrap_or_else(|| unreachable!("no status: {answer:?}")), answer)
+    let mut response = String::new();
+    connection.read_to_string(&mut response).expect("it answers in time");
+    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
+    (status.unwrap_or_else(|| unreachable!("no status: {response:?}")), response)
 }
 
 fn get(address: &str, path: &str) -> (u16, String) {
-    let (status, answer) = ask(address, &format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n"));
-    let (_, body) = answer.split_once("\r\n\r\n").expect("an empty line");
+    let (status, response) =
+        send_request(address, &format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n"));
+    let (_, body) = response.split_once("\r\n\r\n").expect("an empty line");
     (status, body.to_owned())
 }
 
 /// Polls `path` until the response is as expected, and returns its body.
 fn get_until(address: &str, path: &str, is_right: impl Fn(u16, &str) -> bool) -> String {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let (status, body) = get(address, path);
         if is_right(status, &body) {
             return body;
         }
-        assert!(begun.elapsed() < LIMIT, "{path}: {status} {body}");
+        assert!(started_at.elapsed() < TIMEOUT, "{path}: {status} {body}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
-fn a_load_balancer_and_a_person_read_over_http_whether_a_node_is_well() {
+fn http_endpoints_report_readiness_liveness_status_and_metrics() {
     let temporary = certificates();
     let dir = temporary.path();
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    let nobody = silent.local_addr().expect("bound").to_string();
-    let mut a = Terminal::start_with(dir, "a", &["--http", "127.0.0.1:0", "--peer", &nobody]);
-    let answers = a.reads("a answers on http://");
-    let http = answers.trim_start_matches("a answers on http://");
+    let unreachable_peer = silent.local_addr().expect("bound").to_string();
+    let mut a = Terminal::start_with(dir, "a", &["--http", "127.0.0.1:0", "--peer", &unreachable_peer]);
+    let banner = a.expect_line("a answers on http://");
+    let http = banner.trim_start_matches("a answers on http://");
     // The node is new and has received nothing from its peer.
     let joining = get_until(http, "/ready", |status, _| status == 503);
     assert!(
@@ -337,7 +338,7 @@ fn a_load_balancer_and_a_person_read_over_http_whether_a_node_is_well() {
     assert!(alone.starts_with("ready\nwarning isolated: no peer has been linked for "), "{alone}");
 
     a.enter("add alice apple");
-    a.reads("+ cart alice: apple");
+    a.expect_line("+ cart alice: apple");
     let (_, status) = get(http, "/status");
     let status: serde_json::Value = serde_json::from_str(&status).expect("it is JSON");
     assert_eq!(
@@ -346,7 +347,7 @@ fn a_load_balancer_and_a_person_read_over_http_whether_a_node_is_well() {
     );
     assert_eq!(
         (&status["reasons"][0]["name"], &status["peers"][0]["configured"]),
-        (&"isolated".into(), &nobody.into())
+        (&"isolated".into(), &unreachable_peer.into())
     );
     assert!(status["certificate_ends"].as_u64() > Some(1_700_000_000), "{status}");
     let metrics = get_until(http, "/metrics", |_, text| {
@@ -378,22 +379,22 @@ fn an_invalid_http_request_gets_a_cheap_error() {
     let temporary = certificates();
     let dir = temporary.path();
     let a = Terminal::start_with(dir, "a", &["--http", "127.0.0.1:0"]);
-    let answers = a.reads("a answers on http://");
-    let http = answers.trim_start_matches("a answers on http://");
+    let banner = a.expect_line("a answers on http://");
+    let http = banner.trim_start_matches("a answers on http://");
     assert_eq!(get(http, "/nothing").0, 404);
     assert_eq!(get(http, "/").0, 200);
-    let posted = ask(http, "POST /ready HTTP/1.1\r\nContent-Length: 4\r\n\r\nstop");
+    let posted = send_request(http, "POST /ready HTTP/1.1\r\nContent-Length: 4\r\n\r\nstop");
     assert!(posted.0 == 405 && posted.1.contains("\r\nAllow: GET, HEAD\r\n"), "{posted:?}");
-    let head = ask(http, "HEAD /ready HTTP/1.0\r\n\r\n");
+    let head = send_request(http, "HEAD /ready HTTP/1.0\r\n\r\n");
     assert!(
         head.0 == 200 && head.1.ends_with("\r\n\r\n") && head.1.contains("Content-Length: 6"),
         "{head:?}"
     );
     assert_eq!((get(http, "/ready?verbose=1").0, get(http, "/ready/").0), (200, 404));
     for wrong in ["hello", "GET /ready", "GET  /ready HTTP/1.1", "GET /ready HTTP/2.0"] {
-        assert_eq!(ask(http, &format!("{wrong}\r\n\r\n")).0, 400, "{wrong}");
+        assert_eq!(send_request(http, &format!("{wrong}\r\n\r\n")).0, 400, "{wrong}");
     }
-    assert_eq!(ask(http, &format!("GET / HTTP/1.1\r\nX: {}", "x".repeat(20_000))).0, 431);
+    assert_eq!(send_request(http, &format!("GET / HTTP/1.1\r\nX: {}", "x".repeat(20_000))).0, 431);
     // Idle connections time out, so they cannot block other clients forever.
     let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(http).expect("it listens")).collect();
     assert_eq!(get(http, "/ready"), (200, "ready\n".to_owned()));
@@ -401,7 +402,7 @@ fn an_invalid_http_request_gets_a_cheap_error() {
 
     let taken = Terminal::start_with(dir, "b", &["--http", http]);
     assert_eq!(
-        taken.lines.recv_timeout(LIMIT).ok(),
+        taken.lines.recv_timeout(TIMEOUT).ok(),
         None,
         "it says on standard error that the port is taken"
     );
@@ -430,7 +431,7 @@ fn nothing_listens_for_http_unless_it_is_asked_to() {
     let (a, b) =
         (Terminal::start(dir, "a", None), Terminal::start_with(dir, "b", &["--http", "127.0.0.1:0"]));
     a.address();
-    b.reads("b answers on ");
+    b.expect_line("b answers on ");
     assert_eq!((listening(&a), listening(&b)), (0, 1));
 }
 

@@ -52,7 +52,7 @@ async fn assert_host_shows(store: &Path, expected: &[(&str, Value)]) {
 }
 
 #[tokio::test]
-async fn the_data_directory_of_a_host_opens_whole() {
+async fn the_data_directory_of_a_host_loads_completely() {
     let dir = tempfile::tempdir().expect("a folder");
     let store = copy(STOPPED, dir.path());
     let expected = [
@@ -66,7 +66,7 @@ async fn the_data_directory_of_a_host_opens_whole() {
 }
 
 #[tokio::test]
-async fn the_named_documents_of_a_killed_host_open_whole() {
+async fn the_named_documents_of_a_killed_host_load_completely() {
     let dir = tempfile::tempdir().expect("a folder");
     let store = copy(KILLED, dir.path());
     let expected = [
@@ -99,13 +99,14 @@ fn tabs() -> Vec<Vec<Entry>> {
 }
 
 #[test]
-fn the_indexeddb_entries_of_a_page_open_with_the_offline_edits_of_both_tabs() {
+fn indexeddb_entries_load_with_the_offline_edits_of_both_tabs() {
     let [one, other] = tabs().try_into().expect("two tabs");
     let expected =
         json!({"cards": [{"name": "sow"}, {"name": "dig"}], "visits": 117, "note": "Bye wörld 🌱"});
-    for (own, closed) in [(one.clone(), other.clone()), (other, one)] {
-        let mut page = Client::<Json>::open(CLUSTER, [1; 32], Now::default(), own).expect("the entries open");
-        page.merge([2; 32], Now::default(), closed).expect("the entries of the other tab open");
-        assert_eq!(value(page.doc()), expected);
+    for (local, closed) in [(one.clone(), other.clone()), (other, one)] {
+        let mut client =
+            Client::<Json>::open(CLUSTER, [1; 32], Now::default(), local).expect("the entries open");
+        client.merge([2; 32], Now::default(), closed).expect("the entries of the other tab open");
+        assert_eq!(value(client.doc()), expected);
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::mpsc::{Receiver, channel};
 pub(crate) const SEATS: u64 = 6;
 /// How many documents a host writes at once.
 const BATCH: u64 = 50;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Crdt)]
 struct Show {
@@ -90,14 +90,14 @@ pub(crate) fn serve() -> Result<(), String> {
         exit(0)
     });
     let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    runtime.map_err(text)?.block_on(follow_orders(orders))
+    runtime.map_err(error_text)?.block_on(run_commands(orders))
 }
 
-async fn follow_orders(mut orders: Receiver<Order>) -> Result<(), String> {
+async fn run_commands(mut orders: Receiver<Order>) -> Result<(), String> {
     let Some(Order::Start(start)) = orders.recv().await else { return Err("no order to start".to_owned()) };
-    let begun = Instant::now();
-    let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(text)?;
-    let store = RedbStore::open(&start.data).map_err(text)?;
+    let started_at = Instant::now();
+    let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(error_text)?;
+    let store = RedbStore::open(&start.data).map_err(error_text)?;
     let host = Host::builder()
         .listen(start.listen)
         .identity(identity)
@@ -106,13 +106,13 @@ async fn follow_orders(mut orders: Receiver<Order>) -> Result<(), String> {
         .store(store)
         .start()
         .await
-        .map_err(text)?;
-    report(&Report::Ready { after: begun.elapsed(), memory: memory(), evicted: host.resting() })?;
+        .map_err(error_text)?;
+    report(&Report::Ready { after: started_at.elapsed(), memory: memory(), evicted: host.resting() })?;
     let mut next = start.first;
     while let Some(mut order) = orders.recv().await {
         if matches!(order, Order::Work) {
             while orders.is_empty() {
-                next = work(&host, start.documents, next).await?;
+                next = write_batch(&host, start.documents, next).await?;
             }
             order = orders.recv().await.unwrap_or(Order::Stop);
         }
@@ -128,35 +128,35 @@ async fn follow_orders(mut orders: Receiver<Order>) -> Result<(), String> {
 }
 
 async fn open(host: &Host, number: u64) -> Result<Node<Show>, String> {
-    host.open(&format!("shows/{number}")).await.map_err(text)
+    host.open(&format!("shows/{number}")).await.map_err(error_text)
 }
 
 async fn fill(host: &Host, documents: u64) -> Result<(), String> {
     let mut last = None;
     for number in 0..documents {
         let show = open(host, number).await?;
-        show.update(|show| show.seats.add(SEATS)).map_err(text)?;
+        show.update(|show| show.seats.add(SEATS)).map_err(error_text)?;
         last = Some(show);
     }
     match last {
-        Some(last) => store(&last).await,
+        Some(last) => wait_durable(&last).await,
         None => Ok(()),
     }
 }
 
 /// Waits until the document's updates are durable.
-async fn store(show: &Node<Show>) -> Result<(), String> {
-    let token = show.token().map_err(text)?;
+async fn wait_durable(show: &Node<Show>) -> Result<(), String> {
+    let token = show.token().map_err(error_text)?;
     loop {
-        match show.durable(&token, PATIENCE).await {
+        match show.durable(&token, TIMEOUT).await {
             Err(WaitError::NotDurable { .. }) => {}
-            other => return other.map_err(text),
+            other => return other.map_err(error_text),
         }
     }
 }
 
 /// Writes to some documents, and sells a seat in each. Returns the next note.
-async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
+async fn write_batch(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
     let mut shows = Vec::new();
     let mut notes = Vec::new();
     let mut sold = Vec::new();
@@ -164,7 +164,7 @@ async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
         // Each incarnation visits the documents in a different order.
         let number = note.wrapping_mul(0x9e37_79b9_7f4a_7c15) % documents;
         let show = open(host, number).await?;
-        show.update(|show| show.notes.insert(note)).map_err(text)?;
+        show.update(|show| show.notes.insert(note)).map_err(error_text)?;
         notes.push((number, note));
         if note % 4 == 0 && show.try_update(|show| show.seats.sub(1)).is_ok() {
             sold.push(number);
@@ -172,7 +172,7 @@ async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
         shows.push(show);
     }
     for show in &shows {
-        store(show).await?;
+        wait_durable(show).await?;
     }
     report(&Report::Wrote { notes, sold })?;
     Ok(first + BATCH)
@@ -183,7 +183,7 @@ async fn show(host: &Host, documents: u64) -> Result<(), String> {
         let show = open(host, number).await?;
         let (mut notes, seats) = show
             .read(|show| (show.notes.iter().copied().collect::<Vec<_>>(), show.seats.value() as u64))
-            .map_err(text)?;
+            .map_err(error_text)?;
         notes.sort_unstable();
         report(&Report::Document { number, notes, seats })?;
     }
@@ -221,9 +221,9 @@ fn memory() -> u64 {
 }
 
 fn report(report: &Report) -> Result<(), String> {
-    write_message(&mut stdout().lock(), report).map_err(text)
+    write_message(&mut stdout().lock(), report).map_err(error_text)
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

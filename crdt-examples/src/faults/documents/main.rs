@@ -38,8 +38,8 @@ fn main() -> ExitCode {
         use lexopt::Arg::{Long, Short};
         let read = match args.next() {
             Ok(None) => break,
-            Ok(Some(Long(own))) if AS_MEMBER.ends_with(own) && own.len() + 2 == AS_MEMBER.len() => {
-                return end(host::serve());
+            Ok(Some(Long(option))) if AS_MEMBER.ends_with(option) && option.len() + 2 == AS_MEMBER.len() => {
+                return exit_code(host::serve());
             }
             Ok(Some(Long("help") | Short('h'))) => return cli::print(HELP),
             Ok(Some(Long("version") | Short('V'))) => return cli::version("documents-test"),
@@ -55,14 +55,14 @@ fn main() -> ExitCode {
     if !(1..=1_000_000).contains(&plan.documents) {
         return cli::fail("documents-test", "--documents takes 1 to 1000000", cli::BAD_ARGUMENTS);
     }
-    end(run::execute(&plan))
+    exit_code(run::execute(&plan))
 }
 
 fn number(args: &mut Parser) -> Result<u64, lexopt::Error> {
     args.value()?.parse()
 }
 
-fn end(result: Result<(), String>) -> ExitCode {
+fn exit_code(result: Result<(), String>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => cli::fail("documents-test", error, cli::FAILED),

@@ -16,7 +16,7 @@ use super::host::{Order, Report, SEATS, Start};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// The timeout for the hosts to converge.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of documents whose last seats are sold at the end.
 const SAMPLE: u64 = 100;
 
@@ -42,10 +42,10 @@ impl Record {
 
 struct Run {
     ca: Ca,
-    place: PathBuf,
+    dir: PathBuf,
     listen: Vec<SocketAddr>,
     documents: u64,
-    starts: u64,
+    incarnations: u64,
     record: Record,
 }
 
@@ -53,39 +53,40 @@ struct Run {
 type View = BTreeMap<u64, (Vec<u64>, u64)>;
 
 pub(crate) fn execute(plan: &Plan) -> Result<(), String> {
-    let place = std::env::temp_dir().join(format!("documents-test-{}", std::process::id()));
-    std::fs::create_dir_all(&place).map_err(text)?;
-    let result = execute_in(plan, place.clone());
-    let _ = std::fs::remove_dir_all(place);
+    let dir = std::env::temp_dir().join(format!("documents-test-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).map_err(error_text)?;
+    let result = execute_in(plan, dir.clone());
+    let _ = std::fs::remove_dir_all(dir);
     result
 }
 
-fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
+fn execute_in(plan: &Plan, dir: PathBuf) -> Result<(), String> {
     // These sockets only pick free ports, and close before the hosts start. Each host keeps its port across restarts.
     let sockets = NAMES.map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
     let listen = sockets.into_iter().map(|socket| socket?.local_addr()).collect::<Result<_, _>>();
-    let ca = Ca::generate("shows").map_err(text)?;
-    let listen = listen.map_err(text)?;
-    let mut run = Run { ca, place, listen, documents: plan.documents, starts: 0, record: Record::default() };
+    let ca = Ca::generate("shows").map_err(error_text)?;
+    let listen = listen.map_err(error_text)?;
+    let mut run =
+        Run { ca, dir, listen, documents: plan.documents, incarnations: 0, record: Record::default() };
     let mut hosts = (0..NAMES.len()).map(|at| run.start(at)).collect::<Result<Vec<_>, _>>()?;
 
-    let begun = Instant::now();
+    let started_at = Instant::now();
     run.run(&mut hosts[0], &Order::Fill)?;
-    println!("{} documents created in {:.1?}", plan.documents, begun.elapsed());
+    println!("{} documents created in {:.1?}", plan.documents, started_at.elapsed());
     run.settle(&mut hosts)?;
 
     for host in &mut hosts {
-        host.send(&Order::Work).map_err(gone)?;
+        host.send(&Order::Work).map_err(send_error)?;
     }
     for kill in 0..plan.kills as usize {
         sleep(Duration::from_millis(500 + 300 * (kill as u64 % 5)));
         let at = kill % NAMES.len();
-        let last: Vec<Report> = hosts[at].kill().map_err(text)?;
+        let last: Vec<Report> = hosts[at].kill().map_err(error_text)?;
         for report in last {
             run.record.add(report);
         }
         hosts[at] = run.start(at)?;
-        hosts[at].send(&Order::Work).map_err(gone)?;
+        hosts[at].send(&Order::Work).map_err(send_error)?;
     }
     for host in &mut hosts {
         run.run(host, &Order::Stop)?;
@@ -100,35 +101,35 @@ fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
 }
 
 impl Run {
-    fn start(&mut self, at: usize) -> Result<Process, String> {
-        let identity = self.ca.issue(NAMES[at]).map_err(text)?;
+    fn start(&mut self, index: usize) -> Result<Process, String> {
+        let identity = self.ca.issue(NAMES[index]).map_err(error_text)?;
         let mut peers = self.listen.clone();
-        let listen = peers.remove(at);
-        self.starts += 1;
+        let listen = peers.remove(index);
+        self.incarnations += 1;
         let start = Start {
             ca: self.ca.cert_pem().to_owned(),
             cert: identity.cert_pem().to_owned(),
             key: identity.key_pem().to_owned(),
-            data: self.place.join(NAMES[at]),
+            data: self.dir.join(NAMES[index]),
             listen,
             peers,
             documents: self.documents,
-            first: self.starts << 32,
+            first: self.incarnations << 32,
         };
         let mut host = spawn()?;
-        host.send(&Order::Start(start)).map_err(gone)?;
-        match host.receive(Duration::MAX).map_err(|_| format!("{} ended by itself", NAMES[at]))? {
+        host.send(&Order::Start(start)).map_err(send_error)?;
+        match host.receive(Duration::MAX).map_err(|_| format!("{} ended by itself", NAMES[index]))? {
             Report::Ready { after, memory, evicted } => {
-                println!("{} started in {after:.1?} with {evicted} documents and {memory} kB", NAMES[at]);
+                println!("{} started in {after:.1?} with {evicted} documents and {memory} kB", NAMES[index]);
                 Ok(host)
             }
-            other => Err(format!("{} said {other:?}", NAMES[at])),
+            other => Err(format!("{} said {other:?}", NAMES[index])),
         }
     }
 
     /// Sends a command, and waits until it completes.
     fn run(&mut self, host: &mut Process, order: &Order) -> Result<View, String> {
-        host.send(order).map_err(gone)?;
+        host.send(order).map_err(send_error)?;
         self.wait(host)
     }
 
@@ -145,7 +146,7 @@ impl Run {
 
     /// Waits until all hosts converge.
     fn settle(&mut self, hosts: &mut [Process]) -> Result<View, String> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             let mut views = Vec::new();
             for host in &mut *hosts {
@@ -155,10 +156,10 @@ impl Run {
                 .filter(|number| views.iter().any(|view| view.get(number) != views[0].get(number)))
                 .collect();
             if differing.is_empty() {
-                println!("the hosts are equal after {:.1?}", begun.elapsed());
+                println!("the hosts are equal after {:.1?}", started_at.elapsed());
                 return Ok(views.remove(0));
             }
-            if begun.elapsed() > PATIENCE {
+            if started_at.elapsed() > TIMEOUT {
                 let first = differing[0];
                 let shown: Vec<_> = views.iter().map(|view| &view[&first]).collect();
                 return Err(format!("{} documents differ; {first} is {shown:?}", differing.len()));
@@ -188,7 +189,7 @@ impl Run {
         let before: u64 = sample.iter().map(|number| view[number].1).sum();
         self.record.sold.clear();
         for host in &mut *hosts {
-            host.send(&Order::SellOut(sample.clone())).map_err(gone)?;
+            host.send(&Order::SellOut(sample.clone())).map_err(send_error)?;
         }
         for host in &*hosts {
             self.wait(host)?;
@@ -200,14 +201,14 @@ impl Run {
 }
 
 fn spawn() -> Result<Process, String> {
-    let program = std::env::current_exe().map_err(text)?;
-    Process::spawn(Command::new(program).arg(AS_MEMBER)).map_err(text)
+    let program = std::env::current_exe().map_err(error_text)?;
+    Process::spawn(Command::new(program).arg(AS_MEMBER)).map_err(error_text)
 }
 
-fn gone(error: std::io::Error) -> String {
+fn send_error(error: std::io::Error) -> String {
     format!("a host is gone: {error}")
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

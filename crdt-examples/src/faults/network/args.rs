@@ -9,7 +9,7 @@ use super::scenarios::{SCENARIOS, Scenario};
 
 /// The argument with which the test starts itself again in a network namespace. The old namespace follows. It
 /// is not for users.
-pub(crate) const LEFT: &str = "--left";
+pub(crate) const OUTER_NAMESPACE_FLAG: &str = "--left";
 
 const HELP: &str = "\
 network-test: three nodes on hosts of their own, and what goes wrong in the network between them
@@ -50,7 +50,7 @@ pub(crate) fn help() -> String {
     let mut help = HELP.to_owned();
     for scene in SCENARIOS {
         // Writing to a string cannot fail.
-        let _ = writeln!(help, "  {:<12} {}", scene.name, scene.what);
+        let _ = writeln!(help, "  {:<12} {}", scene.name, scene.description);
     }
     help
 }
@@ -67,7 +67,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
             Long("help") | Short('h') => return Ok(Task::Help),
             Long("version") | Short('V') => return Ok(Task::Version),
             Long("left") => left = Some(args.value()?),
-            Value(name) => scenes.push(scene(&name.string()?)?),
+            Value(name) => scenes.push(find_scenario(&name.string()?)?),
             other => return Err(other.unexpected()),
         }
     }
@@ -80,7 +80,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
     })
 }
 
-fn scene(name: &str) -> Result<&'static Scenario, Error> {
+fn find_scenario(name: &str) -> Result<&'static Scenario, Error> {
     let found = SCENARIOS.iter().find(|scene| scene.name == name);
     found.ok_or_else(|| format!("there is no scene {name:?}").into())
 }
@@ -101,21 +101,25 @@ mod tests {
         assert_eq!(parsed(&[]), Ok(Task::Enter(all)));
         assert_eq!(parsed(&[SCENARIOS[1].name]), Ok(Task::Enter(vec![&SCENARIOS[1]])));
         let play = Task::Play { scenes: vec![&SCENARIOS[0]], outside: "net:[1]".into() };
-        assert_eq!(parsed(&[LEFT, "net:[1]", SCENARIOS[0].name]), Ok(play));
+        assert_eq!(parsed(&[OUTER_NAMESPACE_FLAG, "net:[1]", SCENARIOS[0].name]), Ok(play));
         assert_eq!(parsed(&["-h", "--nonsense"]), Ok(Task::Help));
         assert_eq!(parsed(&[AS_MEMBER]), Ok(Task::Node));
     }
 
     #[test]
     fn the_error_names_the_invalid_argument() {
-        for (args, named) in [(&["--fast"][..], "--fast"), (&["tokyo"], "\"tokyo\""), (&[LEFT], LEFT)] {
+        for (args, named) in [
+            (&["--fast"][..], "--fast"),
+            (&["tokyo"], "\"tokyo\""),
+            (&[OUTER_NAMESPACE_FLAG], OUTER_NAMESPACE_FLAG),
+        ] {
             let error = parsed(args).unwrap_err();
             assert!(error.contains(named), "{args:?}: {error}");
         }
     }
 
     #[test]
-    fn the_help_names_every_scene() {
+    fn the_help_names_every_scenario() {
         assert!(SCENARIOS.iter().all(|scene| help().contains(scene.name)), "{}", help());
     }
 }

@@ -21,34 +21,34 @@ const ALL: [usize; 3] = [TOKYO, OSAKA, LONDON];
 /// The port on which every node listens, on all addresses of its host.
 const PORT: u16 = 4400;
 /// The interval between two writes of a node.
-const PAUSE: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// The time limit for an expected effect. On an idle machine it takes a second or two.
-pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time in which a forbidden effect must not appear.
-const LOOK: Duration = Duration::from_millis(500);
+const OBSERVATION_WINDOW: Duration = Duration::from_millis(500);
 
 /// Three nodes, their hosts and their stores.
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     pub(crate) cluster: Cluster,
     pub(crate) network: Network,
     pub(crate) dir: PathBuf,
     ballast: usize,
 }
 
-impl Stage {
+impl Testbed {
     /// Starts all nodes and waits until they are linked.
-    pub(crate) fn set(number: usize, scene: &Scenario) -> Result<Self, String> {
-        let name = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
+    pub(crate) fn set_up(number: usize, scenario: &Scenario) -> Result<Self, String> {
+        let name = format!("crdt-network-test-{}-{}", std::process::id(), scenario.name);
         let dir = std::env::temp_dir().join(name);
         fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
         let cluster = Cluster::new(&NAMES)?;
         let network = Network::new(number, NAMES.len())?;
-        let mut stage = Self { cluster, network, dir, ballast: scene.ballast };
+        let mut testbed = Self { cluster, network, dir, ballast: scenario.ballast };
         for node in ALL {
-            stage.start(node)?;
+            testbed.start(node)?;
         }
-        stage.is_whole()?;
-        Ok(stage)
+        testbed.await_recovery()?;
+        Ok(testbed)
     }
 
     /// Starts a node on its host with its store.
@@ -57,34 +57,34 @@ impl Stage {
         let others = ALL.iter().filter(|other| **other != node);
         let peers = others.map(|other| SocketAddr::from((address(*other), PORT))).collect();
         let data = self.dir.join(format!("{}.redb", NAMES[node]));
-        let place = Place { listen, peers, data, pause: PAUSE, ballast: self.ballast };
-        self.cluster.start(node, place, &self.network.host(node).through())
+        let place = Place { listen, peers, data, pause: WRITE_INTERVAL, ballast: self.ballast };
+        self.cluster.start(node, place, &self.network.host(node).command_prefix())
     }
 
     /// Waits until each node is linked to both others and has stored all updates that must be everywhere.
     /// Returns the time that it took.
-    pub(crate) fn is_whole(&mut self) -> Result<Duration, String> {
-        let begun = Instant::now();
+    pub(crate) fn await_recovery(&mut self) -> Result<Duration, String> {
+        let started_at = Instant::now();
         for node in ALL {
-            self.until(node, "linked to both others", |view| view.links == 2)?;
+            self.wait_until(node, "linked to both others", |view| view.links == 2)?;
         }
         self.cluster.listen()?;
-        let owed = self.cluster.record().owed();
-        self.cluster.hold(&ALL, &owed, LIMIT)?;
-        Ok(begun.elapsed())
+        let required = self.cluster.record().owed();
+        self.cluster.hold(&ALL, &required, TIMEOUT)?;
+        Ok(started_at.elapsed())
     }
 
     /// Waits until the state of a node satisfies `condition`.
-    pub(crate) fn until(
+    pub(crate) fn wait_until(
         &mut self,
         node: usize,
         what: &str,
-        holds: impl Fn(&View) -> bool,
+        condition: impl Fn(&View) -> bool,
     ) -> Result<(), String> {
-        let begun = Instant::now();
-        while !holds(&self.cluster.view(node)?) {
-            if begun.elapsed() > LIMIT {
-                return Err(format!("{} is not {what} after {LIMIT:?}", NAMES[node]));
+        let started_at = Instant::now();
+        while !condition(&self.cluster.view(node)?) {
+            if started_at.elapsed() > TIMEOUT {
+                return Err(format!("{} is not {what} after {TIMEOUT:?}", NAMES[node]));
             }
             sleep(Duration::from_millis(20));
         }
@@ -92,8 +92,8 @@ impl Stage {
     }
 
     /// Checks that new writes of one node reach the other.
-    pub(crate) fn passes(&mut self, from: usize, to: usize) -> Result<(), String> {
-        if self.is_shown(from, to, LIMIT)? {
+    pub(crate) fn check_replicates(&mut self, from: usize, to: usize) -> Result<(), String> {
+        if self.is_shown(from, to, TIMEOUT)? {
             Ok(())
         } else {
             Err(format!("nothing of {} gets to {}", NAMES[from], NAMES[to]))
@@ -101,8 +101,8 @@ impl Stage {
     }
 
     /// Checks that new writes of one node do not reach the other, which proves that the fault is in effect.
-    pub(crate) fn does_not_pass(&mut self, from: usize, to: usize) -> Result<(), String> {
-        if self.is_shown(from, to, LOOK)? {
+    pub(crate) fn check_partitioned(&mut self, from: usize, to: usize) -> Result<(), String> {
+        if self.is_shown(from, to, OBSERVATION_WINDOW)? {
             Err(format!("what {} writes gets to {} all the same", NAMES[from], NAMES[to]))
         } else {
             Ok(())
@@ -111,14 +111,14 @@ impl Stage {
 
     /// Returns whether `to` shows a new write of `from` within this time.
     fn is_shown(&mut self, from: usize, to: usize, limit: Duration) -> Result<bool, String> {
-        let next = self.next_of(from)?;
+        let next = self.next_element(from)?;
         let later = next..(next / RANGE + 1) * RANGE;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if self.cluster.view(to)?.elements.range(later.clone()).next().is_some() {
                 return Ok(true);
             }
-            if begun.elapsed() > limit {
+            if started_at.elapsed() > limit {
                 return Ok(false);
             }
             sleep(Duration::from_millis(20));
@@ -126,7 +126,7 @@ impl Stage {
     }
 
     /// Returns the first element that a node writes after its messages so far.
-    fn next_of(&mut self, node: usize) -> Result<u64, String> {
+    fn next_element(&mut self, node: usize) -> Result<u64, String> {
         // Meanwhile, older writes reach the record.
         sleep(Duration::from_millis(100));
         self.cluster.listen()?;
@@ -138,7 +138,7 @@ impl Stage {
     }
 
     /// Returns the number of connections of all nodes since their start.
-    pub(crate) fn made(&mut self) -> Result<u64, String> {
+    pub(crate) fn connections_made(&mut self) -> Result<u64, String> {
         let mut made = 0;
         for node in ALL {
             made += self.cluster.view(node)?.made;
@@ -147,7 +147,7 @@ impl Stage {
     }
 
     /// Deletes the stores.
-    pub(crate) fn strike(self) -> Result<(), String> {
+    pub(crate) fn tear_down(self) -> Result<(), String> {
         fs::remove_dir_all(&self.dir).map_err(|error| format!("{}: {error}", self.dir.display()))
     }
 }

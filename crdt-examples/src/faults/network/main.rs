@@ -15,7 +15,7 @@ use crdt_examples::faults::writer;
 use self::args::Task;
 
 /// The exit status on a machine that cannot run this test. Many test runners treat it as "skipped".
-const IMPOSSIBLE: u8 = 77;
+const EXIT_SKIPPED: u8 = 77;
 
 fn main() -> ExitCode {
     match args::parse(std::env::args_os().skip(1)) {
@@ -24,11 +24,11 @@ fn main() -> ExitCode {
             cli::fail(
                 "network-test",
                 format!("this machine allows no network namespaces: {reason}"),
-                IMPOSSIBLE,
+                EXIT_SKIPPED,
             )
         }
         Ok(Task::Play { scenes, outside }) => {
-            let played = namespace::check(&outside).and_then(|()| report::play(&scenes));
+            let played = namespace::check(&outside).and_then(|()| report::run(&scenes));
             done("network-test", played)
         }
         Ok(Task::Node) => done("network-test: a node", writer::serve()),

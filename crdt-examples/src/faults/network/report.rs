@@ -8,30 +8,30 @@ use std::time::{Duration, Instant};
 
 use crdt_examples::faults::writer::Sums;
 
-use super::cluster::Stage;
+use super::cluster::Testbed;
 use super::scenarios::Scenario;
 
 /// The result of one scenario.
-struct Played {
+struct Outcome {
     /// The time from the end of the fault until all nodes were linked and had all updates.
-    healed: Duration,
+    recovery_time: Duration,
     /// Connections that were made after the first ones.
-    remade: u64,
+    reconnects: u64,
     sums: Sums,
-    shown: usize,
+    elements: usize,
 }
 
 /// Runs the scenarios, and prints a line for each success.
-pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
-    let begun = Instant::now();
-    let played = play_all(scenes);
+pub(crate) fn run(scenarios: &[&Scenario]) -> Result<(), String> {
+    let started_at = Instant::now();
+    let outcomes = run_all(scenarios);
     println!("{:<12} {:>8} {:>8} {:>8}  what happened", "scene", "whole in", "redials", "shown");
     let mut sums = Sums::default();
     let mut failures = Vec::new();
-    for (scene, played) in scenes.iter().zip(played) {
+    for (scene, played) in scenarios.iter().zip(outcomes) {
         match played {
             Ok(played) => {
-                println!("{:<12} {played}  {}", scene.name, scene.what);
+                println!("{:<12} {played}  {}", scene.name, scene.description);
                 sums.written += played.sums.written;
                 sums.durable += played.sums.durable;
                 sums.replicated += played.sums.replicated;
@@ -42,7 +42,7 @@ pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
     if !failures.is_empty() {
         return Err(failures.join("; "));
     }
-    println!("{} scenes in {:.0} s", scenes.len(), begun.elapsed().as_secs_f64());
+    println!("{} scenes in {:.0} s", scenarios.len(), started_at.elapsed().as_secs_f64());
     println!("  updates written                  {}", sums.written);
     println!("  acknowledged as durable          {}", sums.durable);
     println!("  acknowledged on all three        {}", sums.replicated);
@@ -51,15 +51,15 @@ pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
 }
 
 /// Runs each scenario in its own thread, because scenarios mostly wait.
-fn play_all(scenes: &[&Scenario]) -> Vec<Result<Played, String>> {
+fn run_all(scenarios: &[&Scenario]) -> Vec<Result<Outcome, String>> {
     let done = AtomicUsize::new(0);
     thread::scope(|scope| {
         let done = &done;
         let mut threads = Vec::new();
-        for (number, &scene) in scenes.iter().enumerate() {
+        for (number, &scene) in scenarios.iter().enumerate() {
             threads.push(scope.spawn(move || {
-                let played = act(number, scene);
-                show(done.fetch_add(1, Ordering::Relaxed) + 1, scenes.len());
+                let played = run_scenario(number, scene);
+                show_progress(done.fetch_add(1, Ordering::Relaxed) + 1, scenarios.len());
                 played
             }));
         }
@@ -70,34 +70,34 @@ fn play_all(scenes: &[&Scenario]) -> Vec<Result<Played, String>> {
     })
 }
 
-fn act(number: usize, scene: &Scenario) -> Result<Played, String> {
-    let mut stage = Stage::set(number, scene)?;
-    let played = act_on(&mut stage, scene);
-    match &played {
-        Ok(_) => stage.strike()?,
-        Err(error) => return Err(format!("{error} (the databases are in {})", stage.dir.display())),
+fn run_scenario(number: usize, scenario: &Scenario) -> Result<Outcome, String> {
+    let mut testbed = Testbed::set_up(number, scenario)?;
+    let outcome = run_on(&mut testbed, scenario);
+    match &outcome {
+        Ok(_) => testbed.tear_down()?,
+        Err(error) => return Err(format!("{error} (the databases are in {})", testbed.dir.display())),
     }
-    played
+    outcome
 }
 
-fn act_on(stage: &mut Stage, scene: &Scenario) -> Result<Played, String> {
-    let made = stage.made()?;
-    (scene.play)(stage)?;
-    let healed = stage.is_whole()?;
-    let remade = stage.made()?.saturating_sub(made);
-    let shown = stage.cluster.settle()?;
-    let sums = stage.cluster.record().sums();
-    Ok(Played { healed, remade, sums, shown })
+fn run_on(testbed: &mut Testbed, scenario: &Scenario) -> Result<Outcome, String> {
+    let made = testbed.connections_made()?;
+    (scenario.run)(testbed)?;
+    let healed = testbed.await_recovery()?;
+    let remade = testbed.connections_made()?.saturating_sub(made);
+    let shown = testbed.cluster.settle()?;
+    let sums = testbed.cluster.record().sums();
+    Ok(Outcome { recovery_time: healed, reconnects: remade, sums, elements: shown })
 }
 
-impl fmt::Display for Played {
+impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let healed = format!("{:.1} s", self.healed.as_secs_f64());
-        write!(f, "{healed:>8} {:>8} {:>8}", self.remade, self.shown)
+        let healed = format!("{:.1} s", self.recovery_time.as_secs_f64());
+        write!(f, "{healed:>8} {:>8} {:>8}", self.reconnects, self.elements)
     }
 }
 
-fn show(done: usize, all: usize) {
+fn show_progress(done: usize, all: usize) {
     if stderr().is_terminal() {
         let width = 30;
         let bar = "#".repeat(done * width / all);

@@ -15,14 +15,15 @@ pub(crate) struct Network {
 pub(crate) struct Host {
     /// The process that keeps the namespace alive: `cat` on a pipe. It exits when this value is dropped or the test
     /// exits.
-    keeper: Child,
+    process: Child,
 }
 
 impl Network {
     /// Creates a network with this many hosts. [`address`] gives their addresses.
     pub(crate) fn new(number: usize, hosts: usize) -> Result<Self, String> {
         let mut network = Self { number, hosts: Vec::new() };
-        let [west, east, left, right] = ["west", "east", "left", "right"].map(|name| network.own(name));
+        let [west, east, left, right] =
+            ["west", "east", "left", "right"].map(|name| network.interface_name(name));
         let mut lines = vec![
             format!("link add {west} type bridge"),
             format!("link add {east} type bridge"),
@@ -42,8 +43,8 @@ impl Network {
     fn add(&mut self, bridge: &str) -> Result<(), String> {
         let number = self.hosts.len();
         let host = Host::new()?;
-        let wire = self.own(&format!("h{number}"));
-        let keeper = host.keeper.id();
+        let wire = self.interface_name(&format!("h{number}"));
+        let keeper = host.process.id();
         ip(
             &[],
             &[
@@ -69,18 +70,19 @@ impl Network {
     }
 
     /// Takes the link between the sites up or down. The hosts see no change on their own interfaces.
-    pub(crate) fn line(&self, up: bool) -> Result<(), String> {
-        ip(&[], &[format!("link set {} {}", self.own("left"), if up { "up" } else { "down" })]).map(drop)
+    pub(crate) fn set_site_link(&self, up: bool) -> Result<(), String> {
+        ip(&[], &[format!("link set {} {}", self.interface_name("left"), if up { "up" } else { "down" })])
+            .map(drop)
     }
 
     /// Sets the MTU of the link between the sites, which then drops longer packets.
-    pub(crate) fn narrow(&self, longest: u32) -> Result<(), String> {
-        ip(&[], &[format!("link set {} mtu {longest}", self.own("right"))]).map(drop)
+    pub(crate) fn set_mtu(&self, mtu: u32) -> Result<(), String> {
+        ip(&[], &[format!("link set {} mtu {mtu}", self.interface_name("right"))]).map(drop)
     }
 
     /// Returns the number of eastbound packets that the link between the sites dropped.
-    pub(crate) fn swallowed(&self) -> Result<u64, String> {
-        let shown = ip(&[], &[format!("link show {}", self.own("right"))])?;
+    pub(crate) fn dropped_packets(&self) -> Result<u64, String> {
+        let shown = ip(&[], &[format!("link show {}", self.interface_name("right"))])?;
         let mut lines = shown.lines().skip_while(|line| !line.trim_start().starts_with("RX:"));
         let names = lines.next().unwrap_or_default();
         let counts = lines.next().unwrap_or_default();
@@ -89,7 +91,7 @@ impl Network {
         dropped.ok_or_else(|| format!("how many packets were dropped? {shown}"))
     }
 
-    fn own(&self, name: &str) -> String {
+    fn interface_name(&self, name: &str) -> String {
         format!("n{}-{name}", self.number)
     }
 }
@@ -99,34 +101,34 @@ impl Host {
         let mut command = Command::new("unshare");
         command.args(["--net", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let keeper = command.spawn().map_err(|error| format!("unshare: {error}"))?;
-        let mut host = Self { keeper };
+        let mut host = Self { process: keeper };
         // When the process repeats its input, it has become `cat` and is in its namespace.
-        let keys = host.keeper.stdin.as_mut();
-        let screen = host.keeper.stdout.as_mut();
-        let keys = keys.expect("the input is piped");
-        let screen = screen.expect("the output is piped");
-        let said = keys.write_all(b"\n").and_then(|()| screen.read_exact(&mut [0]));
-        said.map_err(|error| format!("there is no namespace for a host: {error}"))?;
+        let stdin = host.process.stdin.as_mut();
+        let stdout = host.process.stdout.as_mut();
+        let stdin = stdin.expect("the input is piped");
+        let stdout = stdout.expect("the output is piped");
+        let echo = stdin.write_all(b"\n").and_then(|()| stdout.read_exact(&mut [0]));
+        echo.map_err(|error| format!("there is no namespace for a host: {error}"))?;
         Ok(host)
     }
 
     /// Runs lines of `ip` on this host.
     pub(crate) fn ip(&self, lines: &[&str]) -> Result<(), String> {
         let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
-        ip(&self.through(), &lines).map(drop)
+        ip(&self.command_prefix(), &lines).map(drop)
     }
 
     /// Returns the start of a command line that runs on this host.
-    pub(crate) fn through(&self) -> Vec<String> {
-        vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.keeper.id())]
+    pub(crate) fn command_prefix(&self) -> Vec<String> {
+        vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.process.id())]
     }
 }
 
 impl Drop for Host {
     fn drop(&mut self) {
         // The process can have ended already.
-        let _ = self.keeper.kill();
-        let _ = self.keeper.wait();
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 }
 
@@ -137,9 +139,9 @@ pub(crate) fn address(host: usize) -> Ipv4Addr {
 }
 
 /// Runs a batch of `ip` commands and returns the output. A non-empty `prefix` is a wrapper command that runs `ip`.
-fn ip(through: &[String], lines: &[String]) -> Result<String, String> {
+fn ip(prefix: &[String], lines: &[String]) -> Result<String, String> {
     let words: Vec<&str> =
-        through.iter().map(String::as_str).chain(["ip", "-statistics", "-batch", "-"]).collect();
+        prefix.iter().map(String::as_str).chain(["ip", "-statistics", "-batch", "-"]).collect();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let failed = |error| format!("{}: {error}", words[0]);

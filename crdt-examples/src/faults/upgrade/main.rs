@@ -24,7 +24,7 @@ RELEASED and CURRENT are two builds of gossip-node.
 
 const NAMES: [&str; 3] = ["tokyo", "london", "sao-paulo"];
 /// A version vector with this many replica ids does not fit into the hello of a current node.
-const STARTS: usize = 260;
+const RESTARTS: usize = 260;
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
@@ -89,29 +89,29 @@ impl Cluster {
         self.replace(0, released)?;
         self.check(&format!("after {} went back to the release", NAMES[0]))?;
         self.restart_often(current)?;
-        self.check(&format!("after {STARTS} starts of {}", NAMES[2]))?;
+        self.check(&format!("after {RESTARTS} starts of {}", NAMES[2]))?;
         self.replace(0, released)?;
         self.check("after a start of the release with all these replica ids")
     }
 
     /// Restarts the last node many times without its peers. Each incarnation writes, and so adds a replica id.
     fn restart_often(&mut self, program: &Path) -> Result<(), String> {
-        for start in 0..STARTS {
+        for start in 0..RESTARTS {
             self.nodes.remove(2).quit()?;
             self.nodes.push(Process::start(program, &self.dir, NAMES[2], &[])?);
-            self.nodes[2].order(&format!("add shop start-{start}"))?;
+            self.nodes[2].send_command(&format!("add shop start-{start}"))?;
             self.expected.insert(format!("cart shop: start-{start}"));
         }
         self.replace(2, program)
     }
 
     /// Stops a node and starts this program on its data, while the others go on writing.
-    fn replace(&mut self, at: usize, program: &Path) -> Result<(), String> {
-        let old = self.nodes.remove(at);
+    fn replace(&mut self, index: usize, program: &Path) -> Result<(), String> {
+        let old = self.nodes.remove(index);
         old.quit()?;
         self.write()?;
         let seeds: Vec<_> = self.nodes.iter().map(Process::address).collect();
-        self.nodes.insert(at, Process::start(program, &self.dir, NAMES[at], &seeds)?);
+        self.nodes.insert(index, Process::start(program, &self.dir, NAMES[index], &seeds)?);
         Ok(())
     }
 
@@ -121,11 +121,11 @@ impl Cluster {
         for node in &mut self.nodes {
             self.writes += 1;
             let item = format!("item-{}", self.writes);
-            node.order(&format!("add shop {item}"))?;
+            node.send_command(&format!("add shop {item}"))?;
             self.expected.insert(format!("cart shop: {item}"));
         }
         if let (Some(fact), Some(node)) = (shown, self.nodes.last_mut()) {
-            node.order(&format!("remove shop {}", fact.trim_start_matches("cart shop: ")))?;
+            node.send_command(&format!("remove shop {}", fact.trim_start_matches("cart shop: ")))?;
             self.expected.remove(&fact);
         }
         Ok(())

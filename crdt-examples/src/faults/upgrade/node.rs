@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crdt_examples::process;
 
 /// The timeout for convergence, which takes less than a second on an idle machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Process {
     name: &'static str,
@@ -37,7 +37,7 @@ impl Process {
             command.args(["--peer", &seed.to_string()]);
         }
         let child = process::Process::spawn(&mut command).map_err(failed)?;
-        let first = child.receive_line(PATIENCE).map_err(failed)?;
+        let first = child.receive_line(TIMEOUT).map_err(failed)?;
         // The line is "NAME listens on ADDRESS; type help".
         let address = first
             .split([' ', ';'])
@@ -52,7 +52,7 @@ impl Process {
     }
 
     /// Sends one command to the node's standard input.
-    pub(crate) fn order(&mut self, line: &str) -> Result<(), String> {
+    pub(crate) fn send_command(&mut self, line: &str) -> Result<(), String> {
         self.child.send_line(line).map_err(|error| format!("{} takes no input: {error}", self.name))
     }
 
@@ -60,11 +60,11 @@ impl Process {
     pub(crate) fn wait_for(&mut self, expected: &BTreeSet<String>) -> Result<(), String> {
         let begin = Instant::now();
         loop {
-            let shown = self.shown()?;
+            let shown = self.read_facts()?;
             if shown == *expected {
                 return Ok(());
             }
-            if begin.elapsed() > PATIENCE {
+            if begin.elapsed() > TIMEOUT {
                 let lacking: Vec<_> = expected.difference(&shown).collect();
                 let wrong: Vec<_> = shown.difference(expected).collect();
                 return Err(format!("{} lacks {lacking:?} and has {wrong:?} too much", self.name));
@@ -74,15 +74,15 @@ impl Process {
     }
 
     /// Returns the visible content of the node. The line with the fingerprint ends the response.
-    fn shown(&mut self) -> Result<BTreeSet<String>, String> {
-        self.order("show")?;
-        self.order("status")?;
+    fn read_facts(&mut self) -> Result<BTreeSet<String>, String> {
+        self.send_command("show")?;
+        self.send_command("status")?;
         let mut facts = BTreeSet::new();
         let mut ended = false;
         while !ended {
             let line = self
                 .child
-                .receive_line(PATIENCE)
+                .receive_line(TIMEOUT)
                 .map_err(|_| format!("{} does not answer, or has ended", self.name))?;
             ended = line.starts_with("  fingerprint ");
             if let Some(fact) = line.strip_prefix("  cart ") {
@@ -94,7 +94,7 @@ impl Process {
 
     /// Shuts the node down gracefully.
     pub(crate) fn quit(mut self) -> Result<(), String> {
-        self.order("quit")?;
+        self.send_command("quit")?;
         let ended = self.child.wait().map_err(|error| format!("{}: {error}", self.name))?;
         if ended.success() { Ok(()) } else { Err(format!("{} ended with {ended}", self.name)) }
     }

@@ -14,7 +14,7 @@ use super::process::Process;
 /// The number of elements that one incarnation of a node can write. Incarnation `n` writes elements from `n * RANGE`.
 pub const RANGE: u64 = 1 << 32;
 /// The timeout for the final convergence.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The nodes by number, and a record of their messages.
 pub struct Cluster {
@@ -27,7 +27,7 @@ struct Member {
     identity: Identity,
     process: Option<Process>,
     /// The index of the node's latest incarnation in the record.
-    start: usize,
+    incarnation: usize,
 }
 
 impl Cluster {
@@ -36,11 +36,11 @@ impl Cluster {
     /// # Errors
     /// If the certificates cannot be made.
     pub fn new(names: &[&str]) -> Result<Self, String> {
-        let ca = Ca::generate("writers").map_err(text)?;
+        let ca = Ca::generate("writers").map_err(error_text)?;
         let mut members = Vec::new();
         for name in names {
-            let identity = ca.issue(name).map_err(text)?;
-            members.push(Member { identity, process: None, start: 0 });
+            let identity = ca.issue(name).map_err(error_text)?;
+            members.push(Member { identity, process: None, incarnation: 0 });
         }
         Ok(Self { ca, members, record: Record::default() })
     }
@@ -59,7 +59,7 @@ impl Cluster {
         let first = start as u64 * RANGE;
         let mut process = Process::spawn(through)?;
         process.order(&Order::Start(Start { ca, cert, key, place, first }))?;
-        member.start = start;
+        member.incarnation = start;
         member.process = Some(process);
         Ok(())
     }
@@ -70,10 +70,10 @@ impl Cluster {
     /// If the node had ended by itself, or sent an impossible message.
     pub fn kill(&mut self, node: usize) -> Result<(), String> {
         let Some(process) = self.members[node].process.take() else { return Ok(()) };
-        let start = self.members[node].start;
+        let start = self.members[node].incarnation;
         self.record.end(start);
-        for said in process.kill()? {
-            self.record.hear(start, said)?;
+        for message in process.kill()? {
+            self.record.hear(start, message)?;
         }
         Ok(())
     }
@@ -84,8 +84,8 @@ impl Cluster {
     /// If a message is impossible.
     pub fn listen(&mut self) -> Result<(), String> {
         for member in &self.members {
-            for said in member.process.iter().flat_map(Process::heard) {
-                self.record.hear(member.start, said)?;
+            for message in member.process.iter().flat_map(Process::heard) {
+                self.record.hear(member.incarnation, message)?;
             }
         }
         Ok(())
@@ -97,9 +97,9 @@ impl Cluster {
     /// If the node has ended, sends nothing for a minute, or sends an impossible message.
     pub fn next(&mut self, node: usize) -> Result<Said, String> {
         let name = self.name(node).to_owned();
-        let said = self.process(node)?.next().map_err(|error| format!("{name}: {error}"))?;
-        self.record.hear(self.members[node].start, said.clone())?;
-        Ok(said)
+        let message = self.process(node)?.next().map_err(|error| format!("{name}: {error}"))?;
+        self.record.hear(self.members[node].incarnation, message.clone())?;
+        Ok(message)
     }
 
     /// Waits until these nodes have stored all of these updates. Returns the time that it took.
@@ -112,18 +112,18 @@ impl Cluster {
         updates: &CausalContext,
         limit: Duration,
     ) -> Result<Duration, String> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for node in nodes {
             self.process(*node)?.order(&Order::Await(Token::new(updates.clone())))?;
         }
         for node in nodes {
             while self.next(*node)? != Said::Reached {
-                if begun.elapsed() > limit {
+                if started_at.elapsed() > limit {
                     return Err(format!("{} lacks updates after {limit:?}", self.name(*node)));
                 }
             }
         }
-        Ok(begun.elapsed())
+        Ok(started_at.elapsed())
     }
 
     /// Returns the state that a node shows.
@@ -151,7 +151,7 @@ impl Cluster {
         for node in 0..self.members.len() {
             while self.next(node)? != Said::Stopped {}
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             let mut views = Vec::new();
             for node in 0..self.members.len() {
@@ -168,8 +168,8 @@ impl Cluster {
                     Err("equal fingerprints hide a difference".into())
                 };
             }
-            if begun.elapsed() > PATIENCE {
-                return Err(format!("the nodes are not equal after {PATIENCE:?}"));
+            if started_at.elapsed() > TIMEOUT {
+                return Err(format!("the nodes are not equal after {TIMEOUT:?}"));
             }
             sleep(Duration::from_millis(20));
         }
@@ -202,6 +202,6 @@ impl Cluster {
     }
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -25,7 +25,7 @@ struct Notes {
 }
 
 /// The time limit of one wait. Waits are repeated.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until its input ends. Then the process exits, so no node outlives the test.
 ///
@@ -44,14 +44,14 @@ pub fn serve() -> Result<(), String> {
         exit(0)
     });
     let runtime =
-        runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(text)?;
-    runtime.block_on(follow_orders(orders))
+        runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(error_text)?;
+    runtime.block_on(run_commands(orders))
 }
 
-async fn follow_orders(mut orders: mpsc::Receiver<Order>) -> Result<(), String> {
+async fn run_commands(mut orders: mpsc::Receiver<Order>) -> Result<(), String> {
     let Some(Order::Start(start)) = orders.recv().await else { return Err("no order to start".to_owned()) };
     let node = start_node(&start).await?;
-    say(&Said::Started(node.local_addr()))?;
+    send(&Said::Started(node.local_addr()))?;
     let stopped = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write(node.clone(), start.first, start.place, Arc::clone(&stopped)));
     let mut writer = Some(writer);
@@ -59,27 +59,27 @@ async fn follow_orders(mut orders: mpsc::Receiver<Order>) -> Result<(), String> 
         match order {
             Order::Start(_) => return Err("started already".to_owned()),
             Order::Await(token) => {
-                reach(|| node.wait_for(&token, PATIENCE)).await?;
-                reach(|| node.durable(&token, PATIENCE)).await?;
-                say(&Said::Reached)?;
+                retry_wait(|| node.wait_for(&token, WAIT_TIMEOUT)).await?;
+                retry_wait(|| node.durable(&token, WAIT_TIMEOUT)).await?;
+                send(&Said::Reached)?;
             }
             Order::Stop => {
                 stopped.store(true, Ordering::Relaxed);
                 if let Some(writer) = writer.take() {
-                    writer.await.map_err(text)??;
+                    writer.await.map_err(error_text)??;
                 }
-                say(&Said::Stopped)?;
+                send(&Said::Stopped)?;
             }
-            Order::Show => say(&view(&node)?)?,
+            Order::Show => send(&view(&node)?)?,
         }
     }
     Ok(())
 }
 
 async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
-    let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(text)?;
+    let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(error_text)?;
     let place = &start.place;
-    let store = RedbStore::open(&place.data).map_err(text)?;
+    let store = RedbStore::open(&place.data).map_err(error_text)?;
     let mut config = Config::new(identity.cluster());
     // With such small limits, kills interrupt snapshots, and rejoining nodes need state transfers.
     config.max_update_bytes = 4_096;
@@ -93,12 +93,12 @@ async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     // Compression would shrink the padding, which must produce large packets.
     net.compression = place.ballast == 0;
     let node = Node::builder().listen(place.listen).identity(identity).peers(&place.peers);
-    node.config(config).net(net).store(store).start().await.map_err(text)
+    node.config(config).net(net).store(store).start().await.map_err(error_text)
 }
 
 /// Writes until `stopped` is set, then waits until all updates are acknowledged.
 async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicBool>) -> Result<(), String> {
-    let (sender, written) = watch::channel((0, node.token().map_err(text)?));
+    let (sender, written) = watch::channel((0, node.token().map_err(error_text)?));
     let durable = tokio::spawn(report(node.clone(), written.clone(), 0));
     let replicated = tokio::spawn(report(node.clone(), written, 2));
     for count in 1.. {
@@ -110,7 +110,7 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
         let removed = if count > 30 && count % 3 == 0 { Some(added - 30) } else { None };
         if let Some(removed) = removed {
             // This report comes first, because a kill can come between a write and its report.
-            say(&Said::Removes(removed))?;
+            send(&Said::Removes(removed))?;
         }
         let edit = node.update(|notes| {
             if place.ballast > 0 {
@@ -119,19 +119,19 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
             notes.elements.insert(added);
             removed.is_none_or(|gone| notes.elements.remove(&gone))
         });
-        let written = edit.map_err(text)?;
+        let written = edit.map_err(error_text)?;
         let number = written.update.ok_or("a write without a number")?;
         let removed = if written.value { removed } else { None };
         let replica = format!("{:032x}", number.replica.as_u128());
         let seq = number.seq;
-        say(&Said::Wrote(Update { replica, seq, added, removed }))?;
+        send(&Said::Wrote(Update { replica, seq, added, removed }))?;
         // An error means that both reporters have failed. They return the reason.
         let _ = sender.send((count, written.token));
         tokio::time::sleep(place.pause).await;
     }
     drop(sender);
-    durable.await.map_err(text)??;
-    replicated.await.map_err(text)?
+    durable.await.map_err(error_text)??;
+    replicated.await.map_err(error_text)?
 }
 
 /// Reports the number of updates in the node's own store, or in the stores of `copies` other nodes.
@@ -143,40 +143,40 @@ async fn report(
     while written.changed().await.is_ok() {
         let (count, token) = written.borrow_and_update().clone();
         if copies == 0 {
-            reach(|| node.durable(&token, PATIENCE)).await?;
-            say(&Said::Durable(count))?;
+            retry_wait(|| node.durable(&token, WAIT_TIMEOUT)).await?;
+            send(&Said::Durable(count))?;
         } else {
-            reach(|| node.replicated(&token, copies, PATIENCE)).await?;
-            say(&Said::Replicated(count))?;
+            retry_wait(|| node.replicated(&token, copies, WAIT_TIMEOUT)).await?;
+            send(&Said::Replicated(count))?;
         }
     }
     Ok(())
 }
 
 /// Repeats a wait until it succeeds, because other nodes can be down.
-async fn reach<F: Future<Output = Result<(), WaitError>>>(wait: impl Fn() -> F) -> Result<(), String> {
+async fn retry_wait<F: Future<Output = Result<(), WaitError>>>(wait: impl Fn() -> F) -> Result<(), String> {
     loop {
         match wait().await {
             Err(
                 WaitError::Timeout { .. } | WaitError::NotDurable { .. } | WaitError::NotReplicated { .. },
             ) => {}
-            other => return other.map_err(text),
+            other => return other.map_err(error_text),
         }
     }
 }
 
 #[inline] // As for `serve`.
 fn view(node: &Node<Notes>) -> Result<Said, String> {
-    let fingerprint = node.fingerprint().map_err(text)?;
-    let elements = node.read(|notes| notes.elements.iter().copied().collect()).map_err(text)?;
-    let connections = node.status().map_err(text)?.connections;
+    let fingerprint = node.fingerprint().map_err(error_text)?;
+    let elements = node.read(|notes| notes.elements.iter().copied().collect()).map_err(error_text)?;
+    let connections = node.status().map_err(error_text)?.connections;
     Ok(Said::View(View { fingerprint, elements, links: connections.open, made: connections.made }))
 }
 
-fn say(said: &Said) -> Result<(), String> {
-    write_message(&mut stdout().lock(), said).map_err(text)
+fn send(message: &Said) -> Result<(), String> {
+    write_message(&mut stdout().lock(), message).map_err(error_text)
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -10,26 +10,26 @@ use super::messages::{Said, Update};
 /// The messages from all incarnations of all nodes.
 #[derive(Debug, Default)]
 pub struct Record {
-    starts: Vec<Start>,
+    incarnations: Vec<Incarnation>,
     /// The element of each update.
-    numbers: BTreeMap<Dot, u64>,
+    element_by_update: BTreeMap<Dot, u64>,
     /// Elements that were perhaps removed. A node announces a removal, and the kill can come before or after
     /// it.
-    perhaps: BTreeSet<u64>,
+    maybe_removed: BTreeSet<u64>,
 }
 
 /// One life of a node's process.
 #[derive(Debug, Default)]
-struct Start {
+struct Incarnation {
     node: usize,
     updates: Vec<Update>,
     /// The number of its updates in its own store, and in the stores of both other nodes.
     durable: usize,
     replicated: usize,
     /// Whether the node's store was replaced later.
-    forgotten: bool,
+    store_replaced: bool,
     /// Whether the process was killed.
-    ended: bool,
+    killed: bool,
 }
 
 /// The totals of a record.
@@ -46,8 +46,8 @@ pub struct Sums {
 impl Record {
     /// Registers an incarnation of a node and returns its number. Pass this number with each of its messages.
     pub fn start(&mut self, node: usize) -> usize {
-        self.starts.push(Start { node, ..Start::default() });
-        self.starts.len() - 1
+        self.incarnations.push(Incarnation { node, ..Incarnation::default() });
+        self.incarnations.len() - 1
     }
 
     /// Records a message from an incarnation.
@@ -55,14 +55,14 @@ impl Record {
     /// # Errors
     /// If an update id is invalid or was used before.
     pub fn hear(&mut self, start: usize, said: Said) -> Result<(), String> {
-        let start = &mut self.starts[start];
+        let start = &mut self.incarnations[start];
         match said {
             Said::Removes(removed) => {
-                self.perhaps.insert(removed);
+                self.maybe_removed.insert(removed);
             }
             Said::Wrote(update) => {
-                let number = number(&update)?;
-                if let Some(other) = self.numbers.insert(number, update.added) {
+                let number = update_id(&update)?;
+                if let Some(other) = self.element_by_update.insert(number, update.added) {
                     return Err(format!("{number:?} was given to {other} and to {}", update.added));
                 }
                 start.updates.push(update);
@@ -76,37 +76,37 @@ impl Record {
 
     /// Marks the process as killed. Updates that it had not acknowledged can be lost.
     pub fn end(&mut self, start: usize) {
-        self.starts[start].ended = true;
+        self.incarnations[start].killed = true;
     }
 
     /// Marks the node's store as replaced. Updates that only this node had acknowledged can be lost.
     pub fn forget_own(&mut self, node: usize) {
-        for start in self.starts.iter_mut().filter(|start| start.node == node) {
-            start.forgotten = true;
+        for start in self.incarnations.iter_mut().filter(|start| start.node == node) {
+            start.store_replaced = true;
         }
     }
 
     /// Returns the ids of all updates that were acknowledged and not lost with a store.
     #[must_use]
     pub fn acknowledged(&self) -> CausalContext {
-        self.kept().filter_map(|update| number(update).ok()).collect()
+        self.acknowledged_updates().filter_map(|update| update_id(update).ok()).collect()
     }
 
     /// Returns the ids of all updates that must reach every node: all updates of living processes, and the
     /// acknowledged updates of killed ones.
     #[must_use]
     pub fn owed(&self) -> CausalContext {
-        let updates = self.starts.iter().flat_map(|start| {
-            let owed = if start.ended { start.acknowledged() } else { start.updates.len() };
-            start.updates.iter().take(owed)
+        let updates = self.incarnations.iter().flat_map(|start| {
+            let required = if start.killed { start.acknowledged() } else { start.updates.len() };
+            start.updates.iter().take(required)
         });
-        updates.filter_map(|update| number(update).ok()).collect()
+        updates.filter_map(|update| update_id(update).ok()).collect()
     }
 
     /// Returns the totals.
     #[must_use]
     pub fn sums(&self) -> Sums {
-        self.starts.iter().fold(Sums::default(), |sums, start| Sums {
+        self.incarnations.iter().fold(Sums::default(), |sums, start| Sums {
             written: sums.written + start.updates.len(),
             durable: sums.durable + start.durable,
             replicated: sums.replicated + start.replicated,
@@ -118,30 +118,31 @@ impl Record {
     /// # Errors
     /// Names an element that is lost or came back.
     pub fn check(&self, shown: &BTreeSet<u64>) -> Result<(), String> {
-        let removed: BTreeSet<u64> = self.kept().filter_map(|update| update.removed).collect();
+        let removed: BTreeSet<u64> =
+            self.acknowledged_updates().filter_map(|update| update.removed).collect();
         if let Some(back) = removed.intersection(shown).next() {
             return Err(format!("{back} was removed, and that acknowledged, and it is shown"));
         }
-        let mut added = self.kept().map(|update| update.added);
-        let lost = added.find(|it| !shown.contains(it) && !self.perhaps.contains(it));
+        let mut added = self.acknowledged_updates().map(|update| update.added);
+        let lost = added.find(|it| !shown.contains(it) && !self.maybe_removed.contains(it));
         lost.map_or(Ok(()), |lost| Err(format!("{lost} was acknowledged, and is lost")))
     }
 
     /// Returns the updates that were acknowledged and not lost with a store.
-    fn kept(&self) -> impl Iterator<Item = &Update> {
-        self.starts.iter().flat_map(|start| start.updates.iter().take(start.acknowledged()))
+    fn acknowledged_updates(&self) -> impl Iterator<Item = &Update> {
+        self.incarnations.iter().flat_map(|start| start.updates.iter().take(start.acknowledged()))
     }
 }
 
-impl Start {
+impl Incarnation {
     /// Returns the number of its updates that were acknowledged and not lost with its store.
     fn acknowledged(&self) -> usize {
-        let own = if self.forgotten { 0 } else { self.durable };
-        own.max(self.replicated)
+        let local = if self.store_replaced { 0 } else { self.durable };
+        local.max(self.replicated)
     }
 }
 
-fn number(update: &Update) -> Result<Dot, String> {
+fn update_id(update: &Update) -> Result<Dot, String> {
     let id = u128::from_str_radix(&update.replica, 16).map_err(|error| error.to_string())?;
     Ok(Dot::new(ReplicaId::from_u128(id), update.seq))
 }
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_given_twice_is_noticed() {
+    fn a_duplicate_update_id_is_detected() {
         let (mut record, _) = record();
         let again = record.start(0);
         assert!(record.hear(again, wrote(3, 50, None)).unwrap_err().contains("12 and to 50"));
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_process_owes_all_its_writes_and_a_killed_one_the_acknowledged_writes() {
+    fn a_kill_reduces_the_required_writes_to_the_acknowledged_ones() {
         let (mut record, start) = record();
         record.hear(start, Said::Durable(2)).unwrap();
         assert_eq!((record.owed().len(), record.acknowledged().len()), (3, 2));
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_a_kill_kept_from_being_told_may_have_happened() {
+    fn an_announced_but_unconfirmed_removal_may_have_happened() {
         let (mut record, start) = record();
         record.hear(start, Said::Durable(3)).unwrap();
         assert!(record.check(&BTreeSet::from([11])).unwrap_err().contains("12 was acknowledged"));

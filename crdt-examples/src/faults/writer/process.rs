@@ -11,7 +11,7 @@ use crate::process;
 pub const AS_MEMBER: &str = "--as-member";
 
 /// The timeout for every response.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A child process that reports its actions. Dropping this value kills it.
 pub struct Process(process::Process);
@@ -25,9 +25,9 @@ impl Process {
         let program = std::env::current_exe().map_err(|error| format!("who am I? {error}"))?;
         let mut command = match through {
             [] => Command::new(program),
-            [runs, its @ ..] => {
-                let mut command = Command::new(runs);
-                command.args(its).arg(program);
+            [wrapper, wrapper_args @ ..] => {
+                let mut command = Command::new(wrapper);
+                command.args(wrapper_args).arg(program);
                 command
             }
         };
@@ -59,8 +59,8 @@ impl Process {
     /// # Errors
     /// If the process has ended, or sends nothing for too long.
     pub fn next(&self) -> Result<Said, String> {
-        self.0.receive(LIMIT).map_err(|error| match error.kind() {
-            ErrorKind::TimedOut => format!("a node said nothing for {LIMIT:?}"),
+        self.0.receive(TIMEOUT).map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => format!("a node said nothing for {TIMEOUT:?}"),
             _ => "a node ended by itself".to_owned(),
         })
     }

@@ -15,26 +15,26 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::failure::Failure;
 use super::parameters::Parameters;
 use super::passfile;
-use super::session::{FIRST_PATIENCE, Session};
+use super::session::{INITIAL_TIMEOUT, Session};
 use super::tls::Tls;
 use crate::cli::settings::MirrorOptions;
 
 /// The default connect timeout per address, and the default idle time before the first TCP keepalive.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keywords that `tokio_postgres` parses itself.
-const DELEGATED: &str = "user dbname options application_name connect_timeout tcp_user_timeout keepalives \
+const DRIVER_KEYWORDS: &str = "user dbname options application_name connect_timeout tcp_user_timeout keepalives \
     keepalives_idle keepalives_interval keepalives_count keepalives_retries target_session_attrs load_balance_hosts \
     channel_binding sslnegotiation";
 
 pub(super) struct Database<'a> {
-    given: Parameters,
+    params: Parameters,
     /// The settings that all servers share.
     config: Config,
     servers: Vec<Server>,
     tls: Tls,
     password_file: Option<&'a Path>,
     /// The current response timeout. It persists across sessions.
-    pub(super) patience: Cell<Duration>,
+    pub(super) query_timeout: Cell<Duration>,
 }
 
 struct Server {
@@ -45,38 +45,38 @@ struct Server {
 
 impl<'a> Database<'a> {
     pub(super) fn new(text: &str, options: &'a MirrorOptions) -> Result<Self, String> {
-        let given = Parameters::new(text)?;
-        let config = config(&given)?;
-        let servers = servers(&given)?;
-        let tls = Tls::new(&given, options.authorities.as_deref(), servers.iter().all(Server::is_local))?;
+        let params = Parameters::new(text)?;
+        let config = build_config(&params)?;
+        let servers = parse_servers(&params)?;
+        let tls = Tls::new(&params, options.authorities.as_deref(), servers.iter().all(Server::is_local))?;
         let password_file = options.password_file.as_deref();
         if password_file.is_none()
-            && given.get("password").is_none()
-            && let Some(Err(warning)) = given.file("passfile", ".pgpass").map(|file| passfile::read(&file))
+            && params.get("password").is_none()
+            && let Some(Err(warning)) = params.file("passfile", ".pgpass").map(|file| passfile::read(&file))
         {
             tracing::warn!(warning, "setting ignored");
         }
-        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(FIRST_PATIENCE) })
+        Ok(Self { params, config, servers, tls, password_file, query_timeout: Cell::new(INITIAL_TIMEOUT) })
     }
 
     /// Connects to the first server that accepts the connection. Reloads passwords and certificates on each call.
     pub(super) async fn connect(&self) -> Result<Session<'_>, Failure> {
         let mut servers: Vec<_> = self.servers.iter().collect();
-        if self.given.get("load_balance_hosts") == Some("random") {
+        if self.params.get("load_balance_hosts") == Some("random") {
             servers
                 .sort_by_cached_key(|_| generate::<[u8; 4]>(&SystemRandom::new()).map(|it| it.expose()).ok());
         }
         // A host name can resolve to several addresses, and authentication takes time too.
-        let patience = self.config.get_connect_timeout().unwrap_or(&PATIENCE).saturating_mul(3);
-        let mut last = Failure::lasting("--database names no server");
+        let time_limit = self.config.get_connect_timeout().unwrap_or(&DEFAULT_TIMEOUT).saturating_mul(3);
+        let mut last_failure = Failure::permanent("--database names no server");
         for server in servers {
-            match timeout(patience, self.connect_to(server)).await {
+            match timeout(time_limit, self.connect_to(server)).await {
                 Ok(Ok(session)) => return Ok(session),
-                Ok(Err(failure)) => last = failure,
-                Err(_) => last = Failure::passing("database: timed out while connecting"),
+                Ok(Err(failure)) => last_failure = failure,
+                Err(_) => last_failure = Failure::transient("database: timed out while connecting"),
             }
         }
-        Err(last)
+        Err(last_failure)
     }
 
     async fn connect_to(&self, server: &Server) -> Result<Session<'_>, Failure> {
@@ -85,29 +85,33 @@ impl<'a> Database<'a> {
         if let Some(address) = server.address {
             config.hostaddr(address);
         }
-        if let Some(password) = self.password(server).map_err(Failure::lasting)? {
+        if let Some(password) = self.password(server).map_err(Failure::permanent)? {
             config.password(password);
         }
-        let patience = &self.patience;
-        let mut refusal = None;
+        let query_timeout = &self.query_timeout;
+        let mut tls_error = None;
         // The result of the connection task is ignored, because queries on a failed connection return errors.
         if self.tls.mode != SslMode::Disable && !server.is_socket() {
-            let tls = MakeRustlsConnect::new(self.tls.config(&self.given).map_err(Failure::lasting)?);
+            let tls = MakeRustlsConnect::new(self.tls.config(&self.params).map_err(Failure::permanent)?);
             match config.ssl_mode(self.tls.mode).connect(tls).await {
                 Ok((client, connection)) => {
-                    return Ok(Session { client, task: tokio::spawn(connection).abort_handle(), patience });
+                    return Ok(Session {
+                        client,
+                        task: tokio::spawn(connection).abort_handle(),
+                        query_timeout,
+                    });
                 }
-                Err(error) if self.tls.mode == SslMode::Prefer => refusal = Some(error),
+                Err(error) if self.tls.mode == SslMode::Prefer => tls_error = Some(error),
                 Err(error) => return Err(error.into()),
             }
         }
         let plain = config.ssl_mode(SslMode::Disable).connect(NoTls).await;
         // Report the TLS error, unless only the plaintext attempt got an SQLSTATE from the server.
-        let (client, connection) = plain.map_err(|error| match refusal {
+        let (client, connection) = plain.map_err(|error| match tls_error {
             Some(first) if first.code().is_some() || error.code().is_none() => first,
             _ => error,
         })?;
-        Ok(Session { client, task: tokio::spawn(connection).abort_handle(), patience })
+        Ok(Session { client, task: tokio::spawn(connection).abort_handle(), query_timeout })
     }
 
     fn password(&self, server: &Server) -> Result<Option<String>, String> {
@@ -115,11 +119,11 @@ impl<'a> Database<'a> {
             let text = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             return Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()));
         }
-        Ok(self.given.get("password").map(str::to_owned).or_else(|| self.password_in_passfile(server)))
+        Ok(self.params.get("password").map(str::to_owned).or_else(|| self.password_in_passfile(server)))
     }
 
     fn password_in_passfile(&self, server: &Server) -> Option<String> {
-        let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
+        let text = passfile::read(&self.params.file("passfile", ".pgpass")?).ok()?;
         let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
         let user = self.config.get_user().unwrap_or(&account);
         let host = if server.host == default_host() { "localhost" } else { &server.host };
@@ -142,47 +146,47 @@ impl Server {
     }
 }
 
-fn config(given: &Parameters) -> Result<Config, String> {
+fn build_config(params: &Parameters) -> Result<Config, String> {
     let mut config = Config::new();
     let mut pairs = String::new();
-    for key in DELEGATED.split_whitespace() {
-        let (known, value) = match (key, given.get(key)) {
+    for key in DRIVER_KEYWORDS.split_whitespace() {
+        let (driver_key, value) = match (key, params.get(key)) {
             (_, None) => continue,
             ("keepalives_count", Some(value)) => ("keepalives_retries", value),
             ("target_session_attrs", Some("primary")) => (key, "read-write"),
             (_, Some(value)) => (key, value),
         };
-        pairs += &format!("{known}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"));
-        config = pairs.parse().map_err(|_| format!("{} has an invalid value", given.name(key)))?;
+        pairs += &format!("{driver_key}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"));
+        config = pairs.parse().map_err(|_| format!("{} has an invalid value", params.name(key)))?;
     }
     if config.get_application_name().is_none() {
-        config.application_name(given.get("fallback_application_name").unwrap_or("crdt-host mirror"));
+        config.application_name(params.get("fallback_application_name").unwrap_or("crdt-host mirror"));
     }
     if config.get_connect_timeout().is_none() {
-        config.connect_timeout(PATIENCE);
+        config.connect_timeout(DEFAULT_TIMEOUT);
     }
     if config.get_tcp_user_timeout().is_none() {
-        config.tcp_user_timeout(3 * PATIENCE);
+        config.tcp_user_timeout(3 * DEFAULT_TIMEOUT);
     }
-    if given.get("keepalives_idle").is_none() {
-        config.keepalives_idle(PATIENCE);
+    if params.get("keepalives_idle").is_none() {
+        config.keepalives_idle(DEFAULT_TIMEOUT);
     }
     Ok(config)
 }
 
-fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
-    let list = |key| given.get(key).map_or_else(Vec::new, |list| list.split(',').collect::<Vec<_>>());
+fn parse_servers(params: &Parameters) -> Result<Vec<Server>, String> {
+    let list = |key| params.get(key).map_or_else(Vec::new, |list| list.split(',').collect::<Vec<_>>());
     let hosts = list("host");
     let addresses = list("hostaddr");
     let ports = list("port");
     let count = hosts.len().max(addresses.len()).max(1);
-    let invalid = |key| format!("{} needs one valid value for each server", given.name(key));
+    let invalid = |key| format!("{} needs one valid value for each server", params.name(key));
     let mut servers = Vec::new();
-    for place in 0..count {
+    for index in 0..count {
         let entry = |key, list: &[&str]| match list.len() {
             0 => Ok(None),
             1 if key == "port" => Ok(Some(list[0].to_owned())),
-            length if length == count => Ok(Some(list[place].to_owned()).filter(|entry| !entry.is_empty())),
+            length if length == count => Ok(Some(list[index].to_owned()).filter(|entry| !entry.is_empty())),
             _ => Err(invalid(key)),
         };
         let address = entry("hostaddr", &addresses)?;

@@ -7,10 +7,10 @@ use tokio_postgres::error::SqlState;
 
 /// The SQLSTATE classes of misconfiguration: authentication, a missing database or schema, privileges or columns, and
 /// invalid parameter values.
-const SETTINGS: [&str; 5] = ["28", "3D", "3F", "42", "22023"];
+const PERMANENT_STATES: [&str; 5] = ["28", "3D", "3F", "42", "22023"];
 /// Message fragments of other permanent errors. The driver has no types for them, and PgBouncer uses one SQLSTATE for
 /// all errors.
-const WORDS: [&str; 11] = [
+const PERMANENT_MESSAGES: [&str; 11] = [
     "invalid configuration",
     "invalid peer certificate",
     "does not support TLS",
@@ -31,24 +31,24 @@ const CERTIFICATE_HINT: &str =
 pub(super) struct Failure {
     pub(super) text: String,
     /// Whether the error persists until an operator changes a setting or a permission.
-    pub(super) is_lasting: bool,
+    pub(super) is_permanent: bool,
     /// Whether a statement timed out, so that a smaller batch may succeed.
-    pub(super) is_slow: bool,
+    pub(super) is_timeout: bool,
     state: Option<SqlState>,
 }
 
 impl Failure {
-    pub(super) fn passing(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_lasting: false, is_slow: false, state: None }
+    pub(super) fn transient(text: impl Into<String>) -> Self {
+        Self { text: text.into(), is_permanent: false, is_timeout: false, state: None }
     }
 
-    pub(super) fn lasting(text: impl Into<String>) -> Self {
-        Self { is_lasting: true, ..Self::passing(text) }
+    pub(super) fn permanent(text: impl Into<String>) -> Self {
+        Self { is_permanent: true, ..Self::transient(text) }
     }
 
-    pub(super) fn silence(time: Duration) -> Self {
+    pub(super) fn timed_out(time: Duration) -> Self {
         let text = format!("database: no answer within {} s, replacing the connection", time.as_secs());
-        Self { is_slow: true, ..Self::passing(text) }
+        Self { is_timeout: true, ..Self::transient(text) }
     }
 
     /// Returns whether the server has sent an SQLSTATE of one of these classes.
@@ -62,11 +62,11 @@ impl From<tokio_postgres::Error> for Failure {
         let cause = describe(&error);
         let hint = if cause.contains("invalid peer certificate") { CERTIFICATE_HINT } else { "" };
         let mut failure =
-            Self { state: error.code().cloned(), ..Self::passing(format!("database: {cause}{hint}")) };
-        failure.is_lasting =
-            failure.is_of_class(&SETTINGS) || WORDS.iter().any(|words| cause.contains(words));
+            Self { state: error.code().cloned(), ..Self::transient(format!("database: {cause}{hint}")) };
+        failure.is_permanent = failure.is_of_class(&PERMANENT_STATES)
+            || PERMANENT_MESSAGES.iter().any(|words| cause.contains(words));
         // `statement_timeout`, `transaction_timeout`, and the limit of PgBouncer.
-        failure.is_slow = failure.is_of_class(&["57014", "25P04"]) || cause == "query_timeout";
+        failure.is_timeout = failure.is_of_class(&["57014", "25P04"]) || cause == "query_timeout";
         failure
     }
 }

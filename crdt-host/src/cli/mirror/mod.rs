@@ -34,27 +34,27 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::database::Database;
 use self::failure::Failure;
-use self::session::FIRST_PATIENCE;
+use self::session::INITIAL_TIMEOUT;
 use self::source::Source;
 use self::table::{Names, Table};
 use super::settings::Settings;
-use super::{block_on, text};
+use super::{block_on, error_text};
 
 /// The minimum interval between requests at the end of the feed. Changes in between share a transaction.
-const PACE: Duration = Duration::from_millis(50);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The long-poll timeout. Every page, even an empty one, serves as a heartbeat for a standby mirror.
-const WAIT: u64 = 1;
+const LONG_POLL_SECS: u64 = 1;
 /// The maximum number of documents per statement. A timeout divides the page size by four, and each written page adds
 /// one.
-const MAX_PAGE: usize = 1000;
+const MAX_PAGE_SIZE: usize = 1000;
 /// The initial and maximum backoff after a failure.
-const FIRST_RETRY: Duration = Duration::from_millis(100);
-const MAX_RETRY: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The initial and maximum interval between sweeps of stale rows.
-const FIRST_SWEEP: Duration = Duration::from_secs(1);
-const MAX_SWEEP: Duration = Duration::from_secs(30);
+const MIN_SWEEP_DELAY: Duration = Duration::from_secs(1);
+const MAX_SWEEP_DELAY: Duration = Duration::from_secs(30);
 /// The interval at which an unchanged failure is logged again.
-const REMINDER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs a mirror until a signal stops it.
 pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {
@@ -63,13 +63,13 @@ pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {
         names: Names::new(settings.mirror.table.as_deref().unwrap_or("documents"))?,
         source: Source::new(settings)?,
         prefix: &settings.prefix,
-        pages: 0,
-        page_size: MAX_PAGE,
+        pages_written: 0,
+        page_size: MAX_PAGE_SIZE,
     };
     block_on(async {
-        let mut signals = Signals::new().map_err(text)?;
+        let mut signals = Signals::new().map_err(error_text)?;
         tokio::select! {
-            error = mirror.keep_trying() => Err(error),
+            error = mirror.run_with_retries() => Err(error),
             // The database rolls back any open transaction.
             () = async { while signals.next().await == Signal::HangUp {} } => Ok(()),
         }
@@ -82,36 +82,37 @@ struct Mirror<'a> {
     source: Source<'a>,
     prefix: &'a str,
     /// The number of pages that this process has written.
-    pages: u64,
+    pages_written: u64,
     page_size: usize,
 }
 
 impl Mirror<'_> {
     /// Retries with exponential backoff. Returns only for a permanent error before the first page, which indicates a
     /// wrong setting. After that, an operator can fix the host or the database while the mirror waits.
-    async fn keep_trying(&mut self) -> String {
-        let mut pause = FIRST_RETRY;
+    async fn run_with_retries(&mut self) -> String {
+        let mut backoff = INITIAL_BACKOFF;
         let mut logged = None::<(String, Instant)>;
         loop {
-            let pages = self.pages;
-            let Err(Failure { mut text, is_lasting, is_slow, .. }) = self.follow().await;
-            if is_lasting && self.pages == 0 {
+            let pages_before = self.pages_written;
+            let Err(Failure { mut text, is_permanent: is_lasting, is_timeout: is_slow, .. }) =
+                self.follow().await;
+            if is_lasting && self.pages_written == 0 {
                 return text;
             }
             if is_slow {
                 self.page_size = (self.page_size / 4).max(1);
                 text += &format!("; the page size is now {}", self.page_size);
             }
-            if self.pages > pages {
-                pause = FIRST_RETRY;
+            if self.pages_written > pages_before {
+                backoff = INITIAL_BACKOFF;
                 logged = None;
             }
-            if logged.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed() >= REMINDER) {
+            if logged.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed() >= LOG_INTERVAL) {
                 tracing::warn!(error = text, "mirror interrupted, retrying");
                 logged = Some((text, Instant::now()));
             }
-            sleep(pause).await;
-            pause = MAX_RETRY.min(2 * pause);
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(2 * backoff);
         }
     }
 
@@ -119,18 +120,18 @@ impl Mirror<'_> {
     async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut table = Table::open(self.database.connect().await?, &self.names, self.prefix).await?;
         let mut sweep_at = Instant::now();
-        let mut sweep_pause = FIRST_SWEEP;
-        let first_page = self.pages;
+        let mut sweep_delay = MIN_SWEEP_DELAY;
+        let first_page = self.pages_written;
         let mut has_more = true;
         let mut has_caught_up = false;
         loop {
-            let next = Instant::now() + PACE;
-            let wait = if has_more { 0 } else { WAIT };
+            let next_poll = Instant::now() + MIN_POLL_INTERVAL;
+            let wait = if has_more { 0 } else { LONG_POLL_SECS };
             let page = self.source.page(table.position(), wait, self.page_size).await;
             // The whole prefix has moved to other hosts, so the feed lists no individual documents.
-            if self.source.is_redirected && self.pages > 0 && table.position().is_some() {
+            if self.source.is_redirected && self.pages_written > 0 && table.position().is_some() {
                 table.begin_pass().await?;
-                table.mark_leftovers(self.page_size).await?;
+                table.mark_stale(self.page_size).await?;
             }
             let page = match page? {
                 Ok(page) => page,
@@ -139,20 +140,20 @@ impl Mirror<'_> {
                     table.begin_pass().await?;
                     has_more = true;
                     sweep_at = Instant::now();
-                    sweep_pause = FIRST_SWEEP;
-                    sleep_until(next).await;
+                    sweep_delay = MIN_SWEEP_DELAY;
+                    sleep_until(next_poll).await;
                     continue;
                 }
             };
             has_more = page.more;
-            let rows = page.changes.into_iter().map(row::Row::of).collect();
+            let rows = page.changes.into_iter().map(row::Row::from_change).collect();
             table.write(rows, page.position, self.page_size == 1).await?;
-            if self.pages == first_page {
+            if self.pages_written == first_page {
                 tracing::info!(prefix = self.prefix, "mirror follows the host");
             }
-            self.pages += 1;
+            self.pages_written += 1;
             let size = self.page_size;
-            self.page_size = MAX_PAGE.min(size + 1);
+            self.page_size = MAX_PAGE_SIZE.min(size + 1);
             if has_more {
                 continue;
             }
@@ -164,14 +165,14 @@ impl Mirror<'_> {
             } else if is_sweep_due {
                 has_caught_up = false;
                 sweep(&mut self.source, &mut table, size).await?;
-                sweep_at = Instant::now() + sweep_pause;
-                sweep_pause = MAX_SWEEP.min(2 * sweep_pause);
+                sweep_at = Instant::now() + sweep_delay;
+                sweep_delay = MAX_SWEEP_DELAY.min(2 * sweep_delay);
             }
             // No long-running statements remain, so reset the timeout.
             if !table.has_leftovers() {
-                self.database.patience.set(FIRST_PATIENCE);
+                self.database.query_timeout.set(INITIAL_TIMEOUT);
             }
-            sleep_until(next).await;
+            sleep_until(next_poll).await;
         }
     }
 }
@@ -185,11 +186,11 @@ async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> R
     let mut unknown = Vec::new();
     let mut is_complete = true;
     loop {
-        let names = table.leftovers(&after).await?;
+        let names = table.stale_names(&after).await?;
         let Some(last) = names.last() else { break };
         after.clone_from(last);
-        let absent = source.absent(names.iter().map(|name| row::document_name(name)).collect()).await?;
-        let in_table = |names: Vec<String>| names.into_iter().map(|name| row::table_name(&name));
+        let absent = source.absent(names.iter().map(|name| row::unescape_name(name)).collect()).await?;
+        let in_table = |names: Vec<String>| names.into_iter().map(|name| row::escape_name(&name));
         table.remove(in_table(absent.deleted).collect(), size).await?;
         unknown.extend(in_table(absent.unknown));
         is_complete &= absent.complete;
@@ -197,7 +198,7 @@ async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> R
     if is_complete && !unknown.is_empty() && unknown.len() as i64 <= table.count_current().await? {
         table.remove(std::mem::take(&mut unknown), size).await?;
     }
-    match table.mark_leftovers(size).await? {
+    match table.mark_stale(size).await? {
         0 => tracing::info!("the table has all documents, and no others"),
         rows => tracing::warn!(rows, "the host lacks documents of the table, keeping their rows"),
     }

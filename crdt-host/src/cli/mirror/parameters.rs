@@ -10,7 +10,7 @@ use crdt_host::file::read_text;
 
 const OPTION: &str = "--database";
 const ANY: &str = "*";
-const VERSIONS: &str = "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3";
+const TLS_VERSIONS: &str = "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3";
 /// Each libpq keyword, with its environment variable and the values that the mirror supports.
 const KEYWORDS: &[(&str, &str, &str)] = &[
     ("host", "PGHOST", ANY),
@@ -43,7 +43,7 @@ const KEYWORDS: &[(&str, &str, &str)] = &[
     ("sslkey", "PGSSLKEY", ANY),
     ("sslcertmode", "PGSSLCERTMODE", "allow disable"),
     ("sslsni", "PGSSLSNI", "0 1"),
-    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", VERSIONS),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", TLS_VERSIONS),
     ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION", "TLSv1.2 TLSv1.3"),
     ("sslcompression", "PGSSLCOMPRESSION", "0"),
     ("requiressl", "PGREQUIRESSL", "0"),
@@ -88,7 +88,7 @@ impl Parameters {
                     "{OPTION}: unknown setting after the password; quote or escape a password"
                 ));
             }
-            let value = list(&pairs, key).unwrap_or_else(|| value.clone());
+            let value = join_repeated(&pairs, key).unwrap_or_else(|| value.clone());
             all.add(key, value, format!("{key} in {OPTION}"), true)?;
         }
         if all.get("password").is_some() && env::var("CRDT_HOST_DATABASE").as_deref() != Ok(text) {
@@ -151,10 +151,11 @@ impl Parameters {
 
     fn add_service(&mut self) -> Result<(), String> {
         let Some(section) = self.get("service").map(|service| format!("[{service}]")) else { return Ok(()) };
-        let own = env::var_os("PGSERVICEFILE").map(PathBuf::from).or_else(|| in_home(".pg_service.conf"));
+        let user_file =
+            env::var_os("PGSERVICEFILE").map(PathBuf::from).or_else(|| in_home(".pg_service.conf"));
         let folder = env::var_os("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".into());
-        let shared = Some(PathBuf::from(folder).join("pg_service.conf")).filter(|file| file.exists());
-        for file in own.into_iter().chain(shared) {
+        let system_file = Some(PathBuf::from(folder).join("pg_service.conf")).filter(|file| file.exists());
+        for file in user_file.into_iter().chain(system_file) {
             let text =
                 read_text(&file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             let mut lines = (1..).zip(text.lines().map(str::trim));
@@ -163,10 +164,10 @@ impl Parameters {
             }
             let lines = lines.take_while(|(_, line)| !line.starts_with('['));
             for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-                let place = format!("line {number} of {}", file.display());
+                let location = format!("line {number} of {}", file.display());
                 let pair = line.split_once('=').filter(|(key, _)| *key != "service" && !key.contains(' '));
-                let (key, value) = pair.ok_or_else(|| format!("{place} is no key=value of a service"))?;
-                self.add(key, value.to_owned(), format!("{key} in {place}"), self.is_explicit("service"))?;
+                let (key, value) = pair.ok_or_else(|| format!("{location} is no key=value of a service"))?;
+                self.add(key, value.to_owned(), format!("{key} in {location}"), self.is_explicit("service"))?;
             }
             return Ok(());
         }
@@ -183,7 +184,7 @@ type Pairs = Vec<(String, String)>;
 
 /// Joins repeated server keywords with commas. As in 0.1.2, each `host` adds a server, which can have its own port and
 /// address.
-fn list(pairs: &Pairs, key: &str) -> Option<String> {
+fn join_repeated(pairs: &Pairs, key: &str) -> Option<String> {
     let values =
         |key: &str| pairs.iter().filter(|pair| pair.0 == key).map(|pair| &*pair.1).collect::<Vec<_>>();
     let servers = values("host").len().max(values("hostaddr").len());
@@ -213,20 +214,20 @@ fn parse_pairs(mut text: &str) -> Option<Pairs> {
             return None;
         }
         let is_quoted = rest.starts_with('\'');
-        let mut letters = rest[usize::from(is_quoted)..].chars();
+        let mut chars = rest[usize::from(is_quoted)..].chars();
         let mut value = String::new();
         loop {
-            match letters.next() {
+            match chars.next() {
                 None if is_quoted => return None,
                 None => break,
                 Some('\'') if is_quoted => break,
                 Some(letter) if letter.is_whitespace() && !is_quoted => break,
-                Some('\\') => value.extend(letters.next()),
+                Some('\\') => value.extend(chars.next()),
                 Some(letter) => value.push(letter),
             }
         }
         pairs.push((key.to_owned(), value));
-        text = letters.as_str();
+        text = chars.as_str();
     }
     Some(pairs)
 }

@@ -21,18 +21,18 @@ pub(super) fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
     text.lines().filter(|line| !line.starts_with('#')).find_map(|mut line| {
         for wanted in wanted {
             let is_any = line.starts_with("*:");
-            let (field, rest) = split(line);
+            let (field, rest) = split_field(line);
             if !is_any && field != wanted {
                 return None;
             }
             line = rest?;
         }
-        Some(split(line).0)
+        Some(split_field(line).0)
     })
 }
 
 /// Returns the first field without its escapes, and the text after its colon.
-fn split(line: &str) -> (String, Option<&str>) {
+fn split_field(line: &str) -> (String, Option<&str>) {
     let mut field = String::new();
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::source::Change;
 
-const REPLACED: &str = "NUL characters were replaced by U+FFFD";
+const NUL_REPLACED: &str = "NUL characters were replaced by U+FFFD";
 /// The recursion limit, which exceeds the maximum depth of a document.
 const MAX_DEPTH: usize = 256;
 
@@ -30,24 +30,24 @@ pub(super) enum Action {
 }
 
 impl Row {
-    pub(super) fn of(change: Change) -> Self {
+    pub(super) fn from_change(change: Change) -> Self {
         let action = match (change.kind.as_str(), change.error) {
             ("deleted", _) => Action::Delete,
             ("dropped", _) => Action::Abandon,
             (_, Some(error)) => Action::Write { json: None, problem: Some(error) },
-            (_, None) => write(change.value.as_deref().map_or("null", RawValue::get)),
+            (_, None) => write_action(change.value.as_deref().map_or("null", RawValue::get)),
         };
-        Self { name: table_name(&change.name), action }
+        Self { name: escape_name(&change.name), action }
     }
 }
 
-fn write(json: &str) -> Action {
+fn write_action(json: &str) -> Action {
     if !json.contains("\\u0000") {
         return Action::Write { json: Some(json.to_owned()), problem: None };
     }
     match parse(json, 0) {
         Ok(mut value) => {
-            let problem = if replace_nul(&mut value) { Some(REPLACED.to_owned()) } else { None };
+            let problem = if replace_nul(&mut value) { Some(NUL_REPLACED.to_owned()) } else { None };
             Action::Write { json: Some(value.to_string()), problem }
         }
         Err(error) => Action::Write { json: None, problem: Some(error.to_string()) },
@@ -70,12 +70,12 @@ fn parse(json: &str, depth: usize) -> serde_json::Result<Value> {
 
 /// Escapes a document name for the `name` column. The mapping is injective and preserves prefixes. Names from HTTP have
 /// no control characters, so they are unchanged.
-pub(super) fn table_name(document: &str) -> String {
+pub(super) fn escape_name(document: &str) -> String {
     document.replace('\u{1}', "\u{1}1").replace('\0', "\u{1}0")
 }
 
 /// The inverse of [`escape_name`].
-pub(super) fn document_name(row: &str) -> String {
+pub(super) fn unescape_name(row: &str) -> String {
     row.replace("\u{1}0", "\0").replace("\u{1}1", "\u{1}")
 }
 
@@ -99,12 +99,12 @@ fn replace_nul(value: &mut Value) -> bool {
             }
             let keys: Vec<String> = members.keys().filter(|key| key.contains('\0')).cloned().collect();
             for key in keys {
-                let mut free = key.replace('\0', "\u{fffd}");
-                while members.contains_key(&free) {
-                    free.push('\u{fffd}');
+                let mut new_key = key.replace('\0', "\u{fffd}");
+                while members.contains_key(&new_key) {
+                    new_key.push('\u{fffd}');
                 }
                 let member = members.remove(&key).unwrap_or_default();
-                members.insert(free, member);
+                members.insert(new_key, member);
                 is_changed = true;
             }
         }

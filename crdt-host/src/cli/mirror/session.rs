@@ -16,8 +16,8 @@ use super::failure::Failure;
 
 /// The initial and maximum response timeout. The timeout doubles whenever it expires, because a statement can
 /// legitimately be that slow.
-pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(30);
-const MAX_PATIENCE: Duration = Duration::from_secs(3600);
+pub(super) const INITIAL_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Begins a transaction whose locks the server releases after 30 seconds if the mirror hangs or loses power.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning;
     SET LOCAL tcp_keepalives_idle = 10; SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 4;
@@ -34,7 +34,7 @@ pub(super) struct Session<'a> {
     pub(super) client: Client,
     /// The task that owns the socket.
     pub(super) task: AbortHandle,
-    pub(super) patience: &'a Cell<Duration>,
+    pub(super) query_timeout: &'a Cell<Duration>,
 }
 
 impl Session<'_> {
@@ -51,7 +51,7 @@ impl Session<'_> {
     }
 
     pub(super) async fn run(&self, statements: &str) -> Result<(), Failure> {
-        self.wait(self.client.batch_execute(statements)).await
+        self.with_timeout(self.client.batch_execute(statements)).await
     }
 
     pub(super) async fn query(
@@ -59,27 +59,31 @@ impl Session<'_> {
         statement: &str,
         arguments: &[Argument<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        self.wait(self.client.query_typed(statement, arguments)).await
+        self.with_timeout(self.client.query_typed(statement, arguments)).await
     }
 
     /// Returns the first row. An empty result is an error: another writer has modified the position table.
-    pub(super) async fn row(&self, statement: &str, arguments: &[Argument<'_>]) -> Result<Row, Failure> {
+    pub(super) async fn query_row(
+        &self,
+        statement: &str,
+        arguments: &[Argument<'_>],
+    ) -> Result<Row, Failure> {
         let first = self.query(statement, arguments).await?.into_iter().next();
-        first.ok_or_else(|| Failure::passing("somebody else has changed the position or emptied the table"))
+        first.ok_or_else(|| Failure::transient("somebody else has changed the position or emptied the table"))
     }
 
-    async fn wait<T>(
+    async fn with_timeout<T>(
         &self,
-        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
+        response: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Failure> {
-        let patience = self.patience.get();
-        let Ok(answer) = timeout(patience, answer).await else {
+        let limit = self.query_timeout.get();
+        let Ok(response) = timeout(limit, response).await else {
             // Otherwise the task would keep the socket open until the response arrives.
             self.task.abort();
-            self.patience.set(MAX_PATIENCE.min(2 * patience));
-            return Err(Failure::silence(patience));
+            self.query_timeout.set(MAX_TIMEOUT.min(2 * limit));
+            return Err(Failure::timed_out(limit));
         };
-        Ok(answer?)
+        Ok(response?)
     }
 }
 

@@ -65,35 +65,37 @@ impl<'a> Source<'a> {
             .append_pair("prefix", &self.settings.prefix)
             .extend_pairs(after.map(|after| ("after", after)))
             .finish();
-        match self.ask(Method::GET, &format!("/changes?{query}"), &[], Body::empty()).await? {
+        match self.request(Method::GET, &format!("/changes?{query}"), &[], Body::empty()).await? {
             // 400 means that the stored position was edited.
-            (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => Ok(Err(reason(&body))),
-            answer => self.parse(answer).map(Ok),
+            (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => {
+                Ok(Err(error_reason(&body)))
+            }
+            response => self.parse(response).map(Ok),
         }
     }
 
     /// Returns whether the feed has all changes that the linked hosts have now.
     pub(super) async fn has_caught_up(&mut self) -> Result<bool, Failure> {
-        let path = format!("/changes?after=now&prefix={}", remote::encoded(&self.settings.prefix));
+        let path = format!("/changes?after=now&prefix={}", remote::percent_encode(&self.settings.prefix));
         // The mirror copies nothing during this wait.
         let headers = [remote::AFTER_LINKED, &[("prefer", "wait=3")]].concat();
-        match self.ask(Method::GET, &path, &headers, Body::empty()).await? {
+        match self.request(Method::GET, &path, &headers, Body::empty()).await? {
             (StatusCode::SERVICE_UNAVAILABLE, _) => Ok(false),
-            answer => self.parse::<Page>(answer).map(|_| true),
+            response => self.parse::<Page>(response).map(|_| true),
         }
     }
 
     pub(super) async fn absent(&mut self, names: Vec<String>) -> Result<Absent, Failure> {
         loop {
-            match self.ask(Method::POST, "/changes/absent", &[], json!(names).to_string().into()).await? {
+            match self.request(Method::POST, "/changes/absent", &[], json!(names).to_string().into()).await? {
                 // Retry here, because an error would restart the sweep from the first name.
                 (StatusCode::TOO_MANY_REQUESTS, _) => tokio::time::sleep(Duration::from_secs(1)).await,
-                answer => return self.parse(answer),
+                response => return self.parse(response),
             }
         }
     }
 
-    async fn ask(
+    async fn request(
         &mut self,
         method: Method,
         path: &str,
@@ -104,11 +106,12 @@ impl<'a> Source<'a> {
         // This reloads the token file.
         let (uri, request) =
             remote::prepare(self.settings, &url, method, path, &[remote::JSON, headers].concat(), body)
-                .map_err(Failure::lasting)?;
-        let answer = self.connection.send(self.settings, &uri, request).await;
-        let answer = answer.map_err(|error| Failure::passing(format!("no answer from {url}: {error}")))?;
-        self.is_redirected = answer.status() == StatusCode::TEMPORARY_REDIRECT;
-        Ok((answer.status(), answer.into_body()))
+                .map_err(Failure::permanent)?;
+        let response = self.connection.send(self.settings, &uri, request).await;
+        let response =
+            response.map_err(|error| Failure::transient(format!("no answer from {url}: {error}")))?;
+        self.is_redirected = response.status() == StatusCode::TEMPORARY_REDIRECT;
+        Ok((response.status(), response.into_body()))
     }
 
     fn parse<T: DeserializeOwned>(&self, (status, body): (StatusCode, Bytes)) -> Result<T, Failure> {
@@ -116,27 +119,27 @@ impl<'a> Source<'a> {
         let reason = match status {
             StatusCode::OK => {
                 let invalid =
-                    |error| Failure::lasting(format!("the answer of {url} is not from crdt-host: {error}"));
+                    |error| Failure::permanent(format!("the answer of {url} is not from crdt-host: {error}"));
                 return serde_json::from_slice(&body).map_err(invalid);
             }
             StatusCode::UNAUTHORIZED => remote::NEEDS_TOKEN.to_owned(),
             StatusCode::NOT_FOUND => "the server is no crdt-host with a feed".to_owned(),
             // Do not follow redirects: the token must go only to the address that the operator configured.
             StatusCode::TEMPORARY_REDIRECT => {
-                let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let response: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let holder =
-                    answer["location"].as_str().and_then(|location| location.rsplit_once("/changes?"));
+                    response["location"].as_str().and_then(|location| location.rsplit_once("/changes?"));
                 format!("another host holds this prefix; use --url {}", holder.map_or("URL", |(url, _)| url))
             }
-            _ => reason(&body),
+            _ => error_reason(&body),
         };
-        let is_lasting = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
+        let is_permanent = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
         let text = format!("{url} answers {status}: {reason}");
-        Err(if is_lasting { Failure::lasting(text) } else { Failure::passing(text) })
+        Err(if is_permanent { Failure::permanent(text) } else { Failure::transient(text) })
     }
 }
 
-fn reason(body: &[u8]) -> String {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    answer["error"].as_str().unwrap_or("no reason given").to_owned()
+fn error_reason(body: &[u8]) -> String {
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    response["error"].as_str().unwrap_or("no reason given").to_owned()
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
 use super::failure::Failure;
-use super::row::{Action, Row, table_name};
+use super::row::{Action, Row, escape_name};
 use super::session::{Session, number, text, texts};
 
 /// PostgreSQL silently truncates longer identifiers.
@@ -18,25 +18,25 @@ const MAX_NAME: usize = 63;
 const SUFFIX: &str = "_position";
 /// The SQLSTATE classes that reject a single row: data, constraint, limit and trigger errors.
 /// An allocation above 1 GB is an internal error.
-const REFUSALS: [&str; 7] = ["22", "23", "27", "44", "54", "P0", "XX000"];
+const ROW_ERRORS: [&str; 7] = ["22", "23", "27", "44", "54", "P0", "XX000"];
 /// The SQLSTATE of `statement_timeout`.
 const CANCELLED: &str = "57014";
 /// The interval at which a standby polls the position row.
-const STANDBY: Duration = Duration::from_millis(250);
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The age of the position row at which a mirror starts to write, if it has seen no other writer. It is short because
 /// the last write may be this mirror's own.
-const QUIET: Duration = Duration::from_secs(2);
+const STARTUP_LEASE: Duration = Duration::from_secs(2);
 /// The age at which a standby takes over.
 const LEASE: Duration = Duration::from_secs(10);
 /// The lease while a session holds the advisory lock of 0.1.2. That release writes every ten seconds, and leaks its
 /// lock in a pooler.
 const LOCKED_LEASE: Duration = Duration::from_secs(30);
-const LACKING: &str = "the host lacks this document; the value can be old";
+const STALE_PROBLEM: &str = "the host lacks this document; the value can be old";
 /// Selects the rows of the prefix `$1`.
-const OWN: &str = "starts_with(name, $1) AND name >= $1";
+const IN_PREFIX: &str = "starts_with(name, $1) AND name >= $1";
 /// A number that changes when the table `$2` or a partition is emptied. `TRUNCATE` and a new table change the file. A crash
 /// empties an unlogged table within its file, but also resets the statistics. For a plain table, 0.1.2 has the same number.
-const FILE: &str = "(WITH RECURSIVE parts (id) AS (
+const FILE_ID: &str = "(WITH RECURSIVE parts (id) AS (
         SELECT $2::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN parts ON inhparent = id)
     SELECT (sum(pg_relation_filenode(id)::bigint) + CASE
         WHEN bool_or((SELECT relpersistence = 'u' FROM pg_class WHERE oid = id))
@@ -51,14 +51,15 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new(given: &str) -> Result<Self, String> {
-        let (schema, table) =
-            given.split_once('.').map_or((None, given), |(schema, table)| (Some(schema), table));
-        let most = MAX_NAME - SUFFIX.len();
-        if !(1..=most).contains(&table.len())
+    pub(super) fn new(qualified_name: &str) -> Result<Self, String> {
+        let (schema, table) = qualified_name
+            .split_once('.')
+            .map_or((None, qualified_name), |(schema, table)| (Some(schema), table));
+        let max_len = MAX_NAME - SUFFIX.len();
+        if !(1..=max_len).contains(&table.len())
             || schema.is_some_and(|schema| !(1..=MAX_NAME).contains(&schema.len()))
         {
-            return Err(format!("--table takes TABLE or SCHEMA.TABLE, and a table has 1 to {most} bytes"));
+            return Err(format!("--table takes TABLE or SCHEMA.TABLE, and a table has 1 to {max_len} bytes"));
         }
         let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
         let schema = schema.map_or_else(String::new, |schema| quoted(schema) + ".");
@@ -85,15 +86,15 @@ pub(super) struct Table<'a> {
 impl<'a> Table<'a> {
     /// Creates missing tables, and waits until no other mirror has the prefix.
     pub(super) async fn open(session: Session<'a>, names: &'a Names, prefix: &str) -> Result<Self, Failure> {
-        let prefix = table_name(prefix);
-        let encoding: String = session.row("SHOW server_encoding", &[]).await?.try_get(0)?;
+        let prefix = escape_name(prefix);
+        let encoding: String = session.query_row("SHOW server_encoding", &[]).await?.try_get(0)?;
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
-            return Err(Failure::lasting(format!(
+            return Err(Failure::permanent(format!(
                 "the database has the encoding {encoding}; use one with UTF8"
             )));
         }
         create(&session, names, &prefix).await?;
-        let row = wait_for_turn(&session, names, &prefix).await?;
+        let row = wait_for_lease(&session, names, &prefix).await?;
         let mut table = Self {
             session,
             names,
@@ -123,7 +124,7 @@ impl<'a> Table<'a> {
         let rows = &self.names.rows;
         // The rows can come from another database, or from a mirror with another prefix.
         let changes = format!(
-            "has_leftovers = true, file = {FILE}, pass = greatest(pass, (SELECT max(pass) FROM {rows} WHERE {OWN})) + 1,"
+            "has_leftovers = true, file = {FILE_ID}, pass = greatest(pass, (SELECT max(pass) FROM {rows} WHERE {IN_PREFIX})) + 1,"
         );
         self.begin_with(None, &changes, "true").await?;
         self.has_leftovers = true;
@@ -136,10 +137,10 @@ impl<'a> Table<'a> {
         &mut self,
         rows: Vec<Row>,
         position: String,
-        is_smallest: bool,
+        is_min_page: bool,
     ) -> Result<(), Failure> {
         self.begin(Some(position)).await?;
-        self.store(&rows, is_smallest).await?;
+        self.store(&rows, is_min_page).await?;
         self.has_leftovers |= rows.iter().any(|row| row.action == Action::Abandon);
         self.commit().await
     }
@@ -156,10 +157,10 @@ impl<'a> Table<'a> {
     }
 
     /// Returns the next names of rows that this pass has not written. 500 names fit into a request of the default size.
-    pub(super) async fn leftovers(&mut self, after: &str) -> Result<Vec<String>, Failure> {
+    pub(super) async fn stale_names(&mut self, after: &str) -> Result<Vec<String>, Failure> {
         // The transaction keeps a standby from taking over during a long sweep.
         self.begin(self.position.clone()).await?;
-        let names = self.next_leftovers(after, "true", 500).await?;
+        let names = self.select_stale(after, "true", 500).await?;
         self.commit().await?;
         Ok(names)
     }
@@ -173,26 +174,26 @@ impl<'a> Table<'a> {
     }
 
     /// Sets the `problem` column of all stale rows, `size` at a time, and returns their number.
-    pub(super) async fn mark_leftovers(&mut self, size: usize) -> Result<i64, Failure> {
+    pub(super) async fn mark_stale(&mut self, size: usize) -> Result<i64, Failure> {
         let Names { rows, positions } = self.names;
         self.begin(self.position.clone()).await?;
         let mark = format!("UPDATE {rows} SET problem = $2 WHERE name = ANY($1)");
-        let mut names = self.next_leftovers("", "problem IS NULL", size).await?;
+        let mut names = self.select_stale("", "problem IS NULL", size).await?;
         while let Some(last) = names.last() {
-            self.session.query(&mark, &[texts(&names), text(&LACKING)]).await?;
-            names = self.next_leftovers(last, "problem IS NULL", size).await?;
+            self.session.query(&mark, &[texts(&names), text(&STALE_PROBLEM)]).await?;
+            names = self.select_stale(last, "problem IS NULL", size).await?;
         }
         let count = self.count("pass <> $2").await?;
         self.has_leftovers = count > 0;
-        let note = format!("UPDATE {positions} SET has_leftovers = $2 WHERE prefix = $1");
-        self.session.query(&note, &[text(&self.prefix), (&self.has_leftovers, Type::BOOL)]).await?;
+        let set_flag = format!("UPDATE {positions} SET has_leftovers = $2 WHERE prefix = $1");
+        self.session.query(&set_flag, &[text(&self.prefix), (&self.has_leftovers, Type::BOOL)]).await?;
         self.commit().await?;
         Ok(count)
     }
 
     /// Begins a transaction that ends at this position. Fails if the table was emptied.
     async fn begin(&mut self, next: Option<String>) -> Result<(), Failure> {
-        self.begin_with(next, "", &format!("file IS NOT DISTINCT FROM {FILE}")).await
+        self.begin_with(next, "", &format!("file IS NOT DISTINCT FROM {FILE_ID}")).await
     }
 
     /// Begins a transaction that also applies `changes` to the position row. Fails if another writer has modified that
@@ -224,7 +225,7 @@ impl<'a> Table<'a> {
             text(&self.position),
             (&self.updated_at, Type::TIMESTAMPTZ),
         ];
-        let row = self.session.row(&update, &arguments).await?;
+        let row = self.session.query_row(&update, &arguments).await?;
         let pass = row.try_get(0)?;
         let updated_at = row.try_get(1)?;
         self.position = next;
@@ -236,25 +237,20 @@ impl<'a> Table<'a> {
     async fn commit(&mut self) -> Result<(), Failure> {
         // Renew the lease. Otherwise a slow transaction would commit an old `updated_at`, and a standby would take
         // over.
-        if self.begun_at.elapsed() > QUIET / 4 {
+        if self.begun_at.elapsed() > STARTUP_LEASE / 4 {
             let positions = &self.names.positions;
             let update = format!(
                 "UPDATE {positions} SET updated_at = clock_timestamp() WHERE prefix = $1 RETURNING updated_at"
             );
-            self.updated_at = self.session.row(&update, &[text(&self.prefix)]).await?.try_get(0)?;
+            self.updated_at = self.session.query_row(&update, &[text(&self.prefix)]).await?.try_get(0)?;
         }
         self.session.run("COMMIT").await
     }
 
-    async fn next_leftovers(
-        &self,
-        after: &str,
-        condition: &str,
-        most: usize,
-    ) -> Result<Vec<String>, Failure> {
+    async fn select_stale(&self, after: &str, condition: &str, limit: usize) -> Result<Vec<String>, Failure> {
         let rows = &self.names.rows;
         let select = format!(
-            "SELECT name FROM {rows} WHERE {OWN} AND pass <> $2 AND name > $3 AND {condition} ORDER BY name LIMIT {most}"
+            "SELECT name FROM {rows} WHERE {IN_PREFIX} AND pass <> $2 AND name > $3 AND {condition} ORDER BY name LIMIT {limit}"
         );
         let found =
             self.session.query(&select, &[text(&self.prefix), number(&self.pass), text(&after)]).await?;
@@ -263,32 +259,32 @@ impl<'a> Table<'a> {
 
     /// Counts rows by a condition on the pass `$2`.
     async fn count(&self, condition: &str) -> Result<i64, Failure> {
-        let select = format!("SELECT count(*) FROM {} WHERE {OWN} AND {condition}", self.names.rows);
-        Ok(self.session.row(&select, &[text(&self.prefix), number(&self.pass)]).await?.try_get(0)?)
+        let select = format!("SELECT count(*) FROM {} WHERE {IN_PREFIX} AND {condition}", self.names.rows);
+        Ok(self.session.query_row(&select, &[text(&self.prefix), number(&self.pass)]).await?.try_get(0)?)
     }
 
     /// Writes all rows in one batch. If the database rejects it, retries each row alone, and records the error of a
     /// rejected row in `problem`.
-    async fn store(&self, rows: &[Row], is_smallest: bool) -> Result<(), Failure> {
-        let is_slow_refused = is_smallest && matches!(rows, [Row { action: Action::Write { .. }, .. }]);
-        if rows.is_empty() || (rows.len() > 1 && self.attempt(rows, false).await?.is_none()) {
+    async fn store(&self, rows: &[Row], is_min_page: bool) -> Result<(), Failure> {
+        let timeout_rejects = is_min_page && matches!(rows, [Row { action: Action::Write { .. }, .. }]);
+        if rows.is_empty() || (rows.len() > 1 && self.try_write(rows, false).await?.is_none()) {
             return Ok(());
         }
         for row in rows {
-            let alone = std::slice::from_ref(row);
-            let Some(refusal) = self.attempt(alone, is_slow_refused).await? else { continue };
-            let error = refusal.text.trim_start_matches("database: ");
+            let single = std::slice::from_ref(row);
+            let Some(rejection) = self.try_write(single, timeout_rejects).await? else { continue };
+            let error = rejection.text.trim_start_matches("database: ");
             let action =
                 Action::Write { json: None, problem: Some(format!("refused by the database: {error}")) };
-            let is_marked = self.attempt(&[Row { name: row.name.clone(), action }], false).await?.is_none();
+            let is_marked = self.try_write(&[Row { name: row.name.clone(), action }], false).await?.is_none();
             // The statement may have timed out waiting for a lock that the mirror now holds, so retry once.
-            if refusal.is_slow && self.attempt(alone, true).await?.is_none() {
+            if rejection.is_timeout && self.try_write(single, true).await?.is_none() {
                 continue;
             }
             tracing::warn!(document = row.name, error, "the database refuses a document");
             if !is_marked {
                 // Delete the row, so that readers do not mistake the old value for the current one.
-                self.attempt(&[Row { name: row.name.clone(), action: Action::Delete }], false).await?;
+                self.try_write(&[Row { name: row.name.clone(), action: Action::Delete }], false).await?;
                 tracing::error!(document = row.name, "the database also refuses a row without a value");
             }
         }
@@ -296,17 +292,18 @@ impl<'a> Table<'a> {
     }
 
     /// Writes the rows atomically under a savepoint. Returns `Ok(Some(_))` if the database rejects them.
-    async fn attempt(&self, rows: &[Row], is_slow_refused: bool) -> Result<Option<Failure>, Failure> {
+    async fn try_write(&self, rows: &[Row], timeout_rejects: bool) -> Result<Option<Failure>, Failure> {
         self.session.run("SAVEPOINT attempt").await?;
-        let refusal = match self.execute(rows).await {
+        let rejection = match self.execute(rows).await {
             Ok(()) => None,
-            Err(error) if error.is_of_class(&REFUSALS) => Some(error),
-            Err(error) if is_slow_refused && error.is_of_class(&[CANCELLED]) => Some(error),
+            Err(error) if error.is_of_class(&ROW_ERRORS) => Some(error),
+            Err(error) if timeout_rejects && error.is_of_class(&[CANCELLED]) => Some(error),
             Err(error) => return Err(error),
         };
-        let end = if refusal.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" };
+        let end =
+            if rejection.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" };
         self.session.run(end).await?;
-        Ok(refusal)
+        Ok(rejection)
     }
 
     async fn execute(&self, rows: &[Row]) -> Result<(), Failure> {
@@ -333,9 +330,9 @@ impl<'a> Table<'a> {
         if !abandoned.is_empty() {
             // The rows become stale, because this feed does not list deletions on their new replica hosts.
             let mark = format!("UPDATE {table} SET problem = $2, pass = 0 WHERE name = ANY($1)");
-            session.query(&mark, &[texts(&abandoned), text(&LACKING)]).await?;
-            let note = format!("UPDATE {positions} SET has_leftovers = true WHERE prefix = $1");
-            session.query(&note, &[text(prefix)]).await?;
+            session.query(&mark, &[texts(&abandoned), text(&STALE_PROBLEM)]).await?;
+            let set_flag = format!("UPDATE {positions} SET has_leftovers = true WHERE prefix = $1");
+            session.query(&set_flag, &[text(prefix)]).await?;
         }
         if !names.is_empty() {
             let upsert = format!(
@@ -350,14 +347,14 @@ impl<'a> Table<'a> {
 }
 
 /// Waits until the lease of any other mirror has expired, and returns the position row.
-async fn wait_for_turn(
+async fn wait_for_lease(
     session: &Session<'_>,
     names: &Names,
     prefix: &str,
 ) -> Result<tokio_postgres::Row, Failure> {
     let Names { rows, positions } = names;
     let select = format!(
-        "SELECT position, pass, has_leftovers, updated_at, file IS DISTINCT FROM {FILE} AS is_emptied,
+        "SELECT position, pass, has_leftovers, updated_at, file IS DISTINCT FROM {FILE_ID} AS is_emptied,
              abs(extract(epoch FROM clock_timestamp() - updated_at))::float8 AS age,
              NOT pg_try_advisory_xact_lock_shared(hashtextextended($1, $3::regclass::oid::bigint)) AS is_locked
          FROM {positions} WHERE prefix = $1"
@@ -365,21 +362,21 @@ async fn wait_for_turn(
     let mut first = None;
     let mut is_standby = false;
     loop {
-        let row = session.row(&select, &[text(&prefix), text(rows), text(positions)]).await?;
+        let row = session.query_row(&select, &[text(&prefix), text(rows), text(positions)]).await?;
         let updated_at: Option<SystemTime> = row.try_get("updated_at")?;
         let has_moved = *first.get_or_insert(updated_at) != updated_at;
         let lease = match (row.try_get("is_locked")?, has_moved) {
             (true, _) => LOCKED_LEASE,
             (false, true) => LEASE,
-            (false, false) => QUIET,
+            (false, false) => STARTUP_LEASE,
         };
         if row.try_get::<_, Option<f64>>("age")?.is_none_or(|age| age >= lease.as_secs_f64()) {
             return Ok(row);
         }
-        if lease > QUIET && !std::mem::replace(&mut is_standby, true) {
+        if lease > STARTUP_LEASE && !std::mem::replace(&mut is_standby, true) {
             tracing::info!("another mirror has this table and prefix, waiting as its standby");
         }
-        sleep(STANDBY).await;
+        sleep(STANDBY_POLL_INTERVAL).await;
     }
 }
 
@@ -401,7 +398,7 @@ async fn create(
     ];
     for (table, columns) in columns {
         // `IF NOT EXISTS` would need the privilege to create tables.
-        if session.row("SELECT to_regclass($1) IS NULL", &[text(table)]).await?.try_get(0)? {
+        if session.query_row("SELECT to_regclass($1) IS NULL", &[text(table)]).await?.try_get(0)? {
             session.run(&format!("CREATE TABLE {table} ({columns})")).await?;
         }
     }
@@ -410,7 +407,7 @@ async fn create(
     );
     if let Some(row) = session.query(&overlapping, &[text(&prefix)]).await?.first() {
         let other: String = row.try_get(0)?;
-        return Err(Failure::lasting(format!(
+        return Err(Failure::permanent(format!(
             "--prefix {prefix:?} overlaps the prefix {other:?} of another mirror in {rows}; \
              use another --table, or stop that mirror and delete its row in {positions}"
         )));
@@ -418,7 +415,7 @@ async fn create(
     if let Err(mut failure) =
         session.run(&format!("SELECT name, value, problem, pass FROM {rows} LIMIT 0")).await
     {
-        if failure.is_lasting {
+        if failure.is_permanent {
             failure.text = format!("cannot use {rows} as a mirror; --table names another: {}", failure.text);
         }
         return Err(failure);

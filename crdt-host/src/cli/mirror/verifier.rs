@@ -19,18 +19,18 @@ const MAX_INTERMEDIATES: usize = 6;
 #[derive(Debug)]
 pub(super) struct Verifier {
     /// The CA certificates that the user configured.
-    pub(super) own: Vec<CertificateDer<'static>>,
+    pub(super) custom_roots: Vec<CertificateDer<'static>>,
     /// Whether a certificate from a custom CA must match the host name.
     pub(super) checks_name: bool,
     /// The system's roots. Anyone can get a certificate from them, so the host name is always verified.
     pub(super) system: Option<RootCertStore>,
     /// Whether any certificate is accepted.
-    pub(super) is_off: bool,
+    pub(super) accepts_any: bool,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    fn check_own(
+    fn verify_custom(
         &self,
         der: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
@@ -38,19 +38,19 @@ impl Verifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = parse(der)?;
-        let own: Vec<_> = self.own.iter().flat_map(parse).collect();
-        let between: Vec<_> = sent.iter().take(MAX_INTERMEDIATES).flat_map(parse).collect();
-        let is_authority = self.own.contains(der);
+        let custom_roots: Vec<_> = self.custom_roots.iter().flat_map(parse).collect();
+        let intermediates: Vec<_> = sent.iter().take(MAX_INTERMEDIATES).flat_map(parse).collect();
+        let is_authority = self.custom_roots.contains(der);
         if is_authority || leaf.version().0 == 0 || leaf.is_ca() {
             check_dates(&leaf, now)?;
-            if !allows(&leaf, None) {
+            if !extensions_allow(&leaf, None) {
                 return Err(CertificateError::InvalidPurpose.into());
             }
-            if !is_authority && !self.has_chain(&leaf, &between, &own, now) {
+            if !is_authority && !self.has_chain(&leaf, &intermediates, &custom_roots, now) {
                 return Err(CertificateError::UnknownIssuer.into());
             }
         } else {
-            let usable = self.own.iter().filter(|der| is_within_limits(der, &between, now));
+            let usable = self.custom_roots.iter().filter(|der| is_within_limits(der, &intermediates, now));
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(usable.cloned());
             verify_server_cert_signed_by_trust_anchor(
@@ -62,9 +62,12 @@ impl Verifier {
             )?;
         }
         // rustls does not apply a CA's name constraints to the subject, so trust the subject only if there are none.
-        let is_free = sent.len() == between.len()
-            && own.iter().chain(&between).all(|issuer| matches!(issuer.name_constraints(), Ok(None)));
-        if !self.checks_name || (is_free && subject_matches(&leaf, name)) {
+        let is_unconstrained = sent.len() == intermediates.len()
+            && custom_roots
+                .iter()
+                .chain(&intermediates)
+                .all(|issuer| matches!(issuer.name_constraints(), Ok(None)));
+        if !self.checks_name || (is_unconstrained && subject_matches(&leaf, name)) {
             return Ok(());
         }
         let leaf = ParsedCertificate::try_from(der).map_err(|_| CertificateError::NotValidForName)?;
@@ -75,16 +78,20 @@ impl Verifier {
     fn has_chain<'a>(
         &self,
         mut last: &'a X509Certificate<'a>,
-        between: &'a [X509Certificate<'a>],
-        own: &[X509Certificate<'_>],
+        intermediates: &'a [X509Certificate<'a>],
+        custom_roots: &[X509Certificate<'_>],
         now: UnixTime,
     ) -> bool {
-        for depth in 0..=between.len() {
+        for depth in 0..=intermediates.len() {
             let has_signed = |issuer: &X509Certificate<'_>| self.has_signed(issuer, last, depth, now);
-            if own.iter().any(|issuer| (issuer.is_ca() || issuer.version().0 == 0) && has_signed(issuer)) {
+            if custom_roots
+                .iter()
+                .any(|issuer| (issuer.is_ca() || issuer.version().0 == 0) && has_signed(issuer))
+            {
                 return true;
             }
-            let Some(issuer) = between.iter().find(|issuer| issuer.is_ca() && has_signed(issuer)) else {
+            let Some(issuer) = intermediates.iter().find(|issuer| issuer.is_ca() && has_signed(issuer))
+            else {
                 break;
             };
             last = issuer;
@@ -106,7 +113,7 @@ impl Verifier {
         let mut algorithms = self.algorithms.all.iter();
         issuer.subject().as_raw() == certificate.issuer().as_raw()
             && check_dates(issuer, now).is_ok()
-            && allows(issuer, Some(depth))
+            && extensions_allow(issuer, Some(depth))
             && algorithms.any(|algorithm| algorithm.verify_signature(key, content, signature).is_ok())
     }
 }
@@ -126,10 +133,10 @@ impl ServerCertVerifier for Verifier {
             verify_server_name(&leaf, name)
         };
         match &self.system {
-            _ if self.is_off => {}
-            Some(roots) if self.own.is_empty() => check_public(roots)?,
+            _ if self.accepts_any => {}
+            Some(roots) if self.custom_roots.is_empty() => check_public(roots)?,
             Some(roots) if check_public(roots).is_ok() => {}
-            _ => self.check_own(der, sent, name, now)?,
+            _ => self.verify_custom(der, sent, name, now)?,
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -182,16 +189,20 @@ fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), C
 }
 
 /// Returns whether a CA meets its validity period and path length constraint. libpq checks both, and rustls neither.
-fn is_within_limits(authority: &CertificateDer<'_>, between: &[X509Certificate<'_>], now: UnixTime) -> bool {
+fn is_within_limits(
+    authority: &CertificateDer<'_>,
+    intermediates: &[X509Certificate<'_>],
+    now: UnixTime,
+) -> bool {
     let Ok(authority) = parse(authority) else { return true };
     // A server can also send the authority, and those above it.
-    let below = between.iter().take_while(|sent| sent.subject() != authority.subject()).count();
-    let most = authority.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
-    check_dates(&authority, now).is_ok() && most.is_none_or(|most| below <= most as usize)
+    let depth = intermediates.iter().take_while(|sent| sent.subject() != authority.subject()).count();
+    let max_depth = authority.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
+    check_dates(&authority, now).is_ok() && max_depth.is_none_or(|most| depth <= most as usize)
 }
 
 /// Returns whether the extensions suit a server, or an issuer with `below` intermediates under it.
-fn allows(certificate: &X509Certificate<'_>, below: Option<usize>) -> bool {
+fn extensions_allow(certificate: &X509Certificate<'_>, below: Option<usize>) -> bool {
     certificate.extensions().iter().all(|extension| match (extension.parsed_extension(), below) {
         (ParsedExtension::ExtendedKeyUsage(usage), _) => usage.server_auth,
         (ParsedExtension::KeyUsage(usage), Some(_)) => usage.key_cert_sign(),

@@ -17,34 +17,34 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::record::{Kinds, Record};
-use crate::cli::remote::{self, Connection, FOREIGN_ANSWER, JSON, NEEDS_TOKEN};
+use crate::cli::error_text;
+use crate::cli::remote::{self, Connection, INVALID_RESPONSE, JSON, NEEDS_TOKEN};
 use crate::cli::settings::Settings;
-use crate::cli::text;
 
 /// The maximum number of items per batch.
 pub(super) const BATCH_ITEMS: usize = 1_000;
 /// The initial size limit of a batch, which is the default of `--max-request`.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// How long the client retries while a host is unavailable.
-const OUTAGE: Duration = Duration::from_secs(30);
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
 /// How long a command waits for an unresponsive member, which may be about to reconnect.
-const RECONNECTION: Duration = Duration::from_secs(3);
+const RECONNECT_GRACE: Duration = Duration::from_secs(3);
 const MAX_REDIRECTS: usize = 8;
 /// The commands visit each document once, so the hosts need not keep it in memory.
 const SINGLE_USE: (&str, &str) = ("prefer", "use=once");
 /// The pseudo-status of a failed connection. The body holds the cause.
-const NO_ANSWER: u16 = 0;
+const NO_RESPONSE: u16 = 0;
 
 /// The response to a request, or to one item of a batch.
 #[derive(Clone, Default)]
-pub(super) struct Answer {
+pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) headers: BTreeMap<String, String>,
     pub(super) body: Bytes,
 }
 
 /// A document that a host has returned.
-pub(super) struct Found {
+pub(super) struct FetchedDocument {
     pub(super) record: Record,
     pub(super) etag: String,
     pub(super) is_yjs: bool,
@@ -54,9 +54,9 @@ pub(super) struct Found {
 /// The result of a wait for the changes of linked hosts.
 pub(super) struct CaughtUp {
     /// The names of the members that did not respond.
-    pub(super) silent: Option<String>,
+    pub(super) unresponsive: Option<String>,
     /// The sub-prefixes that only other hosts store. The wait does not cover them.
-    pub(super) elsewhere: Vec<String>,
+    pub(super) remote_prefixes: Vec<String>,
 }
 
 pub(super) struct Client {
@@ -64,13 +64,13 @@ pub(super) struct Client {
     /// The router of an in-process host, used instead of the network.
     local: Option<Router>,
     connections: BTreeMap<String, Connection>,
-    has_answered: bool,
+    has_connected: bool,
     /// The size limit of a batch. It shrinks when a host rejects a batch as too large.
     batch_bytes: usize,
 }
 
-impl Answer {
-    fn of(response: Response<Bytes>) -> Self {
+impl Reply {
+    fn from_response(response: Response<Bytes>) -> Self {
         let (head, body) = response.into_parts();
         let headers = head
             .headers
@@ -83,7 +83,7 @@ impl Answer {
         if !matches!(self.status, 200 | 202 | 422) {
             return Err(self.cause());
         }
-        serde_json::from_slice(&self.body).map_err(|_| FOREIGN_ANSWER.to_owned())
+        serde_json::from_slice(&self.body).map_err(|_| INVALID_RESPONSE.to_owned())
     }
 
     pub(super) fn field(&self, name: &str) -> Value {
@@ -91,7 +91,7 @@ impl Answer {
     }
 
     /// Returns the sub-prefixes of a listing that only other hosts store.
-    pub(super) fn parts_elsewhere(&self) -> Vec<String> {
+    pub(super) fn remote_prefixes(&self) -> Vec<String> {
         let query = self.headers.get("crdt-elsewhere").map(String::as_bytes).unwrap_or_default();
         form_urlencoded::parse(query).map(|(_, prefix)| prefix.into_owned()).collect()
     }
@@ -99,7 +99,7 @@ impl Answer {
     pub(super) fn cause(&self) -> String {
         let error = self.field(if self.status == 202 { "waiting" } else { "error" });
         let reason = match error.as_str().unwrap_or("no reason given") {
-            _ if self.status == NO_ANSWER => return String::from_utf8_lossy(&self.body).into(),
+            _ if self.status == NO_RESPONSE => return String::from_utf8_lossy(&self.body).into(),
             _ if self.status == 401 => NEEDS_TOKEN,
             error if error.contains("unknown field `kinds`") => "this command needs a host of version 0.1.4",
             error => error,
@@ -108,15 +108,15 @@ impl Answer {
     }
 
     /// Returns whether a retry may succeed.
-    fn is_temporary(&self) -> bool {
+    fn is_retryable(&self) -> bool {
         match self.status {
             503 => self.field("reason") != "written" || self.field("retry") == true,
-            status => matches!(status, NO_ANSWER | 202 | 408 | 429 | 502 | 504),
+            status => matches!(status, NO_RESPONSE | 202 | 408 | 429 | 502 | 504),
         }
     }
 
     /// Returns the address of the host to which a request for `path` must go instead.
-    fn holder(&self, path: &str) -> Option<String> {
+    fn redirect_target(&self, path: &str) -> Option<String> {
         if !matches!(self.status, 307 | 421) {
             return None;
         }
@@ -138,14 +138,14 @@ impl Answer {
         }
         let Batch::<Item<'_>> { results } = self.parse()?;
         if results.len() != count {
-            return Err(FOREIGN_ANSWER.to_owned());
+            return Err(INVALID_RESPONSE.to_owned());
         }
-        let answer = |Item { status, headers, body }| Self {
+        let to_reply = |Item { status, headers, body }| Self {
             status,
             headers,
             body: self.body.slice_ref(body.get().as_bytes()),
         };
-        Ok(results.into_iter().map(answer).collect())
+        Ok(results.into_iter().map(to_reply).collect())
     }
 }
 
@@ -155,13 +155,13 @@ struct Outage(Option<Instant>);
 
 impl Outage {
     /// Sleeps before the next attempt, or fails after `MAX_OUTAGE`. Rate limiting does not count as an outage.
-    async fn pause(&mut self, failure: &Answer) -> Result<(), String> {
+    async fn back_off(&mut self, failure: &Reply) -> Result<(), String> {
         if failure.status != 429 {
             let cause = failure.cause();
             if self.0.is_none() {
                 eprintln!("crdt-host: warning: retrying: {}", one_line(&cause));
             }
-            if self.0.get_or_insert_with(Instant::now).elapsed() > OUTAGE {
+            if self.0.get_or_insert_with(Instant::now).elapsed() > MAX_OUTAGE {
                 return Err(cause);
             }
         }
@@ -173,7 +173,7 @@ impl Outage {
 impl Client {
     pub(super) fn new(settings: &Settings, local: Option<Router>) -> Self {
         let settings = settings.clone();
-        Self { settings, local, connections: BTreeMap::new(), has_answered: false, batch_bytes: BATCH_BYTES }
+        Self { settings, local, connections: BTreeMap::new(), has_connected: false, batch_bytes: BATCH_BYTES }
     }
 
     pub(super) async fn check_ready(&mut self) -> Result<(), String> {
@@ -189,29 +189,29 @@ impl Client {
     /// Waits until the replica host of a prefix has all changes that its linked peers have now. Fails if changes are
     /// still arriving after `MAX_OUTAGE`.
     pub(super) async fn catch_up(&mut self, prefix: &str) -> Result<CaughtUp, String> {
-        let path = format!("/documents?limit=1&prefix={}", remote::encoded(prefix));
-        let begun = Instant::now();
+        let path = format!("/documents?limit=1&prefix={}", remote::percent_encode(prefix));
+        let started_at = Instant::now();
         loop {
-            let answer = self.request(&path, remote::AFTER_LINKED, None).await?;
-            answer.parse::<Vec<String>>()?;
-            let silent = answer.headers.get("crdt-silent").cloned();
-            if silent.is_none() || begun.elapsed() >= RECONNECTION {
-                return Ok(CaughtUp { silent, elsewhere: answer.parts_elsewhere() });
+            let reply = self.request(&path, remote::AFTER_LINKED, None).await?;
+            reply.parse::<Vec<String>>()?;
+            let unresponsive = reply.headers.get("crdt-silent").cloned();
+            if unresponsive.is_none() || started_at.elapsed() >= RECONNECT_GRACE {
+                return Ok(CaughtUp { unresponsive, remote_prefixes: reply.remote_prefixes() });
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
 
     /// Requests a list of names, and retries while the host lacks documents of its peers.
-    pub(super) async fn complete_list(&mut self, path: &str) -> Result<Answer, String> {
+    pub(super) async fn complete_list(&mut self, path: &str) -> Result<Reply, String> {
         let mut outage = Outage::default();
         loop {
-            let answer = self.request(path, &[], None).await?;
-            if !answer.headers.contains_key("crdt-incomplete") {
-                return Ok(answer);
+            let reply = self.request(path, &[], None).await?;
+            if !reply.headers.contains_key("crdt-incomplete") {
+                return Ok(reply);
             }
             let body = "the host lacks documents of its peers; --force exports the others".into();
-            outage.pause(&Answer { status: NO_ANSWER, body, ..Answer::default() }).await?;
+            outage.back_off(&Reply { status: NO_RESPONSE, body, ..Reply::default() }).await?;
         }
     }
 
@@ -221,18 +221,18 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<Bytes>,
-    ) -> Result<Answer, String> {
+    ) -> Result<Reply, String> {
         let mut outage = Outage::default();
         loop {
-            let mut answer = self.attempt(&remote::url(&self.settings), path, headers, body.clone()).await?;
+            let mut reply = self.attempt(&remote::url(&self.settings), path, headers, body.clone()).await?;
             for _ in 0..MAX_REDIRECTS {
-                let Some(holder) = answer.holder(path) else { break };
-                answer = self.attempt(&holder, path, headers, body.clone()).await?;
+                let Some(target) = reply.redirect_target(path) else { break };
+                reply = self.attempt(&target, path, headers, body.clone()).await?;
             }
-            if !answer.is_temporary() {
-                return Ok(answer);
+            if !reply.is_retryable() {
+                return Ok(reply);
             }
-            outage.pause(&answer).await?;
+            outage.back_off(&reply).await?;
         }
     }
 
@@ -243,7 +243,7 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<Bytes>,
-    ) -> Result<Answer, String> {
+    ) -> Result<Reply, String> {
         if remote::url(&self.settings).starts_with("https:") && !url.starts_with("https:") {
             return Err(format!(
                 "the holder {url} has no HTTPS; to send it the token anyway, use it as --url"
@@ -254,63 +254,66 @@ impl Client {
         let (uri, request) =
             remote::prepare(&self.settings, url, method, path, &headers, body.unwrap_or_default().into())?;
         let response = if let Some(router) = &self.local {
-            let (head, body) =
-                TowerToHyperService::new(router.clone()).call(request).await.map_err(text)?.into_parts();
-            Response::from_parts(head, to_bytes(body, usize::MAX).await.map_err(text)?)
+            let (head, body) = TowerToHyperService::new(router.clone())
+                .call(request)
+                .await
+                .map_err(error_text)?
+                .into_parts();
+            Response::from_parts(head, to_bytes(body, usize::MAX).await.map_err(error_text)?)
         } else {
             let sent =
                 self.connections.entry(url.to_owned()).or_default().send(&self.settings, &uri, request);
             match sent.await.map_err(|error| format!("no answer from {url}: {error}")) {
                 Ok(response) => response,
-                Err(cause) if !self.has_answered => return Err(format!("{cause}; --url names the host")),
+                Err(cause) if !self.has_connected => return Err(format!("{cause}; --url names the host")),
                 Err(cause) => {
-                    return Ok(Answer { status: NO_ANSWER, body: cause.into(), ..Answer::default() });
+                    return Ok(Reply { status: NO_RESPONSE, body: cause.into(), ..Reply::default() });
                 }
             }
         };
-        self.has_answered = true;
-        Ok(Answer::of(response))
+        self.has_connected = true;
+        Ok(Reply::from_response(response))
     }
 
     /// Returns the reply to each item. Splits the items into batches by size and by replica host.
-    pub(super) async fn batch(&mut self, items: &[String]) -> Result<Vec<Answer>, String> {
-        if !self.has_answered {
+    pub(super) async fn batch(&mut self, items: &[String]) -> Result<Vec<Reply>, String> {
+        if !self.has_connected {
             // A host that fails during the first batch would otherwise look like a wrong address.
             self.attempt(&remote::url(&self.settings), "/ready", &[], None).await?;
         }
-        let mut answers = BTreeMap::new();
+        let mut replies = BTreeMap::new();
         let mut outage = Outage::default();
         loop {
-            let unanswered = Vec::from_iter((0..items.len()).filter(|index| !answers.contains_key(index)));
+            let remaining = Vec::from_iter((0..items.len()).filter(|index| !replies.contains_key(index)));
             // The indexes of the pending items, grouped by redirect count and host.
-            let mut open = BTreeMap::from([((0, remote::url(&self.settings)), unanswered)]);
+            let mut pending = BTreeMap::from([((0, remote::url(&self.settings)), remaining)]);
             let mut failure = None;
-            while let Some(((redirects, url), mut indexes)) = open.pop_first() {
+            while let Some(((redirects, url), mut indexes)) = pending.pop_first() {
                 while !indexes.is_empty() {
                     let rest = indexes.iter().map(|index| items[*index].as_str()).collect();
-                    let results = self.send_first(&url, rest).await?;
-                    for (index, answer) in indexes.drain(..results.len()).zip(results) {
-                        if let Some(holder) = answer.holder("/batch")
+                    let results = self.send_batch(&url, rest).await?;
+                    for (index, reply) in indexes.drain(..results.len()).zip(results) {
+                        if let Some(target) = reply.redirect_target("/batch")
                             && redirects < MAX_REDIRECTS
                         {
-                            open.entry((redirects + 1, holder)).or_default().push(index);
-                        } else if answer.is_temporary() {
-                            failure = Some(answer);
+                            pending.entry((redirects + 1, target)).or_default().push(index);
+                        } else if reply.is_retryable() {
+                            failure = Some(reply);
                         } else {
-                            answers.insert(index, answer);
+                            replies.insert(index, reply);
                             outage = Outage::default();
                         }
                     }
                 }
             }
-            let Some(failure) = failure else { return Ok(answers.into_values().collect()) };
-            outage.pause(&failure).await?;
+            let Some(failure) = failure else { return Ok(replies.into_values().collect()) };
+            outage.back_off(&failure).await?;
         }
     }
 
     /// Sends as many leading items as fit into one batch, and at least one. A retryable failure of the batch is
     /// returned for all items.
-    async fn send_first(&mut self, url: &str, items: Vec<&str>) -> Result<Vec<Answer>, String> {
+    async fn send_batch(&mut self, url: &str, items: Vec<&str>) -> Result<Vec<Reply>, String> {
         loop {
             let mut bytes = 1;
             let fitting = items.iter().take(BATCH_ITEMS).take_while(|item| {
@@ -319,19 +322,22 @@ impl Client {
             });
             let count = fitting.count().max(1);
             let body = Bytes::from(format!("[{}]", items[..count].join(",")));
-            let answer = self.attempt(url, "/batch?commit=now", JSON, Some(body.clone())).await?;
-            match answer.status {
-                413 if count == 1 => return Ok(vec![answer]),
+            let reply = self.attempt(url, "/batch?commit=now", JSON, Some(body.clone())).await?;
+            match reply.status {
+                413 if count == 1 => return Ok(vec![reply]),
                 413 => self.batch_bytes = body.len() / 2,
                 // With 202, each item has its own status.
-                status if status != 202 && answer.is_temporary() => return Ok(vec![answer; items.len()]),
-                _ => return answer.results(count),
+                status if status != 202 && reply.is_retryable() => return Ok(vec![reply; items.len()]),
+                _ => return reply.results(count),
             }
         }
     }
 
     /// Reads as many leading documents as fit into one response, and at least one. `None` marks a missing document.
-    pub(super) async fn read_first(&mut self, names: &[String]) -> Result<Vec<Option<Found>>, String> {
+    pub(super) async fn read_batch(
+        &mut self,
+        names: &[String],
+    ) -> Result<Vec<Option<FetchedDocument>>, String> {
         #[derive(Deserialize)]
         struct Read {
             value: Box<RawValue>,
@@ -343,50 +349,54 @@ impl Client {
         }
         let item = |name| json!({"method": "GET", "name": name, "kinds": true}).to_string();
         let items: Vec<_> = names.iter().take(BATCH_ITEMS).map(item).collect();
-        let mut all = Vec::new();
-        for (name, mut answer) in names.iter().zip(self.batch(&items).await?) {
-            all.push(match answer.status {
+        let mut documents = Vec::new();
+        for (name, mut reply) in names.iter().zip(self.batch(&items).await?) {
+            documents.push(match reply.status {
                 404 => None,
-                413 if !all.is_empty() => break,
+                413 if !documents.is_empty() => break,
                 _ => {
                     let Read { value, kinds, yjs, partial } =
-                        answer.parse().map_err(|error| format!("{name}: {error}"))?;
-                    let expires = answer.headers.get("crdt-expires").and_then(|seconds| seconds.parse().ok());
+                        reply.parse().map_err(|error| format!("{name}: {error}"))?;
+                    let expires = reply.headers.get("crdt-expires").and_then(|seconds| seconds.parse().ok());
                     let record = Record { name: name.clone(), value: Some(value), yjs: None, kinds, expires };
-                    Some(Found {
+                    Some(FetchedDocument {
                         record,
-                        etag: answer.headers.remove("etag").unwrap_or_default(),
+                        etag: reply.headers.remove("etag").unwrap_or_default(),
                         is_yjs: yjs,
                         is_partial: partial,
                     })
                 }
             });
         }
-        Ok(all)
+        Ok(documents)
     }
 
     /// Like `read_batch`, but waits for partial documents to complete. With `--force` or on a backup, it only warns
     /// about them.
-    pub(super) async fn read_whole(&mut self, mut names: &[String]) -> Result<Vec<Option<Found>>, String> {
+    pub(super) async fn read_complete(
+        &mut self,
+        mut names: &[String],
+    ) -> Result<Vec<Option<FetchedDocument>>, String> {
         let mut outage = Outage::default();
         loop {
-            let mut all = self.read_first(names).await?;
-            let first = all.iter().position(|found| found.as_ref().is_some_and(|found| found.is_partial));
-            let Some(first) = first else { return Ok(all) };
+            let mut documents = self.read_batch(names).await?;
+            let first =
+                documents.iter().position(|found| found.as_ref().is_some_and(|found| found.is_partial));
+            let Some(first) = first else { return Ok(documents) };
             let cause =
                 format!("{}: a state transfer is incomplete, so values may be missing or old", names[first]);
             if self.settings.is_forced || self.local.is_some() {
                 eprintln!("crdt-host: warning: {}", one_line(&cause));
-                all.truncate(first + 1);
-                return Ok(all);
+                documents.truncate(first + 1);
+                return Ok(documents);
             }
             if first > 0 {
-                all.truncate(first);
-                return Ok(all);
+                documents.truncate(first);
+                return Ok(documents);
             }
             names = &names[..1];
             let body = format!("{cause}; --force exports it as it is").into();
-            outage.pause(&Answer { status: NO_ANSWER, body, ..Answer::default() }).await?;
+            outage.back_off(&Reply { status: NO_RESPONSE, body, ..Reply::default() }).await?;
         }
     }
 
@@ -395,11 +405,11 @@ impl Client {
         &mut self,
         Record { name, expires, .. }: &Record,
     ) -> Result<Option<Record>, String> {
-        let answer = self.request(&format!("/yjs/{}", remote::encoded(name)), &[], None).await?;
-        let yjs = match answer.status {
-            200 => Some(BASE64_STANDARD.encode(answer.body)),
+        let reply = self.request(&format!("/yjs/{}", remote::percent_encode(name)), &[], None).await?;
+        let yjs = match reply.status {
+            200 => Some(BASE64_STANDARD.encode(reply.body)),
             404 => return Ok(None),
-            _ => return Err(format!("{name}: {}", answer.cause())),
+            _ => return Err(format!("{name}: {}", reply.cause())),
         };
         Ok(Some(Record { name: name.clone(), yjs, expires: *expires, ..Record::default() }))
     }

@@ -6,30 +6,30 @@ use serde_json::value::RawValue;
 
 use super::header::Header;
 use super::id::{Id, find_column};
-use super::input::{Fault, Input, utf8};
-use super::lookalike::{Lookalike, with_advice};
-use super::numbers::number;
-use super::record::raw;
+use super::input::{Input, ReadError, utf8};
+use super::lookalike::{DumpDetector, with_advice};
+use super::numbers::parse_number;
+use super::record::to_raw;
 use super::rows::{Cell, Dialect, ESCAPED_NULL, Rows};
-use crate::cli::counted;
+use crate::cli::pluralize;
 use crate::cli::settings::{Format, TransferOptions};
 
 /// The labels that spreadsheets and their users give to a row of totals.
-const TOTALS: &str =
+const TOTALS_LABELS: &str =
     "total,totals,grand total,subtotal,sum,summe,gesamt,ergebnis,gesamtergebnis,totale,totaal";
 
 pub(super) struct Table {
     rows: Rows,
     /// Detects a database dump that is being read as CSV. Set only without `--format`.
-    lookalike: Option<Lookalike>,
+    lookalike: Option<DumpDetector>,
     keys: Vec<String>,
     /// The column that would hold the label of a totals row: the first id column, or else the first column.
-    label: usize,
+    label_column: usize,
     /// Whether `--id` lists all columns. Version 0.1.4 parsed such a header as a single column.
-    is_all_id: bool,
-    numbers: Vec<String>,
+    id_spans_row: bool,
+    number_columns: Vec<String>,
     /// The decimal separator, if the first rows reveal it.
-    mark: Option<char>,
+    decimal_mark: Option<char>,
     nulls: Nulls,
     /// The line of the first blank row that was skipped as spreadsheet padding, although it could be a record.
     filler_line: Option<u64>,
@@ -41,7 +41,7 @@ pub(super) type Values = (Box<RawValue>, Option<Box<RawValue>>);
 /// Recognizes the cells that mean `null`, and collects statistics for warnings.
 #[derive(Default)]
 struct Nulls {
-    marks: Vec<String>,
+    markers: Vec<String>,
     /// Whether the markers are defaults that no option confirms, so a match could also be plain text.
     is_guessed: bool,
     count: u64,
@@ -58,13 +58,13 @@ impl Table {
         id: &mut Id,
         options: &TransferOptions,
         warnings: &mut Vec<(u64, String)>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, ReadError> {
         let is_escaped = matches!(options.format, Some(Format::Mysql | Format::Postgresql));
         let header = Header::find(head, id, is_escaped)?;
         let mut rows = Rows::new(header.dialect);
         for _ in 0..header.title_rows {
-            if let Err(fault @ Fault::File(_)) = rows.next(input) {
-                return Err(fault);
+            if let Err(error @ ReadError::File(_)) = rows.next(input) {
+                return Err(error);
             }
         }
         // The header is read as in its sample, where spaces can precede a quote.
@@ -77,37 +77,44 @@ impl Table {
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let mut seen = BTreeSet::new();
         if let Some(key) = keys.iter().find(|key| !key.is_empty() && !seen.insert(*key)) {
-            return Err(Fault::File(format!("the header has the column {key:?} twice; rename one of them")));
+            return Err(ReadError::File(format!(
+                "the header has the column {key:?} twice; rename one of them"
+            )));
         }
         // A comma separates column names, unless the whole argument is itself a column name.
         let numbers =
             options.numbers.iter().flat_map(|list| list.split(|mark| mark == ',' && !keys.contains(list)));
         let column = |name: &str| {
-            let missing = || Fault::File(format!("--numbers names {name:?}, but the columns are {keys:?}"));
+            let missing =
+                || ReadError::File(format!("--numbers names {name:?}, but the columns are {keys:?}"));
             find_column(&keys, &[name.trim().to_owned()]).cloned().ok_or_else(missing)
         };
         let numbers = numbers.map(column).collect::<Result<Vec<_>, _>>()?;
         if header.title_rows > 0 {
             warnings.push((
-                input.start,
-                format!("skipped {} above this header", counted(header.title_rows, "row")),
+                input.record_line,
+                format!("skipped {} above this header", pluralize(header.title_rows, "row")),
             ));
         }
         match id.in_header(&keys) {
             Some(columns) => *id = columns,
-            None => warnings.extend(doubt_of_header(&keys, is_escaped)?.map(|text| (input.start, text))),
+            None => warnings.extend(check_header(&keys, is_escaped)?.map(|text| (input.record_line, text))),
         }
         rows.keeps_empty = id.is_numbered && !is_escaped;
         Ok(Self {
             rows,
-            lookalike: if options.format.is_none() { Lookalike::of(head, &header, input)? } else { None },
-            label: keys.iter().position(|key| id.parts.first() == Some(key)).unwrap_or(0),
-            is_all_id: keys.len() > 1 && id.names == [keys.join(",")],
-            mark: decimal_mark(&header, &keys, &numbers),
+            lookalike: if options.format.is_none() {
+                DumpDetector::from_sample(head, &header, input)?
+            } else {
+                None
+            },
+            label_column: keys.iter().position(|key| id.parts.first() == Some(key)).unwrap_or(0),
+            id_spans_row: keys.len() > 1 && id.names == [keys.join(",")],
+            decimal_mark: decimal_mark(&header, &keys, &numbers),
             nulls: Nulls::new(options, is_escaped),
             filler_line: None,
             keys,
-            numbers,
+            number_columns: numbers,
         })
     }
 
@@ -115,8 +122,8 @@ impl Table {
         &mut self,
         input: &mut Input,
         warnings: &mut Vec<(u64, String)>,
-    ) -> Result<Option<Values>, Fault> {
-        let Some(row) = self.row(input)? else {
+    ) -> Result<Option<Values>, ReadError> {
+        let Some(row) = self.next_row(input)? else {
             warnings.extend(self.nulls.warnings());
             let filler =
                 "skipped rows of empty cells, from this line on; if they are records of NULL, use --null ''";
@@ -125,53 +132,54 @@ impl Table {
         };
         let cells = row.iter().map(|cell| utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>()?;
         if cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim()).eq(&self.keys) {
-            return Err(Fault::Record("the row repeats the header".to_owned()));
+            return Err(ReadError::Record("the row repeats the header".to_owned()));
         }
         let mut fields = BTreeMap::new();
-        let mut marks = Vec::new();
-        for ((key, cell), Cell { is_literal, former, .. }) in self.keys.iter().zip(&cells).zip(&row) {
+        let mut legacy_cells = Vec::new();
+        for ((key, cell), Cell { is_literal, legacy: former, .. }) in self.keys.iter().zip(&cells).zip(&row) {
             let value = if key.is_empty() && cell.is_empty() {
                 continue;
-            } else if self.numbers.contains(key) && !self.nulls.has(cell, *is_literal) {
-                let fault = |cause| Fault::Record(format!("`{cell:.40}` in the column {key:?} {cause}"));
-                number(cell, self.mark).map_err(fault)?
-            } else if self.numbers.contains(key) {
-                raw(&())
-            } else if self.nulls.take(cell, *is_literal, input.start) {
-                marks.push((key, raw(cell)));
-                raw(&())
+            } else if self.number_columns.contains(key) && !self.nulls.is_null(cell, *is_literal) {
+                let invalid =
+                    |cause| ReadError::Record(format!("`{cell:.40}` in the column {key:?} {cause}"));
+                parse_number(cell, self.decimal_mark).map_err(invalid)?
+            } else if self.number_columns.contains(key) {
+                to_raw(&())
+            } else if self.nulls.observe(cell, *is_literal, input.record_line) {
+                legacy_cells.push((key, to_raw(cell)));
+                to_raw(&())
             } else {
-                marks.extend(former.as_ref().map(|text| (key, raw(text))));
-                raw(cell)
+                legacy_cells.extend(former.as_ref().map(|text| (key, to_raw(text))));
+                to_raw(cell)
             };
             if fields.insert(key, value).is_some() {
-                return Err(Fault::Record(
+                return Err(ReadError::Record(
                     "several columns have a value but an empty header; name them".to_owned(),
                 ));
             }
         }
-        let totals = cells.get(self.label).and_then(|label| warning_of_totals(label));
-        warnings.extend(totals.map(|text| (input.start, text)));
-        let value = raw(&fields);
-        let former = if self.is_all_id {
-            Some(raw(&BTreeMap::from([(self.keys.join(","), cells.join(","))])))
-        } else if marks.is_empty() {
+        let totals = cells.get(self.label_column).and_then(|label| totals_warning(label));
+        warnings.extend(totals.map(|text| (input.record_line, text)));
+        let value = to_raw(&fields);
+        let legacy = if self.id_spans_row {
+            Some(to_raw(&BTreeMap::from([(self.keys.join(","), cells.join(","))])))
+        } else if legacy_cells.is_empty() {
             None
         } else {
-            Some(raw(&fields.into_iter().chain(marks).collect::<BTreeMap<_, _>>()))
+            Some(to_raw(&fields.into_iter().chain(legacy_cells).collect::<BTreeMap<_, _>>()))
         };
-        Ok(Some((value, former)))
+        Ok(Some((value, legacy)))
     }
 
     /// Returns the next row. Fails unless it has a cell for each named column.
-    fn row(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
+    fn next_row(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, ReadError> {
         let advise = |fault| if self.lookalike.is_some() { with_advice(fault) } else { fault };
         let row = loop {
             match self.rows.next(input).map_err(advise)? {
                 None => return Ok(None),
                 // An empty line is a row only in a table with one column.
                 Some(row) if self.keys.len() > 1 && row.len() == 1 && row[0].bytes.is_empty() => {}
-                Some(row) if self.is_filler(&row) => _ = self.filler_line.get_or_insert(input.start),
+                Some(row) if self.is_filler(&row) => _ = self.filler_line.get_or_insert(input.record_line),
                 Some(row) => break row,
             }
         };
@@ -186,13 +194,13 @@ impl Table {
         {
             let mut cause = format!(
                 "the header has {}, but this row has {}",
-                counted(self.keys.len(), "cell"),
+                pluralize(self.keys.len(), "cell"),
                 row.len()
             );
             if self.rows.keeps_empty {
                 cause += "; with --id '#', the first row is the header, so remove a title, or name the delimiter in a first line such as `sep=,`";
             }
-            return Err(advise(Fault::Record(cause)));
+            return Err(advise(ReadError::Record(cause)));
         }
         Ok(Some(row))
     }
@@ -200,7 +208,7 @@ impl Table {
     /// Returns whether a row of CSV has only empty cells, and neither quotes nor `--null` give them a meaning.
     fn is_filler(&self, row: &[Cell]) -> bool {
         let is_blank = |cell: &Cell| !cell.is_literal && cell.bytes.trim_ascii().is_empty();
-        self.rows.keeps_empty && !self.nulls.has("", false) && row.iter().all(is_blank)
+        self.rows.keeps_empty && !self.nulls.is_null("", false) && row.iter().all(is_blank)
     }
 }
 
@@ -211,7 +219,7 @@ impl Nulls {
         // In escaped formats, a literal `\N` has a second backslash, so the marker is unambiguous.
         let marks = [given, is_guessed.then_some("NULL"), (is_guessed || is_escaped).then_some(ESCAPED_NULL)];
         Self {
-            marks: marks.into_iter().flatten().map(str::to_owned).collect(),
+            markers: marks.into_iter().flatten().map(str::to_owned).collect(),
             is_guessed,
             ..Self::default()
         }
@@ -222,7 +230,7 @@ impl Nulls {
         let Nulls { is_guessed: true, count, first_line, empty_lines, .. } = *self else {
             return Vec::new();
         };
-        let cells = counted(count, "cell");
+        let cells = pluralize(count, "cell");
         let marks = format!(
             "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
         );
@@ -232,13 +240,13 @@ impl Nulls {
         first_line.zip(Some(marks)).into_iter().chain(empty_line.zip(Some(empty.to_owned()))).collect()
     }
 
-    fn has(&self, cell: &str, is_literal: bool) -> bool {
-        !is_literal && self.marks.iter().any(|mark| mark == cell)
+    fn is_null(&self, cell: &str, is_literal: bool) -> bool {
+        !is_literal && self.markers.iter().any(|mark| mark == cell)
     }
 
     /// Like `is_null`, but also counts the cell for the warnings.
-    fn take(&mut self, cell: &str, is_literal: bool, line: u64) -> bool {
-        let is_null = self.has(cell, is_literal);
+    fn observe(&mut self, cell: &str, is_literal: bool, line: u64) -> bool {
+        let is_null = self.is_null(cell, is_literal);
         if is_null {
             self.count += 1;
             self.first_line.get_or_insert(line);
@@ -250,12 +258,12 @@ impl Nulls {
 }
 
 /// Returns a warning if a header without a known id column looks like a record or a title.
-fn doubt_of_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, Fault> {
-    let is_value = |key: &String| !key.is_empty() && number(key, Some('.')).is_ok();
+fn check_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, ReadError> {
+    let is_value = |key: &String| !key.is_empty() && parse_number(key, Some('.')).is_ok();
     let row = format!("{keys:?}");
     // A spreadsheet header can start with a year, but a database header always starts with a name.
     if is_escaped && keys.first().is_some_and(is_value) {
-        return Err(Fault::File(format!(
+        return Err(ReadError::File(format!(
             "the first row is no header, as after INTO OUTFILE or `mysql -N`; add a row with the names of the columns above {row:.200}"
         )));
     }
@@ -270,7 +278,7 @@ fn doubt_of_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, 
 
 fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<char> {
     let cells = header.sample[header.title_rows + 1..].iter().flat_map(|row| keys.iter().zip(row));
-    let cells = cells.filter(|(key, cell)| numbers.contains(key) && number(cell, None).is_ok());
+    let cells = cells.filter(|(key, cell)| numbers.contains(key) && parse_number(cell, None).is_ok());
     let marks: BTreeSet<_> = cells.flat_map(|(_, cell)| cell.chars()).collect();
     let has_semicolons = matches!(header.dialect, Dialect::Quoted { delimiter: b';', .. });
     match (marks.contains(&'.'), marks.contains(&',')) {
@@ -281,7 +289,8 @@ fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<
 }
 
 /// Returns a warning if this id is a label for totals. The row stays a record, because a real id can be such a word.
-fn warning_of_totals(id: &str) -> Option<String> {
-    let is_label = TOTALS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
+fn totals_warning(id: &str) -> Option<String> {
+    let is_label =
+        TOTALS_LABELS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
     is_label.then(|| format!("`{id:.40}` looks like a row of totals; if it is one, delete its document"))
 }

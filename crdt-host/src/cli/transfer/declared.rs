@@ -4,29 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
-use super::record::{Kinds, places};
+use super::record::{Kinds, select};
 
-pub(super) struct Declared {
+pub(super) struct DeclaredKinds {
     pub(super) kinds: Kinds,
     /// The pointers that have not matched any record yet.
     pub(super) unused: BTreeSet<String>,
 }
 
-impl Declared {
+impl DeclaredKinds {
     pub(super) fn new(kinds: Kinds) -> Self {
         Self { unused: kinds.keys().cloned().collect(), kinds }
     }
 
     /// Rewrites `5.0` as `5` in counters and bounded counters. MongoDB and pandas often store integers as doubles.
-    pub(super) fn fit(&mut self, value: Box<RawValue>) -> Box<RawValue> {
+    pub(super) fn normalize(&mut self, value: Box<RawValue>) -> Box<RawValue> {
         let mut fractions = Vec::new();
         for (pointer, kind) in &self.kinds {
-            let places = places(&value, pointer);
-            if !places.is_empty() {
+            let selected = select(&value, pointer);
+            if !selected.is_empty() {
                 self.unused.remove(pointer);
             }
             if kind == "stock" || kind == "counter" {
-                fractions.extend(places.into_iter().filter_map(|(_, place)| zero_fraction(place)));
+                fractions.extend(selected.into_iter().filter_map(|(_, place)| zero_fraction(place)));
             }
         }
         if fractions.is_empty() {
@@ -44,23 +44,23 @@ impl Declared {
 
 /// Returns the first path in a document that lacks its declared kind. Additional kinds are ignored, because rules can
 /// add them.
-pub(super) fn lacking_kind<'a>(
+pub(super) fn find_missing_kind<'a>(
     declared: &'a Kinds,
     value: &RawValue,
     present: &Kinds,
 ) -> Option<(String, &'a serde_json::Value)> {
     let mut wanted = BTreeMap::<_, Vec<_>>::new();
     for (pointer, kind) in declared {
-        for (at, place) in places(value, pointer) {
-            let has_effect = match place.get().bytes().next() {
+        for (path, node) in select(value, pointer) {
+            let has_effect = match node.get().bytes().next() {
                 Some(b'"') => kind == "text",
                 Some(b'{' | b'[') => kind == "whole",
                 Some(b'-' | b'0'..=b'9') => kind == "stock" || kind == "counter",
                 _ => false,
             };
-            let is_in_whole = at.match_indices('/').any(|(end, _)| present.contains_key(&at[..end]));
+            let is_in_whole = path.match_indices('/').any(|(end, _)| present.contains_key(&path[..end]));
             if has_effect && !is_in_whole {
-                wanted.entry(at).or_default().push(kind);
+                wanted.entry(path).or_default().push(kind);
             }
         }
     }

@@ -1,12 +1,12 @@
 //! Finds the dialect and the header of a table in the beginning of its file.
 
 use super::id::Id;
-use super::input::Fault;
+use super::input::ReadError;
 use super::rows::{Dialect, Rows};
 
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// The number of rows that are searched for the header.
-const MAX_TITLE: usize = 50;
+const MAX_TITLE_ROWS: usize = 50;
 
 pub(super) struct Header {
     pub(super) dialect: Dialect,
@@ -18,7 +18,7 @@ pub(super) struct Header {
 
 impl Header {
     /// Finds the first row with the columns of `id`, if it is wider than the rows above it.
-    pub(super) fn find(head: &str, id: &Id, is_escaped: bool) -> Result<Self, Fault> {
+    pub(super) fn find(head: &str, id: &Id, is_escaped: bool) -> Result<Self, ReadError> {
         let first = head.trim_start().split(['\r', '\n']).next().unwrap_or_default();
         let declared = first.trim_matches('"').strip_prefix("sep=").and_then(|rest| rest.bytes().next());
         let padded = |delimiter| Dialect::Quoted { delimiter, is_padded: true };
@@ -38,7 +38,7 @@ impl Header {
             found = samples.filter(|table| table.sample.len() > table.title_rows).max_by_key(Self::rank);
         }
         let Some(mut found) = found else {
-            return Err(Fault::File(format!(
+            return Err(ReadError::File(format!(
                 "found no header with the column `{}`; name the columns of the ids with --id, or number the rows with --id '#', and remove any title above the header; the first row is: {first:.200}",
                 id.names.join("` or `")
             )));
@@ -57,7 +57,7 @@ impl Header {
     }
 
     /// Returns the number of rows below the header that have its width, minus the number of the others.
-    fn fit(&self) -> i64 {
+    fn width_score(&self) -> i64 {
         self.sample[self.title_rows + 1..]
             .iter()
             .map(|row| if row.len() == self.width() { 1 } else { -1 })
@@ -65,7 +65,7 @@ impl Header {
     }
 
     fn with_id(self, id: &Id) -> Option<Self> {
-        let at = self.sample.iter().take(MAX_TITLE).position(|row| id.in_header(row).is_some())?;
+        let at = self.sample.iter().take(MAX_TITLE_ROWS).position(|row| id.in_header(row).is_some())?;
         let filled = |row: &Vec<String>| row.iter().filter(|cell| !cell.is_empty()).count();
         let mut title = self.sample[..at].iter().skip(self.title_rows);
         title.all(|row| filled(row) < filled(&self.sample[at])).then_some(Self { title_rows: at, ..self })
@@ -75,7 +75,7 @@ impl Header {
     fn rank(&self) -> (bool, i64, usize) {
         // A single cell above mostly wider rows may be a title. Prefer their delimiter, so that the rows are rejected
         // instead of being imported as one column.
-        let fit = if self.width() > 1 { self.fit() } else { i64::from(self.fit() < 0) };
+        let fit = if self.width() > 1 { self.width_score() } else { i64::from(self.width_score() < 0) };
         (self.width() > 1, fit, self.width())
     }
 }

@@ -3,8 +3,8 @@
 use crdt_core::json::{Value, escape_key};
 use serde_json::value::RawValue;
 
-use super::record::{fields, places, raw, unquoted};
-use crate::cli::text;
+use super::record::{fields, select, to_raw, unquoted};
+use crate::cli::error_text;
 
 /// The value of `--id` that numbers the records.
 const NUMBER: &str = "#";
@@ -49,7 +49,7 @@ impl Id {
     pub(super) fn name(&self, record: &RawValue, number: u64) -> Result<String, String> {
         let fields = fields(record)?;
         let part = |key: &String| match fields.get(key) {
-            None if key.starts_with('/') => places(record, key).pop().map(|(_, place)| place),
+            None if key.starts_with('/') => select(record, key).pop().map(|(_, place)| place),
             field => field.copied(),
         };
         let (key, ids) = match self.names.iter().find_map(|name| fields.get_key_value(name)) {
@@ -59,7 +59,7 @@ impl Id {
         };
         if ids.is_empty() {
             // A feature of GeoJSON has its own fields one level down.
-            let property = places(record, "/properties/*").into_iter().next();
+            let property = select(record, "/properties/*").into_iter().next();
             let advice =
                 property.map(|(at, _)| format!(", or a pointer, such as --id {at:.100}")).unwrap_or_default();
             return Err(format!(
@@ -68,24 +68,24 @@ impl Id {
                 format!("{:?}", fields.keys())
             ));
         }
-        let steps = ids.iter().map(|id| step(id)).collect::<Result<Vec<_>, _>>()?;
-        if ids.iter().any(|id| id.get() == "null") || steps.iter().all(|step| step.trim().is_empty()) {
+        let segments = ids.iter().map(|id| name_segment(id)).collect::<Result<Vec<_>, _>>()?;
+        if ids.iter().any(|id| id.get() == "null") || segments.iter().all(|step| step.trim().is_empty()) {
             return Err(format!("the id in `{key}` is empty"));
         }
-        Ok(match &steps[..] {
+        Ok(match &segments[..] {
             [only] => only.clone(),
             // Without the escapes, `a/b` and `c` would get the name of `a` and `b/c`.
-            _ => steps.iter().map(|step| escape_key(step)).collect::<Vec<_>>().join("/"),
+            _ => segments.iter().map(|step| escape_key(step)).collect::<Vec<_>>().join("/"),
         })
     }
 }
 
-fn step(id: &RawValue) -> Result<String, String> {
+fn name_segment(id: &RawValue) -> Result<String, String> {
     if !id.get().starts_with(['{', '[']) {
         return Ok(unquoted(id));
     }
     // The name must not depend on white space, or on the order of the keys.
-    Ok(raw(&serde_json::from_str::<Value>(id.get()).map_err(text)?).to_string())
+    Ok(to_raw(&serde_json::from_str::<Value>(id.get()).map_err(error_text)?).to_string())
 }
 
 /// Finds the header cell with one of these names. Prefers an exact match to a case-insensitive one.

@@ -11,15 +11,15 @@ use crdt_host::http::first_rounded;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::client::{BATCH_BYTES, BATCH_ITEMS, Client};
-use super::declared::Declared;
-use super::existing::{self, Likeness};
-use super::input::{Fault, Input};
+use super::declared::DeclaredKinds;
+use super::existing::{self, Comparison};
+use super::input::{Input, ReadError};
 use super::record::Kinds;
 use super::source::{Document, Entry, Source};
 use super::write::{self, Outcome, Write};
 use crate::cli::progress::Progress;
 use crate::cli::settings::Settings;
-use crate::cli::{block_on, counted, print};
+use crate::cli::{block_on, pluralize, print};
 
 /// The maximum number of warnings about records that differ from their documents. On a host in use, all of them can
 /// differ.
@@ -43,17 +43,17 @@ struct Totals {
     failed: usize,
     different: u64,
     /// The existing documents with a name or values from version 0.1.4.
-    former: u64,
+    legacy: u64,
     /// The messages of the current batch, with their line numbers.
-    notes: Vec<(u64, String)>,
+    messages: Vec<(u64, String)>,
 }
 
 /// Counts the bytes read from the file, before decompression and decoding.
-struct Counted(Box<dyn Read + Send>, Arc<AtomicU64>);
+struct CountingReader(Box<dyn Read + Send>, Arc<AtomicU64>);
 
-impl Read for Counted {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(to)?;
+impl Read for CountingReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(buffer)?;
         self.1.fetch_add(count as u64, Ordering::Relaxed);
         Ok(count)
     }
@@ -68,7 +68,7 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         (opened.metadata().map_or(0, |file| file.len()), Box::new(opened))
     };
     let position = Arc::new(AtomicU64::new(0));
-    let stream = Counted(stream, position.clone());
+    let stream = CountingReader(stream, position.clone());
     let (sender, batches) = channel(1);
     let reader = Reader {
         settings: settings.clone(),
@@ -76,19 +76,19 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         sender,
         batch: Batch::default(),
         seen: BTreeMap::new(),
-        held: None,
+        pending: None,
         rounded: None,
-        declared: Declared::new(settings.transfer.kinds.clone()),
+        declared: DeclaredKinds::new(settings.transfer.kinds.clone()),
     };
     let reader = std::thread::spawn(move || reader.run(stream));
     let mut totals = Totals::default();
     let kinds = &settings.transfer.kinds;
     let sent = block_on(totals.send(Client::new(settings, None), kinds, batches, file, (&position, size)));
-    let Totals { created, existing, skipped, failed, different, former, .. } = totals;
+    let Totals { created, existing, skipped, failed, different, legacy: former, .. } = totals;
     if former > 0 {
         eprintln!(
             "crdt-host: warning: version 0.1.4 read {} in another way; to correct dates, UUIDs, NULL, escapes or columns, delete those documents and repeat",
-            counted(former, "existing record")
+            pluralize(former, "existing record")
         );
     }
     // Scripts read the first four numbers.
@@ -100,7 +100,7 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         0 => Ok(()),
         _ => Err(format!(
             "{} failed; after a repair, a repeat adds only the missing documents",
-            counted(failed, "record")
+            pluralize(failed, "record")
         )),
     }
 }
@@ -118,11 +118,11 @@ impl Totals {
         while let Some(Batch { writes, skipped, failures, warnings, .. }) = batches.recv().await {
             self.skipped += skipped;
             self.failed += failures.len();
-            self.notes = [failures, warnings].concat();
+            self.messages = [failures, warnings].concat();
             let writes = self.without_renamed(&mut client, kinds, writes).await?;
             let full = self.write(&mut client, kinds, writes).await?;
-            self.notes.sort_by_key(|(line, _)| *line);
-            for (line, text) in &self.notes {
+            self.messages.sort_by_key(|(line, _)| *line);
+            for (line, text) in &self.messages {
                 progress.note(&one_line(&format!("{file}:{line}: {text}")));
             }
             if let Some((line, cause)) = full {
@@ -140,14 +140,16 @@ impl Totals {
         kinds: &Kinds,
         writes: Vec<(Write, Document)>,
     ) -> Result<Vec<(Write, Document)>, String> {
-        let names = writes.iter().filter_map(|(_, document)| document.former_name()).collect();
+        let names = writes.iter().filter_map(|(_, document)| document.legacy_name()).collect();
         let mut found = existing::read(client, names).await?.into_iter();
         let mut rest = Vec::new();
         for (write, document) in writes {
-            match document.former_name().and_then(|name| Some((name, found.next()??))) {
-                Some((name, stored)) => {
-                    self.count(name, document.line, existing::compare(&document, &stored, kinds, false))
-                }
+            match document.legacy_name().and_then(|name| Some((name, found.next()??))) {
+                Some((name, stored)) => self.count_existing(
+                    name,
+                    document.line,
+                    existing::compare(&document, &stored, kinds, false),
+                ),
                 None => rest.push((write, document)),
             }
         }
@@ -170,16 +172,16 @@ impl Totals {
             match outcome {
                 Outcome::Written => self.created += 1,
                 Outcome::Repeated if record.yjs.is_some() => self.existing += 1,
-                Outcome::Taken if record.yjs.is_some() => {
-                    self.count(name, *line, existing::compare_yjs(client, record).await)
+                Outcome::Conflict if record.yjs.is_some() => {
+                    self.count_existing(name, *line, existing::compare_yjs(client, record).await)
                 }
                 Outcome::Repeated => present.push((document, true)),
-                Outcome::Taken => present.push((document, false)),
+                Outcome::Conflict => present.push((document, false)),
                 Outcome::Expired => self.skipped += 1,
                 Outcome::NeedsYjs => {
                     self.fail(*line, format!("{name}: --yjs of the host reserves this name"))
                 }
-                Outcome::Refused(cause) | Outcome::TooLarge(cause) => {
+                Outcome::Rejected(cause) | Outcome::TooLarge(cause) => {
                     self.fail(*line, format!("{name:.255}: {cause}"))
                 }
                 Outcome::Full(cause) => full = full.or(Some((*line, cause))),
@@ -187,33 +189,35 @@ impl Totals {
         }
         let names = present.iter().map(|(document, _)| document.record.name.as_str()).collect();
         for ((document, is_repeated), stored) in present.iter().zip(existing::read(client, names).await?) {
-            let likeness = match stored {
+            let comparison = match stored {
                 Some(stored) => existing::compare(document, &stored, kinds, *is_repeated),
-                None if *is_repeated => Likeness::Same,
-                None => Likeness::Different("cannot be read".to_owned()),
+                None if *is_repeated => Comparison::Same,
+                None => Comparison::Different("cannot be read".to_owned()),
             };
-            self.count(&document.record.name, document.line, likeness);
+            self.count_existing(&document.record.name, document.line, comparison);
         }
         Ok(full)
     }
 
     fn fail(&mut self, line: u64, cause: String) {
         self.failed += 1;
-        self.notes.push((line, cause));
+        self.messages.push((line, cause));
     }
 
     /// Counts a record whose document exists.
-    fn count(&mut self, name: &str, line: u64, likeness: Likeness) {
-        self.former += u64::from(matches!(likeness, Likeness::Former));
-        let Likeness::Different(how) = likeness else {
+    fn count_existing(&mut self, name: &str, line: u64, comparison: Comparison) {
+        self.legacy += u64::from(matches!(comparison, Comparison::Legacy));
+        let Comparison::Different(difference) = comparison else {
             self.existing += 1;
             return;
         };
         self.different += 1;
         if self.different <= MAX_LISTED {
             let advice = "to import this record, delete the document or use another --prefix";
-            self.notes
-                .push((line, format!("warning: the document `{name}` {how}, and stays as it is; {advice}")));
+            self.messages.push((
+                line,
+                format!("warning: the document `{name}` {difference}, and stays as it is; {advice}"),
+            ));
         }
     }
 }
@@ -226,24 +230,24 @@ struct Reader {
     /// The line of each name, by its hash.
     seen: BTreeMap<[u8; 16], u64>,
     /// A CouchDB document, buffered until a different id shows that no higher revision follows.
-    held: Option<Document>,
+    pending: Option<Document>,
     /// The line and text of the first number that loses precision, and the count of records with such a number.
     rounded: Option<(u64, String, u64)>,
-    declared: Declared,
+    declared: DeclaredKinds,
 }
 
 impl Reader {
-    fn run(mut self, stream: Counted) -> Result<(), String> {
+    fn run(mut self, stream: CountingReader) -> Result<(), String> {
         let (mut input, head) =
             Input::open(Box::new(stream)).map_err(|cause| format!("{}: {cause}", self.file))?;
-        let done = self.read(&mut input, &head);
+        let result = self.read(&mut input, &head);
         self.flush();
-        done.map_err(|(Fault::File(cause) | Fault::Record(cause))| {
-            format!("{}:{}: {cause}", self.file, input.start)
+        result.map_err(|(ReadError::File(cause) | ReadError::Record(cause))| {
+            format!("{}:{}: {cause}", self.file, input.record_line)
         })
     }
 
-    fn read(&mut self, input: &mut Input, head: &str) -> Result<(), Fault> {
+    fn read(&mut self, input: &mut Input, head: &str) -> Result<(), ReadError> {
         let mut source = Source::open(input, &self.file, head, &self.settings.transfer)?;
         while !self.sender.is_closed() {
             let entry = source.next(input);
@@ -254,11 +258,11 @@ impl Reader {
                 Ok(None) => break,
                 Ok(Some(Entry::Frame)) => {}
                 Ok(Some(Entry::Skipped)) => self.batch.skipped += 1,
-                Ok(Some(Entry::Document(document))) => self.choose(*document),
-                Err(Fault::Record(cause)) => self.batch.failures.push((input.start, cause)),
-                Err(fault) => {
-                    self.release();
-                    return Err(fault);
+                Ok(Some(Entry::Document(document))) => self.keep_winner(*document),
+                Err(ReadError::Record(cause)) => self.batch.failures.push((input.record_line, cause)),
+                Err(error) => {
+                    self.add_pending();
+                    return Err(error);
                 }
             }
             if self.batch.writes.len().max(self.batch.failures.len() + self.batch.warnings.len())
@@ -267,16 +271,16 @@ impl Reader {
                 self.flush();
             }
         }
-        self.release();
+        self.add_pending();
         if let Some((line, number, count)) = self.rounded.take() {
             let advice = "to keep all digits, export the column as text, and leave it out of --numbers";
-            let records = counted(count, "record");
+            let records = pluralize(count, "record");
             self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records}, from this line on; {advice}"));
         }
         if !self.seen.is_empty() {
             for pointer in &self.declared.unused {
                 let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
-                self.batch.warnings.push((input.start, warning));
+                self.batch.warnings.push((input.record_line, warning));
             }
         }
         Ok(())
@@ -287,10 +291,10 @@ impl Reader {
     }
 
     /// Keeps CouchDB's winning revision among adjacent ones. A full backup contains all conflicting revisions.
-    fn choose(&mut self, mut document: Document) {
-        let is_rival =
+    fn keep_winner(&mut self, mut document: Document) {
+        let conflicts =
             |held: &mut Document| held.record.name == document.record.name && document.revision.is_some();
-        if let Some(mut loser) = self.held.take_if(is_rival) {
+        if let Some(mut loser) = self.pending.take_if(conflicts) {
             if loser.revision > document.revision {
                 std::mem::swap(&mut loser, &mut document);
             }
@@ -300,16 +304,16 @@ impl Reader {
                 self.warn(loser.line, &format!("skipped a losing revision of {}", loser.record.name));
             }
         }
-        self.release();
+        self.add_pending();
         let has_revision = document.revision.is_some();
-        self.held = Some(document);
+        self.pending = Some(document);
         if !has_revision {
-            self.release();
+            self.add_pending();
         }
     }
 
-    fn release(&mut self) {
-        let Some(document) = self.held.take() else { return };
+    fn add_pending(&mut self) {
+        let Some(document) = self.pending.take() else { return };
         let line = document.line;
         if let Err(cause) = self.add(document) {
             self.batch.failures.push((line, cause));
@@ -317,7 +321,7 @@ impl Reader {
     }
 
     fn add(&mut self, mut document: Document) -> Result<(), String> {
-        let Document { record, former, line, .. } = &mut document;
+        let Document { record, legacy: former, line, .. } = &mut document;
         let hash = write::hash(&[&record.name]);
         if let Some(first) = self.seen.get(&hash) {
             return Err(format!(
@@ -330,7 +334,7 @@ impl Reader {
         self.seen.insert(hash, *line);
         for record in former.iter_mut().chain([&mut *record]) {
             record.name.insert_str(0, &self.settings.prefix);
-            record.value = record.value.take().map(|value| self.declared.fit(value));
+            record.value = record.value.take().map(|value| self.declared.normalize(value));
         }
         if record.name.starts_with("volatile/") {
             return Err("no host stores a name that begins with volatile/; use another --prefix".to_owned());

@@ -4,10 +4,10 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::read::MultiGzDecoder;
 
-use crate::cli::text;
+use crate::cli::error_text;
 
 /// The number of leading bytes that are sampled to detect the format.
-pub(super) const HEAD: usize = 64 << 10;
+pub(super) const SAMPLE_BYTES: usize = 64 << 10;
 /// Bounds the memory for a record that never ends.
 const MAX_RECORD: usize = 64 << 20;
 
@@ -24,7 +24,7 @@ const SIGNATURES: [(&[u8], &str); 8] = [
 ];
 
 /// An error while reading a record.
-pub(super) enum Fault {
+pub(super) enum ReadError {
     /// This record is bad, and the next one can be read.
     Record(String),
     /// The rest of the file cannot be read.
@@ -38,7 +38,7 @@ pub(super) struct Input {
     /// The line of the next byte.
     pub(super) line: u64,
     /// The line on which the current record begins.
-    pub(super) start: u64,
+    pub(super) record_line: u64,
     /// Whether a CR alone ends a line.
     pub(super) counts_cr: bool,
     previous: u8,
@@ -64,9 +64,9 @@ impl Input {
             _ => {}
         }
         if look_ahead(&mut stream, 3)? == "\u{feff}".as_bytes() {
-            stream.read_exact(&mut [0; 3]).map_err(text)?;
+            stream.read_exact(&mut [0; 3]).map_err(error_text)?;
         }
-        let head = look_ahead(&mut stream, HEAD)?;
+        let head = look_ahead(&mut stream, SAMPLE_BYTES)?;
         if head.trim_ascii().is_empty() {
             return Err("the file is empty".to_owned());
         }
@@ -80,35 +80,35 @@ impl Input {
         Ok((Self::new(stream), String::from_utf8_lossy(&head).into_owned()))
     }
 
-    pub(super) fn of_text(text: &str) -> Self {
+    pub(super) fn from_text(text: &str) -> Self {
         Self::new(Box::new(Cursor::new(text.to_owned())))
     }
 
     fn new(stream: Stream) -> Self {
-        let reader = BufReader::with_capacity(HEAD, stream);
-        Self { reader, line: 1, start: 1, counts_cr: true, previous: 0 }
+        let reader = BufReader::with_capacity(SAMPLE_BYTES, stream);
+        Self { reader, line: 1, record_line: 1, counts_cr: true, previous: 0 }
     }
 
     /// Peeks at the start of the file, up to the maximum record size. Must be called before the first read.
-    pub(super) fn long_head(&mut self) -> Result<Vec<u8>, Fault> {
-        look_ahead(self.reader.get_mut(), MAX_RECORD).map_err(Fault::File)
+    pub(super) fn long_sample(&mut self) -> Result<Vec<u8>, ReadError> {
+        look_ahead(self.reader.get_mut(), MAX_RECORD).map_err(ReadError::File)
     }
 
     /// Returns the buffered bytes without consuming them. The slice is empty only at the end of the file.
-    pub(super) fn buffer(&mut self) -> Result<&[u8], Fault> {
-        self.reader.fill_buf().map_err(|error| Fault::File(format!("cannot read further: {error}")))
+    pub(super) fn buffer(&mut self) -> Result<&[u8], ReadError> {
+        self.reader.fill_buf().map_err(|error| ReadError::File(format!("cannot read further: {error}")))
     }
 
-    pub(super) fn peek(&mut self) -> Result<Option<u8>, Fault> {
+    pub(super) fn peek(&mut self) -> Result<Option<u8>, ReadError> {
         Ok(self.buffer()?.first().copied())
     }
 
-    pub(super) fn is_after_lone_cr(&mut self) -> Result<bool, Fault> {
+    pub(super) fn is_after_lone_cr(&mut self) -> Result<bool, ReadError> {
         Ok(self.previous == b'\r' && self.peek()?.is_some_and(|byte| byte != b'\n'))
     }
 
     /// Consumes the LF of a CR LF.
-    pub(super) fn finish_line(&mut self) -> Result<(), Fault> {
+    pub(super) fn finish_line(&mut self) -> Result<(), ReadError> {
         if self.previous == b'\r' {
             self.eat(b'\n')?;
         }
@@ -116,7 +116,7 @@ impl Input {
     }
 
     /// Consumes the next byte if it satisfies the predicate.
-    pub(super) fn take_if(&mut self, is_wanted: impl FnOnce(u8) -> bool) -> Result<Option<u8>, Fault> {
+    pub(super) fn take_if(&mut self, is_wanted: impl FnOnce(u8) -> bool) -> Result<Option<u8>, ReadError> {
         let Some(byte) = self.peek()?.filter(|byte| is_wanted(*byte)) else { return Ok(None) };
         let is_cr = |byte| self.counts_cr && byte == b'\r';
         self.line += u64::from(is_cr(byte) || byte == b'\n' && !is_cr(self.previous));
@@ -125,30 +125,33 @@ impl Input {
         Ok(Some(byte))
     }
 
-    pub(super) fn eat(&mut self, wanted: u8) -> Result<bool, Fault> {
+    pub(super) fn eat(&mut self, wanted: u8) -> Result<bool, ReadError> {
         Ok(self.take_if(|byte| byte == wanted)?.is_some())
     }
 
-    pub(super) fn skip(&mut self, is_wanted: impl Fn(u8) -> bool) -> Result<(), Fault> {
+    pub(super) fn skip(&mut self, is_wanted: impl Fn(u8) -> bool) -> Result<(), ReadError> {
         while self.take_if(&is_wanted)?.is_some() {}
         Ok(())
     }
 
     /// Appends the next `count` bytes.
-    pub(super) fn copy_count(&mut self, to: &mut Vec<u8>, count: usize) -> Result<(), Fault> {
+    pub(super) fn copy_count(&mut self, to: &mut Vec<u8>, count: usize) -> Result<(), ReadError> {
         let mut left = 0..count;
-        self.copy(to, |_| left.next().is_some())
+        self.copy_while(to, |_| left.next().is_some())
     }
 
     /// Appends bytes to `to` while they satisfy the predicate.
-    pub(super) fn copy(
+    pub(super) fn copy_while(
         &mut self,
         to: &mut Vec<u8>,
         mut is_wanted: impl FnMut(u8) -> bool,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ReadError> {
         while let Some(byte) = self.take_if(&mut is_wanted)? {
             if to.len() >= MAX_RECORD {
-                return Err(Fault::File(format!("the record does not end within {} MiB", MAX_RECORD >> 20)));
+                return Err(ReadError::File(format!(
+                    "the record does not end within {} MiB",
+                    MAX_RECORD >> 20
+                )));
             }
             to.push(byte);
         }
@@ -161,10 +164,10 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 }
 
 /// Validates UTF-8. Other encodings are rejected, because a code page cannot be detected from the bytes.
-pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Fault> {
+pub(super) fn utf8(bytes: &[u8]) -> Result<&str, ReadError> {
     str::from_utf8(bytes).map_err(|error| {
         let byte = bytes[error.valid_up_to()];
-        Fault::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8; mysql needs --default-character-set=utf8mb4 and --binary-as-hex"))
+        ReadError::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8; mysql needs --default-character-set=utf8mb4 and --binary-as-hex"))
     })
 }
 

@@ -3,8 +3,8 @@
 use regex::Regex;
 use serde_json::value::RawValue;
 
-use super::input::{Fault, HEAD, Input, is_line_end, utf8};
-use super::record::{Fields, raw};
+use super::input::{Input, ReadError, SAMPLE_BYTES, is_line_end, utf8};
+use super::record::{Fields, to_raw};
 
 /// Matches a CouchDB response or a `_bulk_docs` body, up to its array.
 const COUCHDB: &str = r#"^\s*\{(?:\s*"(?:total_rows|offset|update_seq|new_edits|bookmark|warning)"\s*:\s*(?:"[^"]*"|[0-9a-z]+)\s*,)*\s*"(rows|docs)"\s*:\s*\["#;
@@ -53,7 +53,7 @@ impl Splitter {
         head: &str,
         ids: &[String],
         allows_couchdb: bool,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, ReadError> {
         let start = head.trim_ascii_start().trim_start_matches(SEPARATOR);
         let mut values = serde_json::Deserializer::from_str(start).into_iter::<Fields<'_>>();
         let first = values.next();
@@ -61,22 +61,25 @@ impl Splitter {
         let line = start.split(['\r', '\n']).next().unwrap_or_default();
         let has_breaks = match first {
             Some(Err(error)) => {
-                let continues_after_head = error.is_eof() && error.line() > 3 && head.len() >= HEAD;
+                let continues_after_head = error.is_eof() && error.line() > 3 && head.len() >= SAMPLE_BYTES;
                 line.trim() == "{" || continues_after_head
             }
             _ => values.byte_offset() > line.len(),
         };
         let find = |pattern| Regex::new(pattern).expect("the pattern is valid").captures(start);
-        let mut sample = Input::of_text(start);
+        let mut sample = Input::from_text(start);
         let mut is_backup = false;
         let has_features = matches!(sample.eat(b'{'), Ok(true))
-            && enter(&mut sample, "features", |_, value| is_backup |= value.starts_with(COUCHBACKUP))
+            && seek_array(&mut sample, "features", |_, value| is_backup |= value.starts_with(COUCHBACKUP))
                 .unwrap_or(false);
         let layout = match find(COUCHDB) {
             Some(found) if allows_couchdb && !has_id && &found[1] == "rows" => Layout::Rows,
             Some(_) if allows_couchdb && !has_id => Layout::Docs,
             // A collection with an id is one record, and that id can be its last member.
-            _ if has_features && find(GEOJSON).is_some() && !begins_with_record(&input.long_head()?, ids) => {
+            _ if has_features
+                && find(GEOJSON).is_some()
+                && !begins_with_record(&input.long_sample()?, ids) =>
+            {
                 Layout::Features
             }
             _ if find(PHPMYADMIN).is_some() => Layout::Tables,
@@ -100,17 +103,17 @@ impl Splitter {
         })
     }
 
-    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
-        self.record(input).map_err(|fault| match fault {
+    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, ReadError> {
+        self.record(input).map_err(|error| match error {
             // The error may surface only on the line after the truncated one, so the advice avoids "this line".
-            Fault::File(cause) if self.has_revisions => Fault::File(format!(
+            ReadError::File(cause) if self.has_revisions => ReadError::File(format!(
                 "{cause}; if couchbackup was resumed, delete the cut line, which begins with `[` but does not end with `]`, and repeat"
             )),
             other => other,
         })
     }
 
-    fn record(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
+    fn record(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, ReadError> {
         let has_next = match self.layout {
             Layout::Lines | Layout::Sequence => skip_space(input)?,
             _ => self.find_item(input)?,
@@ -120,21 +123,21 @@ impl Splitter {
         }
         let mut bytes = Vec::new();
         if self.layout == Layout::Lines {
-            input.copy(&mut bytes, |byte| !is_line_end(byte))?;
+            input.copy_while(&mut bytes, |byte| !is_line_end(byte))?;
         } else {
             copy_value(input, &mut bytes, 0)?;
         }
         // Concatenated files can have a byte order mark in the middle.
         let json = utf8(&bytes)?.trim_start_matches('\u{feff}');
         serde_json::from_str(json).map(Some).map_err(|error| {
-            input.start += error.line().saturating_sub(1) as u64;
+            input.record_line += error.line().saturating_sub(1) as u64;
             let cause = explain(json, &error);
-            if self.layout == Layout::Lines { Fault::Record(cause) } else { Fault::File(cause) }
+            if self.layout == Layout::Lines { ReadError::Record(cause) } else { ReadError::File(cause) }
         })
     }
 
     /// Moves to the next item of an array. Returns whether there is one.
-    fn find_item(&mut self, input: &mut Input) -> Result<bool, Fault> {
+    fn find_item(&mut self, input: &mut Input) -> Result<bool, ReadError> {
         while skip_space(input)? {
             if !self.is_in_array {
                 self.is_in_array = self.open_array(input)?;
@@ -159,7 +162,7 @@ impl Splitter {
                     return Err(expected("the end of the object around the array"));
                 };
                 if self.layout == Layout::Features && self.ids.iter().any(|id| members.contains_key(id)) {
-                    return Err(own_id("its features have become documents"));
+                    return Err(collection_id_error("its features have become documents"));
                 }
             }
         }
@@ -167,7 +170,7 @@ impl Splitter {
     }
 
     /// Reads the next token or object outside the record arrays. Returns whether it opened such an array.
-    fn open_array(&mut self, input: &mut Input) -> Result<bool, Fault> {
+    fn open_array(&mut self, input: &mut Input) -> Result<bool, ReadError> {
         let key = match self.layout {
             Layout::Rows => "rows",
             Layout::Docs => "docs",
@@ -175,28 +178,28 @@ impl Splitter {
             _ => "data",
         };
         let is_list = self.layout == Layout::Tables;
-        let mut is_remark = is_list;
+        let mut is_metadata = is_list;
         match input.take_if(|_| true)? {
             Some(byte @ (b'[' | b',' | b']')) if is_list => self.is_in_list = byte != b']',
             Some(b'[') => return Ok(true),
             Some(b'{') => {
                 let mut has_id = false;
-                let has_array = enter(input, key, |key, value| {
-                    has_id |= self.ids.iter().any(|id| raw(id).get().as_bytes() == key);
-                    is_remark |= value.starts_with(COUCHBACKUP);
+                let has_array = seek_array(input, key, |key, value| {
+                    has_id |= self.ids.iter().any(|id| to_raw(id).get().as_bytes() == key);
+                    is_metadata |= value.starts_with(COUCHBACKUP);
                 })?;
                 if has_id && self.layout == Layout::Features {
-                    return Err(own_id("it is not imported"));
+                    return Err(collection_id_error("it is not imported"));
                 }
                 if has_array && is_list && self.has_items {
-                    return Err(Fault::File(
+                    return Err(ReadError::File(
                         "a second table begins here, and its ids could be those of the first; export each table alone, and give it its own --prefix".to_owned(),
                     ));
                 }
                 if has_array && self.layout != Layout::Array {
                     return input.eat(b'[');
                 }
-                if has_array || !is_remark {
+                if has_array || !is_metadata {
                     return Err(expected("the end of the file"));
                 }
             }
@@ -207,7 +210,11 @@ impl Splitter {
 }
 
 /// Reads the members of an open object up to an array with this key, or to its end. Returns whether the array follows.
-fn enter(input: &mut Input, wanted: &str, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Fault> {
+fn seek_array(
+    input: &mut Input,
+    wanted: &str,
+    mut visit: impl FnMut(&[u8], &[u8]),
+) -> Result<bool, ReadError> {
     loop {
         let mut key = Vec::new();
         let mut value = Vec::new();
@@ -217,7 +224,7 @@ fn enter(input: &mut Input, wanted: &str, mut visit: impl FnMut(&[u8], &[u8])) -
         }
         copy_value(input, &mut key, 0)?;
         input.skip(|byte| byte.is_ascii_whitespace() || byte == b':')?;
-        if key == raw(&wanted).get().as_bytes() && input.peek()? == Some(b'[') {
+        if key == to_raw(&wanted).get().as_bytes() && input.peek()? == Some(b'[') {
             return Ok(true);
         }
         copy_value(input, &mut value, 0)?;
@@ -232,8 +239,8 @@ fn begins_with_record(json: &[u8], ids: &[String]) -> bool {
     matches!(first, Some(Ok(fields)) if ids.iter().any(|id| fields.contains_key(id)))
 }
 
-fn own_id(result: &str) -> Fault {
-    Fault::File(format!(
+fn collection_id_error(result: &str) -> ReadError {
+    ReadError::File(format!(
         "this collection has its own id, but is invalid, too long for a record, or follows one without an id, so {result}; import it alone, or name its features with a pointer such as --id /id"
     ))
 }
@@ -242,28 +249,28 @@ fn is_space(byte: u8) -> bool {
     byte.is_ascii_whitespace() || char::from(byte) == SEPARATOR
 }
 
-fn expected(what: &str) -> Fault {
-    Fault::File(format!("invalid JSON: expected {what}"))
+fn expected(what: &str) -> ReadError {
+    ReadError::File(format!("invalid JSON: expected {what}"))
 }
 
 /// Returns whether anything follows the white space.
-fn skip_space(input: &mut Input) -> Result<bool, Fault> {
+fn skip_space(input: &mut Input) -> Result<bool, ReadError> {
     input.skip(is_space)?;
-    input.start = input.line;
+    input.record_line = input.line;
     Ok(input.peek()?.is_some())
 }
 
-fn truncated() -> Fault {
-    Fault::File(
+fn truncated() -> ReadError {
+    ReadError::File(
         "the file ends inside an array or an object, so it is truncated or lacks a bracket".to_owned(),
     )
 }
 
 /// Copies a value without its indentation, or the rest of one with `depth` open brackets. It checks no syntax.
-fn copy_value(input: &mut Input, to: &mut Vec<u8>, mut depth: usize) -> Result<(), Fault> {
+fn copy_value(input: &mut Input, to: &mut Vec<u8>, mut depth: usize) -> Result<(), ReadError> {
     loop {
         let is_inside = depth > 0;
-        input.copy(to, |byte| {
+        input.copy_while(to, |byte| {
             !matches!(byte, b'"' | b'[' | b']' | b'{' | b'}' | b'\n') && (is_inside || byte != b',')
         })?;
         if !is_inside && !to.is_empty() {
@@ -276,7 +283,7 @@ fn copy_value(input: &mut Input, to: &mut Vec<u8>, mut depth: usize) -> Result<(
             b'\n' => input.skip(|byte| byte == b' ' || byte == b'\t')?,
             b'"' => {
                 let mut is_escaped = false;
-                input.copy(to, |byte| {
+                input.copy_while(to, |byte| {
                     let is_end = byte == b'\n' || byte == b'"' && !is_escaped;
                     is_escaped = byte == b'\\' && !is_escaped;
                     !is_end

@@ -17,11 +17,11 @@ pub(super) struct Declarations {
 }
 
 impl Declarations {
-    pub(super) fn of(record: &Record) -> Self {
+    pub(super) fn from_record(record: &Record) -> Self {
         let mut all = Self { common: record.kinds.clone(), separate: Vec::new() };
         let is_simple = all.common.len() < 16 && all.common.keys().all(|pointer| !pointer.contains("/*"));
         if !is_simple && let Ok(value) = serde_json::from_str(record.content()) {
-            let merged = all.take_below(&value, "", false);
+            let merged = all.collapse(&value, "", false);
             all.common.extend(merged);
         }
         all
@@ -29,7 +29,7 @@ impl Declarations {
 
     /// Removes the kinds at and under `pointer` from `common`. Returns their collapsed declarations, relative to
     /// `pointer`.
-    fn take_below(&mut self, value: &Value, pointer: &str, has_star: bool) -> Kinds {
+    fn collapse(&mut self, value: &Value, pointer: &str, has_star: bool) -> Kinds {
         let children: Vec<(String, &Value)> = match (self.common.remove(pointer), value) {
             (Some(kind), _) if has_star => {
                 self.separate.push((pointer.to_owned(), kind, value.clone()));
@@ -40,18 +40,18 @@ impl Declarations {
             (None, Value::List(items)) => (0_usize..).map(|index| index.to_string()).zip(items).collect(),
             (None, _) => Vec::new(),
         };
-        let mut below = Vec::new();
+        let mut child_kinds = Vec::new();
         for (step, child) in &children {
-            below.push((
+            child_kinds.push((
                 step.as_str(),
-                self.take_below(child, &format!("{pointer}/{step}"), has_star || step == "*"),
+                self.collapse(child, &format!("{pointer}/{step}"), has_star || step == "*"),
             ));
         }
-        if below.len() > 1 && below.windows(2).all(|pair| pair[0].1 == pair[1].1) {
-            below = vec![("*", below.swap_remove(0).1)];
+        if child_kinds.len() > 1 && child_kinds.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+            child_kinds = vec![("*", child_kinds.swap_remove(0).1)];
         }
         let mut prefixed = Kinds::new();
-        for (step, kinds) in below {
+        for (step, kinds) in child_kinds {
             prefixed.extend(kinds.into_iter().map(|(rest, kind)| (format!("/{step}{rest}"), kind)));
         }
         prefixed

@@ -3,21 +3,25 @@
 //! Both formats can be tab-separated, and most rows parse identically in both. An ambiguous row stops the import.
 
 use super::header::{Header, line_end};
-use super::input::{Fault, Input};
+use super::input::{Input, ReadError};
 use super::rows::{Cell, Dialect, ESCAPED_NULL, Rows, unescape};
 
 const ADVICE: &str = "use --format mysql for `mysql --batch`, --format postgresql for the text of COPY, or --format csv for a spreadsheet";
 
 const BACKSLASH: &str = "a backslash that can be an escape";
 
-pub(super) struct Lookalike {
+pub(super) struct DumpDetector {
     delimiter: u8,
     has_crlf: bool,
 }
 
-impl Lookalike {
+impl DumpDetector {
     /// Returns `None` if the beginning of the file rules out a database dump with backslash escapes.
-    pub(super) fn of(head: &str, header: &Header, input: &mut Input) -> Result<Option<Self>, Fault> {
+    pub(super) fn from_sample(
+        head: &str,
+        header: &Header,
+        input: &mut Input,
+    ) -> Result<Option<Self>, ReadError> {
         let Dialect::Quoted { delimiter, .. } = header.dialect else { return Ok(None) };
         let has_tabs = delimiter == b'\t' || header.sample[header.title_rows].len() == 1;
         let has_crlf = line_end(head) == "\r\n";
@@ -34,17 +38,17 @@ impl Lookalike {
         let has_escape =
             |line: &str| line.split('\t').any(|cell| cell.contains('\\') && cell != ESCAPED_NULL);
         if let Some(index) = head.lines().position(has_escape) {
-            input.start = index as u64 + 1;
+            input.record_line = index as u64 + 1;
             return Err(ambiguous(BACKSLASH));
         }
         Ok(Some(Self { delimiter, has_crlf }))
     }
 
     /// Rejects the row just read from `input` if it would parse differently with backslash escapes.
-    pub(super) fn check(&self, row: &[Cell], input: &mut Input) -> Result<(), Fault> {
+    pub(super) fn check(&self, row: &[Cell], input: &mut Input) -> Result<(), ReadError> {
         let contents: Option<Vec<_>> = row.iter().map(|cell| unescape(&cell.bytes)).collect();
         let Some(contents) = contents else { return Ok(()) };
-        let sign = if contents.iter().zip(row).any(|(content, cell)| *content != cell.bytes) {
+        let ambiguity = if contents.iter().zip(row).any(|(content, cell)| *content != cell.bytes) {
             BACKSLASH
         } else if input.is_after_lone_cr()? {
             "a CR that can be a part of a cell"
@@ -53,7 +57,7 @@ impl Lookalike {
         } else {
             return Ok(());
         };
-        Err(ambiguous(sign))
+        Err(ambiguous(ambiguity))
     }
 
     /// Returns whether a writer of CSV has a reason to quote this text.
@@ -68,13 +72,13 @@ impl Lookalike {
     }
 }
 
-fn ambiguous(sign: &str) -> Fault {
-    Fault::File(format!("the row has {sign}; {ADVICE}"))
+fn ambiguous(ambiguity: &str) -> ReadError {
+    ReadError::File(format!("the row has {ambiguity}; {ADVICE}"))
 }
 
 /// Appends a hint about `--format` to the error of a bad row.
-pub(super) fn with_advice(mut fault: Fault) -> Fault {
-    let (Fault::File(cause) | Fault::Record(cause)) = &mut fault;
+pub(super) fn with_advice(mut error: ReadError) -> ReadError {
+    let (ReadError::File(cause) | ReadError::Record(cause)) = &mut error;
     *cause += &format!("; {ADVICE}");
-    fault
+    error
 }

@@ -8,25 +8,25 @@ use serde_json::value::RawValue;
 use time::format_description::well_known::Rfc3339;
 use time::{OffsetDateTime, UtcOffset};
 
-use super::record::{Fields, fields, raw, unquoted};
+use super::record::{Fields, fields, to_raw, unquoted};
 
 /// The rules of a conversion.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rules {
-    Present,
+    Current,
     /// Version 0.1.4 kept UUIDs in their wrappers, and dates with their offsets and without trailing zeros.
-    Former,
+    Legacy,
 }
 
-pub(super) fn plain(value: &RawValue) -> Box<RawValue> {
-    convert(value, 0, Rules::Present)
+pub(super) fn to_plain(value: &RawValue) -> Box<RawValue> {
+    convert(value, 0, Rules::Current)
 }
 
 /// Returns the value that version 0.1.4 imported for a record, if that may differ.
-pub(super) fn former(value: &RawValue) -> Option<Box<RawValue>> {
+pub(super) fn to_legacy(value: &RawValue) -> Option<Box<RawValue>> {
     let is_affected =
         [r#""$date""#, r#""$binary""#, r#""$uuid""#].iter().any(|key| value.get().contains(key));
-    is_affected.then(|| convert(value, 0, Rules::Former))
+    is_affected.then(|| convert(value, 0, Rules::Legacy))
 }
 
 fn convert(value: &RawValue, depth: usize, rules: Rules) -> Box<RawValue> {
@@ -35,20 +35,20 @@ fn convert(value: &RawValue, depth: usize, rules: Rules) -> Box<RawValue> {
         return value.to_owned();
     }
     if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(json) {
-        return raw(&items.into_iter().map(|item| convert(item, depth + 1, rules)).collect::<Vec<_>>());
+        return to_raw(&items.into_iter().map(|item| convert(item, depth + 1, rules)).collect::<Vec<_>>());
     }
     let Ok(fields) = serde_json::from_str::<Fields<'_>>(json) else { return value.to_owned() };
     let fields: BTreeMap<_, _> =
         fields.into_iter().map(|(key, value)| (key, convert(value, depth + 1, rules))).collect();
     let content = match fields.first_key_value() {
-        Some((key, _)) if rules == Rules::Present && (key == "$binary" || key == "$uuid") => uuid(&fields),
-        Some((key, inner)) if fields.len() == 1 => content(key, inner, rules),
+        Some((key, _)) if rules == Rules::Current && (key == "$binary" || key == "$uuid") => uuid(&fields),
+        Some((key, inner)) if fields.len() == 1 => unwrap_value(key, inner, rules),
         _ => None,
     };
-    content.unwrap_or_else(|| raw(&fields))
+    content.unwrap_or_else(|| to_raw(&fields))
 }
 
-fn content(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue>> {
+fn unwrap_value(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue>> {
     let mut text = unquoted(inner);
     match (wrapper, inner.get().starts_with('"')) {
         ("$oid" | "$numberDecimal", true) => Some(inner.to_owned()),
@@ -64,12 +64,12 @@ fn content(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue
                 text.insert(text.len() - 2, ':');
             }
             let date = OffsetDateTime::parse(&text, &Rfc3339).ok().and_then(|date| sortable(date, rules));
-            Some(raw(&date.unwrap_or(text)))
+            Some(to_raw(&date.unwrap_or(text)))
         }
         ("$date", false) => {
             let nanoseconds = i128::from(text.parse::<i64>().ok()?) * 1_000_000;
             let date = OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?;
-            Some(raw(&sortable(date, rules).or_else(|| date.format(&Rfc3339).ok())?))
+            Some(to_raw(&sortable(date, rules).or_else(|| date.format(&Rfc3339).ok())?))
         }
         _ => None,
     }
@@ -78,7 +78,7 @@ fn content(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue
 /// Formats a date in UTC with milliseconds, so that the strings sort by time. Returns `None` if that would lose
 /// precision.
 fn sortable(date: OffsetDateTime, rules: Rules) -> Option<String> {
-    if rules == Rules::Former || !date.nanosecond().is_multiple_of(1_000_000) {
+    if rules == Rules::Legacy || !date.nanosecond().is_multiple_of(1_000_000) {
         return None;
     }
     let text = date.checked_to_offset(UtcOffset::UTC)?.format(&Rfc3339).ok()?;
@@ -91,7 +91,7 @@ fn uuid(wrapper: &BTreeMap<String, Box<RawValue>>) -> Option<Box<RawValue>> {
     let inner = wrapper.values().next()?;
     let (bytes, subtype) = match wrapper.keys().map(String::as_str).collect::<Vec<_>>()[..] {
         ["$uuid"] => {
-            return Some(raw(&serde_json::from_str::<String>(inner.get()).ok()?.to_ascii_lowercase()));
+            return Some(to_raw(&serde_json::from_str::<String>(inner.get()).ok()?.to_ascii_lowercase()));
         }
         ["$binary", "$type"] => (unquoted(inner), unquoted(wrapper.get("$type")?)),
         ["$binary"] => {
@@ -102,5 +102,5 @@ fn uuid(wrapper: &BTreeMap<String, Box<RawValue>>) -> Option<Box<RawValue>> {
     };
     let hex = format!("{:032x}", u128::from_be_bytes(BASE64_STANDARD.decode(bytes).ok()?.try_into().ok()?));
     let groups = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
-    matches!(subtype.as_str(), "4" | "04").then(|| raw(&groups.join("-")))
+    matches!(subtype.as_str(), "4" | "04").then(|| to_raw(&groups.join("-")))
 }

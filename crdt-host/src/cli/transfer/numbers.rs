@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
-use super::record::{fields, raw, unquoted};
+use super::record::{fields, to_raw, unquoted};
 
 /// The fields of JSON records that have numbers as strings, as phpMyAdmin writes them.
 #[derive(Default)]
@@ -28,14 +28,14 @@ impl NumberFields {
             self.unused.remove(&key);
             let value = if self.names.contains(&key) && field.get().starts_with('"') {
                 let text = unquoted(field);
-                number(&text, Some('.'))
+                parse_number(&text, Some('.'))
                     .map_err(|cause| format!("`{text:.40}` in the field {key:?} {cause}"))?
             } else {
                 field.to_owned()
             };
             converted.insert(key, value);
         }
-        Ok(raw(&converted))
+        Ok(to_raw(&converted))
     }
 
     /// Returns the warnings about all records.
@@ -45,11 +45,11 @@ impl NumberFields {
 }
 
 /// Returns a cell as a JSON number with the same digits, or `null` if it marks a missing value.
-pub(super) fn number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'static str> {
+pub(super) fn parse_number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'static str> {
     const INVALID: &str = "is no number; write it without a unit and without thousands separators";
     let cell = cell.trim();
     if ["", "NA", "N/A", "#N/A", "NaN", "NULL", r"\N"].iter().any(|mark| cell.eq_ignore_ascii_case(mark)) {
-        return Ok(raw(&()));
+        return Ok(to_raw(&()));
     }
     let sign = if cell.starts_with(['-', '\u{2212}']) { "-" } else { "" };
     let digits = cell.strip_prefix(['-', '\u{2212}', '+']).unwrap_or(cell);

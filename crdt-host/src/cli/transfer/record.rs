@@ -43,7 +43,7 @@ fn present<'a, D: Deserializer<'a>>(field: D) -> Result<Option<Box<RawValue>>, D
     Deserialize::deserialize(field).map(Some)
 }
 
-pub(super) fn raw(value: &impl Serialize) -> Box<RawValue> {
+pub(super) fn to_raw(value: &impl Serialize) -> Box<RawValue> {
     serde_json::value::to_raw_value(value).expect("all keys are strings")
 }
 
@@ -60,17 +60,18 @@ pub(super) fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
 }
 
 /// Returns the values that a `--kinds` pointer matches, each with its concrete JSON Pointer.
-pub(super) fn places<'a>(value: &'a RawValue, pointer: &str) -> Vec<(String, &'a RawValue)> {
-    let mut places = vec![(String::new(), value)];
+pub(super) fn select<'a>(value: &'a RawValue, pointer: &str) -> Vec<(String, &'a RawValue)> {
+    let mut matches = vec![(String::new(), value)];
     for step in pointer.split('/').skip(1) {
-        let mut below = Vec::new();
-        for (at, place) in places {
-            below
-                .extend(children(place, step).into_iter().map(|(key, child)| (format!("{at}/{key}"), child)));
+        let mut next = Vec::new();
+        for (path, node) in matches {
+            next.extend(
+                children(node, step).into_iter().map(|(key, child)| (format!("{path}/{key}"), child)),
+            );
         }
-        places = below;
+        matches = next;
     }
-    places
+    matches
 }
 
 /// Returns the children that one step of a pointer names.

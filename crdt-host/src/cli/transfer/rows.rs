@@ -2,7 +2,7 @@
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
-use super::input::{Fault, Input, is_line_end};
+use super::input::{Input, ReadError, is_line_end};
 
 /// The `NULL` marker in formats with backslash escapes.
 pub(super) const ESCAPED_NULL: &str = r"\N";
@@ -22,7 +22,7 @@ pub(super) struct Cell {
     /// Whether the cell had quotes or escapes. Such a cell is never a `NULL` marker.
     pub(super) is_literal: bool,
     /// The text that version 0.1.4 read, if it differs. That version parsed every table as CSV.
-    pub(super) former: Option<String>,
+    pub(super) legacy: Option<String>,
 }
 
 pub(super) struct Rows {
@@ -44,14 +44,14 @@ impl Rows {
     /// Returns the rows at the beginning of a file. A bad row has no cells.
     pub(super) fn sample(dialect: Dialect, head: &str) -> Vec<Vec<String>> {
         let mut rows = Self::new(dialect);
-        let mut input = Input::of_text(head);
+        let mut input = Input::from_text(head);
         let all = std::iter::from_fn(|| rows.next(&mut input).unwrap_or(Some(Vec::new())));
         all.map(|row| row.iter().map(|cell| String::from_utf8_lossy(&cell.bytes).into_owned()).collect())
             .collect()
     }
 
     /// Returns the cells of the next row. An empty line is a row only with escapes or with `keeps_empty`.
-    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
+    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, ReadError> {
         input.counts_cr = matches!(self.dialect, Dialect::Quoted { .. });
         loop {
             if self.keeps_empty {
@@ -59,7 +59,7 @@ impl Rows {
             } else if input.counts_cr {
                 input.skip(is_line_end)?;
             }
-            input.start = input.line;
+            input.record_line = input.line;
             if input.peek()?.is_none() {
                 return Ok(None);
             }
@@ -73,7 +73,12 @@ impl Rows {
         }
     }
 
-    fn quoted_row(&mut self, input: &mut Input, delimiter: u8, is_padded: bool) -> Result<Vec<Cell>, Fault> {
+    fn quoted_row(
+        &mut self,
+        input: &mut Input,
+        delimiter: u8,
+        is_padded: bool,
+    ) -> Result<Vec<Cell>, ReadError> {
         // At the start of a row, the reader would skip a line end and a byte order mark. After a delimiter, it does not.
         self.reader.read_field(&[delimiter], &mut [0]);
         let mut cells = Vec::new();
@@ -91,7 +96,7 @@ impl Rows {
     }
 
     /// Returns a cell, and whether it ends its row. Appends its bytes in the file to `source`.
-    fn quoted_cell(&mut self, input: &mut Input, source: &mut Vec<u8>) -> Result<(Cell, bool), Fault> {
+    fn quoted_cell(&mut self, input: &mut Input, source: &mut Vec<u8>) -> Result<(Cell, bool), ReadError> {
         let start = source.len();
         let mut bytes = Vec::new();
         let mut output = [0; 256];
@@ -106,12 +111,12 @@ impl Rows {
             match result {
                 ReadFieldResult::Field { record_end } => break (record_end, has_more),
                 _ if has_more => {}
-                _ => return Err(Fault::File("a quote in this row is never closed".to_owned())),
+                _ => return Err(ReadError::File("a quote in this row is never closed".to_owned())),
             }
         };
         let source = &source[start..source.len() - usize::from(has_terminator)];
         if !source.starts_with(b"\"") {
-            return Ok((Cell { bytes, is_literal: false, former: None }, is_last));
+            return Ok((Cell { bytes, is_literal: false, legacy: None }, is_last));
         }
         // `csv-core` accepts text after a closing quote, so one stray quote would join rows. Detect that by comparing
         // lengths.
@@ -119,7 +124,7 @@ impl Rows {
         let quotes = bytes.iter().filter(|byte| **byte == b'"').count();
         if source[..source.len() - spaces].ends_with(b"\"") && source.len() == bytes.len() + quotes + 2 {
             bytes.truncate(bytes.len() - spaces);
-            return Ok((Cell { bytes, is_literal: true, former: None }, is_last));
+            return Ok((Cell { bytes, is_literal: true, legacy: None }, is_last));
         }
         let line = input.line - u64::from(is_last && has_terminator);
         if !is_last {
@@ -127,32 +132,32 @@ impl Rows {
         }
         let cause =
             format!("text follows a closing quote on line {line}; a quote inside a cell must be doubled");
-        Err(if line == input.start { Fault::Record(cause) } else { Fault::File(cause) })
+        Err(if line == input.record_line { ReadError::Record(cause) } else { ReadError::File(cause) })
     }
 }
 
-fn push(cells: &mut Vec<Cell>, cell: Cell) -> Result<(), Fault> {
+fn push(cells: &mut Vec<Cell>, cell: Cell) -> Result<(), ReadError> {
     if cells.len() == MAX_CELLS {
-        return Err(Fault::File(format!("the row has more than {MAX_CELLS} cells")));
+        return Err(ReadError::File(format!("the row has more than {MAX_CELLS} cells")));
     }
     cells.push(cell);
     Ok(())
 }
 
 /// Reads a row with backslash escapes. `csv-core` supports escapes only inside quotes.
-fn escaped_row(input: &mut Input, has_crlf: bool) -> Result<Vec<Cell>, Fault> {
+fn escaped_row(input: &mut Input, has_crlf: bool) -> Result<Vec<Cell>, ReadError> {
     let mut line = Vec::new();
     let mut is_end = unescaped(b'\n');
-    input.copy(&mut line, |byte| !is_end(&byte))?;
+    input.copy_while(&mut line, |byte| !is_end(&byte))?;
     input.eat(b'\n')?;
     // MySQL does not escape CR, so a CR is content unless it is part of a Windows line ending.
     line.pop_if(|byte| has_crlf && *byte == b'\r');
     let mut cells = Vec::new();
     for source in line.split(unescaped(b'\t')) {
         let cause = "a backslash begins no known escape; export without --raw, or use --format csv";
-        let bytes = unescape(source).ok_or_else(|| Fault::Record(cause.to_owned()))?;
-        let former = Some(as_csv(source)).filter(|text| text.as_bytes() != bytes);
-        push(&mut cells, Cell { is_literal: bytes.len() != source.len(), bytes, former })?;
+        let bytes = unescape(source).ok_or_else(|| ReadError::Record(cause.to_owned()))?;
+        let legacy = Some(as_csv(source)).filter(|text| text.as_bytes() != bytes);
+        push(&mut cells, Cell { is_literal: bytes.len() != source.len(), bytes, legacy })?;
     }
     Ok(cells)
 }

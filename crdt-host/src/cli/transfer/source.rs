@@ -4,12 +4,12 @@ use serde_json::value::RawValue;
 
 use super::csv::Table;
 use super::id::Id;
-use super::input::{Fault, Input};
+use super::input::{Input, ReadError};
 use super::json::{Layout, SEPARATOR, Splitter};
 use super::mongo;
 use super::numbers::NumberFields;
-use super::record::{END, Fields, Record, START, fields, raw, unquoted};
-use crate::cli::counted;
+use super::record::{END, Fields, Record, START, fields, to_raw, unquoted};
+use crate::cli::pluralize;
 use crate::cli::settings::{Format, TransferOptions};
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(super) struct Document {
     pub(super) record: Record,
     /// The record as version 0.1.4 read it, if that may differ. A repeated import must recognize that version's
     /// document.
-    pub(super) former: Option<Record>,
+    pub(super) legacy: Option<Record>,
     pub(super) line: u64,
     /// The number and the hash of CouchDB's revision. Of two live revisions, the greater one wins.
     pub(super) revision: Option<(u64, String)>,
@@ -25,8 +25,8 @@ pub(super) struct Document {
 
 impl Document {
     /// Returns the name under which version 0.1.4 imported the record, if it differs.
-    pub(super) fn former_name(&self) -> Option<&str> {
-        self.former.as_ref().map(|former| former.name.as_str()).filter(|name| *name != self.record.name)
+    pub(super) fn legacy_name(&self) -> Option<&str> {
+        self.legacy.as_ref().map(|former| former.name.as_str()).filter(|name| *name != self.record.name)
     }
 }
 
@@ -52,9 +52,9 @@ pub(super) struct Source {
     /// Only for JSON, because a table converts its own cells.
     numbers: NumberFields,
     /// The number of the current record. Bad records count too, so that fixing one does not renumber the others.
-    number: u64,
+    record_number: u64,
     /// The number of records since the header line of an export. `None` outside an export.
-    count: Option<u64>,
+    export_count: Option<u64>,
     /// Warnings with their line numbers, for the caller to drain.
     pub(super) warnings: Vec<(u64, String)>,
 }
@@ -65,23 +65,23 @@ impl Source {
         file: &str,
         head: &str,
         options: &TransferOptions,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, ReadError> {
         let mut id = Id::new(options.id.as_deref());
         let mut warnings = Vec::new();
         let allows_couchdb = matches!(options.format, None | Some(Format::Couchdb));
         let splitter = Splitter::new(input, head, &id.names, allows_couchdb)?;
         let mut numbers = NumberFields::default();
-        let format = options.format.unwrap_or_else(|| recognise(file, head, splitter.layout));
+        let format = options.format.unwrap_or_else(|| detect_format(file, head, splitter.layout));
         let parser = if matches!(format, Format::Csv | Format::Mysql | Format::Postgresql) {
             Parser::Table(Box::new(Table::open(input, head, &mut id, options, &mut warnings)?))
         } else if options.null.is_some() {
-            return Err(Fault::File(
+            return Err(ReadError::File(
                 "--null is only for CSV and other tables, and this file is JSON".to_owned(),
             ));
         } else if format == Format::Export && options.id.is_some() {
-            return Err(Fault::File("an export has its own names; leave out --id".to_owned()));
+            return Err(ReadError::File("an export has its own names; leave out --id".to_owned()));
         } else if format == Format::Export && !options.numbers.is_empty() {
-            return Err(Fault::File("an export has its own numbers; leave out --numbers".to_owned()));
+            return Err(ReadError::File("an export has its own numbers; leave out --numbers".to_owned()));
         } else {
             numbers = NumberFields::new(&options.numbers);
             Parser::Json(splitter)
@@ -92,86 +92,86 @@ impl Source {
             is_guessed: options.format.is_none(),
             id,
             numbers,
-            number: 0,
-            count: None,
+            record_number: 0,
+            export_count: None,
             warnings,
         })
     }
 
-    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Entry>, Fault> {
-        self.number += 1;
-        self.count = self.count.map(|count| count + 1);
+    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Entry>, ReadError> {
+        self.record_number += 1;
+        self.export_count = self.export_count.map(|count| count + 1);
         let entry = match &mut self.parser {
             Parser::Table(table) => {
-                let Some((value, former)) = table.next(input, &mut self.warnings)? else { return Ok(None) };
-                self.named(value, former, input.start).map(Entry::Document)
+                let Some((value, legacy)) = table.next(input, &mut self.warnings)? else { return Ok(None) };
+                self.build_document(value, legacy, input.record_line).map(Entry::Document)
             }
             Parser::Json(splitter) => {
                 let is_row = splitter.layout == Layout::Rows;
                 let Some(value) = splitter.next(input)? else {
-                    self.warnings.extend(self.numbers.warnings().map(|text| (input.start, text)));
+                    self.warnings.extend(self.numbers.warnings().map(|text| (input.record_line, text)));
                     return self.check_end().map(|()| None);
                 };
-                let line = input.start;
+                let line = input.record_line;
                 match self.format {
-                    Format::Export => return self.of_export(&value, line).map(Some),
-                    Format::Couchdb => self.of_couchdb(&value, None, is_row, line),
+                    Format::Export => return self.parse_export(&value, line).map(Some),
+                    Format::Couchdb => self.parse_couchdb(&value, None, is_row, line),
                     Format::Mongo if self.is_guessed && has_revision(&value) => {
-                        self.of_couchdb(&mongo::plain(&value), mongo::former(&value), false, line)
+                        self.parse_couchdb(&mongo::to_plain(&value), mongo::to_legacy(&value), false, line)
                     }
-                    Format::Mongo => {
-                        self.named(mongo::plain(&value), mongo::former(&value), line).map(Entry::Document)
-                    }
-                    _ => self.named(value, None, line).map(Entry::Document),
+                    Format::Mongo => self
+                        .build_document(mongo::to_plain(&value), mongo::to_legacy(&value), line)
+                        .map(Entry::Document),
+                    _ => self.build_document(value, None, line).map(Entry::Document),
                 }
             }
         };
-        entry.map(Some).map_err(Fault::Record)
+        entry.map(Some).map_err(ReadError::Record)
     }
 
-    fn check_end(&self) -> Result<(), Fault> {
-        match self.count {
-            Some(_) => Err(Fault::File(
+    fn check_end(&self) -> Result<(), ReadError> {
+        match self.export_count {
+            Some(_) => Err(ReadError::File(
                 r#"the export is truncated: its last line, {"end":COUNT}, is missing"#.to_owned(),
             )),
             None => Ok(()),
         }
     }
 
-    fn of_export(&mut self, value: &RawValue, line: u64) -> Result<Entry, Fault> {
+    fn parse_export(&mut self, value: &RawValue, line: u64) -> Result<Entry, ReadError> {
         let error = match serde_json::from_str(value.get()) {
             Ok(record) => {
                 return Ok(Entry::Document(Box::new(Document { record, line, ..Document::default() })));
             }
             Err(error) => error,
         };
-        let fields = fields(value).map_err(Fault::Record)?;
+        let fields = fields(value).map_err(ReadError::Record)?;
         if let Some(version) = fields.get(START) {
             self.check_end()?;
             if version.get() != "1" {
-                return Err(Fault::File(format!(
+                return Err(ReadError::File(format!(
                     "unsupported export version {version}; use a newer crdt-host"
                 )));
             }
-            self.count = Some(0);
+            self.export_count = Some(0);
         } else if let Some(expected) = fields.get(END) {
-            let found = self.count.take().map(|with_end| with_end - 1);
+            let found = self.export_count.take().map(|with_end| with_end - 1);
             if let Some(found) = found.filter(|found| found.to_string() != expected.get()) {
-                return Err(Fault::File(format!(
+                return Err(ReadError::File(format!(
                     "the export has {}, but its last line counts {expected}",
-                    counted(found, "document")
+                    pluralize(found, "document")
                 )));
             }
         } else {
-            return Err(Fault::Record(format!("this is no document of an export: {error}")));
+            return Err(ReadError::Record(format!("this is no document of an export: {error}")));
         }
         Ok(Entry::Frame)
     }
 
-    fn of_couchdb(
+    fn parse_couchdb(
         &mut self,
         value: &RawValue,
-        former: Option<Box<RawValue>>,
+        legacy: Option<Box<RawValue>>,
         is_row: bool,
         line: u64,
     ) -> Result<Entry, String> {
@@ -195,32 +195,32 @@ impl Source {
                 .push((line, format!("{id} has attachments; only the JSON of `_attachments` is imported")));
         }
         let revision = revision(&doc);
-        let former = former.and_then(|former| fields(&former).map(without_revision).ok());
-        let mut document = self.named(without_revision(doc), former, line)?;
+        let legacy = legacy.and_then(|former| fields(&former).map(without_revision).ok());
+        let mut document = self.build_document(without_revision(doc), legacy, line)?;
         document.revision = revision;
         Ok(Entry::Document(document))
     }
 
-    fn named(
+    fn build_document(
         &mut self,
         value: Box<RawValue>,
-        former: Option<Box<RawValue>>,
+        legacy: Option<Box<RawValue>>,
         line: u64,
     ) -> Result<Box<Document>, String> {
         let value = self.numbers.convert(value)?;
         let record = |value: Box<RawValue>| {
-            let name = self.id.name(&value, self.number)?;
+            let name = self.id.name(&value, self.record_number)?;
             Ok::<_, String>(Record { name, value: Some(value), ..Record::default() })
         };
-        let former = former.and_then(|former| record(former).ok());
-        Ok(Box::new(Document { record: record(value)?, former, line, revision: None }))
+        let legacy = legacy.and_then(|former| record(former).ok());
+        Ok(Box::new(Document { record: record(value)?, legacy, line, revision: None }))
     }
 }
 
 fn without_revision(mut doc: Fields<'_>) -> Box<RawValue> {
     doc.remove("_rev");
     doc.remove("_revisions");
-    raw(&doc)
+    to_raw(&doc)
 }
 
 fn revision(doc: &Fields<'_>) -> Option<(u64, String)> {
@@ -238,17 +238,17 @@ fn has_revision(value: &RawValue) -> bool {
     revision.is_some_and(|(_, hash)| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-fn recognise(file: &str, head: &str, layout: Layout) -> Format {
+fn detect_format(file: &str, head: &str, layout: Layout) -> Format {
     let file = file.to_ascii_lowercase();
-    let ending = file.trim_end_matches(".gz").rsplit_once('.').unwrap_or_default().1;
+    let extension = file.trim_end_matches(".gz").rsplit_once('.').unwrap_or_default().1;
     let has_json = head.trim_start().lines().take(3).any(|line| line.starts_with(['{', '[', SEPARATOR]));
     if head
         .trim_start()
         .strip_prefix('{')
-        .is_some_and(|rest| rest.trim_start().starts_with(raw(&START).get()))
+        .is_some_and(|rest| rest.trim_start().starts_with(to_raw(&START).get()))
     {
         Format::Export
-    } else if matches!(ending, "csv" | "tsv") || !has_json && !ending.contains("json") {
+    } else if matches!(extension, "csv" | "tsv") || !has_json && !extension.contains("json") {
         Format::Csv
     } else if matches!(layout, Layout::Rows | Layout::Docs) {
         Format::Couchdb

@@ -28,7 +28,7 @@ impl Caller {
     pub fn check(&self, document: &str, needed: Right) -> Result<(), Problem> {
         match self.0.right(document) {
             right if right >= needed => Ok(()),
-            Right::None => Err(Problem::absent()),
+            Right::None => Err(Problem::not_found()),
             _ => Err(Problem::new(StatusCode::FORBIDDEN, "you may only read this document")),
         }
     }
@@ -63,17 +63,17 @@ impl FromRequestParts<Arc<App>> for Caller {
 }
 
 pub(crate) fn token_of(parts: &Parts) -> Option<&str> {
-    bearer(&parts.headers).or_else(|| in_query(&parts.uri))
+    bearer_token(&parts.headers).or_else(|| query_token(&parts.uri))
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 /// Returns the `token` query parameter. Tokens are hexadecimal, or base64url with dots, so they need no
 /// percent-decoding.
-fn in_query(uri: &Uri) -> Option<&str> {
+fn query_token(uri: &Uri) -> Option<&str> {
     uri.query()?.split('&').find_map(|pair| pair.strip_prefix("token="))
 }
 
@@ -86,7 +86,7 @@ impl App {
         }
         let Some(jwt) = &self.jwt else { return Err(None) };
         let Some(token) = token.filter(|token| token.contains('.')) else { return Err(None) };
-        let user = jwt.user(token).await?;
+        let user = jwt.authenticate(token).await?;
         // Prevent impersonation: documents, limits and presence are keyed by name, and JWT users can often choose
         // theirs.
         if self.users.has_name(&user.name) {
@@ -98,10 +98,10 @@ impl App {
 
     /// Waits until the user's token becomes invalid, the permission for `document` changes, or the document moves to
     /// other hosts. Permissions above `max_right` count as equal. Returns the reason.
-    pub(crate) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
+    pub(crate) async fn access_ends(&self, user: &User, document: &str, max_right: Right) -> &'static str {
         let right_changes = async {
             let mut reloads = self.reloads.subscribe();
-            while self.users.right(user, document).min(most) == user.right(document).min(most) {
+            while self.users.right(user, document).min(max_right) == user.right(document).min(max_right) {
                 if !self.documents.host().holds(document) {
                     return "the document has moved to other hosts";
                 }
@@ -112,28 +112,28 @@ impl App {
         };
         tokio::select! {
             reason = right_changes => reason,
-            reason = self.token_ends(user) => reason,
+            reason = self.token_invalidated(user) => reason,
         }
     }
 
     /// Waits until the user's token becomes invalid, or the set of readable documents changes.
-    pub(crate) async fn reading_ends(&self, user: &User) {
+    pub(crate) async fn read_access_ends(&self, user: &User) {
         let rights_change = async {
             let mut reloads = self.reloads.subscribe();
-            while self.users.reads_the_same(user) {
+            while self.users.has_same_read_access(user) {
                 // The channel cannot close, because `self` owns the sender.
                 let _ = reloads.changed().await;
             }
         };
         tokio::select! {
             () = rights_change => {}
-            _ = self.token_ends(user) => {}
+            _ = self.token_invalidated(user) => {}
         }
     }
 
-    async fn token_ends(&self, user: &User) -> &'static str {
+    async fn token_invalidated(&self, user: &User) -> &'static str {
         match (&self.jwt, user.credential) {
-            (Some(jwt), Credential::Signed { key, ends }) => jwt.ended(key, ends).await,
+            (Some(jwt), Credential::Signed { key, ends }) => jwt.until_invalid(key, ends).await,
             _ => pending().await,
         }
     }

@@ -52,7 +52,7 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
     };
     // Reject a WebSocket to a wrong path with a close frame. A browser client would mistake an HTTP error for an
     // outage.
-    if !is_for_sockets(app, parts.uri.path())
+    if !is_websocket_path(app, parts.uri.path())
         && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await
     {
         return refuse(
@@ -67,12 +67,12 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
     let Some(origin) = allowed else { return next.run(request).await };
     let is_preflight = request.method() == Method::OPTIONS;
     let mut response = if is_preflight { preflight(request.headers()) } else { next.run(request).await };
-    allow(response.headers_mut(), origin);
+    add_cors_headers(response.headers_mut(), origin);
     response
 }
 
-fn is_for_sockets(app: &App, path: &str) -> bool {
-    let has_name = |start: &str| path.strip_prefix(start).is_some_and(|name| !name.is_empty());
+fn is_websocket_path(app: &App, path: &str) -> bool {
+    let has_name = |prefix: &str| path.strip_prefix(prefix).is_some_and(|name| !name.is_empty());
     if has_name("/replicas/") {
         return true;
     }
@@ -85,9 +85,9 @@ fn is_for_sockets(app: &App, path: &str) -> bool {
 async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
     if parts.headers.contains_key(header::ORIGIN) {
         if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
-            tracing::warn!(origin = ?text(parts, "origin"), reason, "page refused");
+            tracing::warn!(origin = ?header_text(parts, "origin"), reason, "page refused");
         }
-        if is_for_sockets(app, parts.uri.path())
+        if is_websocket_path(app, parts.uri.path())
             && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(parts, &()).await
         {
             return refuse(upgrade, Refusal::new(4403, reason));
@@ -96,7 +96,7 @@ async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Respon
     let mut response = Problem::new(StatusCode::FORBIDDEN, reason).into_response();
     let is_listed = |origin: &&HeaderValue| app.origins.iter().any(|allowed| *origin == allowed);
     if let Some(origin) = parts.headers.get(header::ORIGIN).filter(is_listed) {
-        allow(response.headers_mut(), origin.clone());
+        add_cors_headers(response.headers_mut(), origin.clone());
     }
     response
 }
@@ -107,28 +107,28 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
     let has_tokens = matches!(app.users, Users::File { .. });
     // Load balancers send their probes with any name, and often with HTTP/1.0.
     let is_probe = matches!(parts.uri.path(), "/ready" | "/live");
-    if !is_probe && is_unchecked_proxy(app, parts) {
+    if !is_probe && is_untrusted_proxy(app, parts) {
         return Err(
             "without tokens, this host answers only to localhost, and to no proxy or HTTP/1.0 client; start it \
                     with --tokens FILE",
         );
     }
     let Some(origin) = parts.headers.get(header::ORIGIN) else { return Ok(None) };
-    let site = text(parts, "origin");
+    let site = header_text(parts, "origin");
     let is_listed = app.origins.iter().any(|allowed| allowed == site || allowed == "*" && has_tokens);
     let site = site.split_once("://").map_or(site, |(_, site)| site);
     // Scripts cannot forge `Sec-Fetch-Site`, and proxies forward it.
-    let relation = text(parts, "sec-fetch-site");
-    if is_listed || site == host || relation == "same-origin" {
+    let fetch_site = header_text(parts, "sec-fetch-site");
+    if is_listed || site == host || fetch_site == "same-origin" {
         return Ok(Some(origin.clone()));
     }
     // Browsers omit `Sec-Fetch-Site` over plain HTTP, and some omit it for WebSockets. If a proxy has rewritten the
     // host name or dropped the port, the request may still be same-origin. Accepting it is safe: it still needs a
     // token, and without CORS headers, another origin cannot read the response.
     let may_be_proxied = is_proxied(parts) || parts.headers.contains_key(header::UPGRADE);
-    let lacks_site =
-        is_internal(host) || without_port(site) == host || site == text(parts, "x-forwarded-host");
-    if has_tokens && relation.is_empty() && may_be_proxied && lacks_site {
+    let is_host_rewritten =
+        is_internal(host) || without_port(site) == host || site == header_text(parts, "x-forwarded-host");
+    if has_tokens && fetch_site.is_empty() && may_be_proxied && is_host_rewritten {
         return Ok(None);
     }
     Err("this host does not allow pages of your web site; start it with --origin to allow them")
@@ -136,7 +136,7 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
 
 /// Returns whether a host without tokens must treat the request as remote. This includes non-local host names, because
 /// an attacker's domain can resolve to this machine (DNS rebinding).
-pub(crate) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
+pub(crate) fn is_untrusted_proxy(app: &App, parts: &Parts) -> bool {
     if !matches!(app.users, Users::Local(_)) {
         return false;
     }
@@ -160,16 +160,16 @@ fn is_proxy_header(name: &HeaderName) -> bool {
 fn host(parts: &Parts) -> &str {
     match parts.uri.authority() {
         Some(authority) if parts.version == Version::HTTP_2 => authority.as_str(),
-        _ => text(parts, "host"),
+        _ => header_text(parts, "host"),
     }
 }
 
-fn text<'a>(parts: &'a Parts, name: &str) -> &'a str {
+fn header_text<'a>(parts: &'a Parts, name: &str) -> &'a str {
     parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Adds the headers that let scripts from `origin` read the response.
-fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
+fn add_cors_headers(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     // Older browsers do not support the `*` wildcard.
@@ -181,12 +181,15 @@ fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
 /// Responds to a CORS preflight from an allowed origin. Allows all requested headers, because libraries add custom
 /// ones.
 fn preflight(request: &HeaderMap) -> Response {
-    const USUAL: &str = "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, \
+    const DEFAULT_HEADERS: &str = "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, \
                          crdt-session, idempotency-key, if-match, if-none-match, last-event-id";
-    let asked = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
+    let requested = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
     let headers = [
         (header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, PUT, PATCH, POST, DELETE")),
-        (header::ACCESS_CONTROL_ALLOW_HEADERS, asked.unwrap_or(HeaderValue::from_static(USUAL))),
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            requested.unwrap_or(HeaderValue::from_static(DEFAULT_HEADERS)),
+        ),
         (header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600")),
         (header::VARY, HeaderValue::from_static("access-control-request-headers")),
     ];

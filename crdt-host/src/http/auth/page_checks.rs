@@ -10,7 +10,7 @@ use crate::http::app::App;
 use crate::http::options::Guests;
 
 /// Returns the checks for a browser client of this user and document, or `None` if validation is off.
-pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {
+pub(crate) fn for_client(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {
     if app.options.guests == Guests::Open {
         return None;
     }

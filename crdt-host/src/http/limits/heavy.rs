@@ -16,7 +16,7 @@ pub(crate) fn run<R>(is_heavy: bool, work: impl FnOnce() -> R) -> R {
 }
 
 /// The memory amplification limit: a change may copy this multiple of the request size limit.
-pub(crate) const COPIES: usize = 1 << 10;
+pub(crate) const MAX_COPY_FACTOR: usize = 1 << 10;
 
 /// The cost of the arrays and objects in a JSON text.
 pub(crate) struct Nesting {
@@ -29,12 +29,12 @@ pub(crate) struct Nesting {
 }
 
 /// A possibly invalid JSON text, with its estimated cost.
-pub(crate) struct Measured<'a> {
+pub(crate) struct MeasuredJson<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) nesting: Nesting,
 }
 
-impl<'a> Measured<'a> {
+impl<'a> MeasuredJson<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, nesting: nesting(bytes) }
     }
@@ -42,19 +42,19 @@ impl<'a> Measured<'a> {
 
 /// Measures a text, which need not be valid.
 pub(crate) fn nesting(json: &[u8]) -> Nesting {
-    const LEVEL: usize = 128;
+    const BYTES_PER_LEVEL: usize = 128;
     let mut levels = Vec::new();
-    let mut route = 0;
+    let mut path_bytes = 0;
     let mut sum = 0usize;
     let mut depth = 0;
-    let mut string = 0;
+    let mut string_len = 0;
     let mut in_string = false;
     let mut is_escaped = false;
     let mut values = 0;
     let mut containers = 0;
     for byte in json {
         if in_string {
-            string += 1;
+            string_len += 1;
             in_string = is_escaped || *byte != b'"';
             is_escaped = !is_escaped && *byte == b'\\';
             continue;
@@ -63,17 +63,19 @@ pub(crate) fn nesting(json: &[u8]) -> Nesting {
         match byte {
             b'"' => {
                 in_string = true;
-                string = 0;
+                string_len = 0;
             }
-            b':' => route = levels.last().map_or(0, |outer| outer + LEVEL + string),
+            b':' => path_bytes = levels.last().map_or(0, |outer| outer + BYTES_PER_LEVEL + string_len),
             b'[' | b'{' => {
                 containers += 1;
-                levels.push(route);
-                route += LEVEL;
+                levels.push(path_bytes);
+                path_bytes += BYTES_PER_LEVEL;
                 depth = levels.len().max(depth);
             }
-            b',' => sum = sum.saturating_add(route),
-            b']' | b'}' => sum = sum.saturating_add(std::mem::replace(&mut route, levels.pop().unwrap_or(0))),
+            b',' => sum = sum.saturating_add(path_bytes),
+            b']' | b'}' => {
+                sum = sum.saturating_add(std::mem::replace(&mut path_bytes, levels.pop().unwrap_or(0)))
+            }
             _ => {}
         }
     }

@@ -11,19 +11,19 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::heavy::Measured;
+use super::heavy::MeasuredJson;
 use super::quotas::lock;
 
 /// Reservations up to this size are not counted, because every connection can use as much anyway.
-const FREE: usize = 32 << 10;
+const UNCOUNTED_BYTES: usize = 32 << 10;
 /// The largest reservation in the small pool.
-const SMALL: usize = 4 << 20;
+const MAX_SMALL_BYTES: usize = 4 << 20;
 /// The per-user and total byte limits of the small pool and of the large pool.
-const POOLS: [(usize, usize); 2] = [(64 << 20, 256 << 20), (256 << 20, 1 << 30)];
+const POOL_LIMITS: [(usize, usize); 2] = [(64 << 20, 256 << 20), (256 << 20, 1 << 30)];
 /// Reservations are capped at this size, so that the largest request leaves capacity for other users.
-const LARGEST: usize = 704 << 20;
+const MAX_RESERVATION: usize = 704 << 20;
 /// How long a request waits for others to release memory.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The memory needed to apply a change: per byte of JSON, per value, and per array or object.
 const PER_BYTE: usize = 16;
@@ -32,9 +32,15 @@ const PER_CONTAINER: usize = 1500;
 
 /// Estimates the memory of a change that writes this JSON at a pointer of length `pointer_len`. The text need not be
 /// valid.
-pub(crate) fn of_change(Measured { bytes: json, nesting }: &Measured<'_>, at_bytes: usize) -> usize {
-    let parts =
-        [(json.len(), PER_BYTE), (nesting.values, PER_VALUE + at_bytes), (nesting.containers, PER_CONTAINER)];
+pub(crate) fn estimate_change(
+    MeasuredJson { bytes: json, nesting }: &MeasuredJson<'_>,
+    pointer_len: usize,
+) -> usize {
+    let parts = [
+        (json.len(), PER_BYTE),
+        (nesting.values, PER_VALUE + pointer_len),
+        (nesting.containers, PER_CONTAINER),
+    ];
     parts
         .into_iter()
         .fold(nesting.copied_bytes, |sum, (count, bytes)| sum.saturating_add(count.saturating_mul(bytes)))
@@ -55,14 +61,14 @@ struct Pool {
 
 /// Identifies the budget that a request would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoRoom {
+pub(crate) enum OverBudget {
     User,
     Host,
 }
 
 /// The memory reserved for one request, released on drop.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub(crate) struct Reservation {
     budget: Arc<Budget>,
     user: Arc<str>,
     bytes: AtomicUsize,
@@ -70,27 +76,27 @@ pub(crate) struct Share {
 
 impl Budget {
     /// Returns an empty reservation for a request of this user.
-    pub(crate) fn share(self: &Arc<Self>, user: &Arc<str>) -> Share {
-        Share { budget: self.clone(), user: user.clone(), bytes: AtomicUsize::new(0) }
+    pub(crate) fn reservation(self: &Arc<Self>, user: &Arc<str>) -> Reservation {
+        Reservation { budget: self.clone(), user: user.clone(), bytes: AtomicUsize::new(0) }
     }
 }
 
-impl Share {
+impl Reservation {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// Returns whether the reservation is large enough to count against the budget.
-    pub(crate) fn counts(&self) -> bool {
-        self.bytes() > FREE
+    pub(crate) fn is_counted(&self) -> bool {
+        self.bytes() > UNCOUNTED_BYTES
     }
 
     /// Sets the size. If the budget is exhausted, waits up to `WAIT_TIMEOUT` for other requests to finish.
-    pub(crate) async fn resize(&self, bytes: usize) -> Result<(), NoRoom> {
+    pub(crate) async fn resize(&self, bytes: usize) -> Result<(), OverBudget> {
         if self.try_resize(bytes).is_ok() {
             return Ok(());
         }
-        let room = async {
+        let resized = async {
             loop {
                 // Subscribe before the check, so that a release in between is not missed.
                 let freed = self.budget.freed.notified();
@@ -100,19 +106,19 @@ impl Share {
                 freed.await;
             }
         };
-        timeout(PATIENCE, room).await.or_else(|_| self.try_resize(bytes))
+        timeout(WAIT_TIMEOUT, resized).await.or_else(|_| self.try_resize(bytes))
     }
 
     /// Sets the size without a wait. A smaller size always fits.
-    pub(crate) fn try_resize(&self, bytes: usize) -> Result<(), NoRoom> {
+    pub(crate) fn try_resize(&self, bytes: usize) -> Result<(), OverBudget> {
         let old = self.bytes();
-        let new = bytes.min(LARGEST);
-        if old != new && old.max(new) > FREE {
+        let new = bytes.min(MAX_RESERVATION);
+        if old != new && old.max(new) > UNCOUNTED_BYTES {
             let mut pools = lock(&self.budget.pools);
             if new > old {
                 let pool = pool_of(new);
-                let own = if pool_of(old) == pool { counted(old) } else { 0 };
-                pools[pool].check(&self.user, own, new, POOLS[pool])?;
+                let reserved = if pool_of(old) == pool { counted(old) } else { 0 };
+                pools[pool].check(&self.user, reserved, new, POOL_LIMITS[pool])?;
             }
             pools[pool_of(old)].update(&self.user, |sum| sum - counted(old));
             pools[pool_of(new)].update(&self.user, |sum| sum + counted(new));
@@ -131,7 +137,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.shrink_to(0);
     }
@@ -139,15 +145,21 @@ impl Drop for Share {
 
 impl Pool {
     /// Checks that a reservation can grow from `old` to `new`.
-    fn check(&self, user: &str, old: usize, new: usize, (each, all): (usize, usize)) -> Result<(), NoRoom> {
+    fn check(
+        &self,
+        user: &str,
+        old: usize,
+        new: usize,
+        (user_limit, host_limit): (usize, usize),
+    ) -> Result<(), OverBudget> {
         let others = self.users.get(user).map_or(0, |sum| sum - old);
         // One request may exceed the budget of its user, because it could never run otherwise.
-        if others + new > each && others > each / 4 {
-            return Err(NoRoom::User);
+        if others + new > user_limit && others > user_limit / 4 {
+            return Err(OverBudget::User);
         }
         // The last quarter is reserved for light users, so that a few heavy users cannot exhaust the pool.
-        let most = if others + new > each / 4 { all - all / 4 } else { all };
-        if self.total - old + new > most { Err(NoRoom::Host) } else { Ok(()) }
+        let limit = if others + new > user_limit / 4 { host_limit - host_limit / 4 } else { host_limit };
+        if self.total - old + new > limit { Err(OverBudget::Host) } else { Ok(()) }
     }
 
     fn update(&mut self, user: &Arc<str>, change: impl Fn(usize) -> usize) {
@@ -160,9 +172,9 @@ impl Pool {
 }
 
 fn pool_of(bytes: usize) -> usize {
-    usize::from(bytes > SMALL)
+    usize::from(bytes > MAX_SMALL_BYTES)
 }
 
 fn counted(bytes: usize) -> usize {
-    if bytes > FREE { bytes } else { 0 }
+    if bytes > UNCOUNTED_BYTES { bytes } else { 0 }
 }

@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::rate::Rates;
+use super::rate::RateLimiter;
 use super::usage::Usage;
 use crate::access::User;
 use crate::file::replace;
 
 /// By default, a JWT user gets a tenth of the host's documents and follower slots.
-const SHARE: usize = 10;
-const BYTES: usize = 100 << 20;
-const CHANGES: u32 = 100;
+const DEFAULT_SHARE_DIVISOR: usize = 10;
+const DEFAULT_MAX_BYTES: usize = 100 << 20;
+const DEFAULT_CHANGE_RATE: u32 = 100;
 /// The work budget: how many bytes of documents the host measures per user and second.
-const EFFORT: u32 = 4 << 20;
+const MEASUREMENT_RATE: u32 = 4 << 20;
 
 /// Per-user quotas, which apply to all users without the permission `unlimited` or `admin`. If a quota is `None`, users
 /// of the token file are unlimited, and JWT users get the default.
@@ -46,9 +46,9 @@ pub struct Quotas {
     /// The file that persists the usage across restarts.
     file: Option<PathBuf>,
     pub(crate) usage: Mutex<Usage>,
-    pub(crate) changes: Rates,
+    pub(crate) changes: RateLimiter,
     /// Rate-limits the measurement work that each user can cause.
-    pub(crate) effort: Rates,
+    pub(crate) effort: RateLimiter,
     /// The users with a browser client blocked by the byte quota, and the usage at which the blocked change would fit.
     pub(crate) waiting: Mutex<HashMap<Arc<str>, u64>>,
     /// Serializes writes of the file. The value is true if the last write failed.
@@ -57,7 +57,7 @@ pub struct Quotas {
 
 /// The quota that a change would exceed, with its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exceeded {
+pub(crate) enum QuotaExceeded {
     Documents(usize),
     Bytes(usize),
     Changes(u32),
@@ -103,8 +103,8 @@ impl Quotas {
 
     /// Sets the default of [`UserLimits::documents`].
     #[must_use]
-    pub fn default_documents(self, most: usize) -> Self {
-        Self { default_documents: Some(most), ..self }
+    pub fn default_documents(self, limit: usize) -> Self {
+        Self { default_documents: Some(limit), ..self }
     }
 
     fn new(limits: UserLimits, file: Option<PathBuf>, usage: Usage) -> Self {
@@ -113,8 +113,8 @@ impl Quotas {
             default_documents: None,
             file,
             usage: Mutex::new(usage),
-            changes: Rates::new(limits.changes.unwrap_or(CHANGES)),
-            effort: Rates::new(EFFORT),
+            changes: RateLimiter::new(limits.changes.unwrap_or(DEFAULT_CHANGE_RATE)),
+            effort: RateLimiter::new(MEASUREMENT_RATE),
             waiting: Mutex::default(),
             saving: Mutex::default(),
         }
@@ -127,22 +127,26 @@ impl Quotas {
     /// If the change is beyond a limit. The text names the limit and its option. The same change can fit later.
     pub fn admit_change(&self, user: &User, document: &str, bytes: usize) -> Result<(), String> {
         let admitted = self.admit(user, &document.into(), Growth { bytes, deferred: 0 }, 0, false);
-        if let Err(Exceeded::Bytes(most)) = admitted
-            && bytes <= most
+        if let Err(QuotaExceeded::Bytes(max_bytes)) = admitted
+            && bytes <= max_bytes
         {
-            lock(&self.waiting).insert(user.name.clone(), (most - bytes) as u64);
+            lock(&self.waiting).insert(user.name.clone(), (max_bytes - bytes) as u64);
         }
         admitted.map(drop).map_err(|exceeded| exceeded.to_string())
     }
 
     /// Returns the user's quota of event streams and browser clients.
-    pub(crate) fn sockets(&self, user: &User, all: usize) -> Option<usize> {
-        limit(user, self.limits.sockets, all.div_ceil(SHARE))
+    pub(crate) fn socket_limit(&self, user: &User, host_limit: usize) -> Option<usize> {
+        effective_limit(user, self.limits.sockets, host_limit.div_ceil(DEFAULT_SHARE_DIVISOR))
     }
 
     /// Returns the number of documents that the user may create.
-    pub(crate) fn documents(&self, user: &User, all: usize) -> Option<usize> {
-        limit(user, self.limits.documents, self.default_documents.unwrap_or(all.div_ceil(SHARE)))
+    pub(crate) fn document_limit(&self, user: &User, host_limit: usize) -> Option<usize> {
+        effective_limit(
+            user,
+            self.limits.documents,
+            self.default_documents.unwrap_or(host_limit.div_ceil(DEFAULT_SHARE_DIVISOR)),
+        )
     }
 
     /// Checks and charges a change. It `replaces` a value of this size. Returns the charged bytes.
@@ -153,25 +157,25 @@ impl Quotas {
         Growth { bytes, deferred }: Growth,
         replaces: u64,
         is_pending: bool,
-    ) -> Result<u64, Exceeded> {
-        let most = limit(user, self.limits.bytes, BYTES);
-        let rate = limit(user, self.limits.changes, CHANGES);
-        if most.is_none() && rate.is_none() {
+    ) -> Result<u64, QuotaExceeded> {
+        let max_bytes = effective_limit(user, self.limits.bytes, DEFAULT_MAX_BYTES);
+        let rate = effective_limit(user, self.limits.changes, DEFAULT_CHANGE_RATE);
+        if max_bytes.is_none() && rate.is_none() {
             return Ok(0);
         }
         let mut usage = lock(&self.usage);
         if bytes > 0 {
-            let kept = usage.bytes(&user.name).saturating_sub(replaces.min(usage.bytes_in(name, &user.name)));
-            if let Some(most) = most.filter(|most| kept.saturating_add(bytes as u64) > *most as u64) {
-                return Err(Exceeded::Bytes(most));
+            let used = usage.bytes(&user.name).saturating_sub(replaces.min(usage.bytes_in(name, &user.name)));
+            if let Some(most) = max_bytes.filter(|most| used.saturating_add(bytes as u64) > *most as u64) {
+                return Err(QuotaExceeded::Bytes(most));
             }
             if let Some(rate) = rate
                 && !self.changes.admits(&user.name, Instant::now())
             {
-                return Err(Exceeded::Changes(rate));
+                return Err(QuotaExceeded::Changes(rate));
             }
         }
-        let charged = if most.is_some() { bytes.saturating_add(deferred) as u64 } else { 0 };
+        let charged = if max_bytes.is_some() { bytes.saturating_add(deferred) as u64 } else { 0 };
         usage.charge(name, &user.name, charged, is_pending);
         Ok(charged)
     }
@@ -192,34 +196,31 @@ impl Quotas {
     }
 }
 
-impl fmt::Display for Exceeded {
+impl fmt::Display for QuotaExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Documents(most) => {
+            Self::Documents(max) => {
+                write!(f, "you have reached your limit of {max} documents (--max-user-documents); delete one")
+            }
+            Self::Bytes(max) => {
                 write!(
                     f,
-                    "you have reached your limit of {most} documents (--max-user-documents); delete one"
+                    "the change exceeds your limit of {max} bytes (--max-user-bytes); delete or remove data"
                 )
             }
-            Self::Bytes(most) => {
-                write!(
-                    f,
-                    "the change exceeds your limit of {most} bytes (--max-user-bytes); delete or remove data"
-                )
-            }
-            Self::Changes(most) => {
-                write!(f, "you may make {most} changes per second (--max-user-changes); try again later")
+            Self::Changes(max) => {
+                write!(f, "you may make {max} changes per second (--max-user-changes); try again later")
             }
         }
     }
 }
 
 /// Returns the limit of a user, from the value of its option and its default.
-fn limit<T>(user: &User, option: Option<T>, default: T) -> Option<T> {
+fn effective_limit<T>(user: &User, option: Option<T>, default: T) -> Option<T> {
     if user.is_unlimited() {
         return None;
     }
-    option.or_else(|| user.is_signed_in().then_some(default))
+    option.or_else(|| user.has_jwt().then_some(default))
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -232,7 +233,7 @@ mod tests {
     use crate::access::{Credential, Rights};
 
     #[test]
-    fn a_page_at_its_limit_can_remove_and_waits_for_a_recount() {
+    fn a_client_at_its_quota_can_remove_and_waits_for_a_recount() {
         let limits = UserLimits { bytes: Some(100), ..UserLimits::default() };
         let quotas = Quotas::new(limits, None, Usage::default());
         let [ann, bob] =

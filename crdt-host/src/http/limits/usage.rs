@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of users tracked per document. One more evicts the user with the fewest bytes.
-const WRITERS: usize = 256;
+const MAX_WRITERS: usize = 256;
 /// A measurement expires after this time, because other hosts may have removed values.
-const STALE: Duration = Duration::from_secs(60);
+const MEASUREMENT_TTL: Duration = Duration::from_secs(60);
 
 type Name = Arc<str>;
 
@@ -20,7 +20,7 @@ pub(crate) struct Usage {
     /// The sums of the rows by user.
     accounts: HashMap<Name, Account>,
     /// Incremented by each pin, so that `release` can detect a concurrent request.
-    turns: u64,
+    generation: u64,
     is_unsaved: bool,
 }
 
@@ -42,13 +42,13 @@ struct Charges {
 struct Row {
     charges: Charges,
     /// The number of in-flight requests and of browser clients that can write.
-    holds: usize,
+    pins: usize,
     /// The generation of the latest pin.
-    turn: u64,
+    generation: u64,
     /// The bytes of running requests. They are charged, but the document may not have them yet.
     pending: u64,
     /// The time of the last measurement, unless a change has followed.
-    measured: Option<Instant>,
+    measured_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -89,40 +89,40 @@ impl Usage {
     }
 
     /// Keeps the row of a document until [`unpin`](Self::unpin).
-    pub(crate) fn hold(&mut self, name: &Name) {
-        self.turns += 1;
+    pub(crate) fn pin(&mut self, name: &Name) {
+        self.generation += 1;
         let row = self.documents.entry(name.clone()).or_default();
-        row.holds += 1;
-        row.turn = self.turns;
+        row.pins += 1;
+        row.generation = self.generation;
     }
 
-    pub(crate) fn unhold(&mut self, name: &str, pending: u64) {
+    pub(crate) fn unpin(&mut self, name: &str, pending: u64) {
         if let Some(row) = self.documents.get_mut(name) {
-            row.holds -= 1;
+            row.pins -= 1;
             row.pending -= pending;
-            row.measured = None;
+            row.measured_at = None;
         }
     }
 
     /// Records `user` as the creator of a pinned document, unless it has one. Returns false if the user already has
     /// `limit` documents. Up to `limit` emptied documents do not count.
-    pub(crate) fn create(&mut self, name: &Name, user: &Name, most: usize) -> bool {
+    pub(crate) fn create(&mut self, name: &Name, user: &Name, limit: usize) -> bool {
         let creator = self.documents.get(name).and_then(|row| row.charges.creator.as_ref());
         if creator.is_some_and(|creator| !self.accounts[creator].emptied.contains(name)) {
             return true;
         }
-        let counted = self.accounts.get(user).map_or(0, |account| account.counted_documents(name, most));
-        let has_room = counted < most;
-        if has_room {
+        let counted = self.accounts.get(user).map_or(0, |account| account.counted_documents(name, limit));
+        let fits = counted < limit;
+        if fits {
             self.set_creator(name, Some(user.clone()));
         }
-        has_room
+        fits
     }
 
     /// Charges bytes in a document to a user. If `is_pending`, the caller must pass them to `unpin` later.
     pub(crate) fn charge(&mut self, name: &Name, user: &Name, bytes: u64, is_pending: bool) {
         let row = self.documents.entry(name.clone()).or_default();
-        row.measured = None;
+        row.measured_at = None;
         if is_pending {
             row.pending += bytes;
         }
@@ -130,24 +130,25 @@ impl Usage {
             return;
         }
         let writers = &row.charges.bytes;
-        let own = writers.get(user).copied();
-        if own.is_none()
-            && writers.len() >= WRITERS
-            && let Some(least) = writers.iter().min_by_key(|(_, bytes)| **bytes).map(|(user, _)| user.clone())
+        let charged = writers.get(user).copied();
+        if charged.is_none()
+            && writers.len() >= MAX_WRITERS
+            && let Some(smallest_user) =
+                writers.iter().min_by_key(|(_, bytes)| **bytes).map(|(user, _)| user.clone())
         {
-            self.set_bytes(name, &least, 0);
+            self.set_bytes(name, &smallest_user, 0);
         }
-        self.set_bytes(name, user, own.unwrap_or(0).saturating_add(bytes));
+        self.set_bytes(name, user, charged.unwrap_or(0).saturating_add(bytes));
     }
 
     /// Caps each user's bytes at the measured size of a document, plus its pending bytes.
     pub(crate) fn measure(&mut self, name: &Name, size: u64, now: Instant) {
         let Some(row) = self.documents.get_mut(name) else { return };
-        row.measured = Some(now);
-        let most = size.saturating_add(row.pending);
-        let above = row.charges.bytes.iter().filter(|(_, bytes)| **bytes > most);
+        row.measured_at = Some(now);
+        let cap = size.saturating_add(row.pending);
+        let above = row.charges.bytes.iter().filter(|(_, bytes)| **bytes > cap);
         for user in above.map(|(user, _)| user.clone()).collect::<Vec<_>>() {
-            self.set_bytes(name, &user, most);
+            self.set_bytes(name, &user, cap);
         }
     }
 
@@ -155,8 +156,8 @@ impl Usage {
     ///
     /// The caller reads [`idle_generation`](Self::idle_generation) first, and then queries the host. If the row was
     /// pinned in between, the host's result may be stale, and this call does nothing.
-    pub(crate) fn release(&mut self, name: &Name, turn: u64, is_listed: bool, exists: bool) {
-        if self.idle_turn(name) != Some(turn) {
+    pub(crate) fn release(&mut self, name: &Name, generation: u64, is_listed: bool, exists: bool) {
+        if self.idle_generation(name) != Some(generation) {
             return;
         }
         if !exists {
@@ -176,8 +177,8 @@ impl Usage {
     }
 
     /// Returns the generation of a row, unless it is pinned.
-    pub(crate) fn idle_turn(&self, name: &str) -> Option<u64> {
-        self.documents.get(name).filter(|row| row.holds == 0).map(|row| row.turn)
+    pub(crate) fn idle_generation(&self, name: &str) -> Option<u64> {
+        self.documents.get(name).filter(|row| row.pins == 0).map(|row| row.generation)
     }
 
     pub(crate) fn bytes(&self, user: &str) -> u64 {
@@ -198,10 +199,10 @@ impl Usage {
 
     /// Returns the documents whose measurement can free bytes of a user: changed ones first, and of those the largest.
     pub(crate) fn unmeasured(&self, user: &str, now: Instant) -> Vec<Name> {
-        let measured = |name: &Name| self.documents.get(name).and_then(|row| row.measured);
+        let measured = |name: &Name| self.documents.get(name).and_then(|row| row.measured_at);
         let mut names = self.names_of(user);
         names.retain(|name| {
-            self.bytes_in(name, user) > 0 && measured(name).is_none_or(|at| at + STALE <= now)
+            self.bytes_in(name, user) > 0 && measured(name).is_none_or(|at| at + MEASUREMENT_TTL <= now)
         });
         names.sort_by_cached_key(|name| (measured(name), std::cmp::Reverse(self.bytes_in(name, user))));
         names
@@ -234,7 +235,7 @@ impl Usage {
         self.is_unsaved = true;
         let account = self.accounts.entry(user.clone()).or_default();
         update(account);
-        if self.documents.get(name).is_some_and(|row| row.charges.names(user)) {
+        if self.documents.get(name).is_some_and(|row| row.charges.involves(user)) {
             account.rows.insert(name.clone());
             return;
         }
@@ -248,9 +249,9 @@ impl Usage {
 impl Account {
     /// Counts the documents that are charged against `limit` when the user creates `name`. Up to `limit` emptied ones
     /// are exempt.
-    fn counted_documents(&self, name: &Name, most: usize) -> usize {
-        let again = usize::from(self.emptied.contains(name));
-        self.documents - again - (self.emptied.len() - again).min(most)
+    fn counted_documents(&self, name: &Name, limit: usize) -> usize {
+        let recreated = usize::from(self.emptied.contains(name));
+        self.documents - recreated - (self.emptied.len() - recreated).min(limit)
     }
 }
 
@@ -267,7 +268,7 @@ impl Charges {
         self.creator.is_none() && self.bytes.is_empty()
     }
 
-    fn names(&self, user: &Name) -> bool {
+    fn involves(&self, user: &Name) -> bool {
         self.creator.as_ref() == Some(user) || self.bytes.contains_key(user)
     }
 }
@@ -279,29 +280,29 @@ mod tests {
     #[test]
     fn the_tables_do_not_grow_with_the_number_of_users_and_a_deletion_empties_them() {
         let (mut usage, name) = (Usage::default(), Name::from("wall"));
-        usage.hold(&name);
+        usage.pin(&name);
         assert!(usage.create(&name, &"large".into(), 1));
         usage.charge(&name, &"large".into(), 1000, false);
-        for user in 0..3 * WRITERS {
+        for user in 0..3 * MAX_WRITERS {
             usage.charge(&name, &user.to_string().into(), 10, false);
         }
-        assert_eq!((usage.accounts.len(), usage.bytes("large")), (WRITERS, 1000));
-        usage.unhold(&name, 0);
-        usage.release(&name, usage.idle_turn(&name).unwrap(), false, false);
+        assert_eq!((usage.accounts.len(), usage.bytes("large")), (MAX_WRITERS, 1000));
+        usage.unpin(&name, 0);
+        usage.release(&name, usage.idle_generation(&name).unwrap(), false, false);
         assert!(usage.accounts.is_empty() && usage.documents.is_empty());
     }
 
     #[test]
-    fn neither_a_measurement_nor_an_outdated_look_frees_a_running_request() {
+    fn measurements_and_stale_releases_keep_pending_bytes() {
         let (mut usage, name, ann) = (Usage::default(), Name::from("a"), Name::from("ann"));
         usage.charge(&name, &ann, 500, false);
-        let turn = usage.idle_turn(&name).unwrap();
-        usage.hold(&name);
+        let generation = usage.idle_generation(&name).unwrap();
+        usage.pin(&name);
         usage.charge(&name, &ann, 100, true);
         usage.measure(&name, 7, Instant::now());
         assert_eq!(usage.bytes("ann"), 107);
-        usage.unhold(&name, 100);
-        usage.release(&name, turn, false, false);
+        usage.unpin(&name, 100);
+        usage.release(&name, generation, false, false);
         assert_eq!(usage.bytes("ann"), 107);
     }
 }

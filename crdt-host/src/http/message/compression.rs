@@ -13,7 +13,7 @@ use flate2::write::GzEncoder;
 use crate::http::limits::heavy;
 
 /// A shorter response fits into one packet anyway.
-pub(super) const LEAST_BYTES: u64 = 1 << 10;
+pub(super) const MIN_BYTES: u64 = 1 << 10;
 /// Higher levels take much longer, and gain little for JSON.
 const LEVEL: Compression = Compression::new(3);
 
@@ -23,7 +23,7 @@ const LEVEL: Compression = Compression::new(3);
 pub(crate) async fn compress(request: Request, next: Next) -> Response {
     let is_accepted = accepts_gzip(request.headers());
     let mut response = next.run(request).await;
-    let is_large = response.body().size_hint().exact().is_some_and(|len| len >= LEAST_BYTES);
+    let is_large = response.body().size_hint().exact().is_some_and(|len| len >= MIN_BYTES);
     if is_large || response.status() == StatusCode::NOT_MODIFIED {
         response.headers_mut().append(header::VARY, HeaderValue::from_static("accept-encoding"));
     }
@@ -32,14 +32,14 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
     }
     let (mut parts, body) = response.into_parts();
     let plain = to_bytes(body, usize::MAX).await.map_err(io::Error::other);
-    let Ok(packed) =
+    let Ok(compressed) =
         plain.and_then(|plain| heavy::run(plain.len() > 4 * heavy::BYTES, || gzip(&plain, LEVEL)))
     else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     parts.headers.remove(header::CONTENT_LENGTH);
     parts.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    Response::from_parts(parts, Body::from(packed))
+    Response::from_parts(parts, Body::from(compressed))
 }
 
 pub(super) fn gzip(plain: &[u8], level: Compression) -> io::Result<Vec<u8>> {

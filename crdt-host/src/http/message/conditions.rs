@@ -51,8 +51,8 @@ impl Conditions {
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         Ok(Self {
-            if_match: tags(headers, &header::IF_MATCH)?,
-            if_none_match: tags(headers, &header::IF_NONE_MATCH)?,
+            if_match: parse_tags(headers, &header::IF_MATCH)?,
+            if_none_match: parse_tags(headers, &header::IF_NONE_MATCH)?,
             is_minimal: preference(headers, "return") == Some("minimal"),
         })
     }
@@ -72,10 +72,10 @@ impl Conditions {
     }
 
     /// Checks `If-Match`, and returns whether `If-None-Match` matches the current value.
-    pub(crate) fn is_known(&self, present: Option<&Digest>) -> Result<bool, Problem> {
-        let present = present.map(etag);
+    pub(crate) fn is_not_modified(&self, current: Option<&Digest>) -> Result<bool, Problem> {
+        let current = current.map(etag);
         let matches = |tags: &Vec<String>| {
-            present.as_ref().is_some_and(|etag| tags.iter().any(|tag| tag == "*" || tag == etag))
+            current.as_ref().is_some_and(|etag| tags.iter().any(|tag| tag == "*" || tag == etag))
         };
         if self.if_match.as_ref().is_some_and(|tags| !matches(tags)) {
             let text = "nothing was written: If-Match does not name the present value; read it again";
@@ -86,7 +86,7 @@ impl Conditions {
 
     /// Checks both conditions for a change of the value at `at`.
     pub(crate) fn check(&self, doc: Option<&Json>, at: &str) -> Result<(), Problem> {
-        if self.is_empty() || !self.is_known(doc.and_then(|doc| self.digest_at(doc, at)).as_ref())? {
+        if self.is_empty() || !self.is_not_modified(doc.and_then(|doc| self.digest_at(doc, at)).as_ref())? {
             return Ok(());
         }
         Err(Problem::new(
@@ -115,7 +115,7 @@ pub(crate) fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a
     Some(value.trim().trim_matches('"'))
 }
 
-fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
+fn parse_tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
     let mut tags = Vec::new();
     for value in headers.get_all(name) {
         let line = String::from_utf8_lossy(value.as_bytes());

@@ -13,7 +13,7 @@ use super::problem::{Problem, json_response};
 pub(crate) struct Failure {
     pub(crate) problem: Problem,
     /// Default hints appear only in a 503.
-    pub(crate) advice: Advice,
+    pub(crate) hints: RetryHints,
     /// Whether other hosts may have newer data. With a 503, this host has declined the request. With another status, it
     /// lacks a document or counter units.
     pub(crate) isolated: bool,
@@ -21,7 +21,7 @@ pub(crate) struct Failure {
 
 /// The machine-readable fields of an error response.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Advice {
+pub(crate) struct RetryHints {
     #[serde(flatten)]
     pub(crate) reason: Reason,
     /// Whether the host lacks the state of a session token.
@@ -54,33 +54,29 @@ pub(crate) enum Reason {
 struct Body<'a> {
     error: &'a str,
     #[serde(flatten)]
-    advice: Option<&'a Advice>,
+    advice: Option<&'a RetryHints>,
     #[serde(skip_serializing_if = "Not::not")]
     isolated: bool,
 }
 
 impl Failure {
     pub(crate) fn new(problem: Problem, reason: Reason) -> Self {
-        Self { problem, advice: Advice { reason, ..Advice::default() }, isolated: false }
+        Self { problem, hints: RetryHints { reason, ..RetryHints::default() }, isolated: false }
     }
 
     pub(crate) fn written(text: impl Into<String>, retry: bool) -> Self {
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
         Self {
             problem,
-            advice: Advice { reason: Reason::Written, retry, ..Advice::default() },
+            hints: RetryHints { reason: Reason::Written, retry, ..RetryHints::default() },
             isolated: false,
         }
     }
 
     pub(crate) fn body(&self) -> impl Serialize {
         let has_reason = self.problem.status == StatusCode::SERVICE_UNAVAILABLE
-            || matches!(self.advice.reason, Reason::Yjs);
-        Body {
-            error: &self.problem.text,
-            advice: has_reason.then_some(&self.advice),
-            isolated: self.isolated,
-        }
+            || matches!(self.hints.reason, Reason::Yjs);
+        Body { error: &self.problem.text, advice: has_reason.then_some(&self.hints), isolated: self.isolated }
     }
 }
 

@@ -48,16 +48,16 @@ pub(crate) fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
 }
 
 /// Decompresses at most `limit` bytes of a gzip body.
-pub(crate) fn gunzip(bytes: &[u8], most: usize) -> Result<Bytes, Problem> {
+pub(crate) fn gunzip(bytes: &[u8], limit: usize) -> Result<Bytes, Problem> {
     let mut plain = Vec::new();
-    let read = MultiGzDecoder::new(bytes).take(most as u64).read_to_end(&mut plain);
+    let read = MultiGzDecoder::new(bytes).take(limit as u64).read_to_end(&mut plain);
     read.map_err(|error| invalid(format!("`Content-Encoding` names gzip, but unpacking failed: {error}")))?;
     Ok(plain.into())
 }
 
 /// Returns JSON as UTF-8 without a byte order mark. JSON begins with an ASCII character, so its first bytes show the
 /// encoding. The parameter `charset` has no effect on JSON (RFC 8259, section 11).
-pub(crate) fn utf8(bytes: Bytes) -> Result<Bytes, Problem> {
+pub(crate) fn to_utf8(bytes: Bytes) -> Result<Bytes, Problem> {
     let plain = match &bytes[..] {
         [0x1f, 0x8b, ..] => {
             return Err(invalid("a body with gzip needs the header `Content-Encoding: gzip`"));
@@ -65,8 +65,8 @@ pub(crate) fn utf8(bytes: Bytes) -> Result<Bytes, Problem> {
         [0, 0, ..] | [_, 0, 0, 0, ..] | [0xff, 0xfe, 0, 0, ..] => {
             return Err(unsupported("the body looks like UTF-32; send UTF-8 or UTF-16".to_owned()));
         }
-        [0xff, 0xfe, rest @ ..] | rest @ [_, 0, ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, _, ..] => return utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] | rest @ [_, 0, ..] => return utf16_to_utf8(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] | rest @ [0, _, ..] => return utf16_to_utf8(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, ..] => bytes.slice(3..),
         _ => bytes,
     };
@@ -78,9 +78,9 @@ pub(crate) fn utf8(bytes: Bytes) -> Result<Bytes, Problem> {
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Bytes, Problem> {
+fn utf16_to_utf8(bytes: &[u8], read_unit: fn([u8; 2]) -> u16) -> Result<Bytes, Problem> {
     let (units, rest) = bytes.as_chunks();
-    match char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>() {
+    match char::decode_utf16(units.iter().copied().map(read_unit)).collect::<Result<String, _>>() {
         Ok(text) if rest.is_empty() => Ok(text.into()),
         _ => Err(invalid("the text begins like UTF-16, but has an incomplete character")),
     }

@@ -5,28 +5,28 @@
 /// A fraction denotes its nearest double, as in every language. Only two cases remain: an integer beyond 64 bits that
 /// is not exactly a double, and a number that underflows to zero.
 pub(crate) fn first_inexact(json: &[u8]) -> Option<&str> {
-    first(json, |number| !is_exact(number))
+    find_number(json, |number| !is_exact(number))
 }
 
 /// Returns the first fraction in valid JSON that has more digits than its nearest double, such as a long SQL decimal.
 #[must_use]
 pub fn first_rounded(json: &[u8]) -> Option<&str> {
-    first(json, is_rounded)
+    find_number(json, is_rounded)
 }
 
-fn first(json: &[u8], is_wanted: fn(&str) -> bool) -> Option<&str> {
-    let mut at = 0;
-    while let Some(byte) = json.get(at) {
-        let start = at;
-        at += 1;
+fn find_number(json: &[u8], is_wanted: fn(&str) -> bool) -> Option<&str> {
+    let mut offset = 0;
+    while let Some(byte) = json.get(offset) {
+        let start = offset;
+        offset += 1;
         if *byte == b'"' {
-            while *json.get(at)? != b'"' {
-                at += if json[at] == b'\\' { 2 } else { 1 };
+            while *json.get(offset)? != b'"' {
+                offset += if json[offset] == b'\\' { 2 } else { 1 };
             }
-            at += 1;
+            offset += 1;
         } else if matches!(byte, b'-' | b'0'..=b'9') {
-            at += json[at..].iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
-            let number = std::str::from_utf8(&json[start..at]).ok()?;
+            offset += json[offset..].iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
+            let number = std::str::from_utf8(&json[start..offset]).ok()?;
             if is_wanted(number) {
                 return Some(number);
             }

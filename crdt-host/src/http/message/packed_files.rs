@@ -17,43 +17,43 @@ use futures_util::stream;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::compression::{LEAST_BYTES, gzip};
-use crate::http::limits::connection::BUFFER;
+use super::compression::{MIN_BYTES, gzip};
+use crate::http::limits::connection::BUFFER_BYTES;
 use crate::http::limits::heavy;
 
 const MAX_FILE_BYTES: u32 = 8 << 20;
 /// The limit for all copies. It counts the bytes before compression, so it also limits the work to make them.
 const MAX_TOTAL_BYTES: usize = 32 << 20;
 /// A full cache is cleared at most this often. Meanwhile, uncached files are sent uncompressed.
-const RENEWAL: Duration = Duration::from_secs(60);
+const CLEAR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A cache of files in gzip.
 #[derive(Debug)]
-pub(crate) struct PackedFiles {
+pub(crate) struct GzipCache {
     cache: Mutex<Cache>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// One file is compressed at a time.
-    turn: tokio::sync::Mutex<()>,
+    compression_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct Cache {
     /// By the path and the `ETag` of the file.
-    copies: HashMap<(PathBuf, HeaderValue), Arc<Packed>>,
-    emptied: Option<Instant>,
+    copies: HashMap<(PathBuf, HeaderValue), Arc<CompressedFile>>,
+    cleared_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Packed {
+struct CompressedFile {
     bytes: OnceCell<Bytes>,
     /// A copy occupies capacity until its last download ends.
-    room: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
-impl PackedFiles {
+impl GzipCache {
     pub(crate) fn new() -> Self {
-        let room = Arc::new(Semaphore::new(MAX_TOTAL_BYTES));
-        Self { cache: Mutex::default(), room, turn: tokio::sync::Mutex::new(()) }
+        let capacity = Arc::new(Semaphore::new(MAX_TOTAL_BYTES));
+        Self { cache: Mutex::default(), capacity, compression_lock: tokio::sync::Mutex::new(()) }
     }
 
     /// Compresses a response that contains a whole file, if its type and the limits allow it. `file` is the canonical
@@ -61,8 +61,8 @@ impl PackedFiles {
     pub(crate) async fn compress(&self, file: PathBuf, response: Response) -> Response {
         let Some(copy) = self.reserve(file, response.headers(), Instant::now()) else { return response };
         let (mut parts, body) = response.into_parts();
-        let packed = copy.bytes.get_or_try_init(|| self.pack(body, copy.room.num_permits()));
-        let Ok(bytes) = packed.await.cloned() else {
+        let compressed = copy.bytes.get_or_try_init(|| self.compress_body(body, copy.permit.num_permits()));
+        let Ok(bytes) = compressed.await.cloned() else {
             let text = "cannot read the page, or its file has just changed; try again\n";
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
@@ -73,39 +73,39 @@ impl PackedFiles {
         parts.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         parts.headers.insert(header::CONTENT_LENGTH, bytes.len().into());
         // Stream in chunks, because each connection would copy a single chunk into its own buffer.
-        let pieces = (0..bytes.len()).step_by(BUFFER).map(move |start| {
-            let _counted = &copy;
-            Ok::<_, Infallible>(bytes.slice(start..bytes.len().min(start + BUFFER)))
+        let chunks = (0..bytes.len()).step_by(BUFFER_BYTES).map(move |start| {
+            let _guard = &copy;
+            Ok::<_, Infallible>(bytes.slice(start..bytes.len().min(start + BUFFER_BYTES)))
         });
-        Response::from_parts(parts, Body::from_stream(stream::iter(pieces)))
+        Response::from_parts(parts, Body::from_stream(stream::iter(chunks)))
     }
 
-    fn reserve(&self, file: PathBuf, headers: &HeaderMap, now: Instant) -> Option<Arc<Packed>> {
+    fn reserve(&self, file: PathBuf, headers: &HeaderMap, now: Instant) -> Option<Arc<CompressedFile>> {
         let len = compressible_bytes(headers)?;
         let key = (file, headers.get(header::ETAG)?.clone());
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(copy) = cache.copies.get(&key) {
             return Some(copy.clone());
         }
-        if self.room.available_permits() < len as usize
-            && cache.emptied.is_none_or(|last| now >= last + RENEWAL)
+        if self.capacity.available_permits() < len as usize
+            && cache.cleared_at.is_none_or(|last| now >= last + CLEAR_INTERVAL)
         {
-            *cache = Cache { copies: HashMap::new(), emptied: Some(now) };
+            *cache = Cache { copies: HashMap::new(), cleared_at: Some(now) };
         }
-        let room = self.room.clone().try_acquire_many_owned(len).ok()?;
-        let copy = Arc::new(Packed { bytes: OnceCell::new(), room });
+        let permit = self.capacity.clone().try_acquire_many_owned(len).ok()?;
+        let copy = Arc::new(CompressedFile { bytes: OnceCell::new(), permit });
         cache.copies.insert(key, copy.clone());
         Some(copy)
     }
 
-    async fn pack(&self, body: Body, len: usize) -> io::Result<Bytes> {
-        let _turn = self.turn.lock().await;
+    async fn compress_body(&self, body: Body, len: usize) -> io::Result<Bytes> {
+        let _guard = self.compression_lock.lock().await;
         let plain = to_bytes(body, len).await.map_err(io::Error::other)?;
         if plain.len() < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let packed = heavy::run(len > heavy::BYTES, || gzip(&plain, Compression::default()))?;
-        Ok(packed.into_boxed_slice().into())
+        let compressed = heavy::run(len > heavy::BYTES, || gzip(&plain, Compression::default()))?;
+        Ok(compressed.into_boxed_slice().into())
     }
 }
 
@@ -120,9 +120,9 @@ fn compressible_bytes(headers: &HeaderMap) -> Option<u32> {
     let kind = text(header::CONTENT_TYPE)?;
     let len: u32 = text(header::CONTENT_LENGTH)?.parse().ok()?;
     let endings = ["json", "xml", "wasm", "ttf", "otf", "sfnt", "icon"];
-    let gains = kind.starts_with("text/") || endings.iter().any(|ending| kind.ends_with(ending));
-    let fits = u64::from(len) >= LEAST_BYTES && len <= MAX_FILE_BYTES;
-    (gains && fits && !headers.contains_key(header::CONTENT_ENCODING)).then_some(len)
+    let is_compressible = kind.starts_with("text/") || endings.iter().any(|ending| kind.ends_with(ending));
+    let fits = u64::from(len) >= MIN_BYTES && len <= MAX_FILE_BYTES;
+    (is_compressible && fits && !headers.contains_key(header::CONTENT_ENCODING)).then_some(len)
 }
 
 #[cfg(test)]
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_is_emptied_once_a_minute_and_running_downloads_still_count() {
-        let files = PackedFiles::new();
+        let files = GzipCache::new();
         let start = Instant::now();
         let headers = HeaderMap::from_iter([
             (header::CONTENT_TYPE, HeaderValue::from_static("text/css")),
@@ -144,8 +144,8 @@ mod tests {
         assert_eq!(admitted("abcdefghia", start), "abcdefgh");
         let download = reserve('e', start).unwrap();
         assert!(Arc::ptr_eq(&download, &reserve('e', start).unwrap()));
-        assert_eq!(admitted("ijkl", start + RENEWAL), "ijk");
+        assert_eq!(admitted("ijkl", start + CLEAR_INTERVAL), "ijk");
         drop(download);
-        assert_eq!(admitted("lm", start + RENEWAL), "l");
+        assert_eq!(admitted("lm", start + CLEAR_INTERVAL), "l");
     }
 }

@@ -7,7 +7,7 @@ use crdt_core::json;
 use crdt_sync::{DeleteError, NodeError, OpenError, TryError};
 
 use crate::documents::Refused;
-use crate::http::limits::memory::NoRoom;
+use crate::http::limits::memory::OverBudget;
 use crate::rules::Violation;
 
 /// An error response: a status code, and a JSON object with the message in `error`.
@@ -25,7 +25,7 @@ impl Problem {
         Self { status, text: text.into() }
     }
 
-    pub(crate) fn absent() -> Self {
+    pub(crate) fn not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "there is no such document or value, or you may not see it")
     }
 }
@@ -51,13 +51,13 @@ pub(crate) fn retry_after(status: StatusCode) -> Option<&'static str> {
     matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE).then_some("1")
 }
 
-impl From<NoRoom> for Problem {
-    fn from(full: NoRoom) -> Self {
+impl From<OverBudget> for Problem {
+    fn from(full: OverBudget) -> Self {
         let (status, cause) = match full {
-            NoRoom::User => {
+            OverBudget::User => {
                 (StatusCode::TOO_MANY_REQUESTS, "your running requests take all of your memory budget")
             }
-            NoRoom::Host => {
+            OverBudget::Host => {
                 (StatusCode::SERVICE_UNAVAILABLE, "running requests take the memory budget of this host")
             }
         };

@@ -15,14 +15,14 @@ use crdt_sync::{Host, OpenError, Silent};
 use serde::Deserialize;
 
 use super::isolation::HostPreference;
-use super::placement::{Detour, joining};
+use super::placement::{Reroute, not_ready};
 use super::reuse::Reuse;
 use super::seen::SEEN;
-use super::session::{After, LIMIT, REPEAT};
-use super::wait::{Deadline, for_arrival, look_up, unless_away};
+use super::session::{REPEAT, SESSION_TIMEOUT, SessionToken};
+use super::wait::{Deadline, look_up, unless_unreachable, wait_for_arrival};
 use crate::access::Right;
 use crate::documents::Refused;
-use crate::http::accounting::Hold;
+use crate::http::accounting::UsageGuard;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::compatibility;
@@ -39,14 +39,14 @@ pub(crate) struct Call {
     pub(crate) name: String,
     pub(crate) parameters: Parameters,
     /// The states that the host must have before it responds.
-    pub(crate) after: Vec<After>,
+    pub(crate) after: Vec<SessionToken>,
     /// The deadline for all waits of the request.
     pub(crate) until: Deadline,
     pub(crate) preference: HostPreference,
     /// `None` if the request does not depend on the document's current state, or has already waited for it.
     pub(crate) dependence: Option<Dependence>,
     /// Keeps the change charged to the user's quota until the response.
-    pub(crate) hold: Option<Hold>,
+    pub(crate) usage_guard: Option<UsageGuard>,
     /// Set by `Prefer: use=once`. It ends with the request.
     pub(crate) single_use: Option<SingleUse>,
 }
@@ -85,7 +85,7 @@ impl Parameters {
     /// Rejects parameters that conflict with the method or with each other.
     fn check(&self, method: &Method) -> Result<(), &'static str> {
         let puts_document = method == Method::PUT && self.at.is_empty();
-        let mistakes = [
+        let violations = [
             (self.kinds && !method.is_safe(), "only a read of a document can have the parameter `kinds`"),
             (self.kinds && self.conflicts, "a read can have only one of `kinds` and `conflicts`"),
             (self.expires.is_some() && method.is_safe(), "only a change can have the parameter `expires`"),
@@ -105,7 +105,7 @@ impl Parameters {
                 "a unique name needs its commit before the answer; leave out `commit=gathered`",
             ),
         ];
-        mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, text)| Err(text))
+        violations.into_iter().find(|(is_violated, _)| *is_violated).map_or(Ok(()), |(_, text)| Err(text))
     }
 
     /// Returns how a request depends on the document's current state. A plain `PUT` of a whole document does not.
@@ -154,18 +154,18 @@ impl FromRequestParts<Arc<App>> for Call {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
-        let call = Self::read(parts, app).await.map_err(Problem::into_response)?;
+        let call = Self::parse(parts, app).await.map_err(Problem::into_response)?;
         call.check_preference().map_err(Failure::into_response)?;
-        let detour = call.detour().await.map_err(Problem::into_response)?;
-        match detour {
-            Some(detour) => Err(detour.answer(&parts.uri, &parts.headers)),
+        let reroute = call.reroute().await.map_err(Problem::into_response)?;
+        match reroute {
+            Some(reroute) => Err(reroute.respond(&parts.uri, &parts.headers)),
             None => Ok(call),
         }
     }
 }
 
 impl Call {
-    async fn read(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+    async fn parse(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let invalid = |text| Problem::new(StatusCode::BAD_REQUEST, text);
         let caller = Caller::from_request_parts(parts, app).await?;
         let name = Path::<String>::from_request_parts(parts, app).await;
@@ -188,17 +188,17 @@ impl Call {
         (method, headers): (&Method, &HeaderMap),
     ) -> Result<Self, Problem> {
         parameters.check(method).map_err(|text| Problem::new(StatusCode::BAD_REQUEST, text))?;
-        let mut after = After::from_headers(headers, &name)?;
-        let repeated = After::of_repeat(headers, &name)?;
-        if let Some(first) = repeated {
+        let mut after = SessionToken::from_headers(headers, &name)?;
+        let first_attempt = SessionToken::from_retry_header(headers, &name)?;
+        if let Some(first) = first_attempt {
             if method.is_safe() {
                 return Err(Problem::new(
                     StatusCode::BAD_REQUEST,
                     format!("only a change can have the header {REPEAT}"),
                 ));
             }
-            if compatibility::repeats_in_first_session(app.documents.host()) {
-                after.retain(|state| !matches!(state, After::All));
+            if compatibility::retries_in_first_session(app.documents.host()) {
+                after.retain(|state| !matches!(state, SessionToken::All));
                 after.push(first);
             }
         }
@@ -215,7 +215,7 @@ impl Call {
             until,
             preference,
             dependence,
-            hold: None,
+            usage_guard: None,
             single_use: None,
         };
         call.expect_reuse(reuse);
@@ -240,13 +240,13 @@ impl Call {
 
     /// Returns a redirect or retry hint if this host cannot serve the document. Users without read permission get
     /// neither, so every host rejects them alike.
-    pub(crate) async fn detour(&self) -> Result<Option<Detour>, Problem> {
+    pub(crate) async fn reroute(&self) -> Result<Option<Reroute>, Problem> {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(None);
         }
         match self.app.route(&self.name, self.until).await {
             Ok(()) => self.app.check_copies(&self.name, self.parameters.copies).map(|()| None),
-            Err(detour) => Ok(Some(detour)),
+            Err(reroute) => Ok(Some(reroute)),
         }
     }
 
@@ -265,24 +265,25 @@ impl Call {
         self.wait_for_tokens().await?;
         let Some(dependence) = self.dependence else { return Ok(()) };
         let documents = &self.app.documents;
-        let until = self.until.within(LIMIT);
+        let until = self.until.within(SESSION_TIMEOUT);
         self.look_up(dependence).await?;
         let is_known = || documents.knows(&self.name);
         if is_known() {
             return Ok(());
         }
-        let known = for_arrival(documents.host(), &self.name, until.limit(LIMIT), is_known).await;
-        known.map_err(|unmet| unmet.refusal(|_| joining()))?;
+        let known =
+            wait_for_arrival(documents.host(), &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
+        known.map_err(|unmet| unmet.into_failure(|_| not_ready()))?;
         // More peers may have connected during that wait.
         if dependence.accepts_stale_data() { Ok(()) } else { self.look_up(dependence).await }
     }
 
     pub(crate) async fn look_up(&self, dependence: Dependence) -> Result<(), Failure> {
-        look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(LIMIT)).await
+        look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(SESSION_TIMEOUT)).await
     }
 
     pub(crate) async fn wait_for_tokens(&self) -> Result<(), Failure> {
-        let until = self.until.within(LIMIT);
+        let until = self.until.within(SESSION_TIMEOUT);
         for state in &self.after {
             state.wait(&self.app, &self.name, until).await?;
         }
@@ -299,11 +300,15 @@ impl Call {
         }
         let wait = |limit| open_expired(host, name, limit);
         // Opening has its own timeout, whose error names the unresponsive members.
-        let freed =
-            Box::pin(unless_away(host, (name, Need::ExpiredName), self.until.limit(Duration::MAX), wait))
-                .await;
+        let freed = Box::pin(unless_unreachable(
+            host,
+            (name, Need::ExpiredName),
+            self.until.limit(Duration::MAX),
+            wait,
+        ))
+        .await;
         let problem = |silent| Refused::Host(OpenError::Expired { name: name.to_owned(), silent }).into();
-        freed.map_err(|unmet| unmet.refusal(problem))
+        freed.map_err(|unmet| unmet.into_failure(problem))
     }
 
     /// Flags an error about a missing document as `isolated` if unreachable hosts may have the document.
@@ -316,7 +321,7 @@ impl Call {
     }
 
     /// Returns the document's expiry time in Unix seconds, if it has one.
-    pub(crate) fn deadline(&self) -> Option<u64> {
+    pub(crate) fn expires_at(&self) -> Option<u64> {
         Some(self.app.documents.host().expires_at(&self.name)?.duration_since(UNIX_EPOCH).ok()?.as_secs())
     }
 }

@@ -10,15 +10,15 @@ use axum::http::{HeaderMap, StatusCode};
 use crdt_sync::proto::Coverage;
 use tokio::time::sleep;
 
-use super::placement::later;
+use super::placement::retry_later;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::conditions::preference;
-use crate::http::message::failure::{Advice, Failure, Reason};
+use crate::http::message::failure::{Failure, Reason, RetryHints};
 use crate::http::message::problem::Problem;
 
 /// The interval between two checks of an open event stream.
-const STREAM_CHECK: Duration = Duration::from_secs(2);
+const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The hosts that may serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,27 +51,29 @@ impl HostPreference {
             _ if is_starting => ("this host is not ready", Reason::Busy),
             Ok(()) => ("this host has not caught up with its peers", Reason::Busy),
             // The only other replica host is isolated too, and is not known to have newer data.
-            Err((_, away)) if away.names.len() == 1 && coverage.is_complete() => return Ok(()),
-            Err((_, away)) => ("this host reaches no other holder", Reason::Away { members: away.names }),
+            Err((_, unreachable)) if unreachable.names.len() == 1 && coverage.is_complete() => return Ok(()),
+            Err((_, unreachable)) => {
+                ("this host reaches no other holder", Reason::Away { members: unreachable.names })
+            }
         };
-        let problem = later(&format!("{cause}, and the request has `Prefer: host=linked`"));
-        let advice = Advice { reason, starting: is_starting, ..Advice::default() };
-        Err(Failure { problem, advice, isolated: true })
+        let problem = retry_later(&format!("{cause}, and the request has `Prefer: host=linked`"));
+        let hints = RetryHints { reason, starting: is_starting, ..RetryHints::default() };
+        Err(Failure { problem, hints, isolated: true })
     }
 
     /// Like `check`, for a listing. Skipped without read permission, so that the replica hosts are not revealed.
-    pub(crate) fn check_below(self, app: &App, caller: &Caller, prefix: &str) -> Result<(), Failure> {
-        if caller.0.reads_below(prefix) { self.check(app, prefix) } else { Ok(()) }
+    pub(crate) fn check_prefix(self, app: &App, caller: &Caller, prefix: &str) -> Result<(), Failure> {
+        if caller.0.can_read_under(prefix) { self.check(app, prefix) } else { Ok(()) }
     }
 
     /// Waits until [`check`](Self::check) fails. An event stream then ends, because the writers have failed over to
     /// other hosts.
-    pub(crate) async fn declined(self, app: &App, name: &str) {
+    pub(crate) async fn wait_until_declined(self, app: &App, name: &str) {
         if self == Self::Any {
             return pending().await;
         }
         while self.check(app, name).is_ok() {
-            sleep(STREAM_CHECK).await;
+            sleep(STREAM_CHECK_INTERVAL).await;
         }
     }
 }

@@ -5,53 +5,53 @@ use std::collections::BTreeMap;
 use crdt_core::Json;
 use crdt_core::json::{Kind, Value, escape_key};
 
-type Found = BTreeMap<String, &'static str>;
+type KindsByPointer = BTreeMap<String, &'static str>;
 
 /// Returns the kinds at and below `at`. Each returned pointer is absolute, and identifies exactly one value.
-pub(super) fn below(doc: &Json, at: &str) -> Found {
-    let mut found = Found::new();
-    if let Some((place, mut pointer)) = resolve(doc, at) {
-        collect(place, &mut pointer, &mut found);
+pub(super) fn in_subtree(doc: &Json, at: &str) -> KindsByPointer {
+    let mut kinds = KindsByPointer::new();
+    if let Some((node, mut pointer)) = resolve(doc, at) {
+        collect(node, &mut pointer, &mut kinds);
     }
-    found
+    kinds
 }
 
 /// Returns the value at `at` and its pointer, with selectors such as `id=7` replaced by indices. Stops at an atomic
 /// value.
 fn resolve<'a>(doc: &'a Json, at: &str) -> Option<(&'a Json, String)> {
-    let mut place = doc;
+    let mut node = doc;
     let mut pointer = String::new();
     for step in at.split('/').skip(1) {
-        if place.kind() == Some(Kind::Value) {
+        if node.kind() == Some(Kind::Value) {
             break;
         }
         let step = format!("/{step}");
-        let next = place.pointer(&step)?;
-        if place.kind() == Some(Kind::List) && step.contains('=') {
-            pointer += &format!("/{}", place.iter().position(|item| std::ptr::eq(item, next))?);
+        let next = node.pointer(&step)?;
+        if node.kind() == Some(Kind::List) && step.contains('=') {
+            pointer += &format!("/{}", node.iter().position(|item| std::ptr::eq(item, next))?);
         } else {
             pointer += &step;
         }
-        place = next;
+        node = next;
     }
-    Some((place, pointer))
+    Some((node, pointer))
 }
 
-fn collect(place: &Json, pointer: &mut String, found: &mut Found) {
-    let name = match place.kind() {
+fn collect(node: &Json, pointer: &mut String, kinds: &mut KindsByPointer) {
+    let name = match node.kind() {
         Some(Kind::Text) => Some("text"),
         Some(Kind::Counter) => Some("counter"),
         Some(Kind::Stock) => Some("stock"),
-        Some(Kind::Value) if matches!(place.value(), Value::Map(_) | Value::List(_)) => Some("whole"),
+        Some(Kind::Value) if matches!(node.value(), Value::Map(_) | Value::List(_)) => Some("whole"),
         _ => None,
     };
-    found.extend(name.map(|name| (pointer.clone(), name)));
-    let fields = place.entries().map(|(key, json)| (escape_key(key), json));
-    let items = place.iter().enumerate().map(|(index, json)| (index.to_string(), json));
+    kinds.extend(name.map(|name| (pointer.clone(), name)));
+    let fields = node.entries().map(|(key, json)| (escape_key(key), json));
+    let items = node.iter().enumerate().map(|(index, json)| (index.to_string(), json));
     let end = pointer.len();
     for (step, child) in fields.chain(items) {
         pointer.extend(["/", &step]);
-        collect(child, pointer, found);
+        collect(child, pointer, kinds);
         pointer.truncate(end);
     }
 }

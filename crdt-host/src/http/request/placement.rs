@@ -10,31 +10,32 @@ use axum::response::{IntoResponse, Response};
 use crdt_web::server::Refusal;
 use serde_json::json;
 
-use super::wait::{Deadline, for_arrival};
+use super::wait::{Deadline, wait_for_arrival};
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::{Problem, json_response};
 
 /// How long a request waits for a document to arrive from its former replica hosts.
-pub(crate) const ARRIVAL: Duration = Duration::from_secs(5);
+pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The outcome for a name that this host cannot serve.
-pub(crate) enum Detour {
+pub(crate) enum Reroute {
     /// The public URL of a replica host, and the names of all replica hosts if they are unreachable.
-    To(String, Option<Vec<String>>),
-    Later(&'static str, Reason),
+    Redirect(String, Option<Vec<String>>),
+    RetryLater(&'static str, Reason),
 }
 
 impl App {
     /// Checks that this host serves a name. Call it only for a user who may read the document.
-    pub(crate) async fn route(&self, name: &str, deadline: Deadline) -> Result<(), Detour> {
+    pub(crate) async fn route(&self, name: &str, deadline: Deadline) -> Result<(), Reroute> {
         let host = self.documents.host();
-        let late =
+        let cause =
             "this host is new or has gained the name, and waits for the former holders of the document";
-        let arrived = for_arrival(host, name, deadline.limit(ARRIVAL), || !host.is_arriving(name)).await;
-        arrived.map_err(|unmet| Detour::Later(late, unmet.reason))?;
-        self.detour(name).map_or(Ok(()), Err)
+        let arrived =
+            wait_for_arrival(host, name, deadline.limit(ARRIVAL_TIMEOUT), || !host.is_arriving(name)).await;
+        arrived.map_err(|unmet| Reroute::RetryLater(cause, unmet.reason))?;
+        self.reroute(name).map_or(Ok(()), Err)
     }
 
     /// Like `route`, for a prefix whose names all have the same replica hosts.
@@ -43,12 +44,12 @@ impl App {
         prefix: &str,
         caller: &Caller,
         deadline: Deadline,
-    ) -> Option<Detour> {
+    ) -> Option<Reroute> {
         let is_split = {
             let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
             file.placement.rules().any(|(rule, _)| rule != prefix && rule.starts_with(prefix))
         };
-        if is_split || !caller.0.reads_below(prefix) {
+        if is_split || !caller.0.can_read_under(prefix) {
             None
         } else {
             self.route(prefix, deadline).await.err()
@@ -56,11 +57,11 @@ impl App {
     }
 
     /// Returns the prefixes within `prefix` that the user may read and that only other hosts store.
-    pub(crate) fn parts_elsewhere(&self, prefix: &str, caller: &Caller) -> BTreeSet<String> {
+    pub(crate) fn remote_prefixes(&self, prefix: &str, caller: &Caller) -> BTreeSet<String> {
         let Some(file) = &self.placement else { return BTreeSet::new() };
         let file = file.read().unwrap_or_else(PoisonError::into_inner);
         let below = file.placement.rules().map(|(line, _)| line).filter(|line| line.starts_with(prefix));
-        let is_elsewhere = |part: &&str| caller.0.reads_below(part) && !self.documents.host().holds(part);
+        let is_elsewhere = |part: &&str| caller.0.can_read_under(part) && !self.documents.host().holds(part);
         below.chain([prefix]).filter(is_elsewhere).map(str::to_owned).collect()
     }
 
@@ -75,7 +76,7 @@ impl App {
         Err(Problem::new(StatusCode::BAD_REQUEST, text))
     }
 
-    fn detour(&self, name: &str) -> Option<Detour> {
+    fn reroute(&self, name: &str) -> Option<Reroute> {
         let host = self.documents.host();
         let file = self.placement.as_ref()?.read().unwrap_or_else(PoisonError::into_inner);
         if host.holds(name) {
@@ -84,28 +85,33 @@ impl App {
         let url = host.other_holders(name).iter().find_map(|holder| file.urls.get(holder).cloned());
         Some(match url {
             // Redirect even to an unreachable host, because the client may be able to reach it.
-            Some(url) => Detour::To(url, host.check_copies(name, 1).err().map(|(_, away)| away.names)),
-            None => Detour::Later("the hosts have different placements for this name", Reason::Busy),
+            Some(url) => Reroute::Redirect(
+                url,
+                host.check_copies(name, 1).err().map(|(_, unreachable)| unreachable.names),
+            ),
+            None => Reroute::RetryLater("the hosts have different placements for this name", Reason::Busy),
         })
     }
 }
 
-impl Detour {
+impl Reroute {
     /// Builds the HTTP response: a 307 or 421 with the new location, or a 503.
-    pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
-        let (url, away) = match self {
-            Self::To(url, away) => (url, away),
-            Self::Later(cause, reason) => return Failure::new(later(cause), reason).into_response(),
+    pub(crate) fn respond(self, uri: &Uri, headers: &HeaderMap) -> Response {
+        let (url, unreachable) = match self {
+            Self::Redirect(url, unreachable) => (url, unreachable),
+            Self::RetryLater(cause, reason) => {
+                return Failure::new(retry_later(cause), reason).into_response();
+            }
         };
         let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
         let text = "another host holds this name; send the request to `location`, with the same headers";
-        let status = if can_follow(headers) {
+        let status = if can_follow_redirect(headers) {
             StatusCode::TEMPORARY_REDIRECT
         } else {
             StatusCode::MISDIRECTED_REQUEST
         };
         let mut body = json!({ "error": text, "location": location });
-        if let Some(members) = away {
+        if let Some(members) = unreachable {
             body["reason"] = "away".into();
             body["members"] = members.into();
         }
@@ -118,37 +124,37 @@ impl Detour {
 }
 
 /// Returns the error of a host that is still catching up.
-pub(crate) fn joining() -> Problem {
-    later("this host still gets the documents of its peers")
+pub(crate) fn not_ready() -> Problem {
+    retry_later("this host still gets the documents of its peers")
 }
 
-pub(crate) fn later(reason: &str) -> Problem {
+pub(crate) fn retry_later(reason: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was read or written: {reason}; try again"))
 }
 
-impl From<Detour> for Refusal {
-    fn from(detour: Detour) -> Self {
-        match detour {
-            Detour::To(url, _) => Self::moved(&url),
-            Detour::Later(cause, _) => Self::new(close_code::AGAIN, cause),
+impl From<Reroute> for Refusal {
+    fn from(reroute: Reroute) -> Self {
+        match reroute {
+            Reroute::Redirect(url, _) => Self::moved(&url),
+            Reroute::RetryLater(cause, _) => Self::new(close_code::AGAIN, cause),
         }
     }
 }
 
 /// Returns `false` for a browser that would follow a redirect without its token, or with `Origin: null`. Its script
 /// could read neither the redirect nor the resulting error.
-fn can_follow(headers: &HeaderMap) -> bool {
+fn can_follow_redirect(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let relation = text("sec-fetch-site");
+    let fetch_site = text("sec-fetch-site");
     let origin = text("origin");
     // Over plain HTTP, browsers send no `Sec-Fetch-Site`, and a same-origin read has only `Referer`.
-    let is_browser = relation.or(origin).or(text("referer")).is_some();
-    let is_own_site = |origin: &str| match relation {
+    let is_browser = fetch_site.or(origin).or(text("referer")).is_some();
+    let is_same_origin = |origin: &str| match fetch_site {
         Some(relation) => relation == "same-origin",
         None => origin.split_once("://").is_some_and(|(_, site)| Some(site) == text("host")),
     };
     if !is_browser {
         return true;
     }
-    !headers.contains_key(header::AUTHORIZATION) && origin.is_none_or(is_own_site)
+    !headers.contains_key(header::AUTHORIZATION) && origin.is_none_or(is_same_origin)
 }

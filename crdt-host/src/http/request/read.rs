@@ -8,17 +8,17 @@ use crdt_sync::host::RestingCopy;
 
 use super::call::{Call, Parameters};
 use super::reply::Reply;
-use super::session::After;
+use super::session::SessionToken;
 use super::{kinds, seen};
 use crate::http::limits::heavy;
-use crate::http::limits::memory::Share;
+use crate::http::limits::memory::Reservation;
 use crate::http::message::conditions::{self, Conditions, Digest};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::{compatibility, floor};
 
 /// A value and its causal metadata, taken from one state of the document.
-struct Found {
+struct ReadResult {
     body: Vec<u8>,
     digest: Digest,
     /// See [`seen::live_dots`].
@@ -36,7 +36,7 @@ struct Found {
 pub(crate) async fn read(
     call: &Call,
     conditions: &Conditions,
-    share: &Share,
+    memory: &Reservation,
     mut copy: Option<RestingCopy>,
 ) -> Result<Reply, Failure> {
     let Call { app, name, parameters, .. } = call;
@@ -45,17 +45,20 @@ pub(crate) async fn read(
     if copy.is_none() && call.single_use.is_some() {
         copy = app.documents.host().resting_copies([name]).await.pop().flatten();
     }
-    let (found, state) = match copy.and_then(|copy| look_at_copy(copy, call, share)) {
+    let (found, state) = match copy.and_then(|copy| read_stored_copy(copy, call, memory)) {
         Some(result) => result,
-        None => look_in_memory(call, share).await?,
+        None => read_loaded(call, memory).await?,
     };
     let token = state.encode(name);
-    let Some(Found { body, digest, observed, writers, items }) = found else {
-        return Ok(Reply { session: Some(token), ..call.mark_if_missing(Problem::absent().into()).into() });
+    let Some(ReadResult { body, digest, observed, writers, items }) = found else {
+        return Ok(Reply {
+            session: Some(token),
+            ..call.mark_if_missing(Problem::not_found().into()).into()
+        });
     };
-    let reply = match conditions.is_known(Some(&digest)) {
-        Ok(true) => Reply::of_json(StatusCode::NOT_MODIFIED, Vec::new()),
-        Ok(false) => Reply::of_json(StatusCode::OK, body),
+    let reply = match conditions.is_not_modified(Some(&digest)) {
+        Ok(true) => Reply::from_json(StatusCode::NOT_MODIFIED, Vec::new()),
+        Ok(false) => Reply::from_json(StatusCode::OK, body),
         Err(problem) => return Ok(Reply { session: Some(token), ..problem.into() }),
     };
     let seen = if parameters.conflicts {
@@ -64,58 +67,65 @@ pub(crate) async fn read(
         Some(seen::encode(&token, &parameters.at, (items, &digest), &writers))
     } else {
         // The next request can reach a host of version 0.1.1.
-        observed.as_ref().and_then(seen::encode_old)
+        observed.as_ref().and_then(seen::encode_legacy)
     };
     Ok(Reply {
         session: Some(token),
         etag: Some(conditions::etag(&digest)),
         seen,
-        expires: call.deadline(),
+        expires: call.expires_at(),
         ..reply
     })
 }
 
 /// Reads the stored copy of an evicted document. Returns `None` if the read needs the document to be loaded.
-fn look_at_copy(copy: RestingCopy, call: &Call, share: &Share) -> Option<(Option<Found>, After)> {
+fn read_stored_copy(
+    copy: RestingCopy,
+    call: &Call,
+    memory: &Reservation,
+) -> Option<(Option<ReadResult>, SessionToken)> {
     let host = call.app.documents.host();
     let mark = host.deletion_mark(&call.name);
     let read = |doc: &Doc<Json>, token: &Token| {
         let writers = floor::writers_of_copy(doc, token)?;
-        Some((look(doc, call, false), writers))
+        Some((read_value(doc, call, false), writers))
     };
     let (found, writers) = heavy::run(copy.bytes() > heavy::BYTES, || copy.read(read))??;
     // If the name was deleted meanwhile, the mark may belong to another document than the copy.
     if host.compare_deletions(&call.name, mark).is_ne() {
         return None;
     }
-    share.try_resize(share.bytes() + size_of_answer(found.as_ref())).ok()?;
+    memory.try_resize(memory.bytes() + body_len(found.as_ref())).ok()?;
     let deletions = mark.has_deletion().then_some(mark);
-    Some((found, After::State { deletions, writers: writers.into_iter().collect() }))
+    Some((found, SessionToken::State { deletions, writers: writers.into_iter().collect() }))
 }
 
-async fn look_in_memory(call: &Call, share: &Share) -> Result<(Option<Found>, After), Failure> {
+async fn read_loaded(
+    call: &Call,
+    memory: &Reservation,
+) -> Result<(Option<ReadResult>, SessionToken), Failure> {
     let Call { app, name, .. } = call;
     let node = app.documents.find(name).await?;
-    let reserved = share.bytes();
+    let reserved = memory.bytes();
     let found = loop {
         let Some(node) = &node else { break None };
-        let found = node.read_with_partial(|doc, is_partial| look(doc, call, is_partial))?;
-        let bytes = reserved + size_of_answer(found.as_ref());
-        if share.try_resize(bytes).is_ok() {
+        let found = node.read_with_partial(|doc, is_partial| read_value(doc, call, is_partial))?;
+        let bytes = reserved + body_len(found.as_ref());
+        if memory.try_resize(bytes).is_ok() {
             break found;
         }
         // Do not hold the unreserved body while waiting for memory.
         drop(found);
-        share.resize(bytes).await?;
+        memory.resize(bytes).await?;
     };
-    Ok((found, After::now(app, name, node).await))
+    Ok((found, SessionToken::current(app, name, node).await))
 }
 
-fn size_of_answer(found: Option<&Found>) -> usize {
+fn body_len(found: Option<&ReadResult>) -> usize {
     found.map_or(0, |found| found.body.len())
 }
 
-fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
+fn read_value(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<ReadResult> {
     let Parameters { at, conflicts, .. } = &call.parameters;
     // A selector such as `id=7` scans a list. Treat it as heavy, instead of resolving it twice.
     let is_small = doc.live_len() < heavy::ENTRIES
@@ -127,14 +137,14 @@ fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
         };
         let digest = conditions::digest(&body);
         if call.parameters.kinds {
-            let kinds = conditions::json_of(&kinds::below(doc, at));
+            let kinds = conditions::json_of(&kinds::in_subtree(doc, at));
             let partial = if is_partial { r#","partial":true"# } else { "" };
             let end = if call.app.options.yjs.names.has(&call.name) { r#","yjs":true}"# } else { "}" };
             body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, partial.as_bytes(), end.as_bytes()]
                 .concat();
         }
         let observed = seen::live_dots(doc);
-        Some(Found {
+        Some(ReadResult {
             body,
             digest,
             writers: seen::writers(doc, observed.as_ref(), &call.app.sketches, &call.name),

@@ -26,10 +26,10 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn new(status: StatusCode, body: &impl Serialize) -> Self {
-        Self::of_json(status, json_of(body))
+        Self::from_json(status, json_of(body))
     }
 
-    pub(crate) fn of_json(status: StatusCode, body: Vec<u8>) -> Self {
+    pub(crate) fn from_json(status: StatusCode, body: Vec<u8>) -> Self {
         Self { status, session: None, etag: None, seen: None, expires: None, body }
     }
 }
@@ -50,7 +50,7 @@ impl IntoResponse for Reply {
         let etag = self.etag.map(|etag| [(header::ETAG, etag)]);
         let seen = self.seen.map(|seen| [(SEEN, seen)]);
         let expires = self.expires.map(|seconds| [(EXPIRES, seconds)]);
-        let answer = (etag, seen, expires, body).into_response();
-        self.session.iter().fold(answer, |answer, token| session::with_token(answer, token))
+        let response = (etag, seen, expires, body).into_response();
+        self.session.iter().fold(response, |response, token| session::with_token(response, token))
     }
 }

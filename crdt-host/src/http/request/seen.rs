@@ -10,14 +10,14 @@ use crdt_core::clock::CausalContext;
 use crdt_core::json::{Value, pointer_steps};
 use crdt_core::{Doc, Dot, Json, JsonEditor, Observed, ReplicaId};
 
-use super::session::{After, number};
+use super::session::{SessionToken, parse_nonzero};
 use crate::http::message::conditions::{Digest, digest, json_at, json_of};
 use crate::http::message::problem::Problem;
-use crate::http::sketch::{Sketch, Sketches};
+use crate::http::sketch::{Sketch, SketchCache};
 
 pub(crate) const SEEN: &str = "crdt-seen";
 /// The maximum header size in the format of version 0.1.1, which grows with the number of writers.
-const MAX_OLD_BYTES: usize = 4 << 10;
+const MAX_LEGACY_BYTES: usize = 4 << 10;
 /// The header lists up to this many writers with live entries, and uses a sketch for more. This keeps it below 512
 /// characters.
 const MAX_WRITERS: usize = 20;
@@ -26,14 +26,14 @@ const MAX_WRITERS: usize = 20;
 pub(crate) enum Seen {
     /// The format of version 0.1.1: all dots, but no hash of the value.
     Dots(Observed),
-    Read(Read),
+    Read(PriorRead),
 }
 
 /// Describes an earlier read: its session, pointer, value and causal context.
-pub(crate) struct Read {
-    pub(crate) session: After,
+pub(crate) struct PriorRead {
+    pub(crate) session: SessionToken,
     /// The length of the pointer that was read, and a prefix of its hash.
-    at: (usize, [u8; 4]),
+    pointer: (usize, [u8; 4]),
     /// A hash of the ids of the list items along the pointer. An index alone can resolve to another item with an equal
     /// value.
     items: [u8; 4],
@@ -62,17 +62,22 @@ pub(crate) enum Dependence {
 /// Returns the dots of the writers with live entries, unless there are too many for either header format.
 pub(crate) fn live_dots(doc: &Doc<Json>) -> Option<Observed> {
     // An id takes at least 32 characters.
-    if doc.has_more_writers_than(MAX_OLD_BYTES / 32) { None } else { Some(doc.observe_live()) }
+    if doc.has_more_writers_than(MAX_LEGACY_BYTES / 32) { None } else { Some(doc.observe_live()) }
 }
 
 /// Returns the last part of the header: the dots of a document. `live` is the result of [`live_dots`].
-pub(crate) fn writers(doc: &Doc<Json>, live: Option<&Observed>, sketches: &Sketches, name: &str) -> Vec<u8> {
+pub(crate) fn writers(
+    doc: &Doc<Json>,
+    live: Option<&Observed>,
+    sketches: &SketchCache,
+    name: &str,
+) -> Vec<u8> {
     let Some(dots) = live.map(Observed::dots).filter(|dots| dots.replicas() <= MAX_WRITERS) else {
         // The sketch includes writers without live entries. Otherwise one removal could make many writers differ.
-        return sketches.read(name, doc, |present| {
+        return sketches.read(name, doc, |current| {
             // A sketch has only the last dot of each writer, so a change that fills a gap would count as read.
-            let has_gap = present.with_gaps.iter().any(|id| doc.has_entries_of(*id));
-            if has_gap { Vec::new() } else { present.sketch.encode() }
+            let has_gap = current.with_gaps.iter().any(|id| doc.has_entries_of(*id));
+            if has_gap { Vec::new() } else { current.sketch.encode() }
         });
     };
     let mut bytes = Vec::new();
@@ -90,15 +95,16 @@ pub(crate) fn encode(session: &str, at: &str, (items, value): ([u8; 4], &Digest)
 }
 
 /// Returns the header that version 0.1.1 reads, unless it is too long.
-pub(crate) fn encode_old(observed: &Observed) -> Option<String> {
-    serde_json::to_string(observed).ok().filter(|seen| seen.len() <= MAX_OLD_BYTES)
+pub(crate) fn encode_legacy(observed: &Observed) -> Option<String> {
+    serde_json::to_string(observed).ok().filter(|seen| seen.len() <= MAX_LEGACY_BYTES)
 }
 
 impl Seen {
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
         let Some(header) = headers.get(SEEN) else { return Ok(None) };
-        let header = header.to_str().ok().filter(|header| header.len() <= MAX_OLD_BYTES).unwrap_or_default();
-        let seen = Read::parse(header, name)
+        let header =
+            header.to_str().ok().filter(|header| header.len() <= MAX_LEGACY_BYTES).unwrap_or_default();
+        let seen = PriorRead::parse(header, name)
             .map(Self::Read)
             .or_else(|| serde_json::from_str(header).ok().map(Self::Dots));
         if seen.is_none() {
@@ -115,12 +121,12 @@ impl Writers {
         if writers.len() > MAX_WRITERS {
             return Sketch::parse(bytes).map(Self::Sketched);
         }
-        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
+        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, parse_nonzero(&bytes[5..])?));
         writers.iter().map(writer).collect::<Option<_>>().map(Self::Listed)
     }
 }
 
-impl Read {
+impl PriorRead {
     fn parse(header: &str, name: &str) -> Option<Self> {
         let (session, rest) = header.split_once('.')?;
         let bytes = BASE64.decode(rest).ok()?;
@@ -129,8 +135,8 @@ impl Read {
         let (items, rest) = rest.split_first_chunk()?;
         let (value, rest) = rest.split_first_chunk()?;
         Some(Self {
-            session: After::parse(session.as_bytes(), name).ok()?,
-            at: (u32::from_be_bytes(*len) as usize, *at),
+            session: SessionToken::parse(session.as_bytes(), name).ok()?,
+            pointer: (u32::from_be_bytes(*len) as usize, *at),
             items: *items,
             value: *value,
             writers: Writers::parse(rest)?,
@@ -139,23 +145,23 @@ impl Read {
 
     /// Returns the pointer that was read, if the change at `at` lies within it.
     pub(crate) fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
-        let (scope, rest) = at.split_at_checked(self.at.0)?;
-        let is_same_pointer = digest(scope.as_bytes())[..4] == self.at.1;
+        let (scope, rest) = at.split_at_checked(self.pointer.0)?;
+        let is_same_pointer = digest(scope.as_bytes())[..4] == self.pointer.1;
         let ends_at_step = rest.is_empty() || rest.starts_with('/');
         (is_same_pointer && ends_at_step).then_some(scope)
     }
 
     /// Returns the dots that the client has read, or `None` if they cannot be recovered from the header.
-    pub(crate) fn observed(&self, doc: &Doc<Json>, sketches: &Sketches, name: &str) -> Option<Observed> {
+    pub(crate) fn observed(&self, doc: &Doc<Json>, sketches: &SketchCache, name: &str) -> Option<Observed> {
         match &self.writers {
             Writers::Listed(last) if last.is_empty() => None,
             Writers::Listed(last) => Some(observed_up_to(doc, &|id| last.get(&id.as_bytes()[..5]).copied())),
-            Writers::Sketched(sketch) => sketches.read(name, doc, |present| {
-                let mut read = present.dots.clone();
+            Writers::Sketched(sketch) => sketches.read(name, doc, |current| {
+                let mut read = current.dots.clone();
                 let mut unread = CausalContext::default();
-                for (id, last) in sketch.differences(present)? {
+                for (id, last) in sketch.differences(current)? {
                     read.insert_range(id, 1, last);
-                    unread.insert_range(id, last + 1, present.dots.max(id));
+                    unread.insert_range(id, last + 1, current.dots.max(id));
                 }
                 Some(Observed::from(read.shared_difference(&unread)))
             }),
@@ -181,7 +187,7 @@ impl Read {
     }
 
     /// Like `has_items`, for an editor. The value at `scope` must exist, because the lookup would create it.
-    pub(crate) fn has_items_of_editor(&self, json: JsonEditor<'_>, scope: &str) -> bool {
+    pub(crate) fn has_items_in_editor(&self, json: JsonEditor<'_>, scope: &str) -> bool {
         hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
     }
 }
@@ -208,7 +214,7 @@ fn observed_up_to(doc: &Doc<Json>, last: &dyn Fn(ReplicaId) -> Option<u64>) -> O
     Observed::from(dots)
 }
 
-pub(crate) fn refusal() -> Problem {
+pub(crate) fn conflict() -> Problem {
     let text = format!(
         "nothing was written: the document has changed since the read of {SEEN}, and this request could undo that; \
          read it again"
@@ -217,11 +223,11 @@ pub(crate) fn refusal() -> Problem {
 }
 
 /// Returns whether a change from `read` to `new` preserves the concurrent additions that led from `read` to `current`.
-pub(crate) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
-    if read == present || read == new || present == new {
+pub(crate) fn keeps_additions(read: Option<&Value>, current: Option<&Value>, new: Option<&Value>) -> bool {
+    if read == current || read == new || current == new {
         return true;
     }
-    match (read, present, new) {
+    match (read, current, new) {
         (None | Some(Value::Map(_)), Some(Value::Map(present)), Some(new @ Value::Map(_))) => {
             present.iter().all(|(key, value)| {
                 keeps_additions(read.and_then(|read| read.get(key)), Some(value), new.get(key))
@@ -242,7 +248,7 @@ pub(crate) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new
 
 /// Like `keeps_additions`, for lists. An item with concurrent additions must stay as it was read, unless an id or its
 /// index identifies it.
-fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
+fn keeps_items(read: &[Value], current: &[Value], new: &[Value]) -> bool {
     fn by_id(items: &[Value]) -> HashMap<Vec<u8>, &Value> {
         items.iter().filter_map(|item| Some((json_of(item.get("id")?), item))).collect()
     }
@@ -251,61 +257,61 @@ fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     let keeps_id = |(id, item): (&Vec<u8>, &&Value)| {
         keeps_additions(read_ids.get(id).copied(), Some(item), new_ids.get(id).copied())
     };
-    let [in_present, in_new] = [present, new].map(|items| items.iter().map(json_of).collect::<HashSet<_>>());
-    let is_aligned = read.len() == present.len() && read.len() == new.len();
+    let [in_current, in_new] = [current, new].map(|items| items.iter().map(json_of).collect::<HashSet<_>>());
+    let is_aligned = read.len() == current.len() && read.len() == new.len();
     let keeps_item = |(at, item): (usize, &Value)| {
         let json = json_of(item);
-        if item.get("id").is_some() || in_present.contains(&json) || in_new.contains(&json) {
+        if item.get("id").is_some() || in_current.contains(&json) || in_new.contains(&json) {
             return true;
         }
-        is_aligned && keeps_additions(Some(item), present.get(at), new.get(at))
+        is_aligned && keeps_additions(Some(item), current.get(at), new.get(at))
     };
-    by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
+    by_id(current).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
 }
 
 /// Like [`changes_only_read`], restricted to `pointers`. Elsewhere, the change only increments counters and appends.
 pub(crate) fn changes_only_read_at(
-    places: &[String],
+    pointers: &[String],
     observed: &Value,
-    present: &Value,
+    current: &Value,
     new: &Value,
 ) -> bool {
     fn check(paths: &[Vec<String>], depth: usize, values: [Option<&Value>; 3]) -> bool {
-        let [observed, present, new] = values;
-        let are_maps = matches!((present, new), (Some(Value::Map(_)), Some(Value::Map(_))));
+        let [observed, current, new] = values;
+        let are_maps = matches!((current, new), (Some(Value::Map(_)), Some(Value::Map(_))));
         if !are_maps || paths.iter().any(|path| path.len() == depth) {
-            return changes_only_read(observed, present, new);
+            return changes_only_read(observed, current, new);
         }
         paths
             .chunk_by(|a, b| a[depth] == b[depth])
             .all(|group| check(group, depth + 1, values.map(|value| value?.get(&group[0][depth]))))
     }
-    let mut paths: Vec<_> = places.iter().map(|at| pointer_steps(at).unwrap_or_default()).collect();
+    let mut paths: Vec<_> = pointers.iter().map(|at| pointer_steps(at).unwrap_or_default()).collect();
     paths.sort_unstable();
-    !creates_object(Some(present), new) && check(&paths, 0, [observed, present, new].map(Some))
+    !creates_object(Some(current), new) && check(&paths, 0, [observed, current, new].map(Some))
 }
 
 /// Returns whether a change from `current` to `new` replaces and removes only values that were read. `observed` is the
 /// part of `current` that was read.
 pub(crate) fn changes_only_read(
     observed: Option<&Value>,
-    present: Option<&Value>,
+    current: Option<&Value>,
     new: Option<&Value>,
 ) -> bool {
-    match (present, new) {
-        _ if present == new => true,
+    match (current, new) {
+        _ if current == new => true,
         (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {
             changes_only_read(observed.and_then(|observed| observed.get(key)), present.get(key), new.get(key))
         }),
         // Another writer may have removed this object, or items of this list, since the read.
         (None, Some(Value::Map(_))) | (Some(Value::List(_)), Some(_)) => false,
-        _ => observed == present,
+        _ => observed == current,
     }
 }
 
 /// Returns whether a change adds an object under a key, which could resurrect an object that was removed since the
 /// read.
-pub(crate) fn creates_object(present: Option<&Value>, new: &Value) -> bool {
+pub(crate) fn creates_object(current: Option<&Value>, new: &Value) -> bool {
     let Value::Map(new) = new else { return false };
-    present.is_none_or(|present| new.iter().any(|(key, value)| creates_object(present.get(key), value)))
+    current.is_none_or(|present| new.iter().any(|(key, value)| creates_object(present.get(key), value)))
 }

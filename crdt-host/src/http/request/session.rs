@@ -16,7 +16,7 @@ use crdt_sync::proto::Need;
 use crdt_sync::{DeletionMark, Node, Silent, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
-use super::wait::{Deadline, unless_away};
+use super::wait::{Deadline, unless_unreachable};
 use crate::http::app::App;
 use crate::http::message::conditions::digest;
 use crate::http::message::failure::{Failure, Reason};
@@ -34,13 +34,13 @@ pub(super) const ALL: &str = "all";
 
 const MAX_TOKENS: usize = 32;
 /// How long a request waits for the state of its token.
-pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a request checks whether its document has arrived from a peer.
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The state that a request waits for.
 #[derive(Clone, Debug)]
-pub(crate) enum After {
+pub(crate) enum SessionToken {
     All,
     State {
         /// `None` if the host knew no deletion of the name.
@@ -50,9 +50,9 @@ pub(crate) enum After {
     },
 }
 
-impl After {
+impl SessionToken {
     /// The empty state, which every host has.
-    pub(crate) const NOTHING: Self = Self::State { deletions: None, writers: Vec::new() };
+    pub(crate) const EMPTY: Self = Self::State { deletions: None, writers: Vec::new() };
 
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
         if headers.is_empty() {
@@ -70,10 +70,10 @@ impl After {
     }
 
     /// Parses the header `crdt-repeat`, if the request has one.
-    pub(crate) fn of_repeat(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
+    pub(crate) fn from_retry_header(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
         let Some(header) = headers.get(REPEAT) else { return Ok(None) };
         let state = match header.as_bytes() {
-            b"" | b"none" => Self::NOTHING,
+            b"" | b"none" => Self::EMPTY,
             token => Self::parse(token, name).map_err(|_| {
                 let text = format!("{REPEAT} must be `none`, or the session token of the first attempt");
                 Problem::new(StatusCode::BAD_REQUEST, text)
@@ -105,8 +105,9 @@ impl After {
             _ => return None,
         };
         let (writers, []) = rest.as_chunks::<22>() else { return None };
-        let writer =
-            |bytes: &[u8; 22]| Some((ReplicaId::from_bytes(*bytes.first_chunk()?), number(&bytes[16..])?));
+        let writer = |bytes: &[u8; 22]| {
+            Some((ReplicaId::from_bytes(*bytes.first_chunk()?), parse_nonzero(&bytes[16..])?))
+        };
         Some(Self::State { deletions, writers: writers.iter().map(writer).collect::<Option<_>>()? })
     }
 
@@ -122,7 +123,7 @@ impl After {
 
     /// Returns a token for the document's current state on this host. `known` is a node that the request has already
     /// opened.
-    pub(crate) async fn now(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
+    pub(crate) async fn current(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
         let deletions = Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion());
         // After a deletion, the name can have another document.
         let node = match known.filter(|node| deletions.is_none() && !node.is_deleted()) {
@@ -141,49 +142,55 @@ impl After {
 
     /// Waits until this host has the state.
     pub(crate) async fn wait(&self, app: &App, name: &str, deadline: Deadline) -> Result<(), Failure> {
-        app.documents.host().expedited(name, Box::pin(self.arrival(app, name, deadline.limit(LIMIT)))).await
+        app.documents
+            .host()
+            .expedited(name, Box::pin(self.wait_for_state(app, name, deadline.limit(SESSION_TIMEOUT))))
+            .await
     }
 
-    async fn arrival(&self, app: &App, name: &str, limit: Duration) -> Result<(), Failure> {
+    async fn wait_for_state(&self, app: &App, name: &str, limit: Duration) -> Result<(), Failure> {
         let host = app.documents.host();
         let Self::State { deletions, writers } = self else {
-            let heard =
-                unless_away(host, (name, Need::All), limit, |limit| host.try_catch_up(name, limit)).await;
-            return heard.map_err(|unmet| unmet.refusal(|silent| late(&silent.to_string())));
+            let caught_up =
+                unless_unreachable(host, (name, Need::All), limit, |limit| host.try_catch_up(name, limit))
+                    .await;
+            return caught_up
+                .map_err(|error| error.into_failure(|silent| session_timed_out(&silent.to_string())));
         };
         let wait = |limit| async move {
-            match has_state(app, name, (*deletions, writers), Instant::now() + limit).await {
+            match reaches_state(app, name, (*deletions, writers), Instant::now() + limit).await {
                 Ok(false) => Err(Silent::default()),
                 result => Ok(result),
             }
         };
-        let unmet = match unless_away(host, (name, Need::Session), limit, wait).await {
+        let error = match unless_unreachable(host, (name, Need::Session), limit, wait).await {
             Ok(arrived) => return Ok(arrived.map(drop)?),
-            Err(unmet) => unmet,
+            Err(error) => error,
         };
         // For an expired document, the wait ends only with its deletion, which needs all replica hosts.
-        if matches!(unmet.reason, Reason::Away { .. })
+        if matches!(error.reason, Reason::Away { .. })
             && host.has_expired_with(name, &token_of(writers)).await
         {
             return Ok(());
         }
-        let mut failure = unmet.refusal(|_| late("this host lacks changes that your session has seen"));
-        failure.advice.session = true;
+        let mut failure =
+            error.into_failure(|_| session_timed_out("this host lacks changes that your session has seen"));
+        failure.hints.session = true;
         Err(failure)
     }
 }
 
 /// Returns whether this host reaches the state of a token before `deadline`. Checks at least once.
-async fn has_state(
+async fn reaches_state(
     app: &App,
     name: &str,
     (deletions, writers): (Option<DeletionMark>, &[(ReplicaId, u64)]),
-    end: Instant,
+    deadline: Instant,
 ) -> Result<bool, Problem> {
     let host = app.documents.host();
     loop {
         let is_deleted = match deletions {
-            Some(mark) => match host.wait_for_deletions(name, mark, end - Instant::now()).await {
+            Some(mark) => match host.wait_for_deletions(name, mark, deadline - Instant::now()).await {
                 order if order.is_lt() => return Ok(false),
                 order => order.is_gt(),
             },
@@ -193,9 +200,11 @@ async fn has_state(
             return Ok(true);
         }
         match app.documents.find(name).await? {
-            Some(node) if wait_with_floor(&node, writers.to_vec(), end).await.is_ok() => return Ok(true),
-            _ if Instant::now() >= end => return Ok(false),
-            _ => sleep(POLL).await,
+            Some(node) if wait_with_floor(&node, writers.to_vec(), deadline).await.is_ok() => {
+                return Ok(true);
+            }
+            _ if Instant::now() >= deadline => return Ok(false),
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -209,11 +218,11 @@ pub(crate) fn tokens(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns a big-endian number, unless it is 0.
-pub(crate) fn number(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn parse_nonzero(bytes: &[u8]) -> Option<u64> {
     Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))).filter(|number| *number > 0)
 }
 
-pub(super) fn late(cause: &str) -> Problem {
+pub(super) fn session_timed_out(cause: &str) -> Problem {
     let text =
         format!("nothing was read or written: {cause}; try again, use another host, or leave out {AFTER}");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
@@ -222,7 +231,7 @@ pub(super) fn late(cause: &str) -> Problem {
 async fn wait_with_floor(
     node: &Node<Json>,
     mut writers: Vec<(ReplicaId, u64)>,
-    end: Instant,
+    deadline: Instant,
 ) -> Result<(), WaitError> {
     let mut is_floor = false;
     loop {
@@ -231,7 +240,7 @@ async fn wait_with_floor(
             return Ok(());
         }
         // The awaited updates can raise the floor.
-        node.wait_for(&token, end.saturating_duration_since(Instant::now())).await?;
+        node.wait_for(&token, deadline.saturating_duration_since(Instant::now())).await?;
         writers = node.read(|doc| doc.floor())?;
         is_floor = true;
     }
@@ -245,7 +254,9 @@ fn token_of(writers: &[(ReplicaId, u64)]) -> Token {
     Token::new(updates)
 }
 
-pub(crate) fn with_token(mut answer: Response, token: &str) -> Response {
-    answer.headers_mut().insert(SESSION, HeaderValue::try_from(token).expect("Base64 is valid in a header"));
-    answer
+pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
+    response
+        .headers_mut()
+        .insert(SESSION, HeaderValue::try_from(token).expect("Base64 is valid in a header"));
+    response
 }

@@ -12,14 +12,14 @@ use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 
 /// How often a waiting request checks its condition.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The deadline for all waits of a request, from `Prefer: wait=SECONDS` (RFC 7240).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deadline(Option<Instant>);
 
 /// A wait that timed out or depends on unreachable members.
-pub(crate) struct Unmet {
+pub(crate) struct FailedWait {
     silent: Silent,
     pub(crate) reason: Reason,
 }
@@ -33,13 +33,13 @@ impl Deadline {
     }
 
     /// Returns the remaining time, capped at `max`.
-    pub(crate) fn limit(self, most: Duration) -> Duration {
-        self.0.map_or(most, |end| end.saturating_duration_since(Instant::now()).min(most))
+    pub(crate) fn limit(self, max: Duration) -> Duration {
+        self.0.map_or(max, |end| end.saturating_duration_since(Instant::now()).min(max))
     }
 
     /// Returns this deadline, capped at `max` from now.
-    pub(crate) fn within(self, most: Duration) -> Self {
-        self.min(Self(Some(Instant::now() + most)))
+    pub(crate) fn within(self, max: Duration) -> Self {
+        self.min(Self(Some(Instant::now() + max)))
     }
 
     pub(crate) fn min(self, other: Self) -> Self {
@@ -55,50 +55,50 @@ impl Deadline {
     }
 }
 
-impl Unmet {
+impl FailedWait {
     /// Builds the error response. `problem` receives the members that did not respond.
-    pub(crate) fn refusal(self, problem: impl FnOnce(Silent) -> Problem) -> Failure {
+    pub(crate) fn into_failure(self, problem: impl FnOnce(Silent) -> Problem) -> Failure {
         Failure::new(problem(self.silent), self.reason)
     }
 }
 
 /// Runs `wait` for up to `limit`, but fails as soon as it cannot succeed without unreachable members.
-pub(crate) async fn unless_away<T, F: Future<Output = Result<T, Silent>>>(
+pub(crate) async fn unless_unreachable<T, F: Future<Output = Result<T, Silent>>>(
     host: &Host,
     (name, need): (&str, Need),
     limit: Duration,
     wait: impl Fn(Duration) -> F,
-) -> Result<T, Unmet> {
+) -> Result<T, FailedWait> {
     let mut check = None;
     let mut absent = || host.check_absence(check.get_or_insert_with(|| AbsenceCheck::new(name, need))).err();
-    let away = tokio::select! {
+    let unreachable = tokio::select! {
         biased;
         result = wait(limit) => match result {
             Ok(value) => return Ok(value),
-            Err(silent) => absent().ok_or(Unmet { silent, reason: Reason::Busy })?,
+            Err(silent) => absent().ok_or(FailedWait { silent, reason: Reason::Busy })?,
         },
-        away = poll(&mut absent) => away,
+        members = poll(&mut absent) => members,
     };
     // Check once more, because the last data from reachable members may have just arrived.
-    let reason = Reason::Away { members: away.names.clone() };
-    wait(Duration::ZERO).await.map_err(|_| Unmet { silent: away, reason })
+    let reason = Reason::Away { members: unreachable.names.clone() };
+    wait(Duration::ZERO).await.map_err(|_| FailedWait { silent: unreachable, reason })
 }
 
 /// Waits for `condition`, which becomes true when a starting host has received the data of `name`.
-pub(crate) async fn for_arrival(
+pub(crate) async fn wait_for_arrival(
     host: &Host,
     name: &str,
     limit: Duration,
-    holds: impl Fn() -> bool,
-) -> Result<(), Unmet> {
-    if holds() {
+    condition: impl Fn() -> bool,
+) -> Result<(), FailedWait> {
+    if condition() {
         return Ok(());
     }
-    let holds = &holds;
+    let condition = &condition;
     let wait = |limit| async move {
-        tokio::time::timeout(limit, poll(|| holds().then_some(()))).await.map_err(|_| Silent::default())
+        tokio::time::timeout(limit, poll(|| condition().then_some(()))).await.map_err(|_| Silent::default())
     };
-    Box::pin(host.expedited(name, unless_away(host, (name, Need::Certainty), limit, wait))).await
+    Box::pin(host.expedited(name, unless_unreachable(host, (name, Need::Certainty), limit, wait))).await
 }
 
 /// Fetches the changes of a document that this host has missed, as far as the request depends on them.
@@ -108,10 +108,10 @@ pub(crate) async fn look_up(
     dependence: Dependence,
     limit: Duration,
 ) -> Result<(), Failure> {
-    let end = Instant::now() + limit;
+    let deadline = Instant::now() + limit;
     let mut lookup = Lookup::new(name, dependence);
     let result = poll(|| match host.look_up(&mut lookup) {
-        Err(_) if Instant::now() < end => None,
+        Err(_) if Instant::now() < deadline => None,
         result => Some(result),
     });
     match result.await {
@@ -127,16 +127,16 @@ pub(crate) async fn look_up(
 }
 
 /// Waits until the local copy of `name` is known to be complete: it has received all data that the cluster still has.
-pub(crate) async fn until_sure(host: &Host, name: &str, limit: Duration) -> Result<(), Unmet> {
-    unless_away(host, (name, Need::Certainty), limit, |limit| host.wait_until_sure(name, limit)).await
+pub(crate) async fn until_complete(host: &Host, name: &str, limit: Duration) -> Result<(), FailedWait> {
+    unless_unreachable(host, (name, Need::Certainty), limit, |limit| host.wait_until_sure(name, limit)).await
 }
 
 /// Calls `check` until it returns a value.
-pub(crate) async fn poll<T>(mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) async fn poll<T>(mut check: impl FnMut() -> Option<T>) -> T {
     loop {
-        if let Some(result) = look() {
+        if let Some(result) = check() {
             return result;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

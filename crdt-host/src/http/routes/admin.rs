@@ -20,7 +20,7 @@ use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
 
 /// How long `reclaim` waits for readiness, and then again for a stability round with all replica hosts.
-const RECLAIM: Duration = Duration::from_secs(20);
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval between two readiness checks.
 const READY_POLL: Duration = Duration::from_millis(100);
 
@@ -64,16 +64,16 @@ impl Command {
     }
 
     /// Logs the result with the user's name, and returns it as the response.
-    fn done(&self, result: &str) -> Response {
+    fn finish(&self, result: &str) -> Response {
         tracing::info!(user = &*self.caller.0.name, result, "command done");
         json_response(StatusCode::OK, &json!({ "result": result }))
     }
 
     /// Persists whether a name is revoked, so that the change survives a restart.
-    async fn keep(&self, name: &str, is_revoked: bool) -> Result<(), Problem> {
+    async fn persist_revocation(&self, name: &str, is_revoked: bool) -> Result<(), Problem> {
         let Some(file) = self.app.options.revoked_file.clone() else { return Ok(()) };
         let name = name.to_owned();
-        let kept = spawn_blocking(move || {
+        let write_task = spawn_blocking(move || {
             let mut names = revoked_in(&file)?;
             if is_revoked {
                 names.insert(name);
@@ -84,7 +84,7 @@ impl Command {
             replace(&file, text.as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", file.display()))
         });
-        kept.await.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
+        write_task.await.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
             Problem::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("the change lasts only until the next start: {error}"),
@@ -96,7 +96,7 @@ impl Command {
 pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
     let retired = command.host().retire(&name, GoneForGood);
     retired.map_err(|error| Problem::new(StatusCode::CONFLICT, error.to_string()))?;
-    Ok(command.done(&format!(
+    Ok(command.finish(&format!(
         "{name} is retired; each other host refuses it after its next link to a host that knows this"
     )))
 }
@@ -111,28 +111,28 @@ pub(crate) async fn reclaim(command: Command) -> Result<Response, Problem> {
             sleep(READY_POLL).await;
         }
     };
-    if timeout(RECLAIM, ready).await.is_err() {
+    if timeout(RECLAIM_TIMEOUT, ready).await.is_err() {
         let reasons: Vec<String> = host.readiness().reasons.iter().map(ToString::to_string).collect();
         return Err(unavailable(format!("{name} is not ready: {}", reasons.join("; "))));
     }
-    let report = host.reclaim(GoneForGood, RECLAIM).await;
+    let report = host.reclaim(GoneForGood, RECLAIM_TIMEOUT).await;
     let ReclaimReport { units, documents, unfinished, silent, .. } =
         report.map_err(|error| unavailable(error.to_string()))?;
-    let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let pluralize = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let done = format!(
         "{name} has reclaimed {} in {}",
-        counted(units, "unit"),
-        counted(documents as u64, "document")
+        pluralize(units, "unit"),
+        pluralize(documents as u64, "document")
     );
-    let rest = format!("{done}, but has not finished {}", counted(unfinished as u64, "document"));
+    let partly_done = format!("{done}, but has not finished {}", pluralize(unfinished as u64, "document"));
     match (unfinished, &silent[..]) {
         (0, _) if units == 0 => {
-            Ok(command.done(&format!("{name} has no stranded units; each host reclaims its own")))
+            Ok(command.finish(&format!("{name} has no stranded units; each host reclaims its own")))
         }
-        (0, _) => Ok(command.done(&done)),
-        (_, []) => Err(unavailable(format!("{rest}; run the command again"))),
+        (0, _) => Ok(command.finish(&done)),
+        (_, []) => Err(unavailable(format!("{partly_done}; run the command again"))),
         (_, silent) => Err(unavailable(format!(
-            "{rest}: {} did not agree in time; start or retire each missing host, and run the command again",
+            "{partly_done}: {} did not agree in time; start or retire each missing host, and run the command again",
             silent.join(", ")
         ))),
     }
@@ -145,34 +145,34 @@ pub(crate) async fn revoke(command: Command, Path(name): Path<String>) -> Result
             "the name of a host has up to 128 letters, digits, `-`, `_` and `.`",
         ));
     }
-    let _alone = command.app.commands.lock().await;
+    let _guard = command.app.commands.lock().await;
     command.host().revoke(&name);
-    command.keep(&name, true).await?;
+    command.persist_revocation(&name, true).await?;
     let is_known = command.host().members().iter().any(|member| member.name == name);
     let note = if is_known { "" } else { ", although it knows no such member" };
-    Ok(command.done(&format!("this host refuses {name}{note}; repeat the command on each other host")))
+    Ok(command.finish(&format!("this host refuses {name}{note}; repeat the command on each other host")))
 }
 
 pub(crate) async fn reinstate(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
-    let _alone = command.app.commands.lock().await;
+    let _guard = command.app.commands.lock().await;
     if !command.host().reinstate(&name) {
         return Err(Problem::new(StatusCode::NOT_FOUND, format!("{name:?} is not revoked on this host")));
     }
-    command.keep(&name, false).await?;
-    Ok(command.done(&format!("this host accepts {name} again")))
+    command.persist_revocation(&name, false).await?;
+    Ok(command.finish(&format!("this host accepts {name} again")))
 }
 
 pub(crate) async fn add_peer(command: Command, Path(address): Path<String>) -> Result<Response, Problem> {
     let added = command.host().add_peer(&address);
     added.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;
-    Ok(command.done(&format!("this host dials {address} until its next start")))
+    Ok(command.finish(&format!("this host dials {address} until its next start")))
 }
 
 pub(crate) async fn remove_peer(command: Command, Path(address): Path<String>) -> Result<Response, Problem> {
     if !command.host().remove_peer(&address) {
         return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host does not dial {address:?}")));
     }
-    Ok(command.done(&format!("this host does not dial {address} until its next start")))
+    Ok(command.finish(&format!("this host does not dial {address} until its next start")))
 }
 
 pub(crate) async fn cut(command: Command, name: Option<Path<String>>) -> Result<Response, Problem> {
@@ -183,10 +183,11 @@ pub(crate) async fn cut(command: Command, name: Option<Path<String>>) -> Result<
         return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host knows no member {name:?}")));
     }
     command.host().cut(name.as_deref());
-    Ok(command.done(&format!("the links to {} are cut until `heal`", name.as_deref().unwrap_or("all hosts"))))
+    Ok(command
+        .finish(&format!("the links to {} are cut until `heal`", name.as_deref().unwrap_or("all hosts"))))
 }
 
 pub(crate) async fn heal(command: Command) -> Response {
     command.host().heal();
-    command.done("no link is cut")
+    command.finish("no link is cut")
 }

@@ -19,16 +19,16 @@ use tokio::time::timeout;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::Problem;
-use crate::http::request::overview::{EXPORT_LIMIT, Gaps};
+use crate::http::request::overview::{EXPORT_TIMEOUT, Gaps};
 use crate::http::request::wait::Deadline;
 
 /// The number of chunks that are buffered for the client.
-const PARTS: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 /// How long to wait for the previous backup. Its client can receive the last byte before its thread releases the
 /// permit.
-const HANDOVER: Duration = Duration::from_secs(2);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for all members to respond.
-const ANSWERS: Duration = Duration::from_secs(5);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -41,9 +41,9 @@ struct Parameters {
 }
 
 /// Writes to the response body, with backpressure from the client.
-struct Parts(mpsc::Sender<io::Result<Bytes>>);
+struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
 
-impl Write for Parts {
+impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map(|()| bytes.len())
@@ -70,19 +70,20 @@ pub(crate) async fn send(
     let Query(Parameters { force, .. }) = Query::try_from_uri(&uri)
         .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let host = app.documents.host();
-    let silent = silent_members(host, Deadline::from_headers(&headers)?).await;
+    let silent = unresponsive_members(host, Deadline::from_headers(&headers)?).await;
     let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
-    let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
+    let permit = timeout(PERMIT_TIMEOUT, app.backups.permit.clone().acquire_owned()).await;
     let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
-    let backup = if force { host.begin_partial_backup().await.map_err(failed)? } else { begin(host).await? };
+    let backup =
+        if force { host.begin_partial_backup().await.map_err(log_failure)? } else { begin(host).await? };
     let measured = spawn_blocking(move || backup.size().map(|size| (backup, size, permit))).await;
-    let (backup, size, permit) = measured.map_err(failed)?.map_err(failed)?;
-    let (sender, mut parts) = mpsc::channel(PARTS);
+    let (backup, size, permit) = measured.map_err(log_failure)?.map_err(log_failure)?;
+    let (sender, mut chunks) = mpsc::channel(BUFFERED_CHUNKS);
     spawn_blocking(move || {
         let _permit = permit;
-        match backup.write_to(Parts(sender), |_| {}) {
+        match backup.write_to(BodyWriter(sender), |_| {}) {
             Ok(bytes) => tracing::info!(user = &*caller.0.name, bytes, "backup sent"),
-            Err(error) => drop(failed(error)),
+            Err(error) => drop(log_failure(error)),
         }
     });
     let headers = [
@@ -91,18 +92,19 @@ pub(crate) async fn send(
         (header::CONTENT_DISPOSITION, "attachment; filename=\"documents.redb\"".to_owned()),
     ];
     let silent = Gaps { silent, ..Gaps::default() }.headers();
-    Ok((headers, silent, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
+    Ok((headers, silent, Body::from_stream(poll_fn(move |context| chunks.poll_recv(context))))
+        .into_response())
 }
 
 /// Waits for the changes of all members, and returns the members that did not deliver them. A slow member gets more
 /// time than an unresponsive one.
-async fn silent_members(host: &Host, deadline: Deadline) -> Option<Silent> {
-    let silent = host.hear_all(deadline.limit(ANSWERS)).await.err()?;
+async fn unresponsive_members(host: &Host, deadline: Deadline) -> Option<Silent> {
+    let silent = host.hear_all(deadline.limit(MEMBER_TIMEOUT)).await.err()?;
     if !host.is_complete() {
         return Some(silent);
     }
-    let rest = host.unheard_below("", deadline.limit(EXPORT_LIMIT)).await.unwrap_or(silent);
-    (!rest.names.is_empty()).then_some(rest)
+    let remaining = host.unheard_below("", deadline.limit(EXPORT_TIMEOUT)).await.unwrap_or(silent);
+    (!remaining.names.is_empty()).then_some(remaining)
 }
 
 /// Begins a backup, unless the host or its store may lack data.
@@ -112,7 +114,7 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
             Ok(backup) => return Ok(backup),
             Err(error) => match error.fault {
                 StoreFault::Incomplete { reason } => reason,
-                _ => return Err(failed(error)),
+                _ => return Err(log_failure(error)),
             },
         }
     } else {
@@ -126,7 +128,7 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
 }
 
 /// Logs a failed backup, and returns the error response.
-fn failed(error: impl ToString) -> Problem {
+fn log_failure(error: impl ToString) -> Problem {
     let error = error.to_string();
     tracing::error!(error, "backup failed");
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("there is no backup: {error}"))

@@ -21,7 +21,7 @@ use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
-use crate::http::limits::memory::Share;
+use crate::http::limits::memory::Reservation;
 use crate::http::message::conditions::{Conditions, PREFER};
 use crate::http::message::failure::Failure;
 use crate::http::message::media::invalid;
@@ -29,21 +29,21 @@ use crate::http::message::problem::{Problem, json_response, retry_after};
 use crate::http::message::{body, download};
 use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
-use crate::http::request::placement::{Detour, later};
+use crate::http::request::placement::{Reroute, retry_later};
 use crate::http::request::reply::Reply;
 use crate::http::request::reuse::Reuse;
 use crate::http::request::session::{AFTER, REPEAT, SESSION};
 use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
-use crate::http::write::acknowledgement::Pending;
-use crate::http::write::change::{self, Head, KINDS};
+use crate::http::write::acknowledgement::PendingAck;
+use crate::http::write::change::{self, ChangeHeader, KINDS};
 use crate::http::write::idempotency::{KEY, Key, LIFETIME};
 
 const MAX_CHANGES: usize = 1_000;
 /// The rate limit cost of each item after the first, as a fraction of a request.
-const SHARE: f64 = 0.1;
+const ITEM_COST: f64 = 0.1;
 /// The memory needed to parse a batch, per byte of its body.
-const PARSING: usize = 100;
+const PARSE_MEMORY_FACTOR: usize = 100;
 /// The memory that each item holds until the response.
 const ENTRY_BYTES: usize = 2 << 10;
 /// Once the values in a response reach this size, further items that return a value are rejected.
@@ -51,7 +51,7 @@ const MAX_VALUE_BYTES: usize = 16 << 20;
 /// The maximum number of documents in one prefetch from the store, which blocks commits.
 const READ_AHEAD: usize = 100;
 /// The time after which no further change begins.
-const LIMIT: Duration = Duration::from_secs(10);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The headers that an item may have, besides its media type. The headers of the batch serve as defaults.
 const HEADERS: [&str; 11] = [
     AFTER,
@@ -113,14 +113,14 @@ enum Verb {
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct BatchResponse<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    results: Vec<Outcome<'a>>,
+    results: Vec<ItemResult<'a>>,
 }
 
 #[derive(Serialize)]
-struct Outcome<'a> {
+struct ItemResult<'a> {
     status: u16,
     headers: Headers<'a>,
     body: &'a RawValue,
@@ -161,17 +161,17 @@ struct Entry<'a> {
     /// The batch's idempotency key, or one derived from it.
     key: Option<Key>,
     /// Whether a later item changes the same document.
-    is_followed: bool,
+    has_later_change: bool,
     /// The prefetched stored document, for a single-use read.
     copy: Option<RestingCopy>,
 }
 
 /// An item that has run, but may still wait for its commit.
 #[expect(clippy::large_enum_variant, reason = "a box would cost each change an allocation")]
-enum Begun {
-    Change(Pending),
+enum ItemState {
+    Pending(PendingAck),
     /// A read or a rejected item.
-    Answered(Reply),
+    Done(Reply),
 }
 
 /// Handles `POST /batch`. The batch is not atomic: items succeed or fail individually.
@@ -182,54 +182,55 @@ pub(crate) async fn perform(
 ) -> Result<Response, Failure> {
     let shared = Query::try_from_uri(request.uri());
     let Query(shared) = shared.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
-    let own = request.headers().iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
-    let mut headers: HeaderMap = own.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let inherited = request.headers().iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
+    let mut headers: HeaderMap = inherited.map(|(name, value)| (name.clone(), value.clone())).collect();
     change::check_headers(&headers)?;
     let key = Key::from_headers(&headers)?;
     headers.remove(KEY);
     let until = Deadline::from_headers(&headers)?;
     let reuse = Reuse::from_headers(&headers)?;
-    let share = app.memory.share(&caller.0.name);
-    let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
-    share.resize(bytes.len().saturating_mul(PARSING)).await?;
+    let memory = app.memory.reservation(&caller.0.name);
+    let bytes = body::read_utf8(request, app.limits.request_bytes, &memory).await?;
+    memory.resize(bytes.len().saturating_mul(PARSE_MEMORY_FACTOR)).await?;
     let is_large = bytes.len() > 4 * heavy::BYTES;
-    let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
+    let key = key.map(|key| heavy::run(is_large, || key.for_batch(&bytes)));
     let batch = Batch { app, caller, shared, headers, key, until, reuse };
-    let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
+    let mut changes = heavy::run(is_large, || batch.parse(&bytes))?;
     for entry in &changes {
         entry.call.check_preference()?;
     }
-    share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
-    let further = changes.len().saturating_sub(1) as f64;
-    batch.app.charge_requests(&batch.caller.0, further * SHARE);
+    memory.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
+    let extra_items = changes.len().saturating_sub(1) as f64;
+    batch.app.charge_requests(&batch.caller.0, extra_items * ITEM_COST);
 
-    let refusals = prepare_all(&mut changes).await;
+    let prepared = prepare_all(&mut changes).await;
     let reads: Vec<bool> = changes.iter().map(Entry::is_read).collect();
-    let (begun, value_bytes) = begin_all(changes.into_iter().zip(refusals).collect(), &share).await;
-    let replies = reply_to_all(begun, batch.shared.copies).await;
-    let answer = heavy::run(value_bytes > heavy::BYTES << 4, || summarize(&replies, &reads));
-    share.shrink_to(value_bytes);
-    Ok(download::with_share(answer, share))
+    let (states, value_bytes) = begin_all(changes.into_iter().zip(prepared).collect(), &memory).await;
+    let replies = reply_to_all(states, batch.shared.copies).await;
+    let response = heavy::run(value_bytes > heavy::BYTES << 4, || summarize(&replies, &reads));
+    memory.shrink_to(value_bytes);
+    Ok(download::with_reservation(response, memory))
 }
 
 impl Batch {
     /// Parses the items. One malformed item rejects the whole batch.
-    fn read<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Entry<'a>>, Problem> {
-        let items: Vec<Item<'_>> = serde_json::from_slice(bytes).map_err(|error| mistake(bytes, &error))?;
+    fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Entry<'a>>, Problem> {
+        let items: Vec<Item<'_>> =
+            serde_json::from_slice(bytes).map_err(|error| locate_parse_error(bytes, &error))?;
         check_count(items.len())?;
-        let read = |(index, item)| self.entry(item).map_err(|problem| at_index(index, &problem.text));
-        let mut changes: Vec<_> = items.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
-        relate(&mut changes)?;
+        let parse = |(index, item)| self.entry(item).map_err(|problem| error_at_index(index, &problem.text));
+        let mut changes: Vec<_> = items.into_iter().enumerate().map(parse).collect::<Result<_, _>>()?;
+        chain_changes(&mut changes)?;
         Ok(changes)
     }
 
     fn entry<'a>(&self, item: Item<'a>) -> Result<Entry<'a>, Problem> {
         let (method, body) = match (item.method, item.body) {
             (Verb::Get, None) => (Method::GET, ""),
-            (Verb::Get, Some(_)) => return Err(refusal("GET has no `body`".to_owned())),
+            (Verb::Get, Some(_)) => return Err(bad_request("GET has no `body`".to_owned())),
             (Verb::Delete, None) => (Method::DELETE, ""),
-            (Verb::Delete, Some(_)) => return Err(refusal("DELETE has no `body`".to_owned())),
-            (_, None) => return Err(refusal("missing field `body`".to_owned())),
+            (Verb::Delete, Some(_)) => return Err(bad_request("DELETE has no `body`".to_owned())),
+            (_, None) => return Err(bad_request("missing field `body`".to_owned())),
             (Verb::Put, Some(body)) => (Method::PUT, body.get()),
             (Verb::Patch, Some(body)) => (Method::PATCH, body.get()),
             (Verb::Post, Some(body)) => (Method::POST, body.get()),
@@ -240,7 +241,7 @@ impl Batch {
             at: item.at,
             copies: if method == Method::GET { 0 } else { self.shared.copies },
             commit: self.shared.commit,
-            expires: expires.map_err(|error| refusal(format!("`expires`: {error}")))?,
+            expires: expires.map_err(|error| bad_request(format!("`expires`: {error}")))?,
             initial: item.initial,
             unique: item.unique,
             kinds: item.kinds,
@@ -263,7 +264,7 @@ impl Batch {
         let mut call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
         call.until = call.until.min(self.until);
         call.expect_reuse(self.reuse);
-        Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false, copy: None })
+        Ok(Entry { call, method, headers, body, key: self.key.clone(), has_later_change: false, copy: None })
     }
 }
 
@@ -272,7 +273,7 @@ impl Entry<'_> {
         self.method == Method::GET
     }
 
-    fn is_single_read(&self) -> bool {
+    fn is_single_use_read(&self) -> bool {
         self.is_read() && self.call.single_use.is_some()
     }
 
@@ -281,26 +282,27 @@ impl Entry<'_> {
     }
 
     /// Reads the value, or makes the change in memory. Also returns the size of the value that it has read.
-    async fn begin(self, share: &Share) -> Result<(Begun, usize), Failure> {
+    async fn begin(self, memory: &Reservation) -> Result<(ItemState, usize), Failure> {
         if self.is_read() {
             self.call.caller.check(&self.call.name, Right::Read)?;
-            let reserved = share.bytes();
+            let reserved = memory.bytes();
             let conditions = Conditions::from_headers(&self.headers)?;
-            let reply = read::read(&self.call, &conditions, share, self.copy).await?;
+            let reply = read::read(&self.call, &conditions, memory, self.copy).await?;
             // A response without a body, such as a 304, has cost the same work.
-            let bytes = reply.body.len().max(share.bytes().saturating_sub(reserved));
-            return Ok((Begun::Answered(reply), bytes));
+            let bytes = reply.body.len().max(memory.bytes().saturating_sub(reserved));
+            return Ok((ItemState::Done(reply), bytes));
         }
         let headers = (!self.headers.is_empty()).then_some(&self.headers);
-        let head = Head::new(self.call, self.method, headers)?.in_batch(self.key, self.is_followed);
-        let pending = head.with_body(self.body.as_bytes(), share).await?.begin().await?;
+        let head =
+            ChangeHeader::new(self.call, self.method, headers)?.in_batch(self.key, self.has_later_change);
+        let pending = head.with_body(self.body.as_bytes(), memory).await?.begin().await?;
         let bytes = pending.value_bytes();
-        Ok((Begun::Change(pending), bytes))
+        Ok((ItemState::Pending(pending), bytes))
     }
 }
 
 /// Parses a malformed body again, item by item, to report the index of the error.
-fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
+fn locate_parse_error(bytes: &[u8], error: &serde_json::Error) -> Problem {
     let no_list = |error: &serde_json::Error| invalid(format!("send a list of changes: {error}"));
     let items: Vec<&RawValue> = match serde_json::from_slice(bytes) {
         Ok(items) => items,
@@ -311,7 +313,7 @@ fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
     }
     for (index, item) in items.iter().enumerate() {
         if let Err(error) = serde_json::from_str::<Item<'_>>(item.get()) {
-            return at_index(index, &error.to_string());
+            return error_at_index(index, &error.to_string());
         }
     }
     no_list(error)
@@ -325,12 +327,12 @@ fn check_count(count: usize) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
-fn at_index(index: usize, text: &str) -> Problem {
-    refusal(format!("nothing was written; index {index}: {text}"))
+fn error_at_index(index: usize, text: &str) -> Problem {
+    bad_request(format!("nothing was written; index {index}: {text}"))
 }
 
 /// Links the changes of the same document: flags those with a successor, and derives distinct idempotency keys.
-fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
+fn chain_changes(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
     let mut last = HashMap::with_capacity(changes.len());
     let earlier: Vec<_> = changes
         .iter()
@@ -342,11 +344,11 @@ fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
         // A deletion commits separately, and removes the idempotency keys that make a retry safe.
         if earlier.method == Method::DELETE && earlier.call.parameters.at.is_empty() {
             let text = "no change of a document can follow its deletion; PUT alone replaces it";
-            return Err(at_index(index, text));
+            return Err(error_at_index(index, text));
         }
-        earlier.is_followed = true;
+        earlier.has_later_change = true;
         let later = &mut changes[index];
-        later.key = later.key.as_ref().map(|key| key.of_later_change(index));
+        later.key = later.key.as_ref().map(|key| key.for_later_change(index));
     }
     Ok(())
 }
@@ -355,17 +357,17 @@ fn present<'a, D: serde::Deserializer<'a>>(field: D) -> Result<Option<&'a RawVal
     Deserialize::deserialize(field).map(Some)
 }
 
-fn refusal(text: String) -> Problem {
+fn bad_request(text: String) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, text)
 }
 
 fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Problem> {
     let is_known = |name: &HeaderName| name == header::CONTENT_TYPE || HEADERS.contains(&name.as_str());
     let Some(known) = HeaderName::try_from(name).ok().filter(is_known) else {
-        return Err(refusal(format!("a change cannot have the header `{name:.40}`")));
+        return Err(bad_request(format!("a change cannot have the header `{name:.40}`")));
     };
     let value = HeaderValue::from_bytes(value.trim_matches([' ', '\t']).as_bytes());
-    Ok((known, value.map_err(|_| refusal(format!("the header {name} has a control character")))?))
+    Ok((known, value.map_err(|_| bad_request(format!("the header {name} has a control character")))?))
 }
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
@@ -380,8 +382,8 @@ async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
 async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
     let right = if entry.is_read() { Right::Read } else { Right::Write };
     let call = &mut entry.call;
-    if let Some(detour) = call.detour().await? {
-        return Err(redirect(detour));
+    if let Some(reroute) = call.reroute().await? {
+        return Err(redirect(reroute));
     }
     call.caller.check(&call.name, right)?;
     call.wait_for_session().await?;
@@ -393,10 +395,10 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
 }
 
 /// Returns the response to an item that this host does not serve. `location` is the batch route of a replica host.
-fn redirect(detour: Detour) -> Reply {
-    let url = match detour {
-        Detour::To(url, _) => url,
-        Detour::Later(cause, reason) => return Failure::new(later(cause), reason).into(),
+fn redirect(reroute: Reroute) -> Reply {
+    let url = match reroute {
+        Reroute::Redirect(url, _) => url,
+        Reroute::RetryLater(cause, reason) => return Failure::new(retry_later(cause), reason).into(),
     };
     let text = "nothing was written: another host holds this name; send the change to `location`";
     let body = serde_json::json!({ "error": text, "location": format!("{url}/batch") });
@@ -405,29 +407,34 @@ fn redirect(detour: Detour) -> Reply {
 
 /// Runs the reads, and applies the changes in memory. After a failed change, later changes of that document are
 /// skipped, so that a retry preserves their order. Also returns the total size of the values in the response.
-async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
-    let mut all = Vec::with_capacity(changes.len());
+async fn begin_all(
+    changes: Vec<(Entry<'_>, Result<(), Reply>)>,
+    memory: &Reservation,
+) -> (Vec<ItemState>, usize) {
+    let mut states = Vec::with_capacity(changes.len());
     let mut failed = BTreeMap::new();
     let start = Instant::now();
-    let batch_bytes = share.bytes();
+    let batch_bytes = memory.bytes();
     let mut value_bytes = 0;
     let mut changes = VecDeque::from(changes);
     let mut copies = Vec::new().into_iter();
     while let Some((mut change, prepared)) = changes.pop_front() {
-        let index = all.len();
-        if copies.len() == 0 && change.is_single_read() && value_bytes < MAX_VALUE_BYTES {
+        let index = states.len();
+        if copies.len() == 0 && change.is_single_use_read() && value_bytes < MAX_VALUE_BYTES {
             copies = read_ahead(&change, &changes).await.into_iter();
         }
         change.copy = copies.next().flatten();
-        let name = change.is_followed.then(|| change.call.name.clone());
-        let begun = match (prepared, failed.get(&change.call.name)) {
-            (Err(refusal), _) => Err(refusal),
+        let name = change.has_later_change.then(|| change.call.name.clone());
+        let result = match (prepared, failed.get(&change.call.name)) {
+            (Err(rejection), _) => Err(rejection),
             (Ok(()), Some(first)) if !change.is_read() => {
                 let text =
                     format!("nothing was written: the change of this document at index {first} has failed");
                 Err(Problem::new(StatusCode::FAILED_DEPENDENCY, text).into())
             }
-            _ if start.elapsed() > LIMIT => Err(late("the changes before this one took too long").into()),
+            _ if start.elapsed() > BATCH_TIMEOUT => {
+                Err(timed_out("the changes before this one took too long").into())
+            }
             _ if change.returns_value() && value_bytes >= MAX_VALUE_BYTES => {
                 let text = format!(
                     "nothing was read or written: the answer has {} MiB of values already; send this item in another batch",
@@ -435,19 +442,19 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) 
                 );
                 Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into())
             }
-            _ => change.begin(share).await.map_err(Reply::from),
+            _ => change.begin(memory).await.map_err(Reply::from),
         };
-        let (begun, bytes) = begun.unwrap_or_else(|refusal| (Begun::Answered(refusal), 0));
+        let (state, bytes) = result.unwrap_or_else(|rejection| (ItemState::Done(rejection), 0));
         value_bytes += bytes;
-        share.shrink_to(batch_bytes + value_bytes);
-        let is_applied = matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }));
+        memory.shrink_to(batch_bytes + value_bytes);
+        let is_applied = matches!(state, ItemState::Pending(PendingAck { applied: Ok(_), .. }));
         if !is_applied && let Some(name) = name {
             failed.entry(name).or_insert(index);
         }
-        all.push(begun);
+        states.push(state);
         tokio::task::coop::consume_budget().await;
     }
-    (all, value_bytes)
+    (states, value_bytes)
 }
 
 /// Prefetches the stored documents of consecutive single-use reads with one store access.
@@ -455,13 +462,13 @@ async fn read_ahead(
     first: &Entry<'_>,
     later: &VecDeque<(Entry<'_>, Result<(), Reply>)>,
 ) -> Vec<Option<RestingCopy>> {
-    let later = later.iter().map(|(entry, _)| entry).take_while(|entry| entry.is_single_read());
+    let later = later.iter().map(|(entry, _)| entry).take_while(|entry| entry.is_single_use_read());
     let names: Vec<_> =
         [first].into_iter().chain(later).take(READ_AHEAD).map(|entry| entry.call.name.as_str()).collect();
     first.call.app.documents.host().resting_copies(names).await
 }
 
-fn late(cause: &str) -> Problem {
+fn timed_out(cause: &str) -> Problem {
     Problem::new(
         StatusCode::SERVICE_UNAVAILABLE,
         format!("nothing was written: {cause}; send the change again"),
@@ -470,10 +477,10 @@ fn late(cause: &str) -> Problem {
 
 /// Waits for each item's acknowledgement. The first wait commits all changes, so sequential waits suffice. Replication
 /// needs a request per document, so those waits run concurrently.
-async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
+async fn reply_to_all(changes: Vec<ItemState>, copies: usize) -> Vec<Reply> {
     let mut replies = Vec::with_capacity(changes.len());
-    let begun = Instant::now();
-    let waits = changes.into_iter().map(|change| reply(change, begun));
+    let start = Instant::now();
+    let waits = changes.into_iter().map(|change| reply(change, start));
     if copies > 0 {
         return join_all(waits).await;
     }
@@ -483,10 +490,10 @@ async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
     replies
 }
 
-async fn reply(change: Begun, begun: Instant) -> Reply {
+async fn reply(change: ItemState, start: Instant) -> Reply {
     match change {
-        Begun::Change(pending) => pending.reply(begun).await,
-        Begun::Answered(reply) => reply,
+        ItemState::Pending(pending) => pending.reply(start).await,
+        ItemState::Done(reply) => reply,
     }
 }
 
@@ -494,25 +501,25 @@ async fn reply(change: Begun, begun: Instant) -> Reply {
 /// rejection. `reads` flags the reads, for which 404 and 304 are not failures.
 fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
     let items = || replies.iter().zip(reads);
-    let mut refused = items().enumerate().filter(|(_, (reply, is_read))| match reply.status {
+    let mut rejected = items().enumerate().filter(|(_, (reply, is_read))| match reply.status {
         StatusCode::NOT_FOUND | StatusCode::NOT_MODIFIED => !**is_read,
         status => !status.is_success(),
     });
-    let error = refused.next().map(|(index, (reply, _))| {
+    let error = rejected.next().map(|(index, (reply, _))| {
         let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let count = 1 + refused.count();
+        let count = 1 + rejected.count();
         let all = replies.len();
         let reason = body["error"].as_str().unwrap_or_default();
         let written = items().filter(|(reply, is_read)| !**is_read && reply.status.is_success()).count();
-        let what = if reads.contains(&true) { "items" } else { "changes" };
-        format!("{count} of {all} {what} failed, and {written} are written; index {index}: {reason}")
+        let noun = if reads.contains(&true) { "items" } else { "changes" };
+        format!("{count} of {all} {noun} failed, and {written} are written; index {index}: {reason}")
     });
     let status = match error {
         Some(_) => StatusCode::UNPROCESSABLE_ENTITY,
         None if replies.iter().any(|reply| reply.status == StatusCode::ACCEPTED) => StatusCode::ACCEPTED,
         None => StatusCode::OK,
     };
-    let results = replies.iter().map(|Reply { status, session, etag, seen, expires, body }| Outcome {
+    let results = replies.iter().map(|Reply { status, session, etag, seen, expires, body }| ItemResult {
         status: status.as_u16(),
         headers: Headers {
             session: session.as_deref(),
@@ -523,5 +530,5 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
         },
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });
-    json_response(status, &Answer { error, results: results.collect() })
+    json_response(status, &BatchResponse { error, results: results.collect() })
 }

@@ -12,26 +12,26 @@ use crate::http::message::failure::Failure;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
 use crate::http::request::read;
-use crate::http::write::change::Head;
+use crate::http::write::change::ChangeHeader;
 
 /// Returns a document or a part of it, or the conflicts in it.
 pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
     call.caller.check(&call.name, Right::Read)?;
-    let share = call.app.memory.share(&call.caller.0.name);
-    let reply = read::read(&call, &Conditions::from_headers(&headers)?, &share, None).await?;
+    let memory = call.app.memory.reservation(&call.caller.0.name);
+    let reply = read::read(&call, &Conditions::from_headers(&headers)?, &memory, None).await?;
     let caching = reply.etag.is_some().then_some([(header::CACHE_CONTROL, "no-store")]);
-    Ok(download::with_share((caching, reply).into_response(), share))
+    Ok(download::with_reservation((caching, reply).into_response(), memory))
 }
 
 /// Changes a document, and responds once the change has the requested durability and replication.
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Failure> {
-    let most = call.app.limits.request_bytes;
-    let share = call.app.memory.share(&call.caller.0.name);
-    let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
-    let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };
-    let change = head.with_body(&body, &share).await?;
+    let limit = call.app.limits.request_bytes;
+    let memory = call.app.memory.reservation(&call.caller.0.name);
+    let head = ChangeHeader::new(call, request.method().clone(), Some(request.headers()))?;
+    let body = if head.has_body() { body::read_utf8(request, limit, &memory).await? } else { Bytes::new() };
+    let change = head.with_body(&body, &memory).await?;
     drop(body);
     let pending = change.begin().await?;
-    share.shrink_to(pending.value_bytes());
-    Ok(download::with_share(pending.reply(Instant::now()).await.into_response(), share))
+    memory.shrink_to(pending.value_bytes());
+    Ok(download::with_reservation(pending.reply(Instant::now()).await.into_response(), memory))
 }

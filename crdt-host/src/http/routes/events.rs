@@ -18,28 +18,28 @@ use crate::access::Right;
 use crate::documents::check_name;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
-use crate::http::event_source::{Cursor, News};
-use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::event_source::{Cursor, FeedEvent};
+use crate::http::limits::followers::{Kind, NoSlot, Permit};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::session::After;
+use crate::http::request::session::SessionToken;
 use crate::http::request::wait::{Deadline, poll};
 
 /// The minimum interval between two events. Changes in between are coalesced.
-const PAUSE: Duration = Duration::from_millis(50);
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval is at least this multiple of an event's computation time, so that a large document does not keep the
 /// host busy.
-const SHARE: u32 = 10;
+const THROTTLE_FACTOR: u32 = 10;
 /// The minimum interval per byte of an event, so that large values are sent less often.
-const BYTE: Duration = Duration::from_micros(1);
+const DELAY_PER_BYTE: Duration = Duration::from_micros(1);
 /// The interval of the comments that keep an idle connection open.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The backoff after a failed wait for a session token.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Separates the id of an event from the session token at its end.
-const TOKEN: &str = ".~";
+const TOKEN_SEPARATOR: &str = ".~";
 
 /// Streams the current value, and after each change the new value or the operations that lead to it. A document that
 /// does not exist yet has the value `null`.
@@ -56,25 +56,26 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
     let is_known = call.app.documents.knows(&call.name);
     let Call { app, caller, name, parameters, preference, .. } = call;
     pointer_steps(&parameters.at)?;
-    let most = app.quotas.sockets(&caller.0, app.limits.followers);
-    let permit =
-        app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
-            NoPlace::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
-            NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
-        })?;
+    let limit = app.quotas.socket_limit(&caller.0, app.limits.followers);
+    let permit = app.followers.admit(&caller.0.name, limit, Kind::Stream).map_err(|error| match error {
+        NoSlot::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
+        NoSlot::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+    })?;
     let document = app.documents.find(&name).await?.map(|node| (node.subscribe(), node));
     let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).unwrap_or_default();
-    let (last_id, token) = last_id.split_once(TOKEN).unwrap_or((last_id, ""));
+    let (last_id, token) = last_id.split_once(TOKEN_SEPARATOR).unwrap_or((last_id, ""));
     let last_id = Some(last_id.to_owned()).filter(|id| !id.is_empty());
     let follower = Follower {
         document,
         // Like an unknown id, a token of another document restarts the stream.
-        awaited: After::parse(token.as_bytes(), &name).ok().or((!is_known).then_some(After::NOTHING)),
+        resume_token: SessionToken::parse(token.as_bytes(), &name)
+            .ok()
+            .or((!is_known).then_some(SessionToken::EMPTY)),
         has_waited: false,
         name: name.clone(),
         cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
-        pause: Duration::ZERO,
-        end: Box::pin(end(app.clone(), caller, name, preference)),
+        interval: Duration::ZERO,
+        end: Box::pin(wait_for_end(app.clone(), caller, name, preference)),
         app,
         _permit: permit,
     };
@@ -82,7 +83,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
         let event = follower.next().await?;
         Some((Ok::<_, Infallible>(event), follower))
     });
-    let events = Sse::new(events).keep_alive(KeepAlive::new().interval(SIGN_OF_LIFE));
+    let events = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL));
     // Without a charset, `requests` for Python reads Latin-1.
     let headers = [("content-type", "text/event-stream; charset=utf-8"), ("x-accel-buffering", "no")];
     Ok((headers, events).into_response())
@@ -90,10 +91,10 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
 
 /// Waits until the host shuts down or declines the stream, the token becomes invalid, or the user loses read
 /// permission.
-async fn end(app: Arc<App>, caller: Caller, name: String, preference: HostPreference) {
+async fn wait_for_end(app: Arc<App>, caller: Caller, name: String, preference: HostPreference) {
     tokio::select! {
         () = app.stopped() => {}
-        () = preference.declined(&app, &name) => {}
+        () = preference.wait_until_declined(&app, &name) => {}
         _ = app.access_ends(&caller.0, &name, Right::Read) => {}
     }
 }
@@ -104,12 +105,12 @@ struct Follower {
     /// `None` while the host does not have the document.
     document: Option<(Subscription<Json>, Node<Json>)>,
     /// The state of the client's last event, until this host has it.
-    awaited: Option<After>,
+    resume_token: Option<SessionToken>,
     has_waited: bool,
     name: String,
     cursor: Cursor,
     /// The time until the next event.
-    pause: Duration,
+    interval: Duration,
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
     _permit: Permit,
 }
@@ -117,33 +118,36 @@ struct Follower {
 impl Follower {
     /// Returns the next event, or `None` when the stream ends.
     async fn next(&mut self) -> Option<Event> {
-        if self.awaited.is_some() {
+        if self.resume_token.is_some() {
             // `EventSource` never reconnects after a 503, so open the stream with a comment and keep waiting.
-            let patience = if std::mem::replace(&mut self.has_waited, true) { Duration::MAX } else { PAUSE };
-            match timeout(patience, self.catch_up()).await {
+            let limit =
+                if std::mem::replace(&mut self.has_waited, true) { Duration::MAX } else { MIN_INTERVAL };
+            match timeout(limit, self.catch_up()).await {
                 Ok(result) => result?,
                 Err(_) => return Some(Event::default().comment("waiting for the state of the last event")),
             }
         }
         loop {
-            let is_first = self.pause.is_zero();
+            let is_first = self.interval.is_zero();
             if !is_first {
                 self.wait().await?;
             }
-            let begun = Instant::now();
-            let Ok(news) = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await else {
+            let start = Instant::now();
+            let Ok(event) = self.cursor.next(self.document.as_ref().map(|(_, node)| node)).await else {
                 // The node has stopped. The next round finds out why.
-                self.pause = PAUSE;
+                self.interval = MIN_INTERVAL;
                 continue;
             };
-            let bytes = news.as_ref().map_or(0, |news| news.data.len());
+            let bytes = event.as_ref().map_or(0, |event| event.data.len());
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            self.pause = PAUSE.max(SHARE * begun.elapsed()).max(bytes * BYTE);
-            match news {
-                Some(News { id, name, data }) => {
+            self.interval = MIN_INTERVAL.max(THROTTLE_FACTOR * start.elapsed()).max(bytes * DELAY_PER_BYTE);
+            match event {
+                Some(FeedEvent { id, name, data }) => {
                     let node = self.document.as_ref().map(|(_, node)| node.clone());
-                    let token = After::now(&self.app, &self.name, node).await.encode(&self.name);
-                    return Some(Event::default().id(format!("{id}{TOKEN}{token}")).event(name).data(data));
+                    let token = SessionToken::current(&self.app, &self.name, node).await.encode(&self.name);
+                    return Some(
+                        Event::default().id(format!("{id}{TOKEN_SEPARATOR}{token}")).event(name).data(data),
+                    );
                 }
                 // Some clients and proxies report an open stream only after its first bytes.
                 None if is_first => return Some(Event::default().comment("unchanged")),
@@ -160,11 +164,11 @@ impl Follower {
         tokio::select! {
             biased;
             () = &mut self.end => return None,
-            () = wait_for_state(app, name, self.awaited.as_ref()?) => {}
-            () = wait_for_state(app, name, &After::All) => {}
+            () = wait_for_state(app, name, self.resume_token.as_ref()?) => {}
+            () = wait_for_state(app, name, &SessionToken::All) => {}
         }
         self.document = app.documents.find(name).await.ok()?.map(|node| (node.subscribe(), node));
-        self.awaited = None;
+        self.resume_token = None;
         Some(())
     }
 
@@ -190,15 +194,15 @@ impl Follower {
             () = &mut self.end => return None,
             changed = changed => changed?,
         }
-        sleep(self.pause).await;
+        sleep(self.interval).await;
         Some(())
     }
 }
 
 /// Waits indefinitely until the host has `state` and knows whether the document exists.
-async fn wait_for_state(app: &App, name: &str, state: &After) {
+async fn wait_for_state(app: &App, name: &str, state: &SessionToken) {
     while state.wait(app, name, Deadline::default()).await.is_err() {
-        sleep(RETRY).await;
+        sleep(RETRY_BACKOFF).await;
     }
     poll(|| app.documents.knows(name).then_some(())).await;
 }

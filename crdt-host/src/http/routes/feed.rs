@@ -20,16 +20,16 @@ use serde_json::json;
 use crate::access::Right;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
-use crate::http::limits::followers::{Kind, NoPlace, Permit};
+use crate::http::limits::followers::{Kind, NoSlot, Permit};
 use crate::http::limits::heavy;
-use crate::http::limits::memory::{NoRoom, Share};
+use crate::http::limits::memory::{OverBudget, Reservation};
 use crate::http::message::conditions::{digest, json_at, json_of};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::overview::{Gaps, wait_below};
-use crate::http::request::session::LIMIT;
+use crate::http::request::overview::{Gaps, wait_for_prefix};
+use crate::http::request::session::SESSION_TIMEOUT;
 use crate::http::request::wait::Deadline;
 
 /// The maximum number of names in a page or in a request to `/changes/absent`.
@@ -37,11 +37,11 @@ const MAX_NAMES: usize = 1000;
 /// The value of `after` that means the current end of the feed.
 const NOW: &str = "now";
 /// The maximum duration of a long poll.
-const MAX_WAIT: u64 = 50;
+const MAX_WAIT_SECS: u64 = 50;
 /// A page ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
 /// Larger values are omitted from a page.
-const MAX_VALUE: usize = 64 << 20;
+const MAX_VALUE_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -68,24 +68,28 @@ pub(crate) async fn list(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let Query::<Parameters>(asked) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
-    if asked.wait > MAX_WAIT {
-        return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")).into());
+    let Query::<Parameters>(query) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
+    if query.wait > MAX_WAIT_SECS {
+        return Err(invalid(format!("`wait` is at most {MAX_WAIT_SECS} seconds")).into());
     }
     let until = Deadline::from_headers(&headers)?;
-    HostPreference::from_headers(&headers)?.check_below(&app, &caller, &asked.prefix)?;
-    if let Some(detour) = app.route_list(&asked.prefix, &caller, until).await {
-        return Ok(detour.answer(&uri, &headers));
+    HostPreference::from_headers(&headers)?.check_prefix(&app, &caller, &query.prefix)?;
+    if let Some(reroute) = app.route_list(&query.prefix, &caller, until).await {
+        return Ok(reroute.respond(&uri, &headers));
     }
-    let hash = digest(&json_of(&(&asked.prefix, caller.0.reading())));
-    let scope: Scope = std::array::from_fn(|place| hash[place]);
-    let after =
-        asked.after.as_deref().filter(|text| *text != NOW).map(|text| decode(text, scope)).transpose()?;
+    let hash = digest(&json_of(&(&query.prefix, caller.0.read_scope())));
+    let scope: Scope = std::array::from_fn(|index| hash[index]);
+    let after = query
+        .after
+        .as_deref()
+        .filter(|text| *text != NOW)
+        .map(|text| decode_position(text, scope))
+        .transpose()?;
     let host = app.documents.host();
-    let silent = wait_below(&app, &asked.prefix, &headers, until).await?;
-    let gaps = Gaps { is_incomplete: !host.coverage(&asked.prefix).is_complete(), silent };
+    let silent = wait_for_prefix(&app, &query.prefix, &headers, until).await?;
+    let gaps = Gaps { is_incomplete: !host.coverage(&query.prefix).is_complete(), silent };
     if gaps.silent.is_some() {
-        host.durable_below(&asked.prefix, until.limit(LIMIT))
+        host.durable_below(&query.prefix, until.limit(SESSION_TIMEOUT))
             .await
             .map_err(|error| unavailable(&error.to_string()))?;
     }
@@ -93,33 +97,33 @@ pub(crate) async fn list(
     if after.is_none() && host.readiness().reasons.iter().any(is_behind) {
         return Err(unavailable("this host still gets the documents of its peers; try again").into());
     }
-    let after = match asked.after.as_deref() {
+    let after = match query.after.as_deref() {
         Some(NOW) => {
-            Some(host.feed(&asked.prefix).end().await.map_err(|error| unavailable(&error.to_string()))?)
+            Some(host.feed(&query.prefix).end().await.map_err(|error| unavailable(&error.to_string()))?)
         }
         _ => after,
     };
-    let _place = if asked.wait > 0 { Some(admit(&app, &caller)?) } else { None };
+    let _slot = if query.wait > 0 { Some(acquire_slot(&app, &caller)?) } else { None };
     let is_readable = |name: &str| caller.0.right(name) >= Right::Read;
-    let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
-    let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
-    let feed = feed.wait(until.limit(Duration::from_secs(asked.wait)));
-    let share = app.memory.share(&caller.0.name);
-    let mut room = Ok(());
+    let limit = query.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
+    let feed = host.feed(&query.prefix).filter(&is_readable).after(after).limit(limit);
+    let feed = feed.wait(until.limit(Duration::from_secs(query.wait)));
+    let memory = app.memory.reservation(&caller.0.name);
+    let mut reserved = Ok(());
     let page = async {
-        if asked.values {
-            let mut page = feed.values(reader(&share, &mut room)).await?;
-            page.entries.retain(|entry| !is_on_its_way(host, entry));
+        if query.values {
+            let mut page = feed.values(value_reader(&memory, &mut reserved)).await?;
+            page.entries.retain(|entry| !is_placeholder(host, entry));
             Ok(encode(&page, scope, write_with_value))
         } else {
             feed.names()
                 .await
-                .map(|page| encode(&page, scope, |entry, to| write_head(&entry.name, entry.kind, to)))
+                .map(|page| encode(&page, scope, |entry, to| write_header(&entry.name, entry.kind, to)))
         }
     };
     let page = tokio::select! {
         biased;
-        () = app.reading_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again").into()),
+        () = app.read_access_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again").into()),
         page = page => page,
         () = app.stopped() => return Err(unavailable("this host stops; try again").into()),
     };
@@ -127,10 +131,10 @@ pub(crate) async fn list(
         FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
         error => unavailable(&error.to_string()),
     })?;
-    room?;
-    share.try_resize(page.len())?;
-    let answer = ([(header::CACHE_CONTROL, "no-store")], gaps.headers(), json_bytes(StatusCode::OK, page));
-    Ok(download::with_share(answer.into_response(), share))
+    reserved?;
+    memory.try_resize(page.len())?;
+    let response = ([(header::CACHE_CONTROL, "no-store")], gaps.headers(), json_bytes(StatusCode::OK, page));
+    Ok(download::with_reservation(response.into_response(), memory))
 }
 
 /// Classifies the given names that this host lacks as deleted or unknown, for a client that has restarted its feed.
@@ -139,17 +143,17 @@ pub(crate) async fn absent(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
-    let share = app.memory.share(&caller.0.name);
+    let memory = app.memory.reservation(&caller.0.name);
     let headers = request.headers().clone();
-    let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
+    let bytes = body::read_utf8(request, app.limits.request_bytes, &memory).await?;
     let names: Vec<String> =
         serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
     if names.len() > MAX_NAMES {
         return Err(invalid(format!("ask for at most {MAX_NAMES} names")).into());
     }
     let until = Deadline::from_headers(&headers)?;
-    HostPreference::from_headers(&headers)?.check_below(&app, &caller, "")?;
-    wait_below(&app, "", &headers, until).await?;
+    HostPreference::from_headers(&headers)?.check_prefix(&app, &caller, "")?;
+    wait_for_prefix(&app, "", &headers, until).await?;
     let host = app.documents.host();
     let is_complete = is_complete(host);
     let mut deleted = Vec::new();
@@ -163,7 +167,7 @@ pub(crate) async fn absent(
         }
     }
     // Report only durable deletions, so that a crash cannot undo one.
-    match host.deletions_durable(until.limit(LIMIT)).await {
+    match host.deletions_durable(until.limit(SESSION_TIMEOUT)).await {
         Ok(()) | Err(WaitError::Volatile) => {}
         Err(error) => return Err(unavailable(&error.to_string()).into()),
     }
@@ -185,11 +189,11 @@ fn may_lack_documents(reason: &Reason) -> bool {
 }
 
 /// Acquires a follower slot for a long poll, which counts as an event stream.
-fn admit(app: &App, caller: &Caller) -> Result<Permit, Problem> {
-    let most = app.quotas.sockets(&caller.0, app.limits.followers);
-    app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
-        NoPlace::Host(text) => unavailable(&text),
-        NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
+fn acquire_slot(app: &App, caller: &Caller) -> Result<Permit, Problem> {
+    let limit = app.quotas.socket_limit(&caller.0, app.limits.followers);
+    app.followers.admit(&caller.0.name, limit, Kind::Stream).map_err(|error| match error {
+        NoSlot::Host(text) => unavailable(&text),
+        NoSlot::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
     })
 }
 
@@ -205,22 +209,22 @@ enum Value {
 
 /// Returns whether an entry is an empty document whose data is still arriving. Such an entry must not appear as a
 /// deletion, unless it replaces the entry of a real deletion.
-fn is_on_its_way(host: &Host, entry: &FeedEntry<Value>) -> bool {
+fn is_placeholder(host: &Host, entry: &FeedEntry<Value>) -> bool {
     entry.value == Some(Value::Unwritten) && !host.deletion_mark(&entry.name).has_deletion()
 }
 
 /// Returns a callback that serializes documents. It reserves twice each value's size, because the page copies it. If
 /// the budget is exhausted, it stores the error in `reserved` and ends the page.
-fn reader(
-    share: &Share,
-    room: &mut Result<(), NoRoom>,
+fn value_reader(
+    memory: &Reservation,
+    reserved: &mut Result<(), OverBudget>,
 ) -> impl FnMut(&Doc<Json>) -> ControlFlow<Value, Value> {
     let mut bytes = 0;
     move |doc| {
         let json = heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""));
         bytes += json.as_ref().map_or(0, Vec::len);
-        *room = room.and_then(|()| share.try_resize(2 * bytes));
-        if room.is_err() {
+        *reserved = reserved.and_then(|()| memory.try_resize(2 * bytes));
+        if reserved.is_err() {
             return ControlFlow::Break(Value::Removed);
         }
         let value = match json {
@@ -232,7 +236,7 @@ fn reader(
     }
 }
 
-fn decode(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
+fn decode_position(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
     let bytes = BASE64.decode(text).unwrap_or_default();
     match bytes.split_first_chunk() {
         Some((position, rest)) if rest == scope => Ok(FeedPosition::from_bytes(*position)),
@@ -248,8 +252,8 @@ fn decode(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
 fn encode<R>(page: &FeedPage<R>, scope: Scope, write: impl Fn(&FeedEntry<R>, &mut Vec<u8>)) -> Vec<u8> {
     let position = BASE64.encode([&page.position.to_bytes()[..], &scope].concat());
     let mut json = format!(r#"{{"position":"{position}","more":{},"changes":["#, page.has_more).into_bytes();
-    for (place, entry) in page.entries.iter().enumerate() {
-        if place > 0 {
+    for (index, entry) in page.entries.iter().enumerate() {
+        if index > 0 {
             json.push(b',');
         }
         write(entry, &mut json);
@@ -259,28 +263,28 @@ fn encode<R>(page: &FeedPage<R>, scope: Scope, write: impl Fn(&FeedEntry<R>, &mu
     json
 }
 
-fn write_head(name: &str, kind: ChangeKind, to: &mut Vec<u8>) {
+fn write_header(name: &str, kind: ChangeKind, out: &mut Vec<u8>) {
     let kind = match kind {
         ChangeKind::Deleted => "deleted",
         ChangeKind::Dropped => "dropped",
         _ => "changed",
     };
-    to.extend(format!(r#"{{"name":{},"kind":"{kind}""#, json!(name)).bytes());
+    out.extend(format!(r#"{{"name":{},"kind":"{kind}""#, json!(name)).bytes());
 }
 
-fn write_with_value(entry: &FeedEntry<Value>, to: &mut Vec<u8>) {
+fn write_with_value(entry: &FeedEntry<Value>, out: &mut Vec<u8>) {
     // A document without a value is absent for all other requests too.
     let is_absent = matches!(entry.value, Some(Value::Removed | Value::Unwritten));
     let kind = if is_absent { ChangeKind::Deleted } else { entry.kind };
-    write_head(&entry.name, kind, to);
+    write_header(&entry.name, kind, out);
     match &entry.value {
-        Some(Value::Json(json)) if json.len() <= MAX_VALUE => {
-            to.extend(br#","value":"#);
-            to.extend(json);
+        Some(Value::Json(json)) if json.len() <= MAX_VALUE_BYTES => {
+            out.extend(br#","value":"#);
+            out.extend(json);
         }
-        Some(Value::Json(_)) => to.extend(br#","error":"the value has more than 64 MiB""#),
+        Some(Value::Json(_)) => out.extend(br#","error":"the value has more than 64 MiB""#),
         None if kind == ChangeKind::Changed => {
-            to.extend(br#","error":"the document is no JSON, or is damaged""#)
+            out.extend(br#","error":"the document is no JSON, or is damaged""#)
         }
         _ => {}
     }

@@ -17,7 +17,7 @@ use crate::http::message::compression::accepts_gzip;
 use crate::http::message::packed_files::weak_tag;
 
 /// The extensions of stores, backups and keys. Such files are in the directory only by mistake, and are never served.
-const PRIVATE: [&str; 2] = ["redb", "key"];
+const PRIVATE_EXTENSIONS: [&str; 2] = ["redb", "key"];
 
 /// Serves a file, or the list of routes without `--pages`. A trailing slash maps to `index.html`.
 pub(crate) async fn send(
@@ -27,7 +27,7 @@ pub(crate) async fn send(
 ) -> Response {
     match (&app.pages, path) {
         (Some(folder), Ok(path)) => {
-            send_page(&app, folder, path.map(|Part(path)| path).unwrap_or_default(), request).await
+            send_file(&app, folder, path.map(|Part(path)| path).unwrap_or_default(), request).await
         }
         (None, Ok(None)) => description::INDEX.into_response(),
         _ => description::no_route().into_response(),
@@ -39,12 +39,12 @@ pub(crate) async fn openapi(State(app): State<Arc<App>>, request: Request) -> Re
     if let Some(folder) = &app.pages
         && is_public(folder, "openapi.json").await
     {
-        return send_page(&app, folder, "openapi.json".to_owned(), request).await;
+        return send_file(&app, folder, "openapi.json".to_owned(), request).await;
     }
     description::openapi(request.uri().query())
 }
 
-async fn send_page(app: &App, folder: &Path, mut path: String, mut request: Request) -> Response {
+async fn send_file(app: &App, folder: &Path, mut path: String, mut request: Request) -> Response {
     if request.uri().path().ends_with('/')
         && let Ok(uri) = format!("{}index.html", request.uri().path()).parse()
     {
@@ -96,15 +96,16 @@ async fn open(folder: &Path, uri: &Uri, headers: HeaderMap) -> Option<Response> 
 /// header.
 fn is_range_outdated(request: &HeaderMap, response: &HeaderMap) -> bool {
     let current = [header::ETAG, header::LAST_MODIFIED].map(|name| response.get(name));
-    request.get(header::IF_RANGE).is_some_and(|held| !current.contains(&Some(held)))
+    request.get(header::IF_RANGE).is_some_and(|validator| !current.contains(&Some(validator)))
 }
 
 /// Puts the weak tag of a compressed copy into a 304, because caches select their copy by the response's tag.
 fn keep_weak_tag(request: &HeaderMap, response: &mut HeaderMap) {
-    let held = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok()).unwrap_or_default();
+    let cached_tags =
+        request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok()).unwrap_or_default();
     if let Some(weak) = weak_tag(response)
         && accepts_gzip(request)
-        && held.split(',').any(|tag| tag.trim() == weak)
+        && cached_tags.split(',').any(|tag| tag.trim() == weak)
     {
         response.insert(header::ETAG, weak);
     }
@@ -118,8 +119,8 @@ async fn is_public(folder: &Path, path: &str) -> bool {
         return false;
     }
     let mut exists = false;
-    for ending in ["", ".br", ".gz"] {
-        let Ok(file) = canonicalize(folder.join(format!("{path}{ending}"))).await else { continue };
+    for suffix in ["", ".br", ".gz"] {
+        let Ok(file) = canonicalize(folder.join(format!("{path}{suffix}"))).await else { continue };
         let is_file = tokio::fs::metadata(&file).await.is_ok_and(|found| found.is_file());
         if !is_file || !file.strip_prefix(&folder).is_ok_and(is_visible) {
             return false;
@@ -134,7 +135,7 @@ fn is_visible(path: &Path) -> bool {
         |part| matches!(part, Component::Normal(name) if !name.as_encoded_bytes().starts_with(b"."));
     let is_private = path
         .extension()
-        .is_some_and(|ending| PRIVATE.iter().any(|private| ending.eq_ignore_ascii_case(private)));
+        .is_some_and(|ending| PRIVATE_EXTENSIONS.iter().any(|private| ending.eq_ignore_ascii_case(private)));
     path.components().all(is_plain) && !is_private
 }
 

@@ -19,11 +19,11 @@ use crate::http::message::download;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_response};
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::overview::{Gaps, wait_below, wait_for_new_links};
+use crate::http::request::overview::{Gaps, wait_for_new_links, wait_for_prefix};
 use crate::http::request::wait::Deadline;
 
 /// The number of names copied at a time. Each copy blocks other requests.
-const CHUNK: usize = 256;
+const NAMES_PER_CHUNK: usize = 256;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -47,11 +47,11 @@ pub(crate) async fn list(
     let page = Query::<Page>::try_from_uri(&uri);
     let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let until = Deadline::from_headers(&headers)?;
-    HostPreference::from_headers(&headers)?.check_below(&app, &caller, &page.prefix)?;
-    if let Some(detour) = app.route_list(&page.prefix, &caller, until).await {
-        return Ok(detour.answer(&uri, &headers));
+    HostPreference::from_headers(&headers)?.check_prefix(&app, &caller, &page.prefix)?;
+    if let Some(reroute) = app.route_list(&page.prefix, &caller, until).await {
+        return Ok(reroute.respond(&uri, &headers));
     }
-    let silent = wait_below(&app, &page.prefix, &headers, until).await?;
+    let silent = wait_for_prefix(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
     // Ignore a failed wait, because operators also list the documents of a host that is not ready.
     if host.coverage(&page.prefix) == Coverage::Arriving {
@@ -59,25 +59,25 @@ pub(crate) async fn list(
     }
     // Check completeness first, because the last documents can arrive while the names are copied.
     let gaps = Gaps { is_incomplete: !host.coverage(&page.prefix).is_complete(), silent };
-    let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
-    answer.headers_mut().extend(gaps.headers());
-    let others = app.parts_elsewhere(&page.prefix, &caller);
-    if !others.is_empty() {
-        let pairs = others.iter().map(|part| ("prefix", part));
+    let mut response = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.respond(host, &caller));
+    response.headers_mut().extend(gaps.headers());
+    let remote_prefixes = app.remote_prefixes(&page.prefix, &caller);
+    if !remote_prefixes.is_empty() {
+        let pairs = remote_prefixes.iter().map(|part| ("prefix", part));
         let query = HeaderValue::try_from(
             form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish(),
         );
-        answer.headers_mut().insert("crdt-elsewhere", query.expect("an encoded query is visible ASCII"));
+        response.headers_mut().insert("crdt-elsewhere", query.expect("an encoded query is visible ASCII"));
     }
-    let share = app.memory.share(&caller.0.name);
-    share.try_resize(answer.body().size_hint().lower() as usize)?;
-    Ok(download::with_share(answer, share))
+    let memory = app.memory.reservation(&caller.0.name);
+    memory.try_resize(response.body().size_hint().lower() as usize)?;
+    Ok(download::with_reservation(response, memory))
 }
 
 impl Page {
-    fn of(&self, host: &Host, caller: &Caller) -> Response {
+    fn respond(&self, host: &Host, caller: &Caller) -> Response {
         let chunk = |after: &str| {
-            Some(host.documents_after(&self.prefix, after, CHUNK)).filter(|names| !names.is_empty())
+            Some(host.documents_after(&self.prefix, after, NAMES_PER_CHUNK)).filter(|names| !names.is_empty())
         };
         let matching = std::iter::successors(chunk(&self.after), |names| chunk(names.last()?)).flatten();
         let mut readable = matching.filter(|name| caller.0.right(name) >= Right::Read);

@@ -27,7 +27,7 @@ pub(crate) async fn ready(State(app): State<Arc<App>>, request: Request) -> Resp
         text.push_str(&format!("warning {KEYS_FAILED}: {}\n", health::one_line(&warning)));
     }
     let (mut parts, _) = request.into_parts();
-    let is_operator = !origin::is_unchecked_proxy(&app, &parts)
+    let is_operator = !origin::is_untrusted_proxy(&app, &parts)
         && Caller::from_request_parts(&mut parts, &app).await.is_ok_and(|caller| caller.0.is_operator());
     if !is_operator {
         text.truncate(text.find('\n').map_or(text.len(), |end| end + 1));
@@ -57,7 +57,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     status["blocking_members"] = host.obstacles().into_iter().map(blocking_member).collect();
     status["version"] = env!("CARGO_PKG_VERSION").into();
     status["store_file_bytes"] = store_file_bytes(&app).await.into();
-    status["pages"] = app.followers.count(Kind::Page).into();
+    status["pages"] = app.followers.count(Kind::Client).into();
     status["event_streams"] = app.followers.count(Kind::Stream).into();
     status["documents"] = host.document_count().into();
     status["documents_missing"] = report.documents.missing.into();
@@ -68,18 +68,18 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
 
 /// Describes the features that a member blocks, and the remedy.
 fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
-    const ANSWERS: [&str; 4] =
+    const NEED_ALL_MEMBERS: [&str; 4] =
         ["`crdt-after: all`", "writes to expired names", "complete backups", "the purge of tombstones"];
     let retire = format!("`crdt-host retire --gone-for-good {name}`");
     let (state, blocks, help) = match obstacle {
         Obstacle::Unlinked => (
             "has no link",
-            [&["the sale of its share of stock"], &ANSWERS[..]].concat(),
+            [&["the sale of its share of stock"], &NEED_ALL_MEMBERS[..]].concat(),
             format!("start it, or run {retire} if it never returns"),
         ),
         Obstacle::Unknown => (
             "has no link and an unknown version",
-            [&["expiry", "new stock", "the erasure of deleted documents"], &ANSWERS[..]].concat(),
+            [&["expiry", "new stock", "the erasure of deleted documents"], &NEED_ALL_MEMBERS[..]].concat(),
             format!("start it, or run {retire} if it is gone or an earlier name of a host"),
         ),
         Obstacle::Outdated => (
@@ -89,7 +89,7 @@ fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
         ),
         Obstacle::Unreached => (
             "is a configured peer that has never answered",
-            ANSWERS.to_vec(),
+            NEED_ALL_MEMBERS.to_vec(),
             format!("start it, or run `crdt-host remove-peer {name}` and remove it from --peer"),
         ),
     };
@@ -113,26 +113,26 @@ fn reload_warnings(app: &App) -> Vec<Value> {
 
 pub(crate) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {
     caller.check_operator()?;
-    measure(&app).await;
+    update_gauges(&app).await;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, app.metrics.text()).into_response())
 }
 
 /// Sets the gauges to their current values.
-async fn measure(app: &App) {
+async fn update_gauges(app: &App) {
     let file_bytes = store_file_bytes(app).await;
     let host = app.documents.host();
     let streams = app.followers.count(Kind::Stream);
-    let pages = app.followers.count(Kind::Page);
+    let clients = app.followers.count(Kind::Client);
     let connections = Arc::strong_count(&app.connections) - 1;
     let counts = [
         ("crdt_host_http_connections", connections),
         ("crdt_host_event_streams", streams),
-        ("crdt_host_pages", pages),
+        ("crdt_host_pages", clients),
     ];
     let limits = [
         ("max-connections", connections, app.limits.connections),
-        ("max-followers", streams + pages, app.limits.followers),
+        ("max-followers", streams + clients, app.limits.followers),
         ("max-documents", host.document_count(), app.documents.limit()),
     ];
     let is_ready = host.readiness().is_ready();
@@ -142,9 +142,10 @@ async fn measure(app: &App) {
         for (name, count) in counts {
             gauge!(name, "node" => host.name().to_owned()).set(count as f64);
         }
-        for (limit, used, most) in limits {
-            let share = used as f64 / most.max(1) as f64;
-            gauge!("crdt_host_limit_use", "node" => host.name().to_owned(), "limit" => limit).set(share);
+        for (limit, used, capacity) in limits {
+            let utilization = used as f64 / capacity.max(1) as f64;
+            gauge!("crdt_host_limit_use", "node" => host.name().to_owned(), "limit" => limit)
+                .set(utilization);
         }
         let is_failing = app.jwt.as_ref().is_some_and(|jwt| jwt.error().is_some());
         gauge!("crdt_host_jwt_keys_failing", "node" => host.name().to_owned()).set(u8::from(is_failing));

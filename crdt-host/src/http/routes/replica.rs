@@ -14,22 +14,22 @@ use crdt_web::server::{Admission, Admitted, Guest, Refusal, refuse, serve_checke
 
 use crate::access::{Right, User};
 use crate::documents::check_name;
-use crate::http::accounting::Hold;
+use crate::http::accounting::UsageGuard;
 use crate::http::app::App;
 use crate::http::auth::page_checks;
 use crate::http::limits::connection::Allowance;
-use crate::http::limits::followers::{NoPlace, Permit, SocketPlaces};
+use crate::http::limits::followers::{NoSlot, Permit, SocketSlots};
 use crate::http::message::problem::Problem;
-use crate::http::request::session::After;
+use crate::http::request::session::SessionToken;
 use crate::http::request::wait::Deadline;
 use crate::http::users::Users;
 use crate::jwt::Rejection;
 
 /// The bytes that a socket may send before its token is accepted.
-pub(crate) const GREETING_BYTES: usize = 24 << 10;
+pub(crate) const PRE_AUTH_BYTES: usize = 24 << 10;
 
 /// The rate limit cost of each additional document on a socket, as a fraction of a request.
-pub(crate) const FURTHER_DOCUMENT: f64 = 0.1;
+pub(crate) const EXTRA_DOCUMENT_COST: f64 = 0.1;
 
 /// The query parameters.
 #[derive(serde::Deserialize)]
@@ -69,27 +69,27 @@ pub(crate) async fn attach(
         (Err(text), _) => return Err(Problem::new(StatusCode::BAD_REQUEST, text)),
     };
     if let Some(allowance) = &allowance {
-        allowance.limit(GREETING_BYTES);
+        allowance.limit(PRE_AUTH_BYTES);
     }
     // An authenticating proxy sees only the socket's URL, so further documents on the socket would bypass it.
-    let is_shared = !(app.options.trusts_proxy && matches!(app.users, Users::Local(_)));
+    let is_multiplexed = !(app.options.trusts_proxy && matches!(app.users, Users::Local(_)));
     let socket =
-        Arc::new(Socket { app, places: SocketPlaces::default(), allowance: allowance.map(|found| found.0) });
-    if !is_shared {
+        Arc::new(Socket { app, slots: SocketSlots::default(), allowance: allowance.map(|found| found.0) });
+    if !is_multiplexed {
         return Ok(serve_checked(upgrade, async move |token| admit(&socket, name, &token, after, 1.0).await));
     }
-    Ok(serve_many(upgrade, name, move |asked: Admission| {
-        let (after, share) =
-            if asked.is_first { (after.clone(), 1.0) } else { (asked.after, FURTHER_DOCUMENT) };
+    Ok(serve_many(upgrade, name, move |request: Admission| {
+        let (after, cost) =
+            if request.is_first { (after.clone(), 1.0) } else { (request.after, EXTRA_DOCUMENT_COST) };
         let socket = socket.clone();
-        async move { admit(&socket, asked.document, &asked.token, after, share).await }
+        async move { admit(&socket, request.document, &request.token, after, cost).await }
     }))
 }
 
 /// The state that the documents of one socket share.
 struct Socket {
     app: Arc<App>,
-    places: SocketPlaces,
+    slots: SocketSlots,
     allowance: Option<Allowance>,
 }
 
@@ -99,73 +99,73 @@ async fn admit(
     name: String,
     token: &str,
     after: Option<String>,
-    share: f64,
+    cost: f64,
 ) -> Result<Admitted<Json>, Refusal> {
     let app = socket.app.clone();
     let user = sign_in(&app, token, 4401).await?;
-    let permit = take_place(&app, &socket.places, &name, &user, share).await?;
+    let permit = acquire_slot(&app, &socket.slots, &name, &user, cost).await?;
     // Only the host writes the parts of a Yjs document.
     let right =
         user.right(&name).min(if app.options.yjs.names.has(&name) { Right::Read } else { Right::Write });
     if right >= Right::Read
         && let Some(after) = after
     {
-        let after = After::parse(after.as_bytes(), &name)
+        let after = SessionToken::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
         after
             .wait(&app, &name, Deadline::default())
             .await
             .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
     }
-    let hold = if right == Right::Write { admit_writer(&app, &user, &name)? } else { None };
+    let usage_guard = if right == Right::Write { admit_writer(&app, &user, &name)? } else { None };
     let node = app.documents.follow(&name, right).await;
     let node = node.map_err(|error| Refusal::new(4400, error.to_string()))?;
     let node = node.ok_or_else(|| Refusal::new(4404, "there is no such document"))?;
     if let Some(allowance) = &socket.allowance {
-        allowance.lift();
+        allowance.remove_limit();
     }
     let user_name = user.name.to_string();
-    let checks = page_checks::of_page(&app, &user, &name);
+    let checks = page_checks::for_client(&app, &user, &name);
     let watched = node.clone();
     // After this close, the client reconnects with a new token, and gets its new permissions, a rejection, or a
     // redirect.
     let until = async move {
-        let _places = (permit, hold);
+        let _guards = (permit, usage_guard);
         let reason = tokio::select! {
             reason = app.access_ends(&user, &name, Right::Write) => reason,
             () = app.stopped() => "the host stops",
-            end = app.writing_ends(&watched), if right == Right::Write => return end.into(),
+            end = app.until_unwritable(&watched), if right == Right::Write => return end.into(),
         };
         Refusal::new(close_code::RESTART, reason)
     };
-    let guest =
+    let client =
         Guest { node, name: user_name, may_write: right == Right::Write, until: Some(Box::pin(until)) };
     let admitted = match checks {
-        Some(checks) => guest.checked(checks),
-        None => guest.into(),
+        Some(checks) => client.checked(checks),
+        None => client.into(),
     };
     Ok(if matches!(socket.app.users, Users::Local(_)) { admitted } else { admitted.named() })
 }
 
 /// Authenticates a socket's token. `expired_code` is the close code for an expired token.
-pub(crate) async fn sign_in(app: &App, token: &str, expired: u16) -> Result<Arc<User>, Refusal> {
+pub(crate) async fn sign_in(app: &App, token: &str, expired_code: u16) -> Result<Arc<User>, Refusal> {
     app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
         Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
-        Some(rejection @ Rejection::Expired) => Refusal::new(expired, rejection.to_string()),
+        Some(rejection @ Rejection::Expired) => Refusal::new(expired_code, rejection.to_string()),
         Some(rejection) => Refusal::new(4401, rejection.to_string()),
         None => Refusal::new(4401, "the token is not valid"),
     })
 }
 
 /// Checks the rate limit and the placement for one document of a socket, and acquires its follower slot.
-pub(crate) async fn take_place(
+pub(crate) async fn acquire_slot(
     app: &App,
-    places: &SocketPlaces,
+    slots: &SocketSlots,
     name: &str,
     user: &User,
-    share: f64,
+    cost: f64,
 ) -> Result<Arc<Permit>, Refusal> {
-    if !app.admits_request(user, share) {
+    if !app.admits_request(user, cost) {
         return Err(Refusal::new(
             close_code::AGAIN,
             format!("you may send {} requests per second (--max-rate)", app.limits.rate),
@@ -174,18 +174,18 @@ pub(crate) async fn take_place(
     if user.right(name) >= Right::Read {
         app.route(name, Deadline::default()).await?;
     }
-    let most = app.quotas.sockets(user, app.limits.followers);
-    places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
-        NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
-        NoPlace::User(text) => Refusal::new(4429, text),
+    let limit = app.quotas.socket_limit(user, app.limits.followers);
+    slots.admit(&app.followers, &user.name, limit).map_err(|error| match error {
+        NoSlot::Host(text) => Refusal::new(close_code::AGAIN, text),
+        NoSlot::User(text) => Refusal::new(4429, text),
     })
 }
 
 /// Checks that the host accepts writes. If the document is new, charges it to the user's quota.
-pub(crate) fn admit_writer(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
+pub(crate) fn admit_writer(app: &Arc<App>, user: &User, name: &str) -> Result<Option<UsageGuard>, Refusal> {
     check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
     app.admit_write()?;
-    let Some(hold) = Hold::new(app, name) else { return Ok(None) };
-    hold.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;
-    Ok(Some(hold))
+    let Some(guard) = UsageGuard::new(app, name) else { return Ok(None) };
+    guard.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;
+    Ok(Some(guard))
 }

@@ -23,12 +23,12 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{http2, unread};
 use crate::http::app::App;
-use crate::http::limits::connection::{Allowance, BUFFER, HEAD, STALLED};
+use crate::http::limits::connection::{Allowance, BUFFER_BYTES, HEADER_TIMEOUT, STALL_TIMEOUT};
 use crate::http::router::router;
 use crate::tls::Tls;
 
 /// The timeout for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves HTTP/1.1 and HTTP/2 until `stop` completes, over TLS if `tls` is given. Then shuts down gracefully, waiting
 /// up to [`Options::last_requests`](crate::http::Options::last_requests) for in-flight requests.
@@ -39,7 +39,7 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let routes = router(app.clone());
-    let places = Arc::new(Semaphore::new(app.limits.connections));
+    let slots = Arc::new(Semaphore::new(app.limits.connections));
     let mut stop = pin!(stop);
     // The set aborts its task when this function returns or is cancelled.
     let mut maintenance = JoinSet::new();
@@ -50,10 +50,10 @@ pub async fn serve(
     loop {
         let next = async {
             // At the limit, new clients wait in the listen backlog.
-            let place = places.clone().acquire_owned().await;
-            (listener.accept().await, place)
+            let slot = slots.clone().acquire_owned().await;
+            (listener.accept().await, slot)
         };
-        let (accepted, place) = tokio::select! {
+        let (accepted, slot) = tokio::select! {
             next = next => next,
             () = &mut stop => break,
         };
@@ -62,15 +62,15 @@ pub async fn serve(
                 let stream = Connection {
                     stream: Some(stream),
                     app: app.clone(),
-                    stalled: None,
+                    stall_timer: None,
                     allowance: Allowance::unlimited(),
-                    place: Some((place.ok(), app.connections.clone())),
+                    slot: Some((slot.ok(), app.connections.clone())),
                 };
                 let routes = routes.clone();
                 let acceptor = tls.as_ref().map(|tls| tls.acceptor());
                 let app = app.clone();
                 tokio::spawn(async move {
-                    if let Err(error) = attend(stream, acceptor, routes, &app).await {
+                    if let Err(error) = handle_connection(stream, acceptor, routes, &app).await {
                         tracing::debug!(%error, "connection ended");
                     }
                 });
@@ -85,7 +85,7 @@ pub async fn serve(
     drop(listener);
     app.stop();
     let all = u32::try_from(app.limits.connections).unwrap_or(u32::MAX);
-    if timeout(app.options.last_requests, places.acquire_many(all)).await.is_err() {
+    if timeout(app.options.last_requests, slots.acquire_many(all)).await.is_err() {
         tracing::warn!("some requests did not end in time");
     }
     app.save_quotas().await;
@@ -105,7 +105,7 @@ async fn maintain(app: Arc<App>) {
 }
 
 /// Detects the protocol of a connection, and serves its requests.
-async fn attend(
+async fn handle_connection(
     mut stream: Connection,
     acceptor: Option<TlsAcceptor>,
     routes: Router,
@@ -116,25 +116,25 @@ async fn attend(
     // By default, Linux queues megabytes, and accepts more only after a third is sent. A slow client would appear
     // stalled.
     #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(BUFFER as u32 / 2);
+    let _ = socket2::SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(BUFFER_BYTES as u32 / 2);
     let allowance = stream.allowance.clone();
     let Some(acceptor) = acceptor else {
         let is_http2 = tokio::select! {
             biased;
-            is_http2 = timeout(HEAD, http2::has_preface(stream.tcp())) => is_http2,
+            is_http2 = timeout(HEADER_TIMEOUT, http2::has_preface(stream.tcp())) => is_http2,
             () = app.stopped() => return Ok(()),
         };
         return match is_http2 {
-            Ok(Ok(true)) => http2::converse(stream, routes, app).await,
-            Ok(Ok(false)) => converse(stream, routes, allowance, app).await,
+            Ok(Ok(true)) => http2::serve(stream, routes, app).await,
+            Ok(Ok(false)) => serve_http1(stream, routes, allowance, app).await,
             _ => Ok(()),
         };
     };
-    match timeout(HANDSHAKE, acceptor.accept(stream)).await {
+    match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
-            return http2::converse(stream, routes, app).await;
+            return http2::serve(stream, routes, app).await;
         }
-        Ok(Ok(stream)) => return converse(stream, routes, allowance, app).await,
+        Ok(Ok(stream)) => return serve_http1(stream, routes, allowance, app).await,
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake timed out"),
     }
@@ -142,18 +142,18 @@ async fn attend(
 }
 
 /// Serves one HTTP/1.1 connection.
-async fn converse(
+async fn serve_http1(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
     allowance: Allowance,
     app: &App,
 ) -> hyper::Result<()> {
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(BUFFER_BYTES);
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(allowance.clone());
-        unread::answer(&routes, request.map(Body::new))
+        unread::respond(&routes, request.map(Body::new))
     });
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     let mut connection = pin!(connection);
@@ -172,10 +172,10 @@ struct Connection {
     stream: Option<TcpStream>,
     app: Arc<App>,
     /// Runs while a write waits for the client.
-    stalled: Option<Pin<Box<Sleep>>>,
+    stall_timer: Option<Pin<Box<Sleep>>>,
     allowance: Allowance,
     /// The stream owns its connection slot, because a WebSocket outlives the task that accepted it.
-    place: Option<(Option<OwnedSemaphorePermit>, Arc<()>)>,
+    slot: Option<(Option<OwnedSemaphorePermit>, Arc<()>)>,
 }
 
 impl Connection {
@@ -183,12 +183,16 @@ impl Connection {
         self.stream.as_mut().expect("only the drop takes the stream")
     }
 
-    fn check<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_stall<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            self.stalled = None;
+            self.stall_timer = None;
             return written;
         }
-        let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(STALLED)));
+        let stalled = self.stall_timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
         ready!(stalled.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
@@ -201,9 +205,9 @@ impl Drop for Connection {
         let Some(stream) = self.stream.take() else { return };
         let Ok(runtime) = Handle::try_current() else { return };
         let app = self.app.clone();
-        let place = self.place.take();
+        let slot = self.slot.take();
         runtime.spawn(async move {
-            let _place = place;
+            let _slot = slot;
             tokio::select! {
                 () = unread::close(stream) => {}
                 () = app.stopped() => {}
@@ -235,7 +239,7 @@ impl AsyncWrite for Connection {
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(self.tcp()).poll_write(context, data);
-        self.check(context, written)
+        self.check_stall(context, written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -24,14 +24,14 @@ use tokio::time::{sleep, timeout};
 
 use super::unread;
 use crate::http::app::App;
-use crate::http::limits::connection::{BUFFER, HEAD, STALLED};
+use crate::http::limits::connection::{BUFFER_BYTES, HEADER_TIMEOUT, STALL_TIMEOUT};
 
 /// The maximum number of concurrent requests per connection, including event streams.
-const STREAMS: u32 = 256;
+const MAX_STREAMS: u32 = 256;
 /// The flow control window for request bodies. It allows 28 Mbit/s at a round-trip time of 300 ms.
-const WINDOW: u32 = 1 << 20;
+const WINDOW_BYTES: u32 = 1 << 20;
 /// Responses are forwarded in chunks of this size.
-const PIECE: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 /// The start of the HTTP/2 connection preface. No HTTP/1.1 method has this name.
 const PREFACE: [u8; 4] = *b"PRI ";
 
@@ -49,7 +49,7 @@ pub(crate) async fn has_preface(stream: &TcpStream) -> io::Result<bool> {
 }
 
 /// Serves one HTTP/2 connection.
-pub(crate) async fn converse(
+pub(crate) async fn serve(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
     app: &App,
@@ -58,21 +58,23 @@ pub(crate) async fn converse(
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(|request: hyper::Request<Incoming>| {
         let running = requests.begin();
-        let response = unread::answer(&routes, request.map(Body::new));
-        async move { Ok::<_, Infallible>(response.await?.map(|body| paced(body, running))) }
+        let response = unread::respond(&routes, request.map(Body::new));
+        async move { Ok::<_, Infallible>(response.await?.map(|body| with_stall_timeout(body, running))) }
     });
     let mut http = Builder::new(TokioExecutor::new());
-    http.max_concurrent_streams(STREAMS).max_header_list_size(BUFFER as u32).max_send_buf_size(BUFFER);
-    http.initial_connection_window_size(WINDOW).initial_stream_window_size(WINDOW);
+    http.max_concurrent_streams(MAX_STREAMS)
+        .max_header_list_size(BUFFER_BYTES as u32)
+        .max_send_buf_size(BUFFER_BYTES);
+    http.initial_connection_window_size(WINDOW_BYTES).initial_stream_window_size(WINDOW_BYTES);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-    let patience = tokio::select! {
+    let grace_period = tokio::select! {
         ended = connection.as_mut() => return ended,
         () = app.stopped() => app.options.last_requests,
-        () = requests.idle_for(HEAD) => STALLED,
+        () = requests.idle_for(HEADER_TIMEOUT) => STALL_TIMEOUT,
     };
     connection.as_mut().graceful_shutdown();
     // A graceful shutdown needs a response from the client, which may never come.
-    timeout(patience, connection).await.unwrap_or(Ok(()))
+    timeout(grace_period, connection).await.unwrap_or(Ok(()))
 }
 
 /// Tracks the running requests of a connection.
@@ -80,13 +82,13 @@ pub(crate) async fn converse(
 struct Requests {
     /// Each running request has a receiver.
     running: watch::Sender<()>,
-    begun: Notify,
+    started: Notify,
 }
 
 impl Requests {
     fn begin(&self) -> watch::Receiver<()> {
         let running = self.running.subscribe();
-        self.begun.notify_one();
+        self.started.notify_one();
         running
     }
 
@@ -94,7 +96,7 @@ impl Requests {
     async fn idle_for(&self, time: Duration) {
         loop {
             self.running.closed().await;
-            if timeout(time, self.begun.notified()).await.is_err() {
+            if timeout(time, self.started.notified()).await.is_err() {
                 return;
             }
         }
@@ -104,34 +106,34 @@ impl Requests {
 /// Returns a body that fails if the client reads no chunk for [`STALL_TIMEOUT`]. A client can stall one stream through
 /// flow control while its connection stays healthy. The response would then hold its memory, follower slot or backup
 /// forever.
-fn paced(body: Body, running: watch::Receiver<()>) -> Body {
-    if body.size_hint().exact().is_some_and(|len| len <= PIECE as u64) {
+fn with_stall_timeout(body: Body, running: watch::Receiver<()>) -> Body {
+    if body.size_hint().exact().is_some_and(|len| len <= CHUNK_BYTES as u64) {
         return body;
     }
-    let (sender, pieces) = mpsc::channel(1);
+    let (sender, chunks) = mpsc::channel(1);
     tokio::spawn(async move {
         let _running = running;
         tokio::select! {
-            _ = pass_on(body, &sender) => {}
+            _ = forward_chunks(body, &sender) => {}
             () = sender.closed() => {}
         }
     });
-    Body::from_stream(unfold(pieces, async |mut pieces| match pieces.recv().await {
-        Some(piece) => Some((Ok(piece?), pieces)),
-        None => Some((Err(io::Error::other("the answer is incomplete")), pieces)),
+    Body::from_stream(unfold(chunks, async |mut chunks| match chunks.recv().await {
+        Some(chunk) => Some((Ok(chunk?), chunks)),
+        None => Some((Err(io::Error::other("the answer is incomplete")), chunks)),
     }))
 }
 
 /// Sends the chunks of a body, and then `None`. Returns early if the body fails or the client stalls.
-async fn pass_on(body: Body, sender: &mpsc::Sender<Option<Bytes>>) -> Option<()> {
+async fn forward_chunks(body: Body, sender: &mpsc::Sender<Option<Bytes>>) -> Option<()> {
     let mut parts = body.into_data_stream();
     while let Some(part) = parts.next().await {
         // Copy each chunk, because a slice would keep the whole buffer alive.
-        for piece in part.ok()?.chunks(PIECE) {
-            sender.send_timeout(Some(Bytes::copy_from_slice(piece)), STALLED).await.ok()?;
+        for chunk in part.ok()?.chunks(CHUNK_BYTES) {
+            sender.send_timeout(Some(Bytes::copy_from_slice(chunk)), STALL_TIMEOUT).await.ok()?;
         }
     }
-    sender.send_timeout(None, STALLED).await.ok()
+    sender.send_timeout(None, STALL_TIMEOUT).await.ok()
 }
 
 #[cfg(test)]
@@ -142,14 +144,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_stalled_answer_ends_and_then_its_connection_is_idle() {
+    async fn a_stalled_response_times_out_and_leaves_the_connection_idle() {
         let requests = Requests::default();
-        let begun = Instant::now();
-        let stalled = paced(Body::from(vec![7; 5 * PIECE]), requests.begin());
-        let taken = paced(Body::from(vec![7; 5 * PIECE + 1]), requests.begin());
-        assert_eq!(to_bytes(taken, usize::MAX).await.unwrap(), vec![7; 5 * PIECE + 1]);
-        requests.idle_for(HEAD).await;
-        assert_eq!(begun.elapsed(), STALLED + HEAD);
+        let start = Instant::now();
+        let stalled = with_stall_timeout(Body::from(vec![7; 5 * CHUNK_BYTES]), requests.begin());
+        let taken = with_stall_timeout(Body::from(vec![7; 5 * CHUNK_BYTES + 1]), requests.begin());
+        assert_eq!(to_bytes(taken, usize::MAX).await.unwrap(), vec![7; 5 * CHUNK_BYTES + 1]);
+        requests.idle_for(HEADER_TIMEOUT).await;
+        assert_eq!(start.elapsed(), STALL_TIMEOUT + HEADER_TIMEOUT);
         assert!(to_bytes(stalled, usize::MAX).await.is_err());
     }
 }

@@ -26,13 +26,13 @@ use tokio::sync::oneshot;
 use crate::pace::Pace;
 
 /// Draining stops if the client trickles data or is idle for this long, or after [`MAX_DRAIN_BYTES`].
-const PAUSE: Duration = Duration::from_secs(5);
-const MOST_BYTES: usize = 256 << 20;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_DRAIN_BYTES: usize = 256 << 20;
 /// A connection with HTTP/1.1 stays open if at most this much of a body is unread.
-const KEPT_BYTES: u64 = 1 << 20;
+const MAX_KEEP_ALIVE_BYTES: u64 = 1 << 20;
 
 /// Handles a request. If the handler leaves part of the body unread, drains that part or sets `Connection: close`.
-pub(crate) fn answer(
+pub(crate) fn respond(
     routes: &TowerToHyperService<Router>,
     request: Request,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
@@ -40,17 +40,18 @@ pub(crate) fn answer(
     // With `Expect`, a client may or may not send its body after a rejection.
     let may_wait = request.headers().contains_key(header::EXPECT);
     let (owner, mut returned) = oneshot::channel();
-    let lend =
-        |body: Body| if body.is_end_stream() { body } else { Body::new(Lent { body, owner: Some(owner) }) };
+    let lend = |body: Body| {
+        if body.is_end_stream() { body } else { Body::new(ReclaimableBody { body, owner: Some(owner) }) }
+    };
     let response = routes.call(request.map(lend));
     async move {
         let mut response = response.await?;
         let Ok(rest) = returned.try_recv() else { return Ok(response) };
-        let is_short = rest.size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BYTES);
+        let is_short = rest.size_hint().exact().is_some_and(|bytes| bytes <= MAX_KEEP_ALIVE_BYTES);
         let keeps_connection = is_short && !may_wait && !response.status().is_informational();
         if is_http2 || keeps_connection {
             let parts = rest.into_data_stream().scan((), |(), part| ready(part.ok().map(|part| part.len())));
-            tokio::spawn(discard(parts));
+            tokio::spawn(drain(parts));
         } else {
             response.headers_mut().entry(header::CONNECTION).or_insert(HeaderValue::from_static("close"));
         }
@@ -66,29 +67,29 @@ pub(crate) async fn close(mut stream: TcpStream) {
         let bytes = stream.read(&mut buffer).await.ok().filter(|bytes| *bytes > 0)?;
         Some((bytes, (stream, buffer)))
     });
-    discard(parts).await;
+    drain(parts).await;
 }
 
 /// Consumes a stream of chunk sizes until it ends or exceeds a limit.
-async fn discard(parts: impl Stream<Item = usize>) {
+async fn drain(parts: impl Stream<Item = usize>) {
     let mut parts = pin!(parts);
     let mut sum = 0;
-    let mut pace = Pace::new(PAUSE);
-    while sum < MOST_BYTES
+    let mut pace = Pace::new(IDLE_TIMEOUT);
+    while sum < MAX_DRAIN_BYTES
         && let Ok(Some(bytes)) = pace.wait(parts.next()).await
     {
-        pace.count(bytes);
+        pace.credit(bytes);
         sum += bytes;
     }
 }
 
 /// A body that returns to its owner if a route drops it before its end.
-struct Lent {
+struct ReclaimableBody {
     body: Body,
     owner: Option<oneshot::Sender<Body>>,
 }
 
-impl HttpBody for Lent {
+impl HttpBody for ReclaimableBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -108,7 +109,7 @@ impl HttpBody for Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for ReclaimableBody {
     fn drop(&mut self) {
         if let Some(owner) = self.owner.take() {
             // Without an owner, the connection has ended.

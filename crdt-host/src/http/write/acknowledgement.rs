@@ -13,23 +13,23 @@ use tokio::time::{Instant, sleep};
 
 use crate::http::compatibility;
 use crate::http::message::conditions::{self, Digest};
-use crate::http::message::failure::{Advice, Failure, Reason};
+use crate::http::message::failure::{Failure, Reason, RetryHints};
 use crate::http::options::Commit;
 use crate::http::request::call::Call;
 use crate::http::request::reply::Reply;
-use crate::http::request::session::After;
+use crate::http::request::session::SessionToken;
 use crate::http::request::wait::poll;
 use crate::http::write_gate::Unwritable;
 
 /// The timeout for durability, and for replication.
-const LIMIT: Duration = Duration::from_secs(10);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum wait for the commit, even after the request's deadline.
-const COMMIT: Duration = Duration::from_millis(200);
+const MIN_COMMIT_WAIT: Duration = Duration::from_millis(200);
 /// How long a lone host waits for replication, because its first peer may be about to connect.
-const FIRST_PEER: Duration = Duration::from_secs(1);
+const FIRST_PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A change that has been applied or rejected, but not yet acknowledged.
-pub(crate) struct Pending {
+pub(crate) struct PendingAck {
     pub(crate) call: Call,
     pub(crate) has_key: bool,
     /// `None` if the document is absent and stays so.
@@ -44,7 +44,7 @@ pub(crate) struct Applied {
     pub(crate) has_tombstone: bool,
     /// For initial content, whether it is the first value.
     pub(crate) created: Option<bool>,
-    pub(crate) is_repeated: bool,
+    pub(crate) is_retry: bool,
     /// The hash of the new value, for a request with a condition.
     pub(crate) digest: Option<Digest>,
     /// The value that the parameter `return` names.
@@ -67,10 +67,10 @@ struct Receipt<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<String>,
     #[serde(flatten)]
-    advice: Option<Advice>,
+    advice: Option<RetryHints>,
 }
 
-impl Pending {
+impl PendingAck {
     /// Returns the size of the value in the response.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.applied {
@@ -80,14 +80,14 @@ impl Pending {
     }
 
     /// Waits for durability and replication. The durability timeout counts from `start`.
-    pub(crate) async fn reply(self, begun: Instant) -> Reply {
+    pub(crate) async fn reply(self, start: Instant) -> Reply {
         let Self { call, has_key, applied } = self;
         let (reply, update) = match applied {
-            Ok(Some(applied)) => (acknowledge(&call, &applied, has_key, begun).await, applied.update),
+            Ok(Some(applied)) => (acknowledge(&call, &applied, has_key, start).await, applied.update),
             Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
             Err(failure) => (call.mark_if_missing(failure).into(), None),
         };
-        let state = After::now(&call.app, &call.name, update.map(|(node, _)| node)).await;
+        let state = SessionToken::current(&call.app, &call.name, update.map(|(node, _)| node)).await;
         Reply { session: Some(state.encode(&call.name)), ..reply }
     }
 }
@@ -104,48 +104,44 @@ impl Applied {
     async fn replicated(&self, host: &Host, copies: usize, limit: Duration) -> Result<(), WaitError> {
         let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, limit).await };
         // Wait concurrently, so that the update and its expiry time share one round trip.
-        let deadline = async {
+        let expiry = async {
             if self.has_tombstone { host.deletions_replicated(copies, limit).await } else { Ok(()) }
         };
-        let (update, deadline) = tokio::join!(node.replicated(token, copies, limit), deadline);
-        if needs_tombstone(update, false)? {
-            host.deletions_replicated(copies, limit).await
-        } else {
-            deadline
-        }
+        let (update, expiry) = tokio::join!(node.replicated(token, copies, limit), expiry);
+        if needs_tombstone(update, false)? { host.deletions_replicated(copies, limit).await } else { expiry }
     }
 
     /// Waits for as many of the requested copies as are possible. Returns their number and, if it falls short, the
     /// unreachable members. On a lone host, that list is empty.
-    async fn copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
+    async fn wait_for_copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
         let host = call.app.documents.host();
-        let end = call.until.within(LIMIT);
+        let deadline = call.until.within(ACK_TIMEOUT);
         let mut count = call.parameters.copies;
-        let mut away = None;
+        let mut unreachable = None;
         while count > 0 {
             tokio::select! {
                 biased;
-                copied = self.replicated(host, count, end.limit(LIMIT)) => return copied.map(|()| (count, away)),
+                copied = self.replicated(host, count, deadline.limit(ACK_TIMEOUT)) => return copied.map(|()| (count, unreachable)),
                 (fewer, absent) = poll(|| host.check_copies(&call.name, count).err()) => {
                     count = fewer;
-                    away = Some(absent);
+                    unreachable = Some(absent);
                 }
                 () = stays_single(host) => return Ok((0, Some(Silent::default()))),
             }
         }
-        Ok((0, away))
+        Ok((0, unreachable))
     }
 
     /// Returns whether a retry with the same key is deduplicated, even on a host that lacks this attempt.
-    fn counts_once(&self, host: &Host) -> bool {
+    fn is_safe_to_retry(&self, host: &Host) -> bool {
         let Some((node, _)) = &self.update else { return false };
-        compatibility::counts_repeated_stock_once(host) || node.read(|doc| !doc.has_rights()) == Ok(true)
+        compatibility::dedups_escrow_retries(host) || node.read(|doc| !doc.has_rights()) == Ok(true)
     }
 }
 
 /// Completes if the host still has no member or configured peer after `FIRST_PEER_TIMEOUT`, and otherwise never.
 async fn stays_single(host: &Host) {
-    sleep(FIRST_PEER).await;
+    sleep(FIRST_PEER_TIMEOUT).await;
     if !host.is_single() {
         pending::<()>().await;
     }
@@ -153,28 +149,29 @@ async fn stays_single(host: &Host) {
 
 /// Returns whether the caller must also wait for the tombstone. If the document was deleted during the wait, the
 /// tombstone supersedes the update.
-fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result<bool, WaitError> {
-    match waited {
+fn needs_tombstone(result: Result<(), WaitError>, has_tombstone: bool) -> Result<bool, WaitError> {
+    match result {
         Err(WaitError::Node(NodeError::Deleted)) => Ok(true),
-        waited => waited.map(|()| has_tombstone),
+        result => result.map(|()| has_tombstone),
     }
 }
 
 /// Waits until a change is durable, unless it uses group commit, and until it has the requested copies. A timeout or a
 /// store failure gives the status 202. The change is never rolled back.
-async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instant) -> Reply {
+async fn acknowledge(call: &Call, change: &Applied, has_key: bool, start: Instant) -> Reply {
     let host = call.app.documents.host();
     let copies = call.parameters.copies;
     let mut receipt = Receipt {
         copies,
         created: change.created,
-        repeated: change.is_repeated,
+        repeated: change.is_retry,
         value: change.value.as_deref(),
         ..Receipt::default()
     };
-    let usual = if call.parameters.unique { Commit::Now } else { call.app.options.commit };
-    let limit = LIMIT.saturating_sub(begun.elapsed()).min(call.until.limit(LIMIT).max(COMMIT));
-    match call.parameters.commit.unwrap_or(usual) {
+    let default_commit = if call.parameters.unique { Commit::Now } else { call.app.options.commit };
+    let limit =
+        ACK_TIMEOUT.saturating_sub(start.elapsed()).min(call.until.limit(ACK_TIMEOUT).max(MIN_COMMIT_WAIT));
+    match call.parameters.commit.unwrap_or(default_commit) {
         Commit::Now => match change.durable(host, limit).await {
             Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
@@ -193,20 +190,20 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
             receipt.waiting = (health != Health::Healthy).then(|| health.to_string());
         }
     }
-    let mut advice = Advice::default();
-    match change.copies(call).await {
+    let mut hints = RetryHints::default();
+    match change.wait_for_copies(call).await {
         Ok((_, None)) => {}
-        Ok((_, Some(away))) if away.names.is_empty() => {
+        Ok((_, Some(missing))) if missing.names.is_empty() => {
             receipt.copies = 0;
             let text = "this is the only host, so no other one can store a copy; add a host, or use copies=0";
             receipt.waiting.get_or_insert(text.to_owned());
         }
-        Ok((count, Some(away))) => {
+        Ok((count, Some(missing))) => {
             receipt.copies = count;
-            receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {away}"));
-            advice.reason = Reason::Away { members: away.names };
+            receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {missing}"));
+            hints.reason = Reason::Away { members: missing.names };
             // A client of version 0.1.4 has no other way to fail over from a partitioned host.
-            advice.retry = count == 0 && change.counts_once(host);
+            hints.retry = count == 0 && change.is_safe_to_retry(host);
         }
         Err(error) => {
             receipt.copies =
@@ -218,11 +215,11 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
         return Failure::written(format!("the change is only on this host: {reason}"), has_key).into();
     }
     if receipt.waiting.is_some() {
-        let is_cut_short =
-            matches!(advice.reason, Reason::Busy) && call.until.has_passed() && change.update.is_some();
-        receipt.advice = Some(Advice { retry: has_key && (advice.retry || is_cut_short), ..advice });
+        let hit_deadline =
+            matches!(hints.reason, Reason::Busy) && call.until.has_passed() && change.update.is_some();
+        receipt.advice = Some(RetryHints { retry: has_key && (hints.retry || hit_deadline), ..hints });
     }
     let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    let expires = change.update.as_ref().and_then(|_| call.deadline());
+    let expires = change.update.as_ref().and_then(|_| call.expires_at());
     Reply { etag: change.digest.as_ref().map(conditions::etag), expires, ..Reply::new(status, &receipt) }
 }

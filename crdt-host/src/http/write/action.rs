@@ -10,9 +10,9 @@ use super::edit_error::EditError;
 use super::json_patch::JsonPatch;
 use super::merge_patch::MergePatch;
 use super::operation::{self, Operation};
-use super::pointer::Resolved;
-use super::room::Room;
-use crate::http::limits::heavy::Measured;
+use super::pointer::ResolvedPointer;
+use super::room::EditBudget;
+use crate::http::limits::heavy::MeasuredJson;
 use crate::http::limits::quotas::lock;
 use crate::http::message::body;
 use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
@@ -21,11 +21,11 @@ use crate::http::request::seen::Dependence;
 
 /// The format of a body, as given by the method and the headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum BodyFormat {
     Value,
     MergePatch {
         /// Whether the media type is `application/merge-patch+json`, rather than plain JSON.
-        is_named: bool,
+        is_explicit: bool,
     },
     JsonPatch,
     Operations,
@@ -59,38 +59,38 @@ impl Replacement {
     }
 }
 
-impl Form {
-    pub(crate) fn of(method: &Method, headers: &HeaderMap) -> Result<Self, Problem> {
+impl BodyFormat {
+    pub(crate) fn from_request(method: &Method, headers: &HeaderMap) -> Result<Self, Problem> {
         if method == Method::DELETE {
             return Ok(Self::Removal);
         }
-        Ok(match (Self::of_plain_json(method), media::json_type(method, headers)?.as_str()) {
+        Ok(match (Self::for_plain_json(method), media::json_type(method, headers)?.as_str()) {
             (Self::MergePatch { .. }, JSON_PATCH) => Self::JsonPatch,
-            (Self::MergePatch { .. }, MERGE_PATCH) => Self::MergePatch { is_named: true },
-            (form, _) => form,
+            (Self::MergePatch { .. }, MERGE_PATCH) => Self::MergePatch { is_explicit: true },
+            (format, _) => format,
         })
     }
 
     /// Returns the format for the media type `application/json`.
-    pub(crate) fn of_plain_json(method: &Method) -> Self {
+    pub(crate) fn for_plain_json(method: &Method) -> Self {
         match *method {
             Method::DELETE => Self::Removal,
             Method::PUT => Self::Value,
-            Method::PATCH => Self::MergePatch { is_named: false },
+            Method::PATCH => Self::MergePatch { is_explicit: false },
             _ => Self::Operations,
         }
     }
 
     /// Parses the body of a change at the pointer `at`. `limit` is the request size limit.
-    pub(crate) fn parse(self, text: &Measured<'_>, at: &str, most: usize) -> Result<Action, Problem> {
-        let value = || body::parse(text, at, most);
+    pub(crate) fn parse(self, text: &MeasuredJson<'_>, at: &str, limit: usize) -> Result<Action, Problem> {
+        let value = || body::parse(text, at, limit);
         Ok(match self {
             Self::Value => {
                 Action::Replace(Replacement { parsed: Mutex::new(Some(value()?)), json: text.bytes.into() })
             }
-            Self::MergePatch { is_named } => Action::MergePatch(MergePatch::parse(value()?, is_named)?),
+            Self::MergePatch { is_explicit } => Action::MergePatch(MergePatch::parse(value()?, is_explicit)?),
             Self::JsonPatch => Action::JsonPatch(JsonPatch::parse(value()?)?),
-            Self::Operations => Action::Operations(body::parse(text, at, most)?),
+            Self::Operations => Action::Operations(body::parse(text, at, limit)?),
             Self::Removal => Action::Remove,
         })
     }
@@ -101,16 +101,16 @@ impl Action {
     pub(crate) fn perform(
         &self,
         json: JsonEditor<'_>,
-        place: &Resolved<'_>,
-        room: &Room<'_>,
+        target: &ResolvedPointer<'_>,
+        budget: &EditBudget<'_>,
     ) -> Result<(), EditError> {
-        let at = place.text();
-        room.edit_at(json, at, |json, inside| match self {
-            Self::Replace(value) if inside == at => Ok(place.set(json, value.take())?),
+        let at = target.text();
+        budget.edit_at(json, at, |json, inside| match self {
+            Self::Replace(value) if inside == at => Ok(target.set(json, value.take())?),
             Self::Replace(value) => Ok(json.set_at(inside, value.take())?),
             Self::MergePatch(patch) => patch.apply(json, inside),
-            Self::JsonPatch(patch) => patch.apply(json, inside, room),
-            Self::Operations(operations) => operation::perform(json.at(inside)?, inside, operations, room),
+            Self::JsonPatch(patch) => patch.apply(json, inside, budget),
+            Self::Operations(operations) => operation::perform(json.at(inside)?, inside, operations, budget),
             Self::Remove => Ok(json.remove_at(inside)?),
         })
     }
@@ -126,9 +126,9 @@ impl Action {
     }
 
     /// Returns the pointers of the values whose change depends on an earlier read.
-    pub(crate) fn dependent_places(&self, at: &str) -> Vec<String> {
+    pub(crate) fn dependent_pointers(&self, at: &str) -> Vec<String> {
         match self {
-            Self::Operations(operations) => operation::dependent_places(operations, at),
+            Self::Operations(operations) => operation::dependent_pointers(operations, at),
             _ => vec![String::new()],
         }
     }

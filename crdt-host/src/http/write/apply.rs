@@ -10,12 +10,12 @@ use crdt_sync::{Node, NodeError, Silent, TryError, Written};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::acknowledgement::{Applied, Pending};
+use super::acknowledgement::{Applied, PendingAck};
 use super::action::{Action, Replacement};
 use super::change::Change;
-use super::edit_error::{Cause, EditError, refusal};
-use super::idempotency::{as_answer, from_answer};
-use super::pointer::Resolved;
+use super::edit_error::{Cause, EditError, into_problem};
+use super::idempotency::{pack_digest, unpack_digest};
+use super::pointer::ResolvedPointer;
 use super::{deletion, expiry, pointer, unique};
 use crate::http::compatibility;
 use crate::http::limits::heavy;
@@ -24,24 +24,24 @@ use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{self, Seen};
-use crate::http::request::wait::until_sure;
-use crate::rules::misfit;
+use crate::http::request::wait::until_complete;
+use crate::rules::find_kind_mismatch;
 
 /// How long a request waits for the escrow rights of a bounded counter.
-const RIGHTS_WAIT: Duration = Duration::from_secs(10);
+const RIGHTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum backoff between two attempts during that wait.
-const RIGHTS_PAUSE: Duration = Duration::from_millis(100);
+const RIGHTS_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a newly connected member has to announce its features.
-const ANNOUNCEMENT: Duration = Duration::from_secs(2);
+const FEATURE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for a new or restored host to catch up with its cluster.
-const CERTAINTY: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Edit<'a> = dyn Fn(JsonEditor<'_>, &Resolved<'_>) -> Result<(), EditError> + 'a;
+type Edit<'a> = dyn Fn(JsonEditor<'_>, &ResolvedPointer<'_>) -> Result<(), EditError> + 'a;
 
 /// The state that an editor shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum View {
-    Present,
+    Current,
     /// The observed state, by the header of version 0.1.1.
     Dots,
     /// The value that the client has read. It lacks concurrent additions, so the response has no `ETag`.
@@ -50,7 +50,7 @@ enum View {
 
 /// The result of an edit.
 struct Outcome {
-    is_repeated: bool,
+    is_retry: bool,
     /// The hash of the new value, for a request with a condition.
     digest: Option<Digest>,
     /// The value that the parameter `return` names.
@@ -59,48 +59,49 @@ struct Outcome {
 
 impl Change<'_> {
     /// Applies the change in memory. [`PendingAck::reply`] then waits for the requested durability and replication.
-    pub(crate) async fn begin(self) -> Result<Pending, Failure> {
+    pub(crate) async fn begin(self) -> Result<PendingAck, Failure> {
         let applied = match &self.action {
             Action::Replace(value) if self.call.parameters.initial => Ok(Some(self.initialize(value).await?)),
             Action::Remove => {
-                self.wait().await?;
+                self.wait_until_ready().await?;
                 match deletion::delete(&self).await {
                     Ok(None) => self.apply().await,
                     deleted => deleted.map_err(Failure::from),
                 }
             }
             _ => {
-                self.wait().await?;
+                self.wait_until_ready().await?;
                 self.apply().await
             }
         };
-        Ok(Pending { call: self.call, has_key: self.once.is_some(), applied })
+        Ok(PendingAck { call: self.call, has_key: self.identity.is_some(), applied })
     }
 
     /// Waits until the host has the state that the client has seen. Rejects features that some member lacks.
-    async fn wait(&self) -> Result<(), Failure> {
+    async fn wait_until_ready(&self) -> Result<(), Failure> {
         let host = self.call.app.documents.host();
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
-        let end = Instant::now() + self.call.until.limit(ANNOUNCEMENT);
-        while self.needs_missing_feature(has_new_kinds) && Instant::now() < end {
-            sleep(ANNOUNCEMENT / 100).await;
+        let deadline = Instant::now() + self.call.until.limit(FEATURE_TIMEOUT);
+        while self.needs_missing_feature(has_new_kinds) && Instant::now() < deadline {
+            sleep(FEATURE_TIMEOUT / 100).await;
         }
         expiry::check_expiry(&self.call)?;
         if has_new_kinds && !compatibility::accepts_whole_and_stock(host) {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text).into());
         }
-        if self.once.is_some() || self.call.parameters.expires.is_some() {
+        if self.identity.is_some() || self.call.parameters.expires.is_some() {
             // An incomplete copy may lack the first attempt of this request, or a later expiry time.
-            let sure = until_sure(host, &self.call.name, self.call.until.limit(CERTAINTY)).await;
-            sure.map_err(|unmet| unmet.refusal(may_lack_changes))?;
+            let complete =
+                until_complete(host, &self.call.name, self.call.until.limit(CATCH_UP_TIMEOUT)).await;
+            complete.map_err(|error| error.into_failure(may_lack_changes))?;
         }
         self.call.wait_for_session().await?;
         if let Some(Seen::Read(read)) = &self.seen {
             read.session.wait(&self.call.app, &self.call.name, self.call.until).await?;
         }
         if self.call.parameters.unique {
-            unique::check_holder(&self.call, self.once.as_ref()).await?;
+            unique::check_sole_host(&self.call, self.identity.as_ref()).await?;
         }
         Ok(())
     }
@@ -123,9 +124,9 @@ impl Change<'_> {
         }
         let write =
             |json: JsonEditor<'_>| Ok::<_, EditError>(json.with_kinds(&self.kinds).set(value.take())?);
-        let locate = |error| self.locate(error, &Doc::new());
+        let locate = |error| self.locate_error(error, &Doc::new());
         let content = heavy::run(self.is_heavy, || Delta::<Json>::initial(write).map_err(locate))?;
-        self.wait().await?;
+        self.wait_until_ready().await?;
         let (node, mut written) = loop {
             self.call.wait_for_name().await?;
             let node = app.documents.open_draft(name).await?;
@@ -133,12 +134,12 @@ impl Change<'_> {
                 || node.initialize_if(content.clone(), |change, doc| self.check_rules(change, doc));
             match heavy::run(self.is_heavy, initialize) {
                 Err(TryError::Node(NodeError::Deleted)) => {}
-                written => break (node, written.map_err(refusal)?),
+                written => break (node, written.map_err(into_problem)?),
             }
         };
         let is_created = written.update.is_some();
         // Initial content must be identical on all hosts, so the idempotency key needs a separate update.
-        let is_repeated = match self.request() {
+        let is_retry = match self.request() {
             Some(request) if is_created => {
                 let claim = node.try_update(|json| json.run_once(&request, || Ok::<_, EditError>(())));
                 written.token = claim.map_or(written.token, |claim| claim.token);
@@ -148,8 +149,8 @@ impl Change<'_> {
             None => false,
         };
         let has_tombstone =
-            (is_created || is_repeated) && expiry::set_expiry(&self.call, &node, is_repeated).await?;
-        let value = self.present_value(&node);
+            (is_created || is_retry) && expiry::set_expiry(&self.call, &node, is_retry).await?;
+        let value = self.read_return_value(&node);
         // Newly written content already has its memory reserved, and it is too late to reject it.
         if !is_created {
             self.reserve(value.as_deref())?;
@@ -158,8 +159,8 @@ impl Change<'_> {
             update: Some((node, written.token)),
             value,
             has_tombstone,
-            created: Some(is_created || is_repeated),
-            is_repeated,
+            created: Some(is_created || is_retry),
+            is_retry,
             ..Applied::default()
         })
     }
@@ -168,7 +169,7 @@ impl Change<'_> {
     async fn apply(&self) -> Result<Option<Applied>, Failure> {
         let Call { app, name, until, .. } = &self.call;
         let host = app.documents.host();
-        let end = until.within(RIGHTS_WAIT);
+        let deadline = until.within(RIGHTS_TIMEOUT);
         let mut absence = None;
         let is_new = !host.contains(name);
         let (node, Written { value: outcome, token, .. }) = loop {
@@ -182,41 +183,41 @@ impl Change<'_> {
                 // Deleted concurrently: retry on the next document with this name.
                 Err(TryError::Node(NodeError::Deleted)) => {}
                 // The node is requesting escrow rights from its peers.
-                Err(TryError::Closure(error)) if error.cause == Cause::StockRights => {
+                Err(TryError::Closure(error)) if error.cause == Cause::MissingRights => {
                     let Some(check) = &mut absence else {
                         absence = Some(AbsenceCheck::new(name, Need::Rights));
                         continue;
                     };
-                    if let Err(away) = host.check_absence(check) {
-                        let text = format!("{}; {away}", error.problem.text);
+                    if let Err(missing) = host.check_absence(check) {
+                        let text = format!("{}; {missing}", error.problem.text);
                         return Err(Failure::new(
                             Problem { text, ..error.problem },
-                            Reason::Away { members: away.names },
+                            Reason::Away { members: missing.names },
                         ));
                     }
-                    if end.has_passed() {
+                    if deadline.has_passed() {
                         return Err(error.problem.into());
                     }
-                    let _ = timeout(end.limit(RIGHTS_PAUSE), node.subscribe().changed()).await;
+                    let _ = timeout(deadline.limit(RIGHTS_BACKOFF), node.subscribe().changed()).await;
                 }
                 Err(TryError::Closure(error)) => {
                     let isolated = error.cause == Cause::SoldOut && host.is_isolated(name);
-                    let problem = heavy::run(is_heavy, || node.read(|doc| self.locate(error, doc)))?;
+                    let problem = heavy::run(is_heavy, || node.read(|doc| self.locate_error(error, doc)))?;
                     return Err(Failure { isolated, ..problem.into() });
                 }
-                written => break (node, written.map_err(refusal)?),
+                written => break (node, written.map_err(into_problem)?),
             }
         };
         if is_new {
             app.documents.announce_creation();
         }
-        let has_tombstone = expiry::set_expiry(&self.call, &node, outcome.is_repeated).await?;
-        let Outcome { is_repeated, digest, value } = outcome;
+        let has_tombstone = expiry::set_expiry(&self.call, &node, outcome.is_retry).await?;
+        let Outcome { is_retry, digest, value } = outcome;
         Ok(Some(Applied {
             update: Some((node, token)),
             has_tombstone,
             created: None,
-            is_repeated,
+            is_retry,
             digest,
             value,
         }))
@@ -234,26 +235,26 @@ impl Change<'_> {
             return Ok(Some(app.documents.open_draft(name).await?));
         }
         // Store the key even for a no-op. Otherwise a retry would run after the later changes of its batch.
-        let needs_key = self.once.is_some() && self.is_followed;
+        let needs_key = self.identity.is_some() && self.has_later_change;
         if app.documents.host().contains(name) || self.changes_empty_document()? || needs_key {
             self.call.wait_for_name().await?;
             return Ok(Some(app.documents.open(name).await?));
         }
-        if parameters.expires.is_some() { Err(Problem::absent().into()) } else { Ok(None) }
+        if parameters.expires.is_some() { Err(Problem::not_found().into()) } else { Ok(None) }
     }
 
     fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
-        let plain: &Edit<'_> = &|json, place| self.edit(json, place);
+        let plain: &Edit<'_> = &|json, target| self.edit(json, target);
         let read = match &self.seen {
-            None => return self.try_update(node, None, |json| self.guard(json, View::Present, plain)),
+            None => return self.try_update(node, None, |json| self.edit_once(json, View::Current, plain)),
             Some(Seen::Dots(observed)) => {
-                return self.try_update(node, Some(observed), |json| self.guard(json, View::Dots, plain));
+                return self.try_update(node, Some(observed), |json| self.edit_once(json, View::Dots, plain));
             }
             Some(Seen::Read(read)) => read,
         };
-        let known = self.known(node, read).map_err(TryError::Node)?;
+        let known = self.client_view(node, read).map_err(TryError::Node)?;
         let first = self.try_update(node, None, |json| {
-            self.guard(json, View::Present, &|json, place| self.edit_present(json, place, &known))
+            self.edit_once(json, View::Current, &|json, target| self.edit_current(json, target, &known))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
         if !is_stale {
@@ -261,42 +262,42 @@ impl Change<'_> {
         }
         let Some(observed) = known.observed else { return first };
         self.try_update(node, Some(&observed), |json| {
-            self.guard(json, View::AsRead, &|json, place| self.edit_as_read(json, place, read))
+            self.edit_once(json, View::AsRead, &|json, target| self.edit_as_read(json, target, read))
         })
     }
 
     /// Runs an edit, unless the request has run before or a precondition fails. A retry gets the `ETag` of the first
     /// attempt.
-    fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
+    fn edit_once(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
         let mut tag = None;
         let mut run = || {
             tag = self.run_edit(json, view, edit)?;
             Ok::<_, EditError>(())
         };
-        if self.divides_deliveries() {
+        if self.splits_increments() {
             json.use_rules_of_0_1_4();
         }
         if self.conditions.only_creates() && json.before().and_then(Json::kind).is_none() {
             json.begin_creation();
         }
-        let mut is_repeated = false;
+        let mut is_retry = false;
         match self.request() {
             None => run()?,
             Some(request) if json.run_once(&request, run)? => {
                 if let Some(tag) = tag {
-                    json.keep_answer(&request, as_answer(tag));
+                    json.keep_answer(&request, pack_digest(tag));
                 }
             }
             Some(request) => {
-                is_repeated = true;
-                tag = json.before().and_then(|doc| doc.answer(&request)).map(from_answer);
+                is_retry = true;
+                tag = json.before().and_then(|doc| doc.answer(&request)).map(unpack_digest);
             }
         }
         json.end_creation();
         let returned = self.call.parameters.returned.as_deref();
         let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
         self.reserve(value.as_deref())?;
-        Ok(Outcome { is_repeated, digest: tag, value })
+        Ok(Outcome { is_retry, digest: tag, value })
     }
 
     /// Checks the preconditions, and runs an edit. Returns the hash of the new value, if the response needs an `ETag`.
@@ -310,18 +311,18 @@ impl Change<'_> {
         if self.call.parameters.unique {
             unique::check_free(json.before())?;
         }
-        let place = Resolved::new(json, at);
-        self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
-        edit(json, &place)?;
+        let target = ResolvedPointer::new(json, at);
+        self.conditions.check(json.before(), if view == View::Current { target.text() } else { at })?;
+        edit(json, &target)?;
         if view == View::AsRead || !self.conditions.wants_etag() {
             return Ok(None);
         }
-        let value = pointer::value_at(json, place.after_edit(json));
+        let value = pointer::value_at(json, target.after_edit(json));
         Ok(value.map(|value| digest(&conditions::json_of(&value))))
     }
 
     /// Reads the value that the parameter `return` names. This read is not atomic with the edit.
-    fn present_value(&self, node: &Node<Json>) -> Option<Box<RawValue>> {
+    fn read_return_value(&self, node: &Node<Json>) -> Option<Box<RawValue>> {
         let at = self.call.parameters.returned.as_deref()?;
         let read =
             |doc: &Doc<Json>| heavy::run(doc.live_len() > heavy::ENTRIES, || conditions::json_at(doc, at));
@@ -331,17 +332,17 @@ impl Change<'_> {
     /// Reserves the memory for a value in the response.
     fn reserve(&self, value: Option<&RawValue>) -> Result<(), Problem> {
         let Some(value) = value else { return Ok(()) };
-        Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
+        Ok(self.memory.try_resize(self.memory.bytes().saturating_add(value.get().len()))?)
     }
 
     /// Returns whether the edit follows the rules of version 0.1.4. They matter only with a key, or for a creation.
-    fn divides_deliveries(&self) -> bool {
-        let may_run_twice = self.once.is_some() || self.conditions.only_creates();
-        may_run_twice && compatibility::divides_deliveries(self.call.app.documents.host())
+    fn splits_increments(&self) -> bool {
+        let may_run_twice = self.identity.is_some() || self.conditions.only_creates();
+        may_run_twice && compatibility::splits_increments(self.call.app.documents.host())
     }
 
     fn request(&self) -> Option<Request> {
-        Some(self.once.as_ref()?.request(self.call.app.documents.host()))
+        Some(self.identity.as_ref()?.request(self.call.app.documents.host()))
     }
 
     /// Returns whether the request is a `PUT` of a whole document that needs no earlier value. It always has an effect.
@@ -357,18 +358,19 @@ impl Change<'_> {
     fn changes_empty_document(&self) -> Result<bool, Problem> {
         self.conditions.check(None, "")?;
         if matches!(self.seen, Some(Seen::Read(_))) {
-            return Err(seen::refusal());
+            return Err(seen::conflict());
         }
         // The time only gives timestamps their usual size.
         let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
         let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
-        let mut engine = engine.map_err(|error| trial_failure(&error.to_string()))?;
-        let edit = |json: JsonEditor<'_>| self.edit(json, &Resolved::new(json, &self.call.parameters.at));
+        let mut engine = engine.map_err(|error| dry_run_failure(&error.to_string()))?;
+        let edit =
+            |json: JsonEditor<'_>| self.edit(json, &ResolvedPointer::new(json, &self.call.parameters.at));
         match engine.try_update_if(now, edit, |change, doc| self.check_rules(change, doc)) {
             Ok(written) => Ok(written.update.is_some()),
-            Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new())),
+            Err(TryUpdateError::Closure(error)) => Err(self.locate_error(error, &Doc::new())),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
-            Err(error) => Err(trial_failure(&format!("{error:?}"))),
+            Err(error) => Err(dry_run_failure(&format!("{error:?}"))),
         }
     }
 
@@ -385,17 +387,17 @@ impl Change<'_> {
             (None, has_rules) => {
                 // The first run has checked `crdt-seen`. A second check would mistake a converted string for a
                 // concurrent change.
-                let again = |json: JsonEditor<'_>| {
-                    self.guard(json, View::Present, &|json, place| self.edit(json, place))
+                let rerun = |json: JsonEditor<'_>| {
+                    self.edit_once(json, View::Current, &|json, target| self.edit(json, target))
                 };
-                node.try_update_texts(edit, again, has_rules.then_some(rule))
+                node.try_update_texts(edit, rerun, has_rules.then_some(rule))
             }
             (Some(observed), false) => node.try_update_observed(observed, edit),
             (Some(observed), true) => node.try_update_observed_if(observed, edit, rule),
         }?;
         // The editor has seen only the observed part of the value.
         if observed.is_some() {
-            written.value.value = self.present_value(node);
+            written.value.value = self.read_return_value(node);
         }
         Ok(written)
     }
@@ -411,16 +413,18 @@ impl Change<'_> {
 
     /// Adds the pointer to the error about a value that does not match its declared kind, because the editor does not
     /// track it.
-    fn locate(&self, error: EditError, doc: &Doc<Json>) -> Problem {
+    fn locate_error(&self, error: EditError, doc: &Doc<Json>) -> Problem {
         let EditError { cause, problem } = error;
-        if cause != Cause::Misfit {
+        if cause != Cause::WrongKind {
             return problem;
         }
         let Some(kinds) = self.call.app.rules.kinds(&self.call.name) else { return problem };
-        let mut nobody = Replica::new(ReplicaId::from_u128(1));
-        let trial =
-            doc.stage(&mut nobody, |json| self.perform(json, &Resolved::new(json, &self.call.parameters.at)));
-        let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
+        let mut dummy = Replica::new(ReplicaId::from_u128(1));
+        let trial = doc.stage(&mut dummy, |json| {
+            self.perform(json, &ResolvedPointer::new(json, &self.call.parameters.at))
+        });
+        let violation =
+            trial.ok().and_then(|((), change)| find_kind_mismatch(&kinds, &doc.offered(&change), doc));
         violation.map_or(problem, Problem::from)
     }
 }
@@ -431,6 +435,6 @@ fn may_lack_changes(silent: Silent) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
-fn trial_failure(error: &str) -> Problem {
+fn dry_run_failure(error: &str) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
 }

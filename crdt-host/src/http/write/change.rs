@@ -4,16 +4,16 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::JsonEditor;
 use crdt_core::json::{Kinds, pointer_steps};
 
-use super::action::{Action, Form};
+use super::action::{Action, BodyFormat};
 use super::edit_error::EditError;
 use super::growth;
-use super::idempotency::{KEY, Key, KeyOptions, Once};
-use super::pointer::Resolved;
-use super::room::Room;
+use super::idempotency::{KEY, Key, KeyOptions, RequestIdentity};
+use super::pointer::ResolvedPointer;
+use super::room::EditBudget;
 use crate::access::Right;
 use crate::documents::check_name;
-use crate::http::limits::heavy::{self, Measured};
-use crate::http::limits::memory::{self, Share};
+use crate::http::limits::heavy::{self, MeasuredJson};
+use crate::http::limits::memory::{self, Reservation};
 use crate::http::message::conditions::Conditions;
 use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
@@ -24,19 +24,19 @@ use crate::http::request::session::REPEAT;
 pub(crate) const KINDS: &str = "crdt-kinds";
 /// A change that needs at most this much memory skips the budget. This is safe in a batch, which applies one change at
 /// a time.
-const UNCOUNTED: usize = 16 << 10;
+const UNCOUNTED_BYTES: usize = 16 << 10;
 
 /// An authorized change without its body. The host reads the body only after authorization.
-pub(crate) struct Head {
+pub(crate) struct ChangeHeader {
     call: Call,
     method: Method,
-    terms: Terms,
-    is_followed: bool,
+    options: ChangeOptions,
+    has_later_change: bool,
 }
 
 /// The parsed headers of a change.
-struct Terms {
-    form: Form,
+struct ChangeOptions {
+    format: BodyFormat,
     conditions: Conditions,
     seen: Option<Seen>,
     kinds: Kinds,
@@ -54,27 +54,31 @@ pub(crate) struct Change<'a> {
     /// The kinds from the header and from the rules. The rules reject a value of another kind.
     pub(super) kinds: Kinds,
     /// Set if the change has an idempotency key.
-    pub(super) once: Option<Once>,
+    pub(super) identity: Option<RequestIdentity>,
     /// Whether a later item of the batch changes the same document.
-    pub(super) is_followed: bool,
+    pub(super) has_later_change: bool,
     /// Whether the change is large.
     pub(super) is_heavy: bool,
-    pub(super) share: &'a Share,
+    pub(super) memory: &'a Reservation,
     /// The size of `memory` before the edit.
     pub(super) reserved: usize,
 }
 
 impl Change<'_> {
     /// Performs the action with the declared kinds.
-    pub(super) fn edit(&self, json: JsonEditor<'_>, place: &Resolved<'_>) -> Result<(), EditError> {
-        self.perform(json.with_kinds(&self.kinds), place)
+    pub(super) fn edit(&self, json: JsonEditor<'_>, target: &ResolvedPointer<'_>) -> Result<(), EditError> {
+        self.perform(json.with_kinds(&self.kinds), target)
     }
 
-    pub(super) fn perform(&self, json: JsonEditor<'_>, place: &Resolved<'_>) -> Result<(), EditError> {
+    pub(super) fn perform(
+        &self,
+        json: JsonEditor<'_>,
+        target: &ResolvedPointer<'_>,
+    ) -> Result<(), EditError> {
         self.action.perform(
             json,
-            place,
-            &Room::new(self.call.app.limits.request_bytes, self.share, self.reserved),
+            target,
+            &EditBudget::new(self.call.app.limits.request_bytes, self.memory, self.reserved),
         )
     }
 }
@@ -111,7 +115,7 @@ fn invalid(text: String) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, text)
 }
 
-impl Terms {
+impl ChangeOptions {
     fn from_headers(method: &Method, headers: &HeaderMap, name: &str) -> Result<Self, Problem> {
         check_headers(headers)?;
         let key = Key::from_headers(headers)?;
@@ -123,7 +127,7 @@ impl Terms {
         Ok(Self {
             conditions: Conditions::from_headers(headers)?,
             seen: Seen::from_headers(headers, name)?,
-            form: Form::of(method, headers)?,
+            format: BodyFormat::from_request(method, headers)?,
             kinds,
             key,
             key_options: KeyOptions::from_headers(headers)?,
@@ -131,9 +135,9 @@ impl Terms {
     }
 
     fn plain(method: &Method) -> Self {
-        let form = Form::of_plain_json(method);
+        let format = BodyFormat::for_plain_json(method);
         Self {
-            form,
+            format,
             conditions: Conditions::default(),
             seen: None,
             kinds: Kinds::default(),
@@ -143,7 +147,7 @@ impl Terms {
     }
 }
 
-impl Head {
+impl ChangeHeader {
     /// Checks a change. Without `headers`, its body is plain JSON.
     pub(crate) fn new(call: Call, method: Method, headers: Option<&HeaderMap>) -> Result<Self, Problem> {
         call.caller.check(&call.name, Right::Write)?;
@@ -153,49 +157,53 @@ impl Head {
         if call.parameters.expires.is_some() {
             call.app.rules.check_deletion(&call.name, &call.caller.0)?;
         }
-        let mut terms = match headers {
-            Some(headers) => Terms::from_headers(&method, headers, &call.name)?,
-            None => Terms::plain(&method),
+        let mut options = match headers {
+            Some(headers) => ChangeOptions::from_headers(&method, headers, &call.name)?,
+            None => ChangeOptions::plain(&method),
         };
         if let Some(declared) = call.app.rules.kinds(&call.name) {
-            terms.kinds = declared.overridden_by(&terms.kinds);
+            options.kinds = declared.overridden_by(&options.kinds);
         }
-        Ok(Self { call, method, terms, is_followed: false })
+        Ok(Self { call, method, options, has_later_change: false })
     }
 
     /// Marks the change as part of a batch. It inherits `key` unless it has one.
-    pub(crate) fn in_batch(mut self, key: Option<Key>, is_followed: bool) -> Self {
-        self.terms.key = self.terms.key.or(key);
-        Self { is_followed, ..self }
+    pub(crate) fn in_batch(mut self, key: Option<Key>, has_later_change: bool) -> Self {
+        self.options.key = self.options.key.or(key);
+        Self { has_later_change, ..self }
     }
 
     pub(crate) fn has_body(&self) -> bool {
-        self.terms.form != Form::Removal
+        self.options.format != BodyFormat::Removal
     }
 
     /// Parses the UTF-8 body, and charges it to the user's quotas. `memory` grows by the estimated needs of the change.
-    pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Failure> {
+    pub(crate) async fn with_body<'a>(
+        self,
+        body: &[u8],
+        memory: &'a Reservation,
+    ) -> Result<Change<'a>, Failure> {
         let Self {
             mut call,
             method,
-            terms: Terms { form, conditions, seen, kinds, key, key_options },
-            is_followed,
+            options: ChangeOptions { format, conditions, seen, kinds, key, key_options },
+            has_later_change,
         } = self;
         let at = &call.parameters.at;
         let is_large = body.len() > heavy::BYTES;
-        let text = heavy::run(is_large, || Measured::new(body));
-        let needed = memory::of_change(&text, at.len());
-        if needed > UNCOUNTED {
-            share.resize(share.bytes().saturating_add(needed)).await?;
+        let text = heavy::run(is_large, || MeasuredJson::new(body));
+        let needed = memory::estimate_change(&text, at.len());
+        if needed > UNCOUNTED_BYTES {
+            memory.resize(memory.bytes().saturating_add(needed)).await?;
         }
-        let action = heavy::run(is_large, || form.parse(&text, at, call.app.limits.request_bytes))?;
+        let action = heavy::run(is_large, || format.parse(&text, at, call.app.limits.request_bytes))?;
         check_yjs(&call, &action, seen.is_some())?;
-        let once = heavy::run(is_large, || key_options.once(key, &call, &method, body))?;
-        let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
-        call.hold = match (admitted, &once) {
+        let identity = heavy::run(is_large, || key_options.identify(key, &call, &method, body))?;
+        let admitted = growth::admit(&call, &action, body.len(), identity.is_some(), seen.as_ref()).await;
+        call.usage_guard = match (admitted, &identity) {
             // The first attempt may have used up the quota. A retry writes nothing, and gets the original response.
-            (Err(_), Some(once)) if once.has_run(&call).await => None,
-            (hold, _) => hold?,
+            (Err(_), Some(id)) if id.has_run(&call).await => None,
+            (guard, _) => guard?,
         };
         let is_heavy = is_large || matches!(&action, Action::JsonPatch(patch) if patch.copies());
         Ok(Change {
@@ -204,11 +212,11 @@ impl Head {
             conditions,
             seen,
             kinds,
-            once,
-            is_followed,
+            identity,
+            has_later_change,
             is_heavy,
-            share,
-            reserved: share.bytes(),
+            memory,
+            reserved: memory.bytes(),
         })
     }
 }

@@ -24,9 +24,9 @@ pub(crate) enum Cause {
     /// The edit could undo a change that the client has not read.
     Stale,
     /// Other hosts hold the escrow rights. The edit can succeed after a transfer.
-    StockRights,
+    MissingRights,
     /// A value cannot be converted to its declared kind.
-    Misfit,
+    WrongKind,
     Other,
 }
 
@@ -36,7 +36,7 @@ impl EditError {
     }
 
     pub(crate) fn stale() -> Self {
-        Self { cause: Cause::Stale, problem: seen::refusal() }
+        Self { cause: Cause::Stale, problem: seen::conflict() }
     }
 
     /// Names the operation that has failed. The first one has the number 1.
@@ -54,9 +54,9 @@ impl From<json::Error> for EditError {
             | json::Error::Index { .. }
             | json::Error::Stock { .. } => Cause::Mismatch,
             json::Error::SoldOut { .. } => Cause::SoldOut,
-            json::Error::Rights { .. } => Cause::StockRights,
+            json::Error::Rights { .. } => Cause::MissingRights,
             json::Error::Declared { kind: Kind::Text | Kind::Counter | Kind::Stock | Kind::List } => {
-                Cause::Misfit
+                Cause::WrongKind
             }
             _ => Cause::Other,
         };
@@ -77,7 +77,7 @@ impl From<InitialError> for EditError {
 }
 
 /// Converts a failed write to its error response.
-pub(crate) fn refusal(error: TryError<EditError>) -> Problem {
+pub(crate) fn into_problem(error: TryError<EditError>) -> Problem {
     match error {
         TryError::Closure(error) => error.problem,
         TryError::Node(error) => error.into(),

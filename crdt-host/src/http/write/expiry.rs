@@ -10,27 +10,27 @@ use crate::http::request::call::{Call, Expires};
 /// Rejects `expires` until all members support deletion, and rejects a TTL while the clock is skewed. Call this before
 /// the change.
 pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
-    let Some(Expires(after)) = call.parameters.expires else { return Ok(()) };
+    let Some(Expires(ttl)) = call.parameters.expires else { return Ok(()) };
     let host = call.app.documents.host();
     host.check_deletion()?;
-    Ok(after.map_or(Ok(()), |_| host.check_clock())?)
+    Ok(ttl.map_or(Ok(()), |_| host.check_clock())?)
 }
 
 /// Applies the parameter `expires` after a change. Returns whether the expiry time was set.
 ///
 /// A retry must not override an expiry time that a later request has set or cleared. It does set the first one, because
 /// a crash can occur between the change and its expiry.
-pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_repeated: bool) -> Result<bool, Failure> {
-    let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
+pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_retry: bool) -> Result<bool, Failure> {
+    let Some(Expires(ttl)) = call.parameters.expires else { return Ok(false) };
     let host = call.app.documents.host();
-    if is_repeated && host.has_expiry(&call.name) {
+    if is_retry && host.has_expiry(&call.name) {
         return Ok(false);
     }
     // Spawn a task, because a disconnect cancels the request, and the applied change must still get its expiry.
     let task = tokio::spawn({
         let host = host.clone();
         let name = call.name.clone();
-        async move { host.expire(&name, after).await.map_err(|error| error.to_string()) }
+        async move { host.expire(&name, ttl).await.map_err(|error| error.to_string()) }
     });
     match task.await.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(false) if node.is_deleted() || host.expires_at(&call.name).is_some() => {

@@ -4,10 +4,10 @@ use axum::http::StatusCode;
 use crdt_core::Json;
 
 use super::action::Action;
-use super::idempotency::KEY_BYTES;
+use super::idempotency::STORED_KEY_BYTES;
 use super::operation::Operation;
-use crate::http::accounting::Hold;
-use crate::http::limits::quotas::{Exceeded, Growth};
+use crate::http::accounting::UsageGuard;
+use crate::http::limits::quotas::{Growth, QuotaExceeded};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::Seen;
@@ -23,7 +23,7 @@ enum Effect {
 }
 
 impl Effect {
-    fn of(only_removes: bool, has_removal: bool) -> Self {
+    fn classify(only_removes: bool, has_removal: bool) -> Self {
         match (only_removes, has_removal) {
             (false, _) => Self::MayAdd,
             (true, true) => Self::Removes,
@@ -39,15 +39,15 @@ pub(crate) async fn admit(
     body_bytes: usize,
     has_key: bool,
     seen: Option<&Seen>,
-) -> Result<Option<Hold>, Problem> {
-    let Some(mut hold) = Hold::new(&call.app, &call.name) else { return Ok(None) };
+) -> Result<Option<UsageGuard>, Problem> {
+    let Some(mut guard) = UsageGuard::new(&call.app, &call.name) else { return Ok(None) };
     let user = &call.caller.0;
     let at = &call.parameters.at;
-    let key_bytes = if has_key { KEY_BYTES } else { 0 };
+    let key_bytes = if has_key { STORED_KEY_BYTES } else { 0 };
     let effect = effect(call, action).await?;
     let growth = match effect {
         Effect::MayAdd => {
-            hold.admit_document(user)?;
+            guard.admit_document(user)?;
             let duplicates = matches!(action, Action::JsonPatch(patch) if patch.duplicates());
             let deferred = if duplicates { call.app.limits.request_bytes } else { 0 };
             // The keys of the pointer are stored too.
@@ -58,8 +58,8 @@ pub(crate) async fn admit(
         // An expiry time replaces the previous one. It costs one byte, so that it counts toward the rate of changes.
         _ => Growth { bytes: key_bytes + usize::from(call.parameters.expires.is_some()), deferred: 0 },
     };
-    hold.admit_request(user, growth, matches!(action, Action::Replace(_)).then_some(at)).await?;
-    Ok(Some(hold))
+    guard.admit_request(user, growth, matches!(action, Action::Replace(_)).then_some(at)).await?;
+    Ok(Some(guard))
 }
 
 async fn effect(call: &Call, action: &Action) -> Result<Effect, Problem> {
@@ -68,24 +68,24 @@ async fn effect(call: &Call, action: &Action) -> Result<Effect, Problem> {
         Action::Remove => Effect::Removes,
         Action::Replace(_) => Effect::MayAdd,
         _ if !app.documents.host().is_listed(name) => Effect::MayAdd,
-        Action::Operations(all) => Effect::of(all.iter().all(Operation::only_removes), !all.is_empty()),
-        Action::JsonPatch(patch) => Effect::of(patch.only_removes(), patch.has_removal()),
+        Action::Operations(all) => Effect::classify(all.iter().all(Operation::only_removes), !all.is_empty()),
+        Action::JsonPatch(patch) => Effect::classify(patch.only_removes(), patch.has_removal()),
         Action::MergePatch(patch) => {
-            let of_value = |json: &Json| Effect::of(patch.only_removes(json), patch.has_removal(json));
+            let effect_on = |json: &Json| Effect::classify(patch.only_removes(json), patch.has_removal(json));
             let node = app.documents.find(name).await?;
             let effect =
-                node.and_then(|node| node.read(|doc| doc.pointer(&parameters.at).map(of_value)).ok()?);
+                node.and_then(|node| node.read(|doc| doc.pointer(&parameters.at).map(effect_on)).ok()?);
             effect.unwrap_or(Effect::MayAdd)
         }
     })
 }
 
-impl From<Exceeded> for Problem {
-    fn from(exceeded: Exceeded) -> Self {
+impl From<QuotaExceeded> for Problem {
+    fn from(exceeded: QuotaExceeded) -> Self {
         // A 5xx status would make load balancers and alerts blame the host.
         let status = match exceeded {
-            Exceeded::Changes(_) => StatusCode::TOO_MANY_REQUESTS,
-            Exceeded::Documents(_) | Exceeded::Bytes(_) => StatusCode::FORBIDDEN,
+            QuotaExceeded::Changes(_) => StatusCode::TOO_MANY_REQUESTS,
+            QuotaExceeded::Documents(_) | QuotaExceeded::Bytes(_) => StatusCode::FORBIDDEN,
         };
         Self::new(status, format!("nothing was written: {exceeded}"))
     }

@@ -17,7 +17,7 @@ pub(crate) const KEY: &str = "idempotency-key";
 pub(crate) const LIFETIME: &str = "crdt-key";
 const MAX_KEY_BYTES: usize = 255;
 /// The approximate storage cost of a key in a document.
-pub(crate) const KEY_BYTES: usize = 64;
+pub(crate) const STORED_KEY_BYTES: usize = 64;
 
 /// The key of a change or of a batch.
 #[derive(Clone)]
@@ -29,18 +29,18 @@ pub(crate) struct Key {
 }
 
 /// The identity of a change with a key.
-pub(crate) struct Once {
+pub(crate) struct RequestIdentity {
     /// The user and the key, with the method, the pointer and the value of the body.
     parsed: Request,
     /// The format of version 0.1.2: the hashes of the method and of the body, and the pointer. DELETE has only the
     /// pointer.
-    bytes: Vec<u8>,
+    legacy_bytes: Vec<u8>,
 }
 
-impl Once {
+impl RequestIdentity {
     /// Returns the request in a format that all members understand.
     pub(crate) fn request(&self, host: &Host) -> Request {
-        self.parsed.or_bytes(&self.bytes, compatibility::identifies_requests_by_value(host))
+        self.parsed.or_bytes(&self.legacy_bytes, compatibility::identifies_requests_by_value(host))
     }
 
     /// Returns whether the local copy of the document already records this request.
@@ -55,7 +55,7 @@ impl Once {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct KeyOptions {
     is_lasting: bool,
-    is_repeat: bool,
+    is_retry: bool,
 }
 
 impl KeyOptions {
@@ -66,37 +66,37 @@ impl KeyOptions {
                 format!("the header {LIFETIME} can only be `lasting`"),
             ));
         }
-        Ok(Self { is_lasting: headers.contains_key(LIFETIME), is_repeat: headers.contains_key(REPEAT) })
+        Ok(Self { is_lasting: headers.contains_key(LIFETIME), is_retry: headers.contains_key(REPEAT) })
     }
 
     /// Identifies a change, if it has a key.
-    pub(crate) fn once(
+    pub(crate) fn identify(
         self,
         key: Option<Key>,
         call: &Call,
         method: &Method,
         body: &[u8],
-    ) -> Result<Option<Once>, Problem> {
-        if key.is_none() && (self.is_lasting || self.is_repeat) {
+    ) -> Result<Option<RequestIdentity>, Problem> {
+        if key.is_none() && (self.is_lasting || self.is_retry) {
             let text = format!("a change with the header {LIFETIME} or {REPEAT} needs an Idempotency-Key");
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        Ok(key.map(|key| key.once(call, method, body, self.is_lasting)))
+        Ok(key.map(|key| key.identify(call, method, body, self.is_lasting)))
     }
 }
 
 /// Parses a body. A batch can contain an item that is not a valid value; the hash of its bytes then identifies it.
-fn parsed(body: &[u8]) -> Value {
+fn parse_or_hash(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_else(|_| etag(&digest(body)).into())
 }
 
 /// Packs a hash into the integer that a document stores as the request's result.
-pub(crate) fn as_answer(digest: Digest) -> u128 {
-    digest.into_iter().fold(0, |answer, byte| answer << 8 | u128::from(byte))
+pub(crate) fn pack_digest(digest: Digest) -> u128 {
+    digest.into_iter().fold(0, |packed, byte| packed << 8 | u128::from(byte))
 }
 
-pub(crate) fn from_answer(answer: u128) -> Digest {
-    let [_, digest @ ..] = answer.to_be_bytes();
+pub(crate) fn unpack_digest(packed: u128) -> Digest {
+    let [_, digest @ ..] = packed.to_be_bytes();
     digest
 }
 
@@ -111,25 +111,25 @@ impl Key {
     }
 
     /// Binds the key to a batch with this body.
-    pub(crate) fn of_batch(self, body: &[u8]) -> Self {
-        Self { batch: Some((digest(body), digest(&json_of(&parsed(body))))), ..self }
+    pub(crate) fn for_batch(self, body: &[u8]) -> Self {
+        Self { batch: Some((digest(body), digest(&json_of(&parse_or_hash(body))))), ..self }
     }
 
     /// Derives the key for the batch item at `index`, when an earlier item changes the same document. The first item
     /// keeps the batch's key, so that any other request with this key is rejected.
-    pub(crate) fn of_later_change(&self, index: usize) -> Self {
+    pub(crate) fn for_later_change(&self, index: usize) -> Self {
         Self { text: format!("{} {index}", etag(&digest(&self.text))).into_bytes(), batch: self.batch }
     }
 
     /// Identifies a change with this key.
-    fn once(&self, call: &Call, method: &Method, body: &[u8], is_lasting: bool) -> Once {
+    fn identify(&self, call: &Call, method: &Method, body: &[u8], is_lasting: bool) -> RequestIdentity {
         let mut bytes = Vec::new();
         let at = call.parameters.at.as_str();
         let mut content = vec![Value::from(method.as_str()), at.into()];
         if method != Method::DELETE {
             bytes.extend(digest(method.as_str().as_bytes()));
             bytes.extend(self.batch.map_or_else(|| digest(body), |(bytes, _)| bytes));
-            content.push(self.batch.map_or_else(|| parsed(body), |(_, value)| etag(&value).into()));
+            content.push(self.batch.map_or_else(|| parse_or_hash(body), |(_, value)| etag(&value).into()));
         }
         bytes.extend(at.as_bytes());
         for (is_set, parameter) in [(call.parameters.initial, "initial"), (call.parameters.unique, "unique")]
@@ -141,6 +141,6 @@ impl Key {
         }
         let key = [call.caller.0.name.as_bytes(), b"\n", &self.text].concat();
         let request = Request::new(&key, &Value::List(content)).keeping_keys(call.app.options.keep_keys);
-        Once { parsed: if is_lasting { request.lasting() } else { request }, bytes }
+        RequestIdentity { parsed: if is_lasting { request.lasting() } else { request }, legacy_bytes: bytes }
     }
 }

@@ -8,7 +8,7 @@ use crdt_core::JsonEditor;
 use crdt_core::json::{self, Kind, Kinds, Value, pointer_steps, step_index};
 
 use super::edit_error::EditError;
-use super::room::Room;
+use super::room::EditBudget;
 use crate::equality::canonical;
 use crate::http::limits::heavy;
 use crate::http::message::body::check_paths;
@@ -18,7 +18,7 @@ use crate::http::message::problem::Problem;
 
 /// Each operation inside a value of the kind `whole` reads or rewrites all of it. A patch may process this multiple of
 /// the request size limit that way.
-const WHOLE: usize = 16;
+const MAX_REWRITE_FACTOR: usize = 16;
 
 /// A list of valid operations.
 pub(crate) struct JsonPatch(Vec<Operation>);
@@ -48,16 +48,16 @@ struct Pointer {
 struct Target<'a, 'b> {
     root: JsonEditor<'a>,
     /// The length of the parameter `at`.
-    at_bytes: usize,
-    room: &'b Room<'b>,
+    pointer_len: usize,
+    budget: &'b EditBudget<'b>,
     copied_bytes: usize,
     whole_bytes: usize,
     path_bytes: usize,
 }
 
 /// A value that exists.
-enum Found<'a> {
-    Place(JsonEditor<'a>),
+enum ExistingValue<'a> {
+    Node(JsonEditor<'a>),
     /// A part of an array or object that is replaced as a whole.
     Part(Value),
 }
@@ -100,14 +100,19 @@ impl JsonPatch {
     }
 
     /// Performs the operations in their order on the value at `at`. After an error, the caller must cancel the change.
-    pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str, room: &Room<'_>) -> Result<(), EditError> {
+    pub(crate) fn apply(
+        &self,
+        json: JsonEditor<'_>,
+        at: &str,
+        budget: &EditBudget<'_>,
+    ) -> Result<(), EditError> {
         if self.0.is_empty() {
             return Ok(());
         }
         let mut target = Target {
             root: json.at(at)?,
-            at_bytes: at.len(),
-            room,
+            pointer_len: at.len(),
+            budget,
             copied_bytes: 0,
             whole_bytes: 0,
             path_bytes: 0,
@@ -161,7 +166,7 @@ impl Pointer {
         Some((Self { text: self.text.rsplit_once('/')?.0.to_owned(), steps: steps.to_vec() }, last))
     }
 
-    fn leads_nowhere(&self) -> EditError {
+    fn not_found(&self) -> EditError {
         conflict(format!("the path \"{:.200}\" does not exist", self.text))
     }
 }
@@ -169,7 +174,7 @@ impl Pointer {
 impl<'a> Target<'a, '_> {
     fn perform(&mut self, Operation { path, action }: &Operation) -> Result<(), EditError> {
         match action {
-            Action::Add(value) => self.add(path, value, &Shape::default()),
+            Action::Add(value) => self.add(path, value, &KindTree::default()),
             Action::Remove => self.remove(path),
             Action::Replace(value) => self.replace(path, value),
             Action::Move(from) if self.move_in_place(from, path)? => Ok(()),
@@ -183,19 +188,19 @@ impl<'a> Target<'a, '_> {
         }
     }
 
-    fn add(&mut self, path: &Pointer, value: &Value, shape: &Shape) -> Result<(), EditError> {
-        self.count(path, value)?;
-        let write = |place: JsonEditor<'_>| {
-            place.set(value.clone())?;
-            Ok(shape.restore(place)?)
+    fn add(&mut self, path: &Pointer, value: &Value, shape: &KindTree) -> Result<(), EditError> {
+        self.charge_paths(path, value)?;
+        let write = |node: JsonEditor<'_>| {
+            node.set(value.clone())?;
+            Ok(shape.restore(node)?)
         };
         let Some((parent, last)) = path.split() else { return write(self.root) };
         self.edit(&parent, |parent| {
             write(match parent.kind() {
                 Some(Kind::List) if last == "-" => parent.push()?,
-                Some(Kind::List) => parent.insert(step_index(last).ok_or_else(|| path.leads_nowhere())?)?,
+                Some(Kind::List) => parent.insert(step_index(last).ok_or_else(|| path.not_found())?)?,
                 Some(_) => parent.entry(last)?,
-                None => return Err(path.leads_nowhere()),
+                None => return Err(path.not_found()),
             })
         })
     }
@@ -208,18 +213,18 @@ impl<'a> Target<'a, '_> {
     /// An object or array in a list becomes a new item, unless it keeps its `id`. So a concurrent edit of the old item does not
     /// land on another one.
     fn replace(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
-        if let Found::Place(old) = self.find(path)?
+        if let ExistingValue::Node(old) = self.find(path)?
             && matches!(old.kind(), Some(Kind::Map | Kind::List))
             && let Some((parent, _)) = path.split()
-            && matches!(self.find(&parent)?, Found::Place(list) if list.kind() == Some(Kind::List))
+            && matches!(self.find(&parent)?, ExistingValue::Node(list) if list.kind() == Some(Kind::List))
             && old.get("id").is_none_or(|id| Some(&id.value()) != value.get("id"))
             && old.value() != *value
             && *value != Value::Null
         {
             self.remove(path)?;
-            return self.add(path, value, &Shape::default());
+            return self.add(path, value, &KindTree::default());
         }
-        self.count(path, value)?;
+        self.charge_paths(path, value)?;
         Ok(self.root.set_at(&path.text, value.clone())?)
     }
 
@@ -240,7 +245,7 @@ impl<'a> Target<'a, '_> {
                 return Ok(false);
             }
             let new = if new == "-" { list.size().checked_sub(1) } else { step_index(new) };
-            let (old, new) = step_index(old).zip(new).ok_or_else(|| to.leads_nowhere())?;
+            let (old, new) = step_index(old).zip(new).ok_or_else(|| to.not_found())?;
             list.move_item(old, new)?;
             Ok(true)
         })
@@ -251,13 +256,13 @@ impl<'a> Target<'a, '_> {
         let value = source.value();
         let json = json_of(&value);
         self.copied_bytes += json.len();
-        if self.copied_bytes > self.room.most {
-            return Err(too_much("copies and moves", self.room.most));
+        if self.copied_bytes > self.budget.request_limit {
+            return Err(limit_exceeded("copies and moves", self.budget.request_limit));
         }
-        self.room.copy(&json, self.at_bytes + to.text.len())?;
+        self.budget.reserve_copy(&json, self.pointer_len + to.text.len())?;
         let shape = match source {
-            Found::Place(place) => Shape::of(place, &value)?,
-            Found::Part(_) => Shape::default(),
+            ExistingValue::Node(node) => KindTree::capture(node, &value)?,
+            ExistingValue::Part(_) => KindTree::default(),
         };
         if is_move {
             self.remove(from)?;
@@ -266,12 +271,12 @@ impl<'a> Target<'a, '_> {
     }
 
     /// Adds the paths of a new value to `path_bytes`, and checks the limit.
-    fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
+    fn charge_paths(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
         let json = json_of(value);
-        let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
+        let prefix_bytes = (json.len() / 2).saturating_mul(self.pointer_len + path.text.len());
         self.path_bytes =
-            self.path_bytes.saturating_add(above).saturating_add(heavy::nesting(&json).copied_bytes);
-        Ok(check_paths(self.path_bytes, self.room.most)?)
+            self.path_bytes.saturating_add(prefix_bytes).saturating_add(heavy::nesting(&json).copied_bytes);
+        Ok(check_paths(self.path_bytes, self.budget.request_limit)?)
     }
 
     /// Changes a value that exists.
@@ -285,50 +290,50 @@ impl<'a> Target<'a, '_> {
     }
 
     /// Resolves a path strictly by RFC 6901. The editor's pointers would also create maps, and select items by a field.
-    fn find(&mut self, path: &Pointer) -> Result<Found<'a>, EditError> {
+    fn find(&mut self, path: &Pointer) -> Result<ExistingValue<'a>, EditError> {
         if self.root.kind().is_none() {
-            return Err(EditError::mismatch(Problem::absent()));
+            return Err(EditError::mismatch(Problem::not_found()));
         }
-        let mut place = self.root;
+        let mut node = self.root;
         let mut steps = path.steps.iter();
-        while place.kind() != Some(Kind::Value) {
-            let Some(step) = steps.next() else { return Ok(Found::Place(place)) };
-            place = child(place, step).ok_or_else(|| path.leads_nowhere())?;
+        while node.kind() != Some(Kind::Value) {
+            let Some(step) = steps.next() else { return Ok(ExistingValue::Node(node)) };
+            node = child(node, step).ok_or_else(|| path.not_found())?;
         }
-        let whole = place.value();
+        let whole = node.value();
         if matches!(whole, Value::Map(_) | Value::List(_)) {
             let json = json_of(&whole);
             self.whole_bytes += json.len();
-            if self.whole_bytes / WHOLE > self.room.most {
-                return Err(too_much(
+            if self.whole_bytes / MAX_REWRITE_FACTOR > self.budget.request_limit {
+                return Err(limit_exceeded(
                     "rewrites values of the kind `whole` with",
-                    self.room.most.saturating_mul(WHOLE),
+                    self.budget.request_limit.saturating_mul(MAX_REWRITE_FACTOR),
                 ));
             }
-            self.room.enter(&json)?;
+            self.budget.reserve_whole(&json)?;
         }
         if steps.len() == 0 {
-            return Ok(Found::Place(place));
+            return Ok(ExistingValue::Node(node));
         }
         let part = steps.try_fold(&whole, |value, step| match value {
             Value::List(items) => items.get(step_index(step)?),
             _ => value.get(step),
         });
-        part.cloned().map(Found::Part).ok_or_else(|| path.leads_nowhere())
+        part.cloned().map(ExistingValue::Part).ok_or_else(|| path.not_found())
     }
 }
 
-impl Found<'_> {
+impl ExistingValue<'_> {
     /// Compares like the operation `test`. Checks the sizes first, so that a short operand never causes the copy of a
     /// long value.
     fn equals(&self, value: &Value) -> bool {
-        let may_equal = if let Self::Place(place) = self { has_sizes_of(*place, value) } else { true };
+        let may_equal = if let Self::Node(node) = self { sizes_match(*node, value) } else { true };
         may_equal && canonical(&self.value()) == canonical(value)
     }
 
     fn value(&self) -> Value {
         match self {
-            Self::Place(place) => place.value(),
+            Self::Node(node) => node.value(),
             Self::Part(value) => value.clone(),
         }
     }
@@ -336,34 +341,34 @@ impl Found<'_> {
 
 /// The kinds within a value that plain JSON loses: texts, counters and whole values. They are restored on a copy.
 #[derive(Default)]
-struct Shape {
+struct KindTree {
     kind: Option<Kind>,
-    below: Vec<(String, Shape)>,
+    children: Vec<(String, KindTree)>,
 }
 
-impl Shape {
-    fn of(place: JsonEditor<'_>, value: &Value) -> Result<Self, EditError> {
-        let parts: Vec<(String, &Value)> = match (place.kind(), value) {
+impl KindTree {
+    fn capture(node: JsonEditor<'_>, value: &Value) -> Result<Self, EditError> {
+        let parts: Vec<(String, &Value)> = match (node.kind(), value) {
             (Some(Kind::Stock), _) => {
                 let text = "a stock cannot be copied, or moved out of its list; use the operation `add` on two stocks";
                 return Err(conflict(text));
             }
             (kind @ Some(Kind::Text | Kind::Counter), _)
             | (kind @ Some(Kind::Value), Value::Map(_) | Value::List(_)) => {
-                return Ok(Self { kind, below: Vec::new() });
+                return Ok(Self { kind, children: Vec::new() });
             }
             (_, Value::Map(map)) => map.iter().map(|(key, value)| (key.clone(), value)).collect(),
             (_, Value::List(items)) => (0_usize..).map(|at| at.to_string()).zip(items).collect(),
             _ => Vec::new(),
         };
-        let mut below = Vec::new();
+        let mut children = Vec::new();
         for (step, value) in parts {
-            let shape = child(place, &step).map_or(Ok(Self::default()), |place| Self::of(place, value))?;
-            if shape.kind.is_some() || !shape.below.is_empty() {
-                below.push((step, shape));
+            let shape = child(node, &step).map_or(Ok(Self::default()), |node| Self::capture(node, value))?;
+            if shape.kind.is_some() || !shape.children.is_empty() {
+                children.push((step, shape));
             }
         }
-        Ok(Self { kind: None, below })
+        Ok(Self { kind: None, children })
     }
 
     fn restore(&self, copy: JsonEditor<'_>) -> Result<(), json::Error> {
@@ -372,7 +377,7 @@ impl Shape {
             // The declaration must not bind later operations.
             let _ = copy.with_kinds(&Kinds::default());
         }
-        for (step, shape) in &self.below {
+        for (step, shape) in &self.children {
             if let Some(copy) = child(copy, step) {
                 shape.restore(copy)?;
             }
@@ -382,15 +387,15 @@ impl Shape {
 }
 
 /// Returns whether each map and list under `node` has the same size as its counterpart in `value`.
-fn has_sizes_of(place: JsonEditor<'_>, value: &Value) -> bool {
-    let fits = |child: Option<JsonEditor<'_>>, value| child.is_some_and(|child| has_sizes_of(child, value));
-    match (place.kind(), value) {
+fn sizes_match(node: JsonEditor<'_>, value: &Value) -> bool {
+    let fits = |child: Option<JsonEditor<'_>>, value| child.is_some_and(|child| sizes_match(child, value));
+    match (node.kind(), value) {
         (Some(Kind::Map), Value::Map(map)) => {
-            place.size() == map.len() && map.iter().all(|(key, value)| fits(place.get(key), value))
+            node.size() == map.len() && map.iter().all(|(key, value)| fits(node.get(key), value))
         }
         (Some(Kind::List), Value::List(items)) => {
-            place.size() == items.len()
-                && items.iter().enumerate().all(|(at, value)| fits(place.item(at).ok(), value))
+            node.size() == items.len()
+                && items.iter().enumerate().all(|(at, value)| fits(node.item(at).ok(), value))
         }
         (kind, _) => !matches!(kind, Some(Kind::Map | Kind::List)),
     }
@@ -400,11 +405,11 @@ fn conflict(text: impl Into<String>) -> EditError {
     EditError::mismatch(Problem::new(StatusCode::CONFLICT, text))
 }
 
-fn too_much(work: &str, most: usize) -> EditError {
-    let text = format!("a patch {work} up to {most} bytes; `--max-request` raises that");
+fn limit_exceeded(work: &str, limit: usize) -> EditError {
+    let text = format!("a patch {work} up to {limit} bytes; `--max-request` raises that");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into()
 }
 
-fn child<'a>(place: JsonEditor<'a>, step: &str) -> Option<JsonEditor<'a>> {
-    if place.kind() == Some(Kind::List) { place.item(step_index(step)?).ok() } else { place.get(step) }
+fn child<'a>(node: JsonEditor<'a>, step: &str) -> Option<JsonEditor<'a>> {
+    if node.kind() == Some(Kind::List) { node.item(step_index(step)?).ok() } else { node.get(step) }
 }

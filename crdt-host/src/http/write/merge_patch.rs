@@ -12,19 +12,19 @@ use crate::http::message::problem::Problem;
 pub(crate) struct MergePatch {
     patch: Value,
     /// Whether the media type is `application/merge-patch+json`, rather than plain JSON.
-    is_named: bool,
+    is_explicit: bool,
 }
 
 impl MergePatch {
-    pub(crate) fn parse(patch: Value, is_named: bool) -> Result<Self, Problem> {
-        refuse_operations(&patch)?;
-        Ok(Self { patch, is_named })
+    pub(crate) fn parse(patch: Value, is_explicit: bool) -> Result<Self, Problem> {
+        reject_operations(&patch)?;
+        Ok(Self { patch, is_explicit })
     }
 
     pub(crate) fn apply(&self, json: JsonEditor<'_>, at: &str) -> Result<(), EditError> {
-        let place = json.at(at)?;
-        refuse_wiping(place, &self.patch, at.is_empty(), self.is_named)?;
-        Ok(place.merge_patch(&self.patch)?)
+        let target = json.at(at)?;
+        reject_accidental_list(target, &self.patch, at.is_empty(), self.is_explicit)?;
+        Ok(target.merge_patch(&self.patch)?)
     }
 
     /// Returns the steps to each value that the patch writes or removes.
@@ -36,12 +36,12 @@ impl MergePatch {
 
     /// Returns whether the patch only sets keys of existing objects to `null`. A missing object would be created.
     pub(crate) fn only_removes(&self, json: &Json) -> bool {
-        removes_keys(&self.patch, json)
+        only_removes_keys(&self.patch, json)
     }
 
     /// Returns whether the patch has `null` for a key that exists.
     pub(crate) fn has_removal(&self, json: &Json) -> bool {
-        removes_a_key(&self.patch, json)
+        removes_any_key(&self.patch, json)
     }
 }
 
@@ -56,21 +56,21 @@ fn collect_paths(patch: &Value, path: &mut Vec<String>, paths: &mut Vec<Vec<Stri
     }
 }
 
-fn removes_a_key(patch: &Value, json: &Json) -> bool {
+fn removes_any_key(patch: &Value, json: &Json) -> bool {
     let Value::Map(fields) = patch else { return *patch == Value::Null };
-    fields.iter().any(|(key, patch)| json.get(key).is_some_and(|json| removes_a_key(patch, json)))
+    fields.iter().any(|(key, patch)| json.get(key).is_some_and(|json| removes_any_key(patch, json)))
 }
 
-fn removes_keys(patch: &Value, json: &Json) -> bool {
+fn only_removes_keys(patch: &Value, json: &Json) -> bool {
     let Value::Map(fields) = patch else { return false };
     json.kind() == Some(Kind::Map)
         && fields.iter().all(|(key, patch)| {
-            *patch == Value::Null || json.get(key).is_some_and(|json| removes_keys(patch, json))
+            *patch == Value::Null || json.get(key).is_some_and(|json| only_removes_keys(patch, json))
         })
 }
 
 /// Rejects a list of operations, which a merge patch would store as the new value.
-fn refuse_operations(patch: &Value) -> Result<(), Problem> {
+fn reject_operations(patch: &Value) -> Result<(), Problem> {
     let Value::List(items) = patch else { return Ok(()) };
     let has = |key| items.iter().any(|item| item.get("op").is_some() && item.get(key).is_some());
     let advice = if has("path") {
@@ -85,12 +85,17 @@ fn refuse_operations(patch: &Value) -> Result<(), Problem> {
 
 /// Rejects a list that is probably meant as an object, because PHP encodes an array without keys as a list. With the
 /// explicit media type of RFC 7396, a non-empty list replaces an object, as the standard requires.
-fn refuse_wiping(place: JsonEditor<'_>, patch: &Value, is_root: bool, is_named: bool) -> Result<(), Problem> {
+fn reject_accidental_list(
+    target: JsonEditor<'_>,
+    patch: &Value,
+    is_root: bool,
+    is_explicit: bool,
+) -> Result<(), Problem> {
     let Value::List(items) = patch else { return Ok(()) };
-    let wipes = match place.kind() {
+    let wipes = match target.kind() {
         None => false,
-        Some(Kind::List) => items.is_empty() && is_root && place.size() > 0,
-        Some(Kind::Map) => items.is_empty() || !is_named,
+        Some(Kind::List) => items.is_empty() && is_root && target.size() > 0,
+        Some(Kind::Map) => items.is_empty() || !is_explicit,
         Some(_) => items.is_empty() && is_root,
     };
     if !wipes {

@@ -6,8 +6,8 @@ use crdt_core::json::{Value, pointer_steps, step_index, unescape_step};
 use serde::Deserialize;
 
 use super::edit_error::EditError;
-use super::pointer::Resolved;
-use super::room::Room;
+use super::pointer::ResolvedPointer;
+use super::room::EditBudget;
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
 use crate::http::request::seen::Dependence;
@@ -47,20 +47,20 @@ pub(crate) fn perform(
     json: JsonEditor<'_>,
     base: &str,
     operations: &[Operation],
-    room: &Room<'_>,
+    budget: &EditBudget<'_>,
 ) -> Result<(), EditError> {
     let mut copied = 0;
     for (number, operation) in (1..).zip(operations) {
-        let place = Resolved::new(json, operation.at());
-        let done = match operation {
+        let target = ResolvedPointer::new(json, operation.at());
+        let result = match operation {
             Operation::Upgrade { at } if !at.is_empty() || !base.is_empty() => Err(Problem::new(
                 StatusCode::BAD_REQUEST,
                 "`upgrade` applies to a whole document, so `at` must be empty",
             )
             .into()),
-            _ => room.edit_at(json, place.text(), |json, at| {
+            _ => budget.edit_at(json, target.text(), |json, at| {
                 // A shorter pointer leads into the copy of a whole value.
-                if at.len() < place.text().len() {
+                if at.len() < target.text().len() {
                     if copied > MAX_COPIED_BYTES {
                         let text =
                             "each operation inside a `whole` value rewrites it; write the value once instead";
@@ -68,12 +68,12 @@ pub(crate) fn perform(
                     }
                     copied += json_of(&json.value()).len();
                 } else if let Operation::Set { value, .. } = operation {
-                    return Ok(place.set(json, value.clone())?);
+                    return Ok(target.set(json, value.clone())?);
                 }
                 operation.perform(json, at)
             }),
         };
-        done.map_err(|error| error.in_operation(number))?;
+        result.map_err(|error| error.in_operation(number))?;
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ fn dependence_of(operation: &Operation, base: &str) -> Dependence {
 }
 
 /// Returns the pointers of the operations that depend on an earlier read.
-pub(crate) fn dependent_places(operations: &[Operation], base: &str) -> Vec<String> {
+pub(crate) fn dependent_pointers(operations: &[Operation], base: &str) -> Vec<String> {
     let dependent =
         operations.iter().filter(|operation| dependence_of(operation, base) > Dependence::Nothing);
     dependent.map(|operation| format!("{base}{}", operation.at())).collect()
@@ -142,7 +142,7 @@ impl Operation {
             Self::Insert { at: item, value } => insert(json.at(at)?, item)?.set(value.clone())?,
             Self::Move { from, to, .. } => json.at(at)?.move_item(*from, *to)?,
             Self::Upgrade { .. } if json.kind().is_some() => json.hide_fragments(),
-            Self::Upgrade { .. } => return Err(EditError::mismatch(Problem::absent())),
+            Self::Upgrade { .. } => return Err(EditError::mismatch(Problem::not_found())),
             Self::Text { index, remove, insert, .. } => {
                 let text = json.at(at)?.text()?;
                 let len = text.len();

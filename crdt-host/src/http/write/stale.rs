@@ -6,13 +6,13 @@ use crdt_sync::{Node, NodeError, TryError};
 
 use super::change::Change;
 use super::edit_error::{Cause, EditError};
-use super::pointer::{self, Resolved};
-use super::touched::{TouchedPlaces, Trail};
-use crate::http::request::seen::{self, Dependence, Read};
+use super::pointer::{self, ResolvedPointer};
+use super::touched::{StablePath, TouchedPaths};
+use crate::http::request::seen::{self, Dependence, PriorRead};
 
 /// The part of the current document that the client has read.
-pub(super) struct Known<'a> {
-    read: &'a Read,
+pub(super) struct ClientView<'a> {
+    read: &'a PriorRead,
     /// `None` if the dots cannot be recovered from the header.
     pub(super) observed: Option<Observed>,
     /// The observed values that the change can alter, outside of lists. `None` if they cannot make the change safe.
@@ -20,19 +20,23 @@ pub(super) struct Known<'a> {
 }
 
 /// A value in a list that the client has read, and that is still at its index.
-struct Record<'a> {
-    place: JsonEditor<'a>,
-    trail: Trail,
+struct ReadListItem<'a> {
+    node: JsonEditor<'a>,
+    path: StablePath,
 }
 
 impl Change<'_> {
-    pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
+    pub(super) fn client_view<'a>(
+        &self,
+        node: &Node<Json>,
+        read: &'a PriorRead,
+    ) -> Result<ClientView<'a>, NodeError> {
         let at = &self.call.parameters.at;
         let observed = node.read(|doc| read.observed(doc, &self.call.app.sketches, &self.call.name))?;
         // Only an editor exposes the observed state. Return the copy as an error, so that the edit aborts and writes
         // nothing.
         let copy =
-            |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
+            |json: JsonEditor<'_>| Err::<(), _>(TouchedPaths::in_maps(json, &self.action, at).copy(json));
         let mut fields = None;
         if let Some(observed) = &observed
             && self.action.dependence(at) == Dependence::Fields
@@ -43,52 +47,53 @@ impl Change<'_> {
                 _ => {}
             }
         }
-        Ok(Known { read, observed, fields })
+        Ok(ClientView { read, observed, fields })
     }
 
     /// Edits the current document. If that fails with [`Cause::Stale`], [`edit_as_read`](Self::edit_as_read) can still
     /// succeed.
-    pub(super) fn edit_present(
+    pub(super) fn edit_current(
         &self,
         json: JsonEditor<'_>,
-        place: &Resolved<'_>,
-        known: &Known<'_>,
+        target: &ResolvedPointer<'_>,
+        view: &ClientView<'_>,
     ) -> Result<(), EditError> {
         let at = &self.call.parameters.at;
-        let read = known.read;
+        let read = view.read;
         let dependence = self.action.dependence(at);
         // This hashes the whole value that was read, so try the cheaper checks of the touched paths first where
         // possible.
-        let is_current =
-            || read.scope(at).is_some_and(|scope| read.is_current(json.before(), scope, place.start(scope)));
+        let is_current = || {
+            read.scope(at).is_some_and(|scope| read.is_current(json.before(), scope, target.prefix(scope)))
+        };
         let needs_all = dependence == Dependence::Everything;
         if needs_all && is_current() {
-            return self.edit(json, place);
+            return self.edit(json, target);
         }
-        let touched = TouchedPlaces::new(json, &self.action, place.text());
-        let present = touched.copy(json);
-        let record = Record::new(json, place, read, at);
-        self.edit(json, place).map_err(|error| match error.cause {
+        let touched = TouchedPaths::new(json, &self.action, target.text());
+        let current = touched.copy(json);
+        let list_item = ReadListItem::new(json, target, read, at);
+        self.edit(json, target).map_err(|error| match error.cause {
             Cause::Mismatch | Cause::SoldOut if needs_all => EditError::stale(),
             _ => error,
         })?;
         let new = touched.copy(json);
-        if present == new {
+        if current == new {
             return Ok(());
         }
-        if dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new) {
+        if dependence == Dependence::Nothing && !seen::creates_object(Some(&current), &new) {
             return Ok(());
         }
-        if let Some(fields) = &known.fields
-            && seen::changes_only_read_at(&self.action.dependent_places(at), fields, &present, &new)
+        if let Some(fields) = &view.fields
+            && seen::changes_only_read_at(&self.action.dependent_pointers(at), fields, &current, &new)
         {
             return Ok(());
         }
         if !needs_all && is_current() {
             return Ok(());
         }
-        match record.zip(known.observed.as_ref()) {
-            Some((record, observed)) => record.judge(json, read, observed, !needs_all),
+        match list_item.zip(view.observed.as_ref()) {
+            Some((item, observed)) => item.validate_edit(json, read, observed, !needs_all),
             None => Err(EditError::stale()),
         }
     }
@@ -98,52 +103,52 @@ impl Change<'_> {
     pub(super) fn edit_as_read(
         &self,
         json: JsonEditor<'_>,
-        place: &Resolved<'_>,
-        read: &Read,
+        target: &ResolvedPointer<'_>,
+        read: &PriorRead,
     ) -> Result<(), EditError> {
         let scope = read.scope(&self.call.parameters.at).ok_or_else(EditError::stale)?;
-        let trail = Trail::new(json, place.start(scope)).ok_or_else(EditError::stale)?;
-        let before = trail.edited(json);
-        let (_, inside) = pointer::split(scope, trail.depth());
+        let path = StablePath::new(json, target.prefix(scope)).ok_or_else(EditError::stale)?;
+        let before = path.value_in_editor(json);
+        let (_, inside) = pointer::split(scope, path.depth());
         let value = before.as_ref().and_then(|value| value.pointer(inside)).ok_or_else(EditError::stale)?;
-        if !read.has_value(value) || !read.has_items_of_editor(json, scope) {
+        if !read.has_value(value) || !read.has_items_in_editor(json, scope) {
             return Err(EditError::stale());
         }
-        self.edit(json, place)?;
-        let present = trail.stored(json.before());
-        let new = trail.edited(json);
-        let is_safe = seen::keeps_additions(before.as_ref(), present.as_ref(), new.as_ref());
+        self.edit(json, target)?;
+        let current = path.value_in_doc(json.before());
+        let new = path.value_in_editor(json);
+        let is_safe = seen::keeps_additions(before.as_ref(), current.as_ref(), new.as_ref());
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }
 }
 
-impl<'a> Record<'a> {
+impl<'a> ReadListItem<'a> {
     /// Locates the item that was read. Must be called before the edit.
-    fn new(json: JsonEditor<'a>, place: &Resolved<'_>, read: &Read, at: &str) -> Option<Self> {
-        let scope = read.scope(at).filter(|scope| place.start(scope) == *scope)?;
-        let trail = Trail::new(json, scope).filter(Trail::has_item)?;
-        let (place, inside) = pointer::follow(json, scope)?;
-        (inside.is_empty() && read.has_items(json.before()?, scope)).then_some(Self { place, trail })
+    fn new(json: JsonEditor<'a>, target: &ResolvedPointer<'_>, read: &PriorRead, at: &str) -> Option<Self> {
+        let scope = read.scope(at).filter(|scope| target.prefix(scope) == *scope)?;
+        let path = StablePath::new(json, scope).filter(StablePath::has_item)?;
+        let (node, inside) = pointer::follow(json, scope)?;
+        (inside.is_empty() && read.has_items(json.before()?, scope)).then_some(Self { node, path })
     }
 
     /// A fast path for the usual cases of [`Change::edit_as_read`], which would visit every item of the list.
-    fn judge(
+    fn validate_edit(
         &self,
         json: JsonEditor<'_>,
-        read: &Read,
+        read: &PriorRead,
         observed: &Observed,
         names_fields: bool,
     ) -> Result<(), EditError> {
-        let as_read = self.place.observed_value(observed);
+        let as_read = self.node.observed_value(observed);
         if !read.has_value(&as_read) {
-            return Err(seen::refusal().into());
+            return Err(seen::conflict().into());
         }
         let is_safe = names_fields
             && matches!(as_read, Value::Map(_))
             && seen::changes_only_read(
                 Some(&as_read),
-                self.trail.stored(json.before()).as_ref(),
-                self.trail.edited(json).as_ref(),
+                self.path.value_in_doc(json.before()).as_ref(),
+                self.path.value_in_editor(json).as_ref(),
             );
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }

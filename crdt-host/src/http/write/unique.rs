@@ -8,29 +8,29 @@ use axum::http::StatusCode;
 use crdt_core::Json;
 use crdt_sync::proto::Need;
 
-use super::idempotency::Once;
+use super::idempotency::RequestIdentity;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
-use crate::http::request::wait::unless_away;
+use crate::http::request::wait::unless_unreachable;
 
 /// The time that a request waits for the members to confirm the placement.
-const CONFIRMATION: Duration = Duration::from_secs(5);
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks that no other host can assign this name, and that this host has its document if one exists.
-pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(), Failure> {
+pub(crate) async fn check_sole_host(call: &Call, identity: Option<&RequestIdentity>) -> Result<(), Failure> {
     // A retry writes nothing, and gets the original response.
-    if let Some(once) = once
-        && once.has_run(call).await
+    if let Some(identity) = identity
+        && identity.has_run(call).await
     {
         return Ok(());
     }
     let host = call.app.documents.host();
     let wait = |limit| host.is_sole_holder(&call.name, limit);
-    match unless_away(host, (&call.name, Need::SoleHolder), call.until.limit(CONFIRMATION), wait).await {
+    match unless_unreachable(host, (&call.name, Need::SoleHolder), call.until.limit(PLACEMENT_TIMEOUT), wait).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(shared(call).into()),
-        Err(unmet) => Err(unmet.refusal(|silent| {
+        Ok(false) => Err(multiple_hosts_error(call).into()),
+        Err(error) => Err(error.into_failure(|silent| {
             let text = format!(
                 "nothing was written: another host may have this name, because {silent} with the same placement; \
                  try again"
@@ -51,7 +51,7 @@ pub(crate) fn check_free(doc: Option<&Json>) -> Result<(), Problem> {
 }
 
 /// Returns the error for a name with several replica hosts. It suggests a placement rule that would take precedence.
-fn shared(Call { app, name, .. }: &Call) -> Problem {
+fn multiple_hosts_error(Call { app, name, .. }: &Call) -> Problem {
     let folder = name.rfind('/').map_or(name.len(), |slash| slash + 1);
     let longest_line = app.placement.as_ref().and_then(|file| {
         let file = file.read().unwrap_or_else(PoisonError::into_inner);

@@ -10,29 +10,29 @@ use crdt_web::server::Refusal;
 use tokio::time::{sleep, timeout};
 
 use super::parts::deleted;
-use super::room::{PAUSE, Room, is_closed};
-use super::rooms::{Rooms, refusal};
+use super::room::{Room, THROTTLE_DELAY, is_closed};
+use super::rooms::{Rooms, close_reason};
 use crate::access::{Right, User};
 use crate::documents::check_name;
-use crate::http::accounting::Hold;
+use crate::http::accounting::UsageGuard;
 use crate::http::app::App;
-use crate::http::limits::followers::{Permit, SocketPlaces};
+use crate::http::limits::followers::{Permit, SocketSlots};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
-use crate::http::request::placement::joining;
-use crate::http::request::session::LIMIT;
-use crate::http::request::wait::{Deadline, for_arrival, look_up, until_sure};
-use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
+use crate::http::request::placement::not_ready;
+use crate::http::request::session::SESSION_TIMEOUT;
+use crate::http::request::wait::{Deadline, look_up, until_complete, wait_for_arrival};
+use crate::http::routes::replica::{self, EXTRA_DOCUMENT_COST};
 
 /// The time that a client waits for the host to learn from its cluster whether a document exists.
-const CERTAINTY: Duration = Duration::from_secs(2);
+const EXISTENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A successful admission: the room that the user may join, with the follower slot and quota guard to hold meanwhile.
 pub(super) struct RoomAccess {
     pub(super) room: Arc<Room>,
     pub(super) user: Arc<User>,
     pub(super) may_write: bool,
-    pub(super) places: (Arc<Permit>, Option<Hold>),
+    pub(super) guards: (Arc<Permit>, Option<UsageGuard>),
 }
 
 impl RoomAccess {
@@ -40,33 +40,33 @@ impl RoomAccess {
     /// would close the other documents too.
     pub(super) async fn check(
         rooms: &Arc<Rooms>,
-        places: &SocketPlaces,
+        slots: &SocketSlots,
         name: &str,
         user: Arc<User>,
-        is_further: bool,
+        is_additional: bool,
     ) -> Result<Self, Refusal> {
         let app = &rooms.app;
         // The state vector that follows is charged as a whole request.
-        let share = if is_further { 0.0 } else { FURTHER_DOCUMENT };
-        let permit = replica::take_place(app, places, name, &user, share).await?;
-        while is_further && !app.admits_request(&user, FURTHER_DOCUMENT) {
-            sleep(PAUSE).await;
+        let cost = if is_additional { 0.0 } else { EXTRA_DOCUMENT_COST };
+        let permit = replica::acquire_slot(app, slots, name, &user, cost).await?;
+        while is_additional && !app.admits_request(&user, EXTRA_DOCUMENT_COST) {
+            sleep(THROTTLE_DELAY).await;
         }
         if user.right(name) < Right::Read || !app.options.yjs.names.has(name) {
-            return Err(refusal(Problem::absent()));
+            return Err(close_reason(Problem::not_found()));
         }
-        check_name(name).map_err(|error| refusal(error.into()))?;
+        check_name(name).map_err(|error| close_reason(error.into()))?;
         wait_for_document(app, name, Deadline::default())
             .await
-            .map_err(|failure| refusal(failure.problem))?;
-        wait_for_expiry(app, name).await.map_err(refusal)?;
+            .map_err(|failure| close_reason(failure.problem))?;
+        wait_for_expiry(app, name).await.map_err(close_reason)?;
         if is_closed(app, name) {
-            return Err(refusal(deleted()));
+            return Err(close_reason(deleted()));
         }
         let may_write = may_write(app, &user, name);
-        let hold = if may_write { replica::admit_writer(app, &user, name)? } else { None };
-        let room = rooms.open(name).await.map_err(refusal)?;
-        Ok(Self { room, user, may_write, places: (permit, hold) })
+        let usage_guard = if may_write { replica::admit_writer(app, &user, name)? } else { None };
+        let room = rooms.open(name).await.map_err(close_reason)?;
+        Ok(Self { room, user, may_write, guards: (permit, usage_guard) })
     }
 }
 
@@ -76,7 +76,7 @@ async fn wait_for_expiry(app: &App, name: &str) -> Result<(), Problem> {
     let host = app.documents.host();
     if host.expires_at(name).is_some()
         && !host.contains(name)
-        && timeout(CERTAINTY, host.open_draft::<Json>(name)).await.is_err()
+        && timeout(EXISTENCE_TIMEOUT, host.open_draft::<Json>(name)).await.is_err()
     {
         let text = "the document has expired, unless a host that does not answer has extended it";
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
@@ -94,11 +94,16 @@ pub(super) fn may_write(app: &App, user: &User, name: &str) -> bool {
 /// content.
 pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) -> Result<(), Failure> {
     let host = app.documents.host();
-    until_sure(host, name, until.limit(CERTAINTY)).await.map_err(|unmet| unmet.refusal(|_| joining()))?;
+    until_complete(host, name, until.limit(EXISTENCE_TIMEOUT))
+        .await
+        .map_err(|error| error.into_failure(|_| not_ready()))?;
     if !host.is_listed(name) {
-        look_up(host, name, Dependence::Absence, until.limit(LIMIT)).await.map_err(|_| joining())?;
-        let known = for_arrival(host, name, until.limit(CERTAINTY), || app.documents.knows(name)).await;
-        known.map_err(|unmet| unmet.refusal(|_| joining()))?;
+        look_up(host, name, Dependence::Absence, until.limit(SESSION_TIMEOUT))
+            .await
+            .map_err(|_| not_ready())?;
+        let known =
+            wait_for_arrival(host, name, until.limit(EXISTENCE_TIMEOUT), || app.documents.knows(name)).await;
+        known.map_err(|error| error.into_failure(|_| not_ready()))?;
     }
     Ok(())
 }

@@ -5,16 +5,16 @@ use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge, 
 use crate::http::app::App;
 
 #[derive(Clone)]
-pub(super) struct Figures {
+pub(super) struct YjsMetrics {
     pub(super) rooms: Gauge,
     pub(super) clients: Gauge,
     pub(super) part_bytes: Counter,
     pub(super) merges: Counter,
     pub(super) merged_bytes: Counter,
-    pub(super) refusals: Counter,
+    pub(super) rejections: Counter,
 }
 
-impl Figures {
+impl YjsMetrics {
     pub(super) fn new(app: &App) -> Self {
         let node = app.documents.host().name();
         let gauge = |name: &'static str, text: &'static str| {
@@ -37,7 +37,7 @@ impl Figures {
                 "crdt_host_yjs_merged_bytes_total",
                 "stored bytes of merges, before base64",
             ),
-            refusals: counter("crdt_host_yjs_refusals_total", "refused Yjs clients and messages"),
+            rejections: counter("crdt_host_yjs_refusals_total", "refused Yjs clients and messages"),
         })
     }
 }

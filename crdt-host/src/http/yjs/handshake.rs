@@ -27,7 +27,7 @@ pub(super) struct Handshake {
     /// A part of the client's vector. An update below it was made before the client connected.
     client_vector: Vector,
     /// The number of acks that wait for the difference.
-    held: usize,
+    deferred_acks: usize,
     /// The last update of the queue, unless a new edit with an id has arrived since.
     last_queued: Option<QueuedUpdate>,
 }
@@ -37,7 +37,7 @@ pub(super) struct Handshake {
 struct QueuedUpdate {
     first_id: Id,
     /// The number of deferred acks when the update was counted. Each later one is for a removal after it.
-    held: usize,
+    deferred_acks: usize,
 }
 
 impl Handshake {
@@ -48,7 +48,7 @@ impl Handshake {
         let ahead_of_host = client.iter().filter(|(writer, end)| host.get(writer) < Some(end));
         let writers = ahead_of_host.chain(client).take(MAX_WRITERS);
         let client_vector = writers.map(|(writer, end)| (*writer, *end)).collect();
-        Self { client_vector, held: 0, last_queued: None }
+        Self { client_vector, deferred_acks: 0, last_queued: None }
     }
 
     /// Counts written updates in the order of their arrival, by their first ids. An update that only removes has no id.
@@ -57,19 +57,19 @@ impl Handshake {
             match *first_id {
                 Some(id) if self.is_queued(id) => self.count_queued(id),
                 Some(_) => {
-                    self.held += 1;
+                    self.deferred_acks += 1;
                     // Otherwise a later queued update would cancel the ack of this new edit.
                     self.last_queued = None;
                 }
                 // Nothing shows the age of a removal. It counts as new, until the next update proves it part of the queue.
-                None => self.held += 1,
+                None => self.deferred_acks += 1,
             }
         }
     }
 
     /// Ends the handshake when the difference arrives. Returns the number of deferred acks.
     pub(super) fn finish(self) -> usize {
-        self.held
+        self.deferred_acks
     }
 
     /// Returns whether the update with this first id was made before the client sent its vector.
@@ -86,11 +86,11 @@ impl Handshake {
             && previous.first_id < first_id
         {
             debug_assert!(
-                previous.held <= self.held,
+                previous.deferred_acks <= self.deferred_acks,
                 "the count only rises between two updates of the queue"
             );
-            self.held = previous.held;
+            self.deferred_acks = previous.deferred_acks;
         }
-        self.last_queued = Some(QueuedUpdate { first_id, held: self.held });
+        self.last_queued = Some(QueuedUpdate { first_id, deferred_acks: self.deferred_acks });
     }
 }

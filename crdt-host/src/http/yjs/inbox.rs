@@ -60,7 +60,7 @@ impl Inbox {
         self.bytes
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.bytes < READ_AHEAD
     }
 }

@@ -26,7 +26,7 @@ pub(super) enum Incoming<'a> {
     Vector(Vector),
     /// The flag is true for sync step 2, the response to the host's state vector.
     Update(&'a [u8], bool),
-    Awareness(Vec<State<'a>>),
+    Awareness(Vec<AwarenessState<'a>>),
     Query,
     Token(&'a str),
     Leave,
@@ -35,56 +35,58 @@ pub(super) enum Incoming<'a> {
 
 /// The awareness of one client. Without JSON, the client has left.
 #[derive(Clone, Copy)]
-pub(super) struct State<'a> {
+pub(super) struct AwarenessState<'a> {
     pub(super) client: u64,
     pub(super) clock: u64,
     pub(super) json: Option<&'a str>,
 }
 
 impl<'a> Incoming<'a> {
-    pub(super) fn read(mut from: Reader<'a>) -> Result<Self> {
-        let message = match from.number()? {
-            SYNC => match from.number()? {
-                VECTOR => Self::Vector(list(from.bytes()?, |from| Ok((from.number()?, from.number()?)))?),
-                step @ (DIFFERENCE | UPDATE) => Self::Update(from.bytes()?, step == DIFFERENCE),
+    pub(super) fn read(mut reader: Reader<'a>) -> Result<Self> {
+        let message = match reader.number()? {
+            SYNC => match reader.number()? {
+                VECTOR => {
+                    Self::Vector(read_list(reader.bytes()?, |from| Ok((from.number()?, from.number()?)))?)
+                }
+                step @ (DIFFERENCE | UPDATE) => Self::Update(reader.bytes()?, step == DIFFERENCE),
                 _ => return Ok(Self::Unknown),
             },
-            AWARENESS => Self::Awareness(list(from.bytes()?, State::read)?),
+            AWARENESS => Self::Awareness(read_list(reader.bytes()?, AwarenessState::read)?),
             // Newer clients append a version or a reason to the next three.
-            AUTH if from.number()? == 0 => return Ok(Self::Token(from.string()?)),
+            AUTH if reader.number()? == 0 => return Ok(Self::Token(reader.string()?)),
             QUERY => return Ok(Self::Query),
             LEAVE => return Ok(Self::Leave),
             _ => return Ok(Self::Unknown),
         };
-        from.finish().map(|()| message)
+        reader.finish().map(|()| message)
     }
 }
 
-impl<'a> State<'a> {
-    pub(super) fn read(from: &mut Reader<'a>) -> Result<Self> {
-        let client = from.number()?;
-        let clock = from.number()?;
-        let json = from.string()?;
+impl<'a> AwarenessState<'a> {
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self> {
+        let client = reader.number()?;
+        let clock = reader.number()?;
+        let json = reader.string()?;
         check_json(json)?;
         Ok(Self { client, clock, json: Some(json).filter(|json| json.trim() != "null") })
     }
 }
 
-fn list<'a, T, L: FromIterator<T>>(
+fn read_list<'a, T, L: FromIterator<T>>(
     bytes: &'a [u8],
     read: impl Fn(&mut Reader<'a>) -> Result<T>,
 ) -> Result<L> {
-    let mut from = Reader(bytes);
-    let count = Some(from.count()?).filter(|count| *count <= MAX_RANGES).ok_or(Error::TooManyRanges)?;
-    let items = (0..count).map(|_| read(&mut from)).collect::<Result<L>>()?;
-    from.finish().map(|()| items)
+    let mut reader = Reader(bytes);
+    let count = Some(reader.count()?).filter(|count| *count <= MAX_RANGES).ok_or(Error::TooManyRanges)?;
+    let items = (0..count).map(|_| read(&mut reader)).collect::<Result<L>>()?;
+    reader.finish().map(|()| items)
 }
 
-fn message(head: &[u64], body: &[u8]) -> Bytes {
-    let mut to = Vec::with_capacity(body.len() + 8);
-    put_numbers(&mut to, head);
-    put_bytes(&mut to, body);
-    to.into()
+fn message(header: &[u64], body: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(body.len() + 8);
+    put_numbers(&mut out, header);
+    put_bytes(&mut out, body);
+    out.into()
 }
 
 pub(super) fn vector(vector: &Vector) -> Bytes {
@@ -104,10 +106,10 @@ pub(super) fn update(update: &[u8]) -> Bytes {
     message(&[SYNC, UPDATE], update)
 }
 
-pub(super) fn awareness(states: &[State<'_>]) -> Bytes {
+pub(super) fn awareness(states: &[AwarenessState<'_>]) -> Bytes {
     let mut body = Vec::new();
     put_numbers(&mut body, &[states.len() as u64]);
-    for State { client, clock, json } in states {
+    for AwarenessState { client, clock, json } in states {
         put_numbers(&mut body, &[*client, *clock]);
         put_bytes(&mut body, json.unwrap_or("null").as_bytes());
     }
@@ -123,7 +125,7 @@ pub(super) fn admitted(may_write: bool) -> Bytes {
     message(&[AUTH, 2], if may_write { b"read-write" } else { b"readonly" })
 }
 
-pub(super) fn refused(Refusal { code, reason }: &Refusal) -> Bytes {
+pub(super) fn rejected(Refusal { code, reason }: &Refusal) -> Bytes {
     message(&[AUTH, 1], format!("{code} {reason}").as_bytes())
 }
 

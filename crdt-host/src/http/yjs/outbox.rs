@@ -25,18 +25,18 @@ pub(super) struct Outbox {
     /// The prefix that identifies the document in each message. Empty for y-websocket.
     pub(super) address: Bytes,
     events: mpsc::UnboundedSender<(Bytes, Event)>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Outbox {
     /// Returns an outbox that closes its socket if more than `bytes` are queued.
     pub(super) fn new(bytes: usize) -> (Self, Events) {
         let (events, receiver) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
-        (Self { address: Bytes::new(), events, room }, receiver)
+        let capacity = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        (Self { address: Bytes::new(), events, capacity }, receiver)
     }
 
-    pub(super) fn to(&self, address: &[u8]) -> Self {
+    pub(super) fn with_address(&self, address: &[u8]) -> Self {
         Self { address: Bytes::copy_from_slice(address), ..self.clone() }
     }
 
@@ -49,9 +49,9 @@ impl Outbox {
     /// Reserves capacity for a message that is [posted](Self::post) later.
     pub(super) fn reserve(&self, message: Bytes) -> Option<Event> {
         let bytes = u32::try_from(message.len() + OVERHEAD).unwrap_or(u32::MAX);
-        let permit = self.room.clone().try_acquire_many_owned(bytes);
-        if permit.is_err() && !self.room.is_closed() {
-            self.room.close();
+        let permit = self.capacity.clone().try_acquire_many_owned(bytes);
+        if permit.is_err() && !self.capacity.is_closed() {
+            self.capacity.close();
             self.post(Event::End(Refusal::new(close_code::AGAIN, "too many messages wait for this socket")));
         }
         Some(Event::Send(message, permit.ok()?))

@@ -22,9 +22,9 @@ use crate::http::limits::heavy;
 use crate::http::message::problem::Problem;
 
 /// A document with more parts than this is compacted.
-const SPARE_PARTS: usize = 32;
+const MAX_PARTS: usize = 32;
 /// A document is also compacted if its parts exceed 1.5 times its merged size by this much.
-const SPARE_BYTES: usize = 16 << 10;
+const SLACK_BYTES: usize = 16 << 10;
 /// The size of an update excluding the base64 of its part, and the extra size per removed key.
 const UPDATE_OVERHEAD: usize = 256;
 const KEY_OVERHEAD: usize = 32;
@@ -38,18 +38,18 @@ pub(super) struct Parts {
     union: Ranges,
     frontier: Frontier,
     /// The encoded size of the union when last measured, plus the size of all later additions.
-    estimate: usize,
+    estimated_bytes: usize,
 }
 
-pub(super) struct Stored {
+pub(super) struct StoredPart {
     pub(super) part: Vec<u8>,
     /// An update with the runs that were waiting for the part.
-    pub(super) ready: Option<Vec<u8>>,
+    pub(super) unblocked: Option<Vec<u8>>,
 }
 
 /// Selects the parts to merge.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum MergeScope {
     /// Some or all parts, but only if they are too many or too large.
     Excess,
     All,
@@ -65,13 +65,13 @@ impl Parts {
             sizes: BTreeMap::new(),
             union: Ranges::default(),
             frontier: Frontier::default(),
-            estimate: 0,
+            estimated_bytes: 0,
         }
     }
 
     /// Loads the parts that have arrived from the store or from peers, in key order, and passes their new content to
     /// `broadcast`. Returns whether any part arrived.
-    pub(super) fn refresh(&mut self, mut tell: impl FnMut(&[u8])) -> Result<bool, Problem> {
+    pub(super) fn refresh(&mut self, mut broadcast: impl FnMut(&[u8])) -> Result<bool, Problem> {
         let had_parts = !self.is_empty();
         let mut arrived = BTreeMap::new();
         let read = self.watch.try_next(|doc, changes| {
@@ -95,21 +95,21 @@ impl Parts {
         let bytes: usize = arrived.values().map(|part| base64_of(part).len()).sum();
         heavy::run(bytes > heavy::BYTES, || {
             // Broadcast one combined update. Keys are random, so individual parts would reach the clients out of order.
-            let mut news = Ranges::default();
+            let mut delta = Ranges::default();
             for (key, value) in arrived {
                 let Some((part, size)) = decode(&value) else {
                     tracing::warn!(document = ?self.node.document(), ?key, "a value of a Yjs document is no update");
                     continue;
                 };
                 self.sizes.insert(key, size);
-                news.add(news.news(&self.union.news(&part)));
+                delta.add(delta.news(&self.union.news(&part)));
             }
-            if news.len() > 0 {
-                let update = news.encode(self.removed);
-                tell(&update);
-                self.estimate += update.len();
-                if let Some(ready) = self.add(news) {
-                    tell(&ready);
+            if delta.len() > 0 {
+                let update = delta.encode(self.removed);
+                broadcast(&update);
+                self.estimated_bytes += update.len();
+                if let Some(ready) = self.add(delta) {
+                    broadcast(&ready);
                 }
             }
         });
@@ -123,38 +123,38 @@ impl Parts {
     pub(super) fn write(
         &mut self,
         update: &Ranges,
-        most: usize,
+        max_bytes: usize,
         creates: bool,
         request: Option<&Request>,
-    ) -> Result<Option<Stored>, Problem> {
-        let news = self.union.news(update);
-        if news.len() == 0 && request.is_none() && !(creates && self.is_empty()) {
+    ) -> Result<Option<StoredPart>, Problem> {
+        let delta = self.union.news(update);
+        if delta.len() == 0 && request.is_none() && !(creates && self.is_empty()) {
             return Ok(None);
         }
-        let part = news.encode(self.removed);
-        let mut estimate = self.estimate + part.len();
-        let may_exceed = estimate > most || self.union.len() + news.len() > MAX_RANGES;
-        if may_exceed && !news.only_removes_from(&self.union) {
-            estimate = heavy::run(true, || self.measure_with(news.clone(), most))?;
+        let part = delta.encode(self.removed);
+        let mut estimate = self.estimated_bytes + part.len();
+        let may_exceed = estimate > max_bytes || self.union.len() + delta.len() > MAX_RANGES;
+        if may_exceed && !delta.only_removes_from(&self.union) {
+            estimate = heavy::run(true, || self.measure_with(delta.clone(), max_bytes))?;
         }
         self.store(&part, &[], request)?;
-        self.estimate = estimate;
-        Ok(Some(Stored { part, ready: self.add(news) }))
+        self.estimated_bytes = estimate;
+        Ok(Some(StoredPart { part, unblocked: self.add(delta) }))
     }
 
     /// Merges parts. Returns the size of the new part, which fits into `update_bytes`.
-    pub(super) fn merge(&mut self, scope: Scope, update_bytes: usize) -> Result<Option<usize>, Problem> {
-        if scope == Scope::Excess
-            && self.sizes.len() <= SPARE_PARTS
-            && self.sizes.values().sum::<usize>() <= SPARE_BYTES
+    pub(super) fn merge(&mut self, scope: MergeScope, update_bytes: usize) -> Result<Option<usize>, Problem> {
+        if scope == MergeScope::Excess
+            && self.sizes.len() <= MAX_PARTS
+            && self.sizes.values().sum::<usize>() <= SLACK_BYTES
         {
             return Ok(None);
         }
         // The watch does not report a part that was added and removed between two polls.
         self.node.read(|doc| self.sizes.retain(|key, _| doc.get(key).is_some()))?;
         let whole = self.union.encode(self.removed);
-        self.estimate = whole.len();
-        let mut keys = choose(&self.sizes, whole.len(), scope);
+        self.estimated_bytes = whole.len();
+        let mut keys = select_parts(&self.sizes, whole.len(), scope);
         if keys.len() == self.sizes.len() {
             // This frees the removed content.
             self.union = Ranges::read(&whole, usize::MAX)?;
@@ -183,11 +183,11 @@ impl Parts {
 
     /// Returns whether a pass over the document takes about a millisecond or more.
     pub(super) fn is_large(&self) -> bool {
-        self.estimate > 16 * heavy::BYTES || self.union.len() > heavy::ENTRIES / 4
+        self.estimated_bytes > 16 * heavy::BYTES || self.union.len() > heavy::ENTRIES / 4
     }
 
-    pub(super) fn estimate(&self) -> usize {
-        self.estimate
+    pub(super) fn estimated_bytes(&self) -> usize {
+        self.estimated_bytes
     }
 
     pub(super) fn union(&self) -> &Ranges {
@@ -200,28 +200,32 @@ impl Parts {
 
     /// Returns the stored bytes that an update would add. A removal is free.
     pub(super) fn growth(&self, update: &Ranges) -> usize {
-        let news = self.union.news(update);
-        if news.only_removes_from(&self.union) { 0 } else { news.encode(self.removed).len().div_ceil(3) * 4 }
+        let delta = self.union.news(update);
+        if delta.only_removes_from(&self.union) {
+            0
+        } else {
+            delta.encode(self.removed).len().div_ceil(3) * 4
+        }
     }
 
     /// Returns the stored bytes that a merge would free after an update, because it removes their content.
     pub(super) fn freed_by(&self, update: &Ranges) -> usize {
-        let news = self.union.news(update);
-        let apart = self.union.encode(self.removed).len() + news.encode(self.removed).len();
-        self.measure_with(news, usize::MAX).map_or(0, |merged| apart.saturating_sub(merged) / 3 * 4)
+        let delta = self.union.news(update);
+        let unmerged = self.union.encode(self.removed).len() + delta.encode(self.removed).len();
+        self.measure_with(delta, usize::MAX).map_or(0, |merged| unmerged.saturating_sub(merged) / 3 * 4)
     }
 
     /// Adds `delta` to the union. Returns an update with the runs that it has unblocked.
-    fn add(&mut self, news: Ranges) -> Option<Vec<u8>> {
-        self.frontier.add(&mut self.union, news).map(|ready| ready.encode(self.removed))
+    fn add(&mut self, delta: Ranges) -> Option<Vec<u8>> {
+        self.frontier.add(&mut self.union, delta).map(|ready| ready.encode(self.removed))
     }
 
-    fn measure_with(&self, news: Ranges, most: usize) -> Result<usize, Problem> {
+    fn measure_with(&self, delta: Ranges, max_bytes: usize) -> Result<usize, Problem> {
         let mut union = self.union.clone();
-        union.add(news);
+        union.add(delta);
         let size = union.encode(self.removed).len();
-        match size > most {
-            true => Err(too_large(most)),
+        match size > max_bytes {
+            true => Err(too_large(max_bytes)),
             false if union.len() > MAX_RANGES => Err(Error::TooManyRanges.into()),
             false => Ok(size),
         }
@@ -258,12 +262,12 @@ impl Parts {
 
 /// Returns the keys to merge, smallest part first. As in size-tiered compaction, a part is skipped while it is more
 /// than twice as large as all smaller ones together, so each byte is rewritten only a few times.
-fn choose(sizes: &BTreeMap<String, usize>, whole: usize, scope: Scope) -> Vec<String> {
+fn select_parts(sizes: &BTreeMap<String, usize>, merged_size: usize, scope: MergeScope) -> Vec<String> {
     let mut parts: Vec<_> = sizes.iter().map(|(key, size)| (*size, key)).collect();
     parts.sort_unstable();
     let mut sum: usize = sizes.values().sum();
-    if scope == Scope::Excess && sum <= whole + whole / 2 + SPARE_BYTES {
-        if parts.len() <= SPARE_PARTS {
+    if scope == MergeScope::Excess && sum <= merged_size + merged_size / 2 + SLACK_BYTES {
+        if parts.len() <= MAX_PARTS {
             return Vec::new();
         }
         while let Some((size, _)) = parts.pop_if(|(size, _)| *size > 2 * (sum - *size)) {
@@ -293,9 +297,9 @@ pub(super) fn deleted() -> Problem {
     Problem::new(StatusCode::GONE, "the document was deleted")
 }
 
-pub(super) fn too_large(most: usize) -> Problem {
+pub(super) fn too_large(max_bytes: usize) -> Problem {
     let text = format!(
-        "nothing was written: this Yjs document has up to {most} bytes (--max-yjs-bytes, or maxBytes of a rule)"
+        "nothing was written: this Yjs document has up to {max_bytes} bytes (--max-yjs-bytes, or maxBytes of a rule)"
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }

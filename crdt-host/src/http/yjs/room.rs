@@ -13,31 +13,31 @@ use crdt_sync::{Node, WaitError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::audience::{Audience, Seat};
-use super::figures::Figures;
+use super::audience::{Audience, SocketId};
+use super::figures::YjsMetrics;
 use super::messages::{self, MAX_RANGES};
 use super::outbox::{Event, Outbox};
-use super::parts::{Parts, Scope, Stored, deleted, random};
+use super::parts::{MergeScope, Parts, StoredPart, deleted, random};
 use super::update::encode::Removed;
 use super::update::ranges::{Ranges, Vector};
 use crate::access::User;
-use crate::http::accounting::Hold;
+use crate::http::accounting::UsageGuard;
 use crate::http::app::App;
 use crate::http::limits::heavy;
-use crate::http::limits::memory::Share;
-use crate::http::limits::quotas::{Exceeded, Growth, lock};
+use crate::http::limits::memory::Reservation;
+use crate::http::limits::quotas::{Growth, QuotaExceeded, lock};
 use crate::http::message::problem::Problem;
-use crate::http::write::idempotency::KEY_BYTES;
+use crate::http::write::idempotency::STORED_KEY_BYTES;
 
 /// The delay before a merge is a fixed time plus jitter, so that hosts rarely duplicate each other's work.
-const MERGE_WAIT_FIXED: Duration = Duration::from_secs(2);
-const MERGE_WAIT_RANDOM: Duration = Duration::from_secs(8);
+const MERGE_DELAY: Duration = Duration::from_secs(2);
+const MERGE_JITTER: Duration = Duration::from_secs(8);
 /// Each merge without a write from a local client doubles the jitter, up to this many times.
 const MAX_DOUBLINGS: u32 = 5;
 /// The time that one attempt waits for the store.
-const STORE_WAIT: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff of a rate-limited socket, and the minimum interval between batches of remote presence changes.
-pub(super) const PAUSE: Duration = Duration::from_millis(30);
+pub(super) const THROTTLE_DELAY: Duration = Duration::from_millis(30);
 /// The memory needed to write an update: per byte, and per run or interval. Each of those takes at least two encoded
 /// bytes.
 const MEMORY_PER_BYTE: usize = 12;
@@ -46,26 +46,37 @@ const MEMORY_PER_RANGE: usize = 400;
 pub(super) struct Room {
     pub(super) app: Arc<App>,
     pub(super) node: Node<Json>,
-    pub(super) figures: Figures,
+    pub(super) metrics: YjsMetrics,
     /// Whether the room has stopped following its node.
     pub(super) has_ended: AtomicBool,
     parts: tokio::sync::Mutex<Parts>,
     audience: Mutex<Audience>,
-    unconfirmed: Mutex<Vec<(Outbox, Event)>>,
+    pending_acks: Mutex<Vec<(Outbox, Event)>>,
     /// Wakes the task that sends acks.
-    confirmation: Notify,
+    ack_queued: Notify,
     /// Starts the compaction timer.
-    part: Notify,
-    own_part: Notify,
+    part_added: Notify,
+    local_write: Notify,
 }
 
 impl Room {
-    pub(super) fn new(app: Arc<App>, node: Node<Json>, figures: Figures) -> Self {
+    pub(super) fn new(app: Arc<App>, node: Node<Json>, metrics: YjsMetrics) -> Self {
         let removed =
             if app.options.yjs.keep_removed.has(node.document()) { Removed::Kept } else { Removed::Dropped };
         let parts = tokio::sync::Mutex::new(Parts::new(node.clone(), removed));
-        let (has_ended, audience, unconfirmed, confirmation, part, own_part) = Default::default();
-        Self { app, node, figures, has_ended, parts, audience, unconfirmed, confirmation, part, own_part }
+        let (has_ended, audience, pending_acks, ack_queued, part_added, local_write) = Default::default();
+        Self {
+            app,
+            node,
+            metrics,
+            has_ended,
+            parts,
+            audience,
+            pending_acks,
+            ack_queued,
+            part_added,
+            local_write,
+        }
     }
 
     pub(super) fn audience(&self) -> MutexGuard<'_, Audience> {
@@ -78,12 +89,12 @@ impl Room {
         if self.has_ended.load(Ordering::SeqCst) {
             return Err(deleted());
         }
-        let refreshed = parts.refresh(|news| self.audience().tell(&messages::update(news), None));
+        let refreshed = parts.refresh(|update| self.audience().broadcast(&messages::update(update), None));
         if refreshed.is_err() {
             self.has_ended.store(true, Ordering::SeqCst);
         }
         if refreshed? {
-            self.part.notify_one();
+            self.part_added.notify_one();
         }
         Ok(parts)
     }
@@ -93,13 +104,13 @@ impl Room {
     pub(super) async fn difference(
         &self,
         known: &Vector,
-        share: &Share,
+        memory: &Reservation,
     ) -> Result<(Vec<u8>, Vector), Problem> {
-        let estimate = self.parts().await?.estimate();
-        share.resize(2 * estimate).await?;
+        let estimate = self.parts().await?.estimated_bytes();
+        memory.resize(2 * estimate).await?;
         let parts = self.parts().await?;
         let difference = parts.difference(known);
-        share.shrink_to(2 * difference.len());
+        memory.shrink_to(2 * difference.len());
         Ok((difference, heavy::run(parts.is_large(), || parts.union().vector())))
     }
 
@@ -109,16 +120,16 @@ impl Room {
         &self,
         user: &User,
         update: &Update,
-        seat: Option<Seat>,
+        sender: Option<SocketId>,
     ) -> Result<bool, Problem> {
         let app = &self.app;
         let name = self.node.document();
         app.admit_write()?;
-        let _hold = self.charge(user, update, seat.is_some()).await?;
-        let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
+        let _usage_guard = self.charge(user, update, sender.is_some()).await?;
+        let max_bytes = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
         let mut parts = self.parts().await?;
         // A document with parts stays writable after its expiry time, until its replica hosts agree on the deletion.
-        if seat.is_some() && parts.is_empty() && is_closed(app, name) {
+        if sender.is_some() && parts.is_empty() && is_closed(app, name) {
             return Err(deleted());
         }
         if self.has_run(update)? {
@@ -129,25 +140,25 @@ impl Room {
             return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
         }
         let is_heavy = update.is_large || parts.is_large();
-        if let Some(Stored { part, ready }) = heavy::run(is_heavy, || {
-            parts.write(&update.ranges, most, seat.is_none(), update.request.as_ref())
+        if let Some(StoredPart { part, unblocked }) = heavy::run(is_heavy, || {
+            parts.write(&update.ranges, max_bytes, sender.is_none(), update.request.as_ref())
         })? {
-            self.figures.part_bytes.increment(part.len() as u64);
-            self.audience().tell(&messages::update(&part), seat);
-            if let Some(ready) = ready {
-                self.audience().tell(&messages::update(&ready), None);
+            self.metrics.part_bytes.increment(part.len() as u64);
+            self.audience().broadcast(&messages::update(&part), sender);
+            if let Some(ready) = unblocked {
+                self.audience().broadcast(&messages::update(&ready), None);
             }
-            self.part.notify_one();
-            self.own_part.notify_one();
+            self.part_added.notify_one();
+            self.local_write.notify_one();
         }
         Ok(true)
     }
 
     /// Queues acks, which are sent in order once the room's current state is durable.
-    pub(super) fn confirm(&self, outbox: &Outbox, messages: impl Iterator<Item = Bytes>) {
+    pub(super) fn queue_acks(&self, outbox: &Outbox, messages: impl Iterator<Item = Bytes>) {
         let events = messages.map_while(|message| outbox.reserve(message));
-        lock(&self.unconfirmed).extend(events.map(|event| (outbox.clone(), event)));
-        self.confirmation.notify_one();
+        lock(&self.pending_acks).extend(events.map(|event| (outbox.clone(), event)));
+        self.ack_queued.notify_one();
     }
 
     /// Follows the node until it ends. All rooms of a host have the same `epoch`.
@@ -155,7 +166,7 @@ impl Room {
         let Err(end) = tokio::select! {
             end = self.follow_parts() => end,
             end = self.follow_presence() => end,
-            end = self.send_confirmations(epoch) => end,
+            end = self.send_acks(epoch) => end,
             end = self.merge_parts() => end,
         };
         if self.node.is_deleted() { deleted() } else { end }
@@ -165,7 +176,7 @@ impl Room {
     pub(super) async fn drop_removed(&self) -> Result<(), Problem> {
         let mut parts = self.parts().await?;
         if parts.has_garbage() {
-            self.merge(&mut parts, Scope::All)?;
+            self.merge(&mut parts, MergeScope::All)?;
         }
         Ok(())
     }
@@ -177,64 +188,65 @@ impl Room {
 
     /// Charges an update to the user's quotas. With `waits`, a rate limit delays the update instead of rejecting it,
     /// because socket clients do not retry.
-    async fn charge(&self, user: &User, update: &Update, waits: bool) -> Result<Option<Hold>, Problem> {
-        let Some(mut hold) = Hold::new(&self.app, self.node.document()) else { return Ok(None) };
-        hold.admit_document(user)?;
+    async fn charge(&self, user: &User, update: &Update, waits: bool) -> Result<Option<UsageGuard>, Problem> {
+        let Some(mut guard) = UsageGuard::new(&self.app, self.node.document()) else { return Ok(None) };
+        guard.admit_document(user)?;
         let parts = self.parts().await?;
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
-        let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
+        let bytes =
+            bytes + if update.request.is_some() && !self.has_run(update)? { STORED_KEY_BYTES } else { 0 };
         if waits && bytes > 0 && self.app.quotas.changes.is_low(&user.name, Instant::now().into_std()) {
             // Let more updates coalesce, so that a mouse drag leaves some of the rate limit for the user's other
             // clients.
-            sleep(PAUSE).await;
+            sleep(THROTTLE_DELAY).await;
         }
         let growth = Growth { bytes, deferred: 0 };
         let mut may_merge = true;
         let mut freed = 0;
         loop {
-            let admitted = hold.admit_request(user, growth, None).await;
+            let admitted = guard.admit_request(user, growth, None).await;
             match admitted.or_else(|error| {
-                if freed > 0 { hold.admit_replacement(user, growth, freed) } else { Err(error) }
+                if freed > 0 { guard.admit_replacement(user, growth, freed) } else { Err(error) }
             }) {
-                Err(Exceeded::Changes(_)) if waits => sleep(PAUSE).await,
-                Err(Exceeded::Bytes(_)) if may_merge => {
+                Err(QuotaExceeded::Changes(_)) if waits => sleep(THROTTLE_DELAY).await,
+                Err(QuotaExceeded::Bytes(_)) if may_merge => {
                     may_merge = false;
-                    if self.merge_for(user).await? {
+                    if self.compact_for_quota(user).await? {
                         // Like a removal, this lets the host measure the document again.
-                        hold.admit_request(user, Growth { bytes: 0, deferred: 0 }, None).await?;
+                        guard.admit_request(user, Growth { bytes: 0, deferred: 0 }, None).await?;
                         let parts = self.parts().await?;
                         freed = heavy::run(true, || parts.freed_by(&update.ranges));
                     }
                 }
-                admitted => return Ok(admitted.map(|()| Some(hold))?),
+                admitted => return Ok(admitted.map(|()| Some(guard))?),
             }
         }
     }
 
     /// Garbage-collects removed content for a user at the byte quota. Returns `false` if the user's work budget is
     /// exhausted.
-    async fn merge_for(&self, user: &User) -> Result<bool, Problem> {
+    async fn compact_for_quota(&self, user: &User) -> Result<bool, Problem> {
         let mut parts = self.parts().await?;
         let effort = &self.app.quotas.effort;
         let now = Instant::now().into_std();
-        if !effort.admits_share(&user.name, parts.estimate() as f64, now) {
+        if !effort.admits_cost(&user.name, parts.estimated_bytes() as f64, now) {
             return Ok(false);
         }
-        self.merge(&mut parts, Scope::All).map(|_| true)
+        self.merge(&mut parts, MergeScope::All).map(|_| true)
     }
 
     /// Merges parts if this is a replica host of the document. Returns whether a part was written.
-    fn merge(&self, parts: &mut Parts, scope: Scope) -> Result<bool, Problem> {
+    fn merge(&self, parts: &mut Parts, scope: MergeScope) -> Result<bool, Problem> {
         if !self.app.documents.host().holds(self.node.document()) {
             return Ok(false);
         }
-        let most = self.app.options.config.max_update_bytes;
-        let Some(bytes) = heavy::run(parts.is_large(), || parts.merge(scope, most))? else {
+        let max_bytes = self.app.options.config.max_update_bytes;
+        let Some(bytes) = heavy::run(parts.is_large(), || parts.merge(scope, max_bytes))? else {
             return Ok(false);
         };
-        self.figures.merges.increment(1);
-        self.figures.merged_bytes.increment(bytes as u64);
+        self.metrics.merges.increment(1);
+        self.metrics.merged_bytes.increment(bytes as u64);
         Ok(true)
     }
 
@@ -252,31 +264,31 @@ impl Room {
         let others = self.node.presence("");
         loop {
             for change in others.changes().await {
-                self.audience().follow(&change);
+                self.audience().on_presence_change(&change);
             }
-            sleep(PAUSE).await;
+            sleep(THROTTLE_DELAY).await;
         }
     }
 
-    async fn send_confirmations(&self, epoch: Instant) -> Result<Infallible, Problem> {
+    async fn send_acks(&self, epoch: Instant) -> Result<Infallible, Problem> {
         loop {
-            self.confirmation.notified().await;
+            self.ack_queued.notified().await;
             // Align all rooms to the same full second, so that they share one commit.
             sleep_until(epoch + Duration::from_secs(epoch.elapsed().as_secs() + 1)).await;
-            let count = lock(&self.unconfirmed).len();
+            let count = lock(&self.pending_acks).len();
             if count == 0 {
                 continue;
             }
             if let Ok(()) | Err(WaitError::Volatile) =
-                self.node.durable(&self.node.token()?, STORE_WAIT).await
+                self.node.durable(&self.node.token()?, COMMIT_TIMEOUT).await
             {
                 self.app.admit_write()?;
-                for (outbox, event) in lock(&self.unconfirmed).drain(..count) {
+                for (outbox, event) in lock(&self.pending_acks).drain(..count) {
                     outbox.post(event);
                 }
             } else {
-                lock(&self.unconfirmed).retain(|(outbox, _)| outbox.is_open());
-                self.confirmation.notify_one();
+                lock(&self.pending_acks).retain(|(outbox, _)| outbox.is_open());
+                self.ack_queued.notify_one();
             }
         }
     }
@@ -284,13 +296,14 @@ impl Room {
     async fn merge_parts(&self) -> Result<Infallible, Problem> {
         let mut doublings = 0;
         loop {
-            self.part.notified().await;
-            let end = Instant::now() + merge_wait(doublings);
-            if tokio::time::timeout_at(end, self.own_part.notified()).await.is_ok() {
-                sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + merge_wait(0)) }).await;
+            self.part_added.notified().await;
+            let end = Instant::now() + merge_delay(doublings);
+            if tokio::time::timeout_at(end, self.local_write.notified()).await.is_ok() {
+                sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + merge_delay(0)) })
+                    .await;
                 doublings = 0;
             }
-            if self.merge(&mut *self.parts().await?, Scope::Excess)? {
+            if self.merge(&mut *self.parts().await?, MergeScope::Excess)? {
                 doublings = MAX_DOUBLINGS.min(doublings + 1);
             }
         }
@@ -311,12 +324,12 @@ impl Update {
     /// Parses and merges updates, passing each to `inspect`. Reserves the memory to write them.
     pub(super) async fn read(
         updates: &[&[u8]],
-        share: &Share,
+        reservation: &Reservation,
         mut inspect: impl FnMut(&Ranges),
     ) -> Result<Self, Problem> {
         let bytes: usize = updates.iter().map(|update| update.len()).sum();
         let memory = |ranges: usize| MEMORY_PER_BYTE * bytes + MEMORY_PER_RANGE * ranges;
-        share.resize(memory(MAX_RANGES.min(bytes / 2))).await?;
+        reservation.resize(memory(MAX_RANGES.min(bytes / 2))).await?;
         let is_large = bytes > heavy::BYTES;
         let ranges = heavy::run(is_large, || {
             let mut all = updates.iter().map(|update| Ranges::read(update, MAX_RANGES).inspect(&mut inspect));
@@ -326,7 +339,7 @@ impl Update {
             }
             Ok::<_, Problem>(union)
         })?;
-        share.shrink_to(memory(ranges.len()));
+        reservation.shrink_to(memory(ranges.len()));
         Ok(Self { ranges, is_large, request: None, only_creates: false })
     }
 }
@@ -339,6 +352,6 @@ pub(super) fn is_closed(app: &App, name: &str) -> bool {
 }
 
 /// Returns the jittered delay until the next merge.
-fn merge_wait(doublings: u32) -> Duration {
-    MERGE_WAIT_FIXED + MERGE_WAIT_RANDOM * (u32::from(random::<1>()[0]) << doublings) / 256
+fn merge_delay(doublings: u32) -> Duration {
+    MERGE_DELAY + MERGE_JITTER * (u32::from(random::<1>()[0]) << doublings) / 256
 }

@@ -17,7 +17,7 @@ use super::parts::too_large;
 use super::room::Update;
 use super::rooms::Rooms;
 use super::session::Download;
-use super::socket::{self, Target};
+use super::socket::{self, SocketOptions};
 use super::update::ranges::Vector;
 use crate::access::Right;
 use crate::http::app::App;
@@ -29,8 +29,8 @@ use crate::http::message::{body, download};
 use crate::http::request::call::Call;
 use crate::http::request::reply::EXPIRES;
 use crate::http::request::seen::SEEN;
-use crate::http::request::session::{After, with_token};
-use crate::http::write::acknowledgement::{Applied, Pending};
+use crate::http::request::session::{SessionToken, with_token};
+use crate::http::write::acknowledgement::{Applied, PendingAck};
 use crate::http::write::change::KINDS;
 use crate::http::write::expiry;
 use crate::http::write::idempotency::{Key, KeyOptions};
@@ -41,11 +41,14 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     }
     Router::new()
         .route("/yjs/{*name}", get(attach_or_read).post(write))
-        .route("/hocuspocus", get(attach_many))
+        .route("/hocuspocus", get(attach_hocuspocus))
         .route_layer(Extension(Arc::new(Rooms::new(app.clone()))))
 }
 
-async fn attach_many(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Parts) -> Result<Response, Problem> {
+async fn attach_hocuspocus(
+    Extension(rooms): Extension<Arc<Rooms>>,
+    mut parts: Parts,
+) -> Result<Response, Problem> {
     let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
     let upgrade = upgrade.map_err(|error| {
         Problem::new(error.status(), "this path needs a WebSocket, and a proxy must pass it on")
@@ -62,7 +65,7 @@ async fn attach_or_read(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Part
     }
     match Call::from_request_parts(&mut parts, &rooms.app).await {
         Ok(call) => read(&rooms, &call, &parts.headers).await.into_response(),
-        Err(refusal) => refusal,
+        Err(rejection) => rejection,
     }
 }
 
@@ -71,7 +74,7 @@ fn attach(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, name: Option<String>, pa
     let mut parameters = parts.uri.query().unwrap_or_default().split('&');
     let download = match parameters.find(|pair| pair.split('=').next() == Some("pieces")) {
         None | Some("pieces=false" | "pieces=0") => Download::Whole,
-        Some("pieces" | "pieces=" | "pieces=true" | "pieces=1") => Download::Pieces,
+        Some("pieces" | "pieces=" | "pieces=true" | "pieces=1") => Download::Chunked,
         Some(_) => {
             return refuse(upgrade, Refusal::new(4400, "the parameter `pieces` must be true or false"));
         }
@@ -80,7 +83,7 @@ fn attach(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, name: Option<String>, pa
     socket::serve(
         upgrade,
         rooms,
-        Target { name, token, download, allowance: parts.extensions.get().cloned() },
+        SocketOptions { name, token, download, allowance: parts.extensions.get().cloned() },
     )
 }
 
@@ -96,17 +99,17 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
         call.look_up(Dependence::Read).await?;
     }
     if !app.documents.host().is_listed(name) {
-        return Err(Problem::absent().into());
+        return Err(Problem::not_found().into());
     }
     let room = rooms.open(name).await?;
-    let share = app.memory.share(&caller.0.name);
-    let found = room.difference(&Vector::new(), &share).await;
+    let memory = app.memory.reservation(&caller.0.name);
+    let found = room.difference(&Vector::new(), &memory).await;
     let (update, _) = found
-        .map_err(|problem| if problem.status == StatusCode::GONE { Problem::absent() } else { problem })?;
-    let session = After::now(app, name, Some(room.node.clone())).await.encode(name);
+        .map_err(|problem| if problem.status == StatusCode::GONE { Problem::not_found() } else { problem })?;
+    let session = SessionToken::current(app, name, Some(room.node.clone())).await.encode(name);
     let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
-    let expires = call.deadline().map(|seconds| [(EXPIRES, seconds)]);
-    Ok(download::with_share(with_token((headers, expires, update).into_response(), &session), share))
+    let expires = call.expires_at().map(|seconds| [(EXPIRES, seconds)]);
+    Ok(download::with_reservation(with_token((headers, expires, update).into_response(), &session), memory))
 }
 
 /// Merges the update in the body.
@@ -121,16 +124,16 @@ async fn write(
         let text = r#"nothing was written: the rules must give the writer of a Yjs document the path """#;
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     }
-    let most = app.options.max_yjs_bytes();
-    let share = app.memory.share(&caller.0.name);
+    let limit = app.options.max_yjs_bytes();
+    let memory = app.memory.reservation(&caller.0.name);
     let key = Key::from_headers(request.headers())?;
     let key_options = KeyOptions::from_headers(request.headers())?;
     let only_creates = request.headers().contains_key(header::IF_NONE_MATCH);
-    let bytes = body::unpacked(request, most, &share, |_| too_large(most)).await?;
-    let mut update = Update::read(&[&bytes], &share, |_| {}).await?;
+    let bytes = body::read_decompressed(request, limit, &memory, |_| too_large(limit)).await?;
+    let mut update = Update::read(&[&bytes], &memory, |_| {}).await?;
     update.only_creates = only_creates;
-    let once = heavy::run(update.is_large, || key_options.once(key, &call, &Method::POST, &bytes))?;
-    update.request = once.map(|once| once.request(app.documents.host()));
+    let identity = heavy::run(update.is_large, || key_options.identify(key, &call, &Method::POST, &bytes))?;
+    update.request = identity.map(|identity| identity.request(app.documents.host()));
     if only_creates || update.request.is_some() || call.parameters.expires.is_some() {
         wait_for_document(app, name, call.until).await?;
     }
@@ -139,7 +142,7 @@ async fn write(
     }
     expiry::check_expiry(&call)?;
     call.wait_for_tokens().await?;
-    let (node, is_repeated) = loop {
+    let (node, is_retry) = loop {
         call.wait_for_name().await?;
         let room = rooms.open(name).await?;
         match room.write(&caller.0, &update, None).await {
@@ -149,11 +152,11 @@ async fn write(
         }
     };
     let has_key = update.request.is_some();
-    drop((bytes, update, share));
+    drop((bytes, update, memory));
     let token = node.token()?;
-    let has_tombstone = expiry::set_expiry(&call, &node, is_repeated).await?;
-    let applied = Applied { update: Some((node, token)), has_tombstone, is_repeated, ..Applied::default() };
-    Ok(Pending { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
+    let has_tombstone = expiry::set_expiry(&call, &node, is_retry).await?;
+    let applied = Applied { update: Some((node, token)), has_tombstone, is_retry, ..Applied::default() };
+    Ok(PendingAck { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }
 
 /// Checks the permission, and rejects parameters and headers that apply only to JSON documents.
@@ -163,11 +166,11 @@ fn check(
     headers: &HeaderMap,
 ) -> Result<(), Problem> {
     if !app.options.yjs.names.has(name) {
-        return Err(Problem::absent());
+        return Err(Problem::not_found());
     }
     caller.check(name, right)?;
     let mut tags = headers.get_all(header::IF_NONE_MATCH).iter();
-    let of_json = [
+    let json_only = [
         ("at", !parameters.at.is_empty()),
         ("return", parameters.returned.is_some()),
         ("changes", parameters.changes),
@@ -175,7 +178,7 @@ fn check(
     ];
     let conditions =
         ["if-match", "if-unmodified-since", SEEN, KINDS].map(|name| (name, headers.contains_key(name)));
-    match of_json.into_iter().chain(conditions).find(|(_, is_given)| *is_given) {
+    match json_only.into_iter().chain(conditions).find(|(_, is_given)| *is_given) {
         Some((name, _)) => {
             Err(Problem::new(StatusCode::BAD_REQUEST, format!("a Yjs document cannot have `{name}`")))
         }

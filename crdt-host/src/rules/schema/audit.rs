@@ -4,16 +4,16 @@ use std::collections::{BTreeSet, HashSet};
 
 use crdt_core::json::{Kind, Kinds};
 
-use super::read::refusal;
+use super::read::keyword_error;
 use super::{Id, Keyword, ROOT, Schema, Type};
 
 pub(super) fn check(schema: &Schema, kinds: &Kinds) -> Result<(), String> {
     let mut audit = Audit { schema, visited: HashSet::new() };
     for id in 0..schema.nodes.len() {
-        audit.refuse_circle(id, &mut Vec::new())?;
+        audit.reject_cycle(id, &mut Vec::new())?;
     }
     audit.visited.clear();
-    audit.place(ROOT, kinds)
+    audit.check_subschema(ROOT, kinds)
 }
 
 struct Audit<'a> {
@@ -23,11 +23,11 @@ struct Audit<'a> {
 
 impl Audit<'_> {
     /// Rejects a subschema that applies itself to the same value, which would recurse forever.
-    fn refuse_circle(&mut self, id: Id, way: &mut Vec<Id>) -> Result<(), String> {
+    fn reject_cycle(&mut self, id: Id, stack: &mut Vec<Id>) -> Result<(), String> {
         let node = &self.schema.nodes[id];
-        if way.contains(&id) {
-            return Err(refusal(
-                &node.place,
+        if stack.contains(&id) {
+            return Err(keyword_error(
+                &node.pointer,
                 "$ref",
                 "leads back to this schema without a step into the value",
             ));
@@ -35,7 +35,7 @@ impl Audit<'_> {
         if !self.visited.insert(id) {
             return Ok(());
         }
-        way.push(id);
+        stack.push(id);
         for (_, keyword) in &node.keywords {
             let others = match keyword {
                 Keyword::AllOf(all) | Keyword::AnyOf(all) | Keyword::OneOf(all) => all.clone(),
@@ -46,15 +46,15 @@ impl Audit<'_> {
                 _ => continue,
             };
             for other in others {
-                self.refuse_circle(other, way)?;
+                self.reject_cycle(other, stack)?;
             }
         }
-        way.pop();
+        stack.pop();
         Ok(())
     }
 
     /// Checks a subschema against each kind of container that a writer can create at its path.
-    fn place(&mut self, id: Id, kinds: &Kinds) -> Result<(), String> {
+    fn check_subschema(&mut self, id: Id, kinds: &Kinds) -> Result<(), String> {
         let containers = match kinds.kind() {
             Some(Kind::Value) => return Ok(()),
             Some(declared) => vec![declared],
@@ -63,11 +63,11 @@ impl Audit<'_> {
             None => vec![Kind::Map, Kind::List],
         };
         for kind in containers {
-            match self.schema.excluding(id, Type::of_kind(kind)) {
-                None => self.container(id, kind, kinds)?,
+            match self.schema.excluding_keyword(id, Type::of_kind(kind)) {
+                None => self.check_container(id, kind, kinds)?,
                 Some((name, keyword)) if kinds.kind().is_some() && !matches!(keyword, Keyword::Never) => {
                     let reason = format!("permits no {kind}, but `kinds` declares one for this place");
-                    return Err(refusal(&self.schema.nodes[id].place, name, &reason));
+                    return Err(keyword_error(&self.schema.nodes[id].pointer, name, &reason));
                 }
                 Some(_) => {}
             }
@@ -75,35 +75,37 @@ impl Audit<'_> {
         Ok(())
     }
 
-    fn container(&mut self, id: Id, kind: Kind, kinds: &Kinds) -> Result<(), String> {
+    fn check_container(&mut self, id: Id, kind: Kind, kinds: &Kinds) -> Result<(), String> {
         let schema = self.schema;
         let mut all = Vec::new();
-        let unkept = |(id, name): (Id, &str)| refusal(&schema.nodes[id].place, name, &why_unkept(name, kind));
-        schema.expand(id, kind, &mut all).map_err(unkept)?;
+        let unmergeable = |(id, name): (Id, &str)| {
+            keyword_error(&schema.nodes[id].pointer, name, &explain_unmergeable(name, kind))
+        };
+        schema.expand(id, kind, &mut all).map_err(unmergeable)?;
         let declared: BTreeSet<&str> = kinds.next_steps().filter(|step| *step != "*").collect();
         for node in all.iter().map(|id| &schema.nodes[*id]) {
             if kind == Kind::List
                 && let Some(items) = node.items
             {
-                self.place(items, &kinds.below(None))?;
+                self.check_subschema(items, &kinds.below(None))?;
             }
             if kind != Kind::Map {
                 continue;
             }
             for key in node.properties.keys().map(String::as_str).chain(declared.iter().copied()) {
-                for id in node.of_key(key) {
-                    self.place(id, &kinds.below(Some(key)))?;
+                for id in node.schemas_for_key(key) {
+                    self.check_subschema(id, &kinds.below(Some(key)))?;
                 }
             }
             for id in node.pattern_properties.iter().map(|(_, id)| *id).chain(node.additional_properties) {
-                self.place(id, &kinds.below(None))?;
+                self.check_subschema(id, &kinds.below(None))?;
             }
         }
         Ok(())
     }
 }
 
-fn why_unkept(name: &str, kind: Kind) -> String {
+fn explain_unmergeable(name: &str, kind: Kind) -> String {
     let cause = match name {
         "required" | "minProperties" | "minItems" | "minLength" | "contains" => {
             "a merge of two valid changes can lack a part"

@@ -15,7 +15,7 @@ use crdt_core::json::{Kind, Kinds, Number, Value};
 use regex::Regex;
 
 pub(super) use self::numbers::count;
-use super::violation::Fault;
+use super::violation::RuleError;
 
 /// The index of a subschema.
 pub(super) type Id = usize;
@@ -30,7 +30,7 @@ pub(super) struct Schema {
 #[derive(Debug, Default)]
 struct Node {
     /// The JSON Pointer of the subschema.
-    place: String,
+    pointer: String,
     /// The assertions, with their names.
     keywords: Vec<(String, Keyword)>,
     properties: BTreeMap<String, Id>,
@@ -98,20 +98,21 @@ impl Schema {
     }
 
     /// Checks that these subschemas permit a container. Returns them with all others that apply to it.
-    pub(super) fn container(&self, schemas: &[Id], kind: Kind) -> Result<Vec<Id>, Fault> {
+    pub(super) fn container(&self, schemas: &[Id], kind: Kind) -> Result<Vec<Id>, RuleError> {
         let mut all = Vec::new();
         for id in schemas {
-            if let Some((name, keyword)) = self.excluding(*id, Type::of_kind(kind)) {
-                return Err(Fault::new(name, keyword.demand()));
+            if let Some((name, keyword)) = self.excluding_keyword(*id, Type::of_kind(kind)) {
+                return Err(RuleError::new(name, keyword.describe()));
             }
-            let unkept = |(_, name)| Fault::new(name, format!("it must be a plain value, and not a {kind}"));
-            self.expand(*id, kind, &mut all).map_err(unkept)?;
+            let unmergeable =
+                |(_, name)| RuleError::new(name, format!("it must be a plain value, and not a {kind}"));
+            self.expand(*id, kind, &mut all).map_err(unmergeable)?;
         }
         Ok(all)
     }
 
     /// Returns the subschemas for a key or a list item. `containers` is a result of [`container`](Self::container).
-    pub(super) fn below(&self, containers: &[Id], key: Option<&str>) -> Result<Vec<Id>, Fault> {
+    pub(super) fn child_schemas(&self, containers: &[Id], key: Option<&str>) -> Result<Vec<Id>, RuleError> {
         let mut all = Vec::new();
         for node in containers.iter().map(|id| &self.nodes[*id]) {
             let Some(key) = key else {
@@ -119,34 +120,34 @@ impl Schema {
                 continue;
             };
             if let Some(names) = node.property_names {
-                self.validate(names, &Value::from(key)).map_err(Fault::of_key)?;
+                self.validate(names, &Value::from(key)).map_err(RuleError::into_key_error)?;
             }
-            all.extend(node.of_key(key));
+            all.extend(node.schemas_for_key(key));
         }
         let never =
             |id: &Id| self.nodes[*id].keywords.iter().find(|(_, keyword)| matches!(keyword, Keyword::Never));
         match all.iter().find_map(never) {
-            Some((name, keyword)) => Err(Fault::new(name, keyword.demand())),
+            Some((name, keyword)) => Err(RuleError::new(name, keyword.describe())),
             None => Ok(all),
         }
     }
 
     /// Checks the number of keys, items or characters of a container.
-    pub(super) fn check_length(&self, containers: &[Id], kind: Kind, len: usize) -> Result<(), Fault> {
+    pub(super) fn check_length(&self, containers: &[Id], kind: Kind, len: usize) -> Result<(), RuleError> {
         for (name, keyword) in containers.iter().flat_map(|id| &self.nodes[*id].keywords) {
-            if matches!(keyword, Keyword::MaxLength(of, most) if *of == Type::of_kind(kind) && len > *most) {
-                return Err(Fault::new(name, keyword.demand()));
+            if matches!(keyword, Keyword::MaxLength(ty, max) if *ty == Type::of_kind(kind) && len > *max) {
+                return Err(RuleError::new(name, keyword.describe()));
             }
         }
         Ok(())
     }
 
     /// Returns a keyword that permits no value of this type.
-    fn excluding(&self, id: Id, wanted: Type) -> Option<&(String, Keyword)> {
+    fn excluding_keyword(&self, id: Id, wanted: Type) -> Option<&(String, Keyword)> {
         self.nodes[id].keywords.iter().find_map(|named| match &named.1 {
             Keyword::Never => Some(named),
             Keyword::Type(types) | Keyword::Enum(_, types, _) => (!wanted.is_among(types)).then_some(named),
-            Keyword::AllOf(all) => all.iter().find_map(|id| self.excluding(*id, wanted)),
+            Keyword::AllOf(all) => all.iter().find_map(|id| self.excluding_keyword(*id, wanted)),
             Keyword::AnyOf(any) | Keyword::OneOf(any) => {
                 any.iter().all(|id| !self.admits(*id, wanted)).then_some(named)
             }
@@ -155,7 +156,7 @@ impl Schema {
     }
 
     fn admits(&self, id: Id, wanted: Type) -> bool {
-        self.excluding(id, wanted).is_none()
+        self.excluding_keyword(id, wanted).is_none()
     }
 
     /// Adds a subschema that admits `kind` to `all`, along with the subschemas that it applies to such a container.
@@ -165,18 +166,18 @@ impl Schema {
             return Ok(());
         }
         all.push(id);
-        let own = Type::of_kind(kind);
+        let actual = Type::of_kind(kind);
         for (name, keyword) in &self.nodes[id].keywords {
-            let is_kept = match keyword {
+            let survives_merge = match keyword {
                 Keyword::Type(_) | Keyword::MaxLength(..) => true,
                 Keyword::Never | Keyword::Enum(..) | Keyword::If(..) => false,
-                Keyword::Bound(Bound::AtLeast, least) if kind == Kind::Stock => least.as_f64() <= 0.0,
-                Keyword::Bound(..) | Keyword::MultipleOf(_) => own != Type::Integer,
-                Keyword::MinLength(of, _) => *of != own,
-                Keyword::Pattern(..) => own != Type::String,
-                Keyword::UniqueItems | Keyword::PrefixItems | Keyword::Contains(_) => own != Type::Array,
-                Keyword::Required(_) => own != Type::Object,
-                Keyword::Not(other) => !self.admits(*other, own),
+                Keyword::Bound(Bound::AtLeast, min) if kind == Kind::Stock => min.as_f64() <= 0.0,
+                Keyword::Bound(..) | Keyword::MultipleOf(_) => actual != Type::Integer,
+                Keyword::MinLength(ty, _) => *ty != actual,
+                Keyword::Pattern(..) => actual != Type::String,
+                Keyword::UniqueItems | Keyword::PrefixItems | Keyword::Contains(_) => actual != Type::Array,
+                Keyword::Required(_) => actual != Type::Object,
+                Keyword::Not(other) => !self.admits(*other, actual),
                 Keyword::AllOf(others) => {
                     for other in others {
                         self.expand(*other, kind, all)?;
@@ -186,13 +187,15 @@ impl Schema {
                 // Only one branch may apply, because entries that satisfy different branches would satisfy none once
                 // merged.
                 Keyword::AnyOf(branches) | Keyword::OneOf(branches) => {
-                    let mut open = branches.iter().filter(|branch| self.admits(**branch, own));
-                    let (Some(branch), None) = (open.next(), open.next()) else { return Err((id, name)) };
+                    let mut candidates = branches.iter().filter(|branch| self.admits(**branch, actual));
+                    let (Some(branch), None) = (candidates.next(), candidates.next()) else {
+                        return Err((id, name));
+                    };
                     self.expand(*branch, kind, all)?;
                     true
                 }
             };
-            if !is_kept {
+            if !survives_merge {
                 return Err((id, name));
             }
         }
@@ -202,7 +205,7 @@ impl Schema {
 
 impl Node {
     /// Returns the subschemas for the value of a key.
-    fn of_key(&self, key: &str) -> Vec<Id> {
+    fn schemas_for_key(&self, key: &str) -> Vec<Id> {
         let matching = self.pattern_properties.iter().filter(|(pattern, _)| pattern.is_match(key));
         let mut all: Vec<Id> =
             self.properties.get(key).into_iter().chain(matching.map(|(_, id)| id)).copied().collect();
@@ -215,7 +218,7 @@ impl Node {
 
 impl Keyword {
     /// Describes the constraint, for error messages.
-    fn demand(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             Self::Never => "it can have no value".to_owned(),
             Self::Type(types) => {
@@ -228,8 +231,8 @@ impl Keyword {
             Self::Bound(Bound::AtMost, limit) => format!("it must be at most {limit}"),
             Self::Bound(Bound::Below, limit) => format!("it must be below {limit}"),
             Self::MultipleOf(unit) => format!("it must be a multiple of {unit}"),
-            Self::MinLength(_, least) => format!("its length must be at least {least}"),
-            Self::MaxLength(_, most) => format!("its length must be at most {most}"),
+            Self::MinLength(_, min) => format!("its length must be at least {min}"),
+            Self::MaxLength(_, max) => format!("its length must be at most {max}"),
             Self::Pattern(_, text) => format!("it must match {text}"),
             Self::UniqueItems => "its items must differ".to_owned(),
             Self::Contains(_) => "it lacks a fitting item".to_owned(),
@@ -285,9 +288,9 @@ impl Type {
     }
 }
 
-impl Fault {
+impl RuleError {
     /// Converts an error about a string into one about a key.
-    fn of_key(self) -> Self {
+    fn into_key_error(self) -> Self {
         Self::new("propertyNames", format!("its key breaks `{}`; {}", self.rule, self.detail))
     }
 }

@@ -9,7 +9,7 @@ const SPACES: &str = r"\t-\r\p{Zs}\u2028\u2029\uFEFF";
 
 /// The previous item in a character class, which determines the meaning of a `-`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Last {
+enum ClassItem {
     /// A character that can begin a range.
     Character,
     /// The `-` of a range.
@@ -20,8 +20,8 @@ enum Last {
 /// Compiles an expression of ECMA-262. It matches in linear time, so look-around and back references are errors.
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
     // Version 0.1.2 parsed `--` as class difference. Fall back to that if it cannot be a range.
-    let difference = |error| Regex::new(&translated(pattern, "-")).map_err(|_| error);
-    Regex::new(&translated(pattern, r"\-")).or_else(difference).map_err(|error| {
+    let difference = |error| Regex::new(&translate(pattern, "-")).map_err(|_| error);
+    Regex::new(&translate(pattern, r"\-")).or_else(difference).map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("{pattern:?} is no expression that this host can match: {reason}")
@@ -30,23 +30,24 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
 
 /// Rewrites the syntax that means something else in the `regex` crate. For example, its `\d` matches the digits of all
 /// scripts. `dash` replaces a literal `-` in a class.
-fn translated(pattern: &str, dash: &str) -> String {
+fn translate(pattern: &str, dash: &str) -> String {
     let mut out = String::new();
     let mut class = None;
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
         let last = class;
-        class = last.map(|last| if last == Last::Dash { Last::Other } else { Last::Character });
+        class =
+            last.map(|last| if last == ClassItem::Dash { ClassItem::Other } else { ClassItem::Character });
         match (character, last) {
             ('\\', _) => {
                 if rest.starts_with(['d', 'D', 's', 'S', 'w', 'W']) {
-                    class = class.and(Some(Last::Other));
+                    class = class.and(Some(ClassItem::Other));
                 }
-                out.push_str(&escape(&mut characters, last.is_some()));
+                out.push_str(&translate_escape(&mut characters, last.is_some()));
             }
-            ('-', Some(Last::Character)) if !rest.starts_with(']') => {
-                class = Some(Last::Dash);
+            ('-', Some(ClassItem::Character)) if !rest.starts_with(']') => {
+                class = Some(ClassItem::Dash);
                 out.push('-');
             }
             ('-', Some(_)) => out.push_str(dash),
@@ -58,7 +59,7 @@ fn translated(pattern: &str, dash: &str) -> String {
             ('[', None) => {
                 let is_negated = rest.starts_with('^');
                 characters = rest[usize::from(is_negated)..].chars();
-                class = Some(Last::Other);
+                class = Some(ClassItem::Other);
                 out.push_str(class_start(characters.as_str(), is_negated));
             }
             ('.', None) => out.push_str(r"[^\n\r\u2028\u2029]"),
@@ -80,7 +81,7 @@ fn class_start(rest: &str, is_negated: bool) -> &'static str {
 }
 
 /// Reads the characters after a backslash, and returns their translation.
-fn escape(characters: &mut Chars<'_>, is_in_class: bool) -> String {
+fn translate_escape(characters: &mut Chars<'_>, is_in_class: bool) -> String {
     let first = characters.next();
     let rest = characters.as_str();
     let text = match first {

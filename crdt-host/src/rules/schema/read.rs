@@ -6,7 +6,7 @@ use crdt_core::json::{Value, escape_key};
 
 use super::{Bound, Id, Keyword, Node, Type, count, pattern};
 use crate::equality::canonical;
-use crate::rules::violation::short;
+use crate::rules::violation::truncate;
 
 /// Keywords without an effect on values.
 const ANNOTATIONS: [&str; 7] =
@@ -30,57 +30,59 @@ const UNSUPPORTED: [&str; 15] = [
     "$recursiveRef",
 ];
 /// The maximum number of schema characters that an error message quotes.
-const QUOTED: usize = 100;
+const MAX_QUOTED_CHARS: usize = 100;
 
 /// Returns all subschemas. The first one is the root.
 pub(super) fn nodes(root: &Value) -> Result<Vec<Node>, String> {
-    let mut reader = Reader { root, ids: HashMap::new(), places: Vec::new() };
-    reader.id(String::new());
+    let mut reader = Reader { root, ids: HashMap::new(), pointers: Vec::new() };
+    reader.intern(String::new());
     let mut nodes = Vec::new();
-    while let Some(place) = reader.places.get(nodes.len()).cloned() {
-        nodes.push(reader.node(place)?);
+    while let Some(pointer) = reader.pointers.get(nodes.len()).cloned() {
+        nodes.push(reader.node(pointer)?);
     }
     Ok(nodes)
 }
 
 /// Returns an error about a keyword.
-pub(super) fn refusal(place: &str, name: &str, reason: &str) -> String {
-    format!("schema at \"#{place}\": `{name}` {reason}")
+pub(super) fn keyword_error(pointer: &str, name: &str, reason: &str) -> String {
+    format!("schema at \"#{pointer}\": `{name}` {reason}")
 }
 
 struct Reader<'a> {
     root: &'a Value,
     ids: HashMap<String, Id>,
     /// The pointers of the subschemas that have been referenced so far, indexed by id.
-    places: Vec<String>,
+    pointers: Vec<String>,
 }
 
 impl Reader<'_> {
-    fn id(&mut self, place: String) -> Id {
-        *self.ids.entry(place).or_insert_with_key(|place| {
-            self.places.push(place.clone());
-            self.places.len() - 1
+    fn intern(&mut self, pointer: String) -> Id {
+        *self.ids.entry(pointer).or_insert_with_key(|place| {
+            self.pointers.push(place.clone());
+            self.pointers.len() - 1
         })
     }
 
-    fn node(&mut self, place: String) -> Result<Node, String> {
-        let mut node = Node { place, ..Node::default() };
-        match self.root.pointer(&node.place) {
+    fn node(&mut self, pointer: String) -> Result<Node, String> {
+        let mut node = Node { pointer, ..Node::default() };
+        match self.root.pointer(&node.pointer) {
             Some(Value::Bool(true)) => {}
             Some(Value::Bool(false)) => {
                 let parent =
-                    ["additionalProperties", "items"].into_iter().find(|name| node.place.ends_with(name));
+                    ["additionalProperties", "items"].into_iter().find(|name| node.pointer.ends_with(name));
                 node.keywords.push((parent.unwrap_or("schema").to_owned(), Keyword::Never));
             }
             Some(Value::Map(keywords)) => {
                 for (name, value) in keywords {
                     let keyword = self
                         .keyword(&mut node, name, value)
-                        .map_err(|reason| refusal(&node.place, name, &reason))?;
+                        .map_err(|reason| keyword_error(&node.pointer, name, &reason))?;
                     node.keywords.extend(keyword.map(|keyword| (name.clone(), keyword)));
                 }
             }
-            _ => return Err(format!("schema at \"#{}\": a schema is an object, true or false", node.place)),
+            _ => {
+                return Err(format!("schema at \"#{}\": a schema is an object, true or false", node.pointer));
+            }
         }
         // Check `type` first, because it gives the most helpful error.
         node.keywords.sort_by_key(|(name, _)| name != "type");
@@ -90,19 +92,19 @@ impl Reader<'_> {
     /// Parses a keyword. Stores subschemas for keys and items in `node`, and returns the assertion, if any.
     fn keyword(&mut self, node: &mut Node, name: &str, value: &Value) -> Result<Option<Keyword>, String> {
         let root = self.root;
-        let at = format!("{}/{}", node.place, escape_key(name));
+        let at = format!("{}/{}", node.pointer, escape_key(name));
         let sibling =
-            |name: &str| Some(format!("{}/{name}", node.place)).filter(|at| root.pointer(at).is_some());
+            |name: &str| Some(format!("{}/{name}", node.pointer)).filter(|at| root.pointer(at).is_some());
         match name {
             "$ref" => return Ok(Some(Keyword::AllOf(vec![self.reference(value)?]))),
             "allOf" => return Ok(Some(Keyword::AllOf(self.list(&at, value)?))),
             "anyOf" => return Ok(Some(Keyword::AnyOf(self.list(&at, value)?))),
             "oneOf" => return Ok(Some(Keyword::OneOf(self.list(&at, value)?))),
-            "not" => return Ok(Some(Keyword::Not(self.id(at)))),
-            "contains" => return Ok(Some(Keyword::Contains(self.id(at)))),
+            "not" => return Ok(Some(Keyword::Not(self.intern(at)))),
+            "contains" => return Ok(Some(Keyword::Contains(self.intern(at)))),
             "if" => {
-                let [then, otherwise] = ["then", "else"].map(|name| sibling(name).map(|at| self.id(at)));
-                return Ok(Some(Keyword::If(self.id(at), then, otherwise)));
+                let [then, otherwise] = ["then", "else"].map(|name| sibling(name).map(|at| self.intern(at)));
+                return Ok(Some(Keyword::If(self.intern(at), then, otherwise)));
             }
             "then" | "else" if sibling("if").is_none() => return Err("has no effect without `if`".to_owned()),
             "then" | "else" => {}
@@ -113,9 +115,9 @@ impl Reader<'_> {
             "items" if matches!(value, Value::List(_)) => {
                 return Err("takes one schema; use `prefixItems`".to_owned());
             }
-            "items" => node.items = Some(self.id(at)),
-            "additionalProperties" => node.additional_properties = Some(self.id(at)),
-            "propertyNames" => node.property_names = Some(self.id(at)),
+            "items" => node.items = Some(self.intern(at)),
+            "additionalProperties" => node.additional_properties = Some(self.intern(at)),
+            "propertyNames" => node.property_names = Some(self.intern(at)),
             "properties" => node.properties = self.map(&at, value)?.into_iter().collect(),
             "patternProperties" => {
                 for (text, id) in self.map(&at, value)? {
@@ -123,7 +125,7 @@ impl Reader<'_> {
                 }
             }
             "$defs" | "definitions" => _ = self.map(&at, value)?,
-            "$id" if node.place.is_empty() => {}
+            "$id" if node.pointer.is_empty() => {}
             _ if ANNOTATIONS.contains(&name) => {}
             _ => return assertion(name, value),
         }
@@ -133,7 +135,7 @@ impl Reader<'_> {
     fn list(&mut self, at: &str, value: &Value) -> Result<Vec<Id>, &'static str> {
         match value {
             Value::List(all) if !all.is_empty() => {
-                Ok((0..all.len()).map(|index| self.id(format!("{at}/{index}"))).collect())
+                Ok((0..all.len()).map(|index| self.intern(format!("{at}/{index}"))).collect())
             }
             _ => Err("needs a list of schemas"),
         }
@@ -141,7 +143,7 @@ impl Reader<'_> {
 
     fn map(&mut self, at: &str, value: &Value) -> Result<Vec<(String, Id)>, &'static str> {
         let Value::Map(all) = value else { return Err("needs an object of schemas") };
-        Ok(all.keys().map(|key| (key.clone(), self.id(format!("{at}/{}", escape_key(key))))).collect())
+        Ok(all.keys().map(|key| (key.clone(), self.intern(format!("{at}/{}", escape_key(key))))).collect())
     }
 
     fn reference(&mut self, value: &Value) -> Result<Id, String> {
@@ -150,7 +152,7 @@ impl Reader<'_> {
         let query = fragment.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
         let place: String = form_urlencoded::parse(query.as_bytes()).map(|(place, _)| place).collect();
         match self.root.pointer(&place) {
-            Some(_) => Ok(self.id(place)),
+            Some(_) => Ok(self.intern(place)),
             None => Err(format!("names \"#{fragment}\", which this schema does not have")),
         }
     }
@@ -165,8 +167,8 @@ fn assertion(name: &str, value: &Value) -> Result<Option<Keyword>, String> {
             Keyword::Type(names.iter().map(type_of).collect::<Result<_, _>>()?)
         }
         ("type", _) => Keyword::Type(vec![type_of(value)?]),
-        ("enum", Value::List(values)) => one_of(values),
-        ("const", _) => one_of(std::slice::from_ref(value)),
+        ("enum", Value::List(values)) => enum_keyword(values),
+        ("const", _) => enum_keyword(std::slice::from_ref(value)),
         ("minimum", _) => Keyword::Bound(Bound::AtLeast, number()?),
         ("exclusiveMinimum", _) => Keyword::Bound(Bound::Above, number()?),
         ("maximum", _) => Keyword::Bound(Bound::AtMost, number()?),
@@ -180,7 +182,7 @@ fn assertion(name: &str, value: &Value) -> Result<Option<Keyword>, String> {
         ("maxItems", _) => Keyword::MaxLength(Type::Array, length()?),
         ("maxProperties", _) => Keyword::MaxLength(Type::Object, length()?),
         ("pattern", Value::String(text)) => {
-            Keyword::Pattern(pattern::compile(text)?, format!("{:?}", short(text, QUOTED)))
+            Keyword::Pattern(pattern::compile(text)?, format!("{:?}", truncate(text, MAX_QUOTED_CHARS)))
         }
         ("uniqueItems", Value::Bool(true)) => Keyword::UniqueItems,
         ("uniqueItems" | "readOnly", Value::Bool(false)) => return Ok(None),
@@ -191,13 +193,13 @@ fn assertion(name: &str, value: &Value) -> Result<Option<Keyword>, String> {
             };
             Keyword::Required(keys.iter().map(text).collect::<Result<_, _>>()?)
         }
-        _ => return Err(fault_of(name).to_owned()),
+        _ => return Err(rejection_reason(name).to_owned()),
     };
     Ok(Some(keyword))
 }
 
 /// Returns the reason why a keyword is rejected.
-fn fault_of(name: &str) -> &'static str {
+fn rejection_reason(name: &str) -> &'static str {
     match name {
         "enum" | "required" => "needs a list",
         "multipleOf" => "needs a number above 0",
@@ -219,7 +221,7 @@ fn type_of(name: &Value) -> Result<Type, &'static str> {
     found.ok_or("needs \"null\", \"boolean\", \"integer\", \"number\", \"string\", \"array\", \"object\" or a list of them")
 }
 
-fn one_of(values: &[Value]) -> Keyword {
-    let text = short(&serde_json::to_string(values).unwrap_or_default(), QUOTED);
+fn enum_keyword(values: &[Value]) -> Keyword {
+    let text = truncate(&serde_json::to_string(values).unwrap_or_default(), MAX_QUOTED_CHARS);
     Keyword::Enum(values.iter().map(canonical).collect(), values.iter().map(Type::of).collect(), text)
 }

@@ -6,19 +6,19 @@ use crdt_core::json::Value;
 
 use super::{Bound, Id, Keyword, Node, Schema, Type, numbers};
 use crate::equality::canonical;
-use crate::rules::violation::Fault;
+use crate::rules::violation::RuleError;
 
 /// A validation may apply each subschema this often to each part of a value, on average. Alternatives that contain each other
 /// would otherwise take exponential time.
-const VISITS: usize = 8;
+const MAX_VISITS: usize = 8;
 
 impl Schema {
-    pub(in crate::rules) fn validate(&self, id: Id, value: &Value) -> Result<(), Fault> {
-        let left = (VISITS * self.nodes.len()).saturating_mul(parts(value)) + 1;
-        let mut run = Validation { schema: self, left };
+    pub(in crate::rules) fn validate(&self, id: Id, value: &Value) -> Result<(), RuleError> {
+        let budget = (MAX_VISITS * self.nodes.len()).saturating_mul(count_parts(value)) + 1;
+        let mut run = Validation { schema: self, budget };
         let result = run.validate(id, value);
-        if run.left == 0 {
-            Err(Fault::new("schema", "the value is nested too deeply for the alternatives"))
+        if run.budget == 0 {
+            Err(RuleError::new("schema", "the value is nested too deeply for the alternatives"))
         } else {
             result
         }
@@ -28,44 +28,44 @@ impl Schema {
 struct Validation<'a> {
     schema: &'a Schema,
     /// The remaining number of visits. If it reaches 0, the result is meaningless.
-    left: usize,
+    budget: usize,
 }
 
 impl Validation<'_> {
-    fn validate(&mut self, id: Id, value: &Value) -> Result<(), Fault> {
-        let Some(left) = self.left.checked_sub(1) else { return Ok(()) };
-        self.left = left;
+    fn validate(&mut self, id: Id, value: &Value) -> Result<(), RuleError> {
+        let Some(left) = self.budget.checked_sub(1) else { return Ok(()) };
+        self.budget = left;
         let node = &self.schema.nodes[id];
         for (name, keyword) in &node.keywords {
             if let Keyword::Required(keys) = keyword
                 && let Value::Map(map) = value
                 && let Some(key) = keys.iter().find(|key| !map.contains_key(*key))
             {
-                return Err(Fault::new(name, keyword.demand()).below(key));
+                return Err(RuleError::new(name, keyword.describe()).prepend_step(key));
             }
             if !self.holds(keyword, value)? {
-                return Err(Fault::new(name, keyword.demand()));
+                return Err(RuleError::new(name, keyword.describe()));
             }
         }
         self.validate_parts(node, value)
     }
 
-    fn validate_parts(&mut self, node: &Node, value: &Value) -> Result<(), Fault> {
+    fn validate_parts(&mut self, node: &Node, value: &Value) -> Result<(), RuleError> {
         match value {
             Value::List(items) => {
                 for (index, item) in items.iter().enumerate() {
                     let Some(id) = node.prefix_items.get(index).copied().or(node.items) else { continue };
-                    self.validate(id, item).map_err(|fault| fault.below(index))?;
+                    self.validate(id, item).map_err(|error| error.prepend_step(index))?;
                 }
             }
             Value::Map(map) => {
                 for (key, value) in map {
                     if let Some(names) = node.property_names {
                         self.validate(names, &Value::from(key.as_str()))
-                            .map_err(|fault| fault.of_key().below(key))?;
+                            .map_err(|error| error.into_key_error().prepend_step(key))?;
                     }
-                    for id in node.of_key(key) {
-                        self.validate(id, value).map_err(|fault| fault.below(key))?;
+                    for id in node.schemas_for_key(key) {
+                        self.validate(id, value).map_err(|error| error.prepend_step(key))?;
                     }
                 }
             }
@@ -79,7 +79,7 @@ impl Validation<'_> {
     }
 
     /// Returns whether a keyword holds, or the more specific error of a subschema.
-    fn holds(&mut self, keyword: &Keyword, value: &Value) -> Result<bool, Fault> {
+    fn holds(&mut self, keyword: &Keyword, value: &Value) -> Result<bool, RuleError> {
         Ok(match (keyword, value) {
             (Keyword::Never, _) => false,
             (Keyword::Type(types), _) => Type::of(value).is_among(types),
@@ -96,8 +96,8 @@ impl Validation<'_> {
                 }
             }
             (Keyword::MultipleOf(unit), Value::Number(number)) => numbers::is_multiple(*number, *unit),
-            (Keyword::MinLength(of, least), _) if *of == Type::of(value) => length(value) >= *least,
-            (Keyword::MaxLength(of, most), _) if *of == Type::of(value) => length(value) <= *most,
+            (Keyword::MinLength(ty, min), _) if *ty == Type::of(value) => length(value) >= *min,
+            (Keyword::MaxLength(ty, max), _) if *ty == Type::of(value) => length(value) <= *max,
             (Keyword::Pattern(pattern, _), Value::String(text)) => pattern.is_match(text),
             (Keyword::UniqueItems, Value::List(items)) => {
                 items.iter().map(canonical).collect::<HashSet<_>>().len() == items.len()
@@ -110,12 +110,12 @@ impl Validation<'_> {
                 true
             }
             (Keyword::AnyOf(any) | Keyword::OneOf(any), _) => {
-                let open: Vec<Id> =
+                let candidates: Vec<Id> =
                     any.iter().copied().filter(|id| self.schema.admits(*id, Type::of(value))).collect();
-                match (keyword, &open[..]) {
+                match (keyword, &candidates[..]) {
                     (_, [only]) => self.validate(*only, value).map(|()| true)?,
-                    (Keyword::AnyOf(_), _) => open.iter().any(|id| self.fits(*id, value)),
-                    _ => open.iter().filter(|id| self.fits(**id, value)).count() == 1,
+                    (Keyword::AnyOf(_), _) => candidates.iter().any(|id| self.fits(*id, value)),
+                    _ => candidates.iter().filter(|id| self.fits(**id, value)).count() == 1,
                 }
             }
             (Keyword::Not(id), _) => !self.fits(*id, value),
@@ -138,10 +138,10 @@ fn length(value: &Value) -> usize {
 }
 
 /// Returns the number of values and keys.
-fn parts(value: &Value) -> usize {
+fn count_parts(value: &Value) -> usize {
     match value {
-        Value::List(items) => 1 + items.iter().map(parts).sum::<usize>(),
-        Value::Map(map) => 1 + map.len() + map.values().map(parts).sum::<usize>(),
+        Value::List(items) => 1 + items.iter().map(count_parts).sum::<usize>(),
+        Value::Map(map) => 1 + map.len() + map.values().map(count_parts).sum::<usize>(),
         _ => 1,
     }
 }

@@ -7,8 +7,8 @@ use crate::{Dir, Host, expect, token};
 const WARNING: &str = "a prefix is probably a mistake";
 
 #[test]
-fn a_near_miss_in_a_placement_starts_a_host_with_a_warning() {
-    let wrong = [
+fn a_host_starts_with_a_warning_for_a_suspicious_placement_prefix() {
+    let suspicious = [
         "am/ us/",
         "am/,us/",
         "am/;us/",
@@ -27,7 +27,7 @@ fn a_near_miss_in_a_placement_starts_a_host_with_a_warning() {
         "exact:am",
         "\u{200b}am/",
     ];
-    let right = ["*", "am/", "am", "users/auth0|1/", "o'hara/", "a=b/", "東京/", "users/a%2Fb/", "v1.2/"];
+    let plausible = ["*", "am/", "am", "users/auth0|1/", "o'hara/", "a=b/", "東京/", "users/a%2Fb/", "v1.2/"];
     let dir = Dir::new();
     let (data, file) = (dir.join("data"), dir.join("placement"));
     let save = |prefixes: &[&str]| {
@@ -35,21 +35,21 @@ fn a_near_miss_in_a_placement_starts_a_host_with_a_warning() {
         fs::write(&file, lines + "host host http://localhost\n").unwrap();
     };
     let doctor = ["doctor", "--data", &data, "--http", "127.0.0.1:0", "--placement", &file];
-    save(&right);
+    save(&plausible);
     assert!(!expect(&doctor, 0, "ok   placement").contains("warn"));
-    save(&wrong);
+    save(&suspicious);
     let report = expect(&doctor, 0, "warn placement");
     assert_eq!(
         (report.matches(WARNING).count(), report.contains("ok   placement")),
-        (wrong.len(), false),
+        (suspicious.len(), false),
         "{report}"
     );
     let log = Host::start(data.as_ref(), &["--placement", &file]).log();
-    assert!(log.matches(WARNING).count() == wrong.len() && log.contains("am/ us/"), "{log}");
+    assert!(log.matches(WARNING).count() == suspicious.len() && log.contains("am/ us/"), "{log}");
 }
 
 #[test]
-fn the_doctor_warns_of_near_misses_in_rights_rules_and_options() {
+fn the_doctor_warns_of_likely_typos_in_permissions_rules_and_options() {
     let dir = Dir::new();
     let [data, tokens, rules, secret] = ["data", "tokens", "rules", "secret"].map(|name| dir.join(name));
     token(
@@ -62,8 +62,8 @@ fn the_doctor_warns_of_near_misses_in_rights_rules_and_options() {
     fs::write(&secret, [b'x'; 32]).unwrap();
     let files =
         ["doctor", "--data", &data, "--tokens", &tokens, "--rules", &rules, "--jwt-secret-file", &secret];
-    let more = "--http 127.0.0.1:0 --jwt-issuer a --jwt-audience b --jwt-rights a/=read,b/=read --revoke x,y --name a --name b";
-    let report = expect(&[&files[..], &more.split(' ').collect::<Vec<_>>()].concat(), 0, "");
+    let extra_args = "--http 127.0.0.1:0 --jwt-issuer a --jwt-audience b --jwt-rights a/=read,b/=read --revoke x,y --name a --name b";
+    let report = expect(&[&files[..], &extra_args.split(' ').collect::<Vec<_>>()].concat(), 0, "");
     for part in [
         "warn users",
         "/secret/",

@@ -13,16 +13,16 @@ fn only_documents_with_a_value_are_listed_and_counted() {
     let host = Host::start(&dir.0, &["--max-documents", "1"]);
     for cart in 0..5 {
         host.change(&format!("PUT /documents/carts/{cart}"), "1");
-        assert_eq!(host.ask("PUT /documents/more", "1").0, 507);
-        let answer = host.ask(&format!("DELETE /documents/carts/{cart}"), "");
-        assert_eq!(answer, (200, json!({ "stored": true, "copies": 0 })));
-        assert_eq!(host.ask(&format!("GET /documents/carts/{cart}"), "").0, 404);
+        assert_eq!(host.request("PUT /documents/more", "1").0, 507);
+        let response = host.request(&format!("DELETE /documents/carts/{cart}"), "");
+        assert_eq!(response, (200, json!({ "stored": true, "copies": 0 })));
+        assert_eq!(host.request(&format!("GET /documents/carts/{cart}"), "").0, 404);
     }
     host.change("PUT /documents/emptied", "1");
     host.change("POST /documents/emptied", r#"[{"op": "remove", "at": ""}]"#);
     assert_eq!(host.get("/documents"), json!([]));
     host.change("PUT /documents/last", "1");
-    assert_eq!(host.ask("PUT /documents/emptied", "1").0, 507);
+    assert_eq!(host.request("PUT /documents/emptied", "1").0, 507);
     drop(host);
     Host::start(&dir.0, &[]).wait_for("/documents", &json!(["last"]));
 }
@@ -45,7 +45,7 @@ fn an_event_stream_sends_null_and_continues_with_the_next_document() {
 }
 
 #[test]
-fn a_deleted_document_leaves_new_backups_and_the_file_shrinks() {
+fn a_deleted_document_is_absent_from_new_backups_and_the_file_shrinks() {
     let dir = Dir::new();
     let data = dir.0.join("data");
     let host = Host::start(&data, &[]);
@@ -58,29 +58,29 @@ fn a_deleted_document_leaves_new_backups_and_the_file_shrinks() {
     for person in 0..20 {
         host.change(&format!("DELETE /documents/people/{person}?commit=gathered"), "");
     }
-    let mut answer = Vec::new();
-    host.send("GET /backup", "", "").read_to_end(&mut answer).unwrap();
-    let text = String::from_utf8_lossy(&answer);
+    let mut response = Vec::new();
+    host.send("GET /backup", "", "").read_to_end(&mut response).unwrap();
+    let text = String::from_utf8_lossy(&response);
     assert!(text.contains("crdt-sync backup") && !text.contains("someone") && !text.contains("people"));
     until("the file has shrunk", || size() < 2_000_000);
     host.change("PUT /documents/people/0", "1");
 }
 
-fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
-    Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], more].concat())
+fn start(dir: &Dir, name: &str, extra_args: &[&str]) -> Host {
+    Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], extra_args].concat())
 }
 
-fn pair(dir: &Dir) -> (Host, Host) {
+fn start_pair(dir: &Dir) -> (Host, Host) {
     assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"]).status.success());
     let tokyo = start(dir, "tokyo", &[]);
-    let oslo = start(dir, "oslo", &["--peer", &tokyo.links]);
+    let oslo = start(dir, "oslo", &["--peer", &tokyo.peer_addr]);
     (tokyo, oslo)
 }
 
 #[test]
-fn a_host_that_was_offline_drops_its_edits_of_a_deleted_cart_also_at_a_restored_host() {
+fn offline_edits_of_a_deleted_document_are_dropped_on_sync_with_a_restored_host() {
     let dir = Dir::new();
-    let (tokyo, oslo) = pair(&dir);
+    let (tokyo, oslo) = start_pair(&dir);
     for name in ["cart", "gone"] {
         tokyo.change(&format!("PUT /documents/{name}?copies=1"), r#"{"old": 1}"#);
     }
@@ -95,13 +95,13 @@ fn a_host_that_was_offline_drops_its_edits_of_a_deleted_cart_also_at_a_restored_
     oslo.change("PUT /documents/cart?at=/offline", "1");
     assert_eq!(oslo.get("/documents/cart"), json!({ "old": 1, "offline": 1 }));
     expect(&["restore", "--data", &dir.join("lima"), &dir.join("backup")], 0, "(100 %)");
-    let lima = start(&dir, "lima", &["--peer", &oslo.links]);
+    let lima = start(&dir, "lima", &["--peer", &oslo.peer_addr]);
     for host in [&oslo, &lima] {
         host.wait_for("/documents/cart", &json!({ "new": 1 }));
         host.wait_for("/documents", &json!(["cart"]));
     }
     assert_eq!(
-        lima.ask("DELETE /documents/cart?copies=1", ""),
+        lima.request("DELETE /documents/cart?copies=1", ""),
         (200, json!({ "stored": true, "copies": 1 }))
     );
     drop((oslo, lima));
@@ -109,11 +109,11 @@ fn a_host_that_was_offline_drops_its_edits_of_a_deleted_cart_also_at_a_restored_
 }
 
 #[test]
-fn a_document_expires_on_all_hosts_unless_a_later_change_ends_its_deadline() {
+fn a_document_expires_on_all_hosts_unless_a_later_change_clears_its_expiry() {
     let dir = Dir::new();
-    let (tokyo, oslo) = pair(&dir);
+    let (tokyo, oslo) = start_pair(&dir);
     tokyo.change("PUT /documents/kept?copies=1", "1");
-    until("both can delete", || tokyo.ask("PUT /documents/kept?expires=3600&copies=1", "1").0 == 200);
+    until("both can delete", || tokyo.request("PUT /documents/kept?expires=3600&copies=1", "1").0 == 200);
     oslo.change("POST /documents/kept?expires=never&copies=1", "[]");
     tokyo.change("PUT /documents/session?expires=3600&copies=1", r#"{"user": "ann"}"#);
     oslo.change("POST /documents/session?expires=1&copies=1", "[]");
@@ -127,31 +127,31 @@ fn a_document_expires_on_all_hosts_unless_a_later_change_ends_its_deadline() {
     for line in
         ["PUT /documents/a?expires=0", "PUT /documents/a?expires=soon", "GET /documents/kept?expires=5"]
     {
-        let (status, answer) = tokyo.ask(line, "1");
-        assert!(status == 400 && answer.to_string().contains("expires"), "{line}: {answer}");
+        let (status, response) = tokyo.request(line, "1");
+        assert!(status == 400 && response.to_string().contains("expires"), "{line}: {response}");
     }
-    assert_eq!(tokyo.ask("DELETE /documents/kept?expires=5", "").0, 400);
+    assert_eq!(tokyo.request("DELETE /documents/kept?expires=5", "").0, 400);
 }
 
 #[test]
-fn a_deadline_survives_a_crash_and_a_resting_document_expires() {
+fn an_expiry_time_survives_a_crash_and_an_evicted_document_expires() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/session?expires=1", r#""secret""#);
     drop(host);
     let host = Host::start(&dir.0, &[]);
     until("no backup has it", || {
-        let mut answer = Vec::new();
-        host.send("GET /backup", "", "").read_to_end(&mut answer).unwrap();
-        let text = String::from_utf8_lossy(&answer);
+        let mut response = Vec::new();
+        host.send("GET /backup", "", "").read_to_end(&mut response).unwrap();
+        let text = String::from_utf8_lossy(&response);
         text.contains("crdt-sync backup") && !text.contains("secret")
     });
 }
 
 #[test]
-fn writes_and_deletions_of_one_name_at_the_same_time_all_succeed() {
+fn concurrent_writes_and_deletions_of_one_name_all_succeed() {
     let dir = Dir::new();
-    let (tokyo, oslo) = pair(&dir);
+    let (tokyo, oslo) = start_pair(&dir);
     tokyo.change("PUT /documents/cart?copies=1", "1");
     std::thread::scope(|scope| {
         for host in [&tokyo, &oslo] {

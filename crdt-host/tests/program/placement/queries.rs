@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::{Cluster, linked};
-use crate::queries::{content, names};
+use super::{Cluster, wait_for_peers};
+use crate::queries::{database_contents, names};
 use crate::{header, until};
 
 #[test]
@@ -13,13 +13,13 @@ fn a_query_needs_one_host_with_the_whole_prefix_and_shows_the_writes_of_its_sess
     let paris = cluster.start("paris", RULES, &[], &[]);
     let oslo = cluster.start("oslo", RULES, &[&paris], &["--commit-interval", "600"]);
     let lima = cluster.start("lima", RULES, &[&paris, &oslo], &[]);
-    [&paris, &oslo, &lima].into_iter().for_each(|host| linked(host, 2));
+    [&paris, &oslo, &lima].into_iter().for_each(|host| wait_for_peers(host, 2));
     paris.change("PUT /documents/eu/fr/1", "1");
     assert_eq!(names(&paris.query(&json!({ "prefix": "eu/" }))), ["eu/fr/1"]);
     oslo.check("", "POST /query", r#"{"prefix": "eu/"}"#, (400, r#"other hosts have ["eu/fr/"]"#));
     let (head, _) = paris.exchange("POST /query", "", r#"{"prefix": "us/a"}"#);
     assert_eq!(header(&head, "location"), Some("https://lima.example.org/query"));
-    assert_eq!(lima.ask("POST /query", r#"{"prefix": "eu/"}"#).0, 307);
+    assert_eq!(lima.request("POST /query", r#"{"prefix": "eu/"}"#).0, 307);
 
     let norway = json!({ "prefix": "eu/no/" });
     oslo.query(&norway);
@@ -29,7 +29,7 @@ fn a_query_needs_one_host_with_the_whole_prefix_and_shows_the_writes_of_its_sess
     paris.change("PUT /documents/eu/no/2", "1");
     assert_eq!(names(&oslo.query_with("crdt-after: all\r\n", &norway)), ["eu/no/1", "eu/no/2"]);
 
-    assert_eq!(oslo.ask("POST /query", "{}").1["parts"], json!(["", "eu/", "eu/fr/", "us/"]));
+    assert_eq!(oslo.request("POST /query", "{}").1["parts"], json!(["", "eu/", "eu/fr/", "us/"]));
     assert_eq!(oslo.query(&json!({ "part": true }))["parts"], json!(["eu/", "us/"]));
     let (head, _) = paris.exchange("PUT /documents/eu/fr/2", "", "1");
     let after = json!({ "eu/fr/2": header(&head, "crdt-session") });
@@ -40,19 +40,19 @@ fn a_query_needs_one_host_with_the_whole_prefix_and_shows_the_writes_of_its_sess
 }
 
 #[test]
-fn a_new_holder_gives_no_partial_count_and_a_moved_prefix_leaves_the_copy() {
+fn a_move_causes_no_partial_count_and_erases_the_prefix_from_the_old_query_database() {
     const NEW: &str = "eu/ = oslo";
     let cluster = Cluster::new();
     let paris = cluster.start("paris", "us/ = paris", &[], &[]);
     (0..20).for_each(|number| paris.change(&format!("PUT /documents/eu/{number}"), r#""moved value""#));
     let count = json!({ "prefix": "eu/", "limit": 0, "count": true });
     let mut events = paris.follow_query("", &count);
-    assert!(events.next().is_some() && content(&cluster.0.0.join("paris")).contains("moved value"));
+    assert!(events.next().is_some() && database_contents(&cluster.0.0.join("paris")).contains("moved value"));
 
     let oslo = cluster.start("oslo", NEW, &[&paris], &["--commit-interval", "600"]);
-    assert_eq!(oslo.ask("POST /query", &count.to_string()).0, 503);
+    assert_eq!(oslo.request("POST /query", &count.to_string()).0, 503);
     cluster.reload("paris", &paris, NEW);
     assert_eq!(oslo.query(&count)["count"], 20);
     assert_eq!(events.next(), None);
-    until("the erasure", || !content(&cluster.0.0.join("paris")).contains("moved value"));
+    until("the erasure", || !database_contents(&cluster.0.0.join("paris")).contains("moved value"));
 }

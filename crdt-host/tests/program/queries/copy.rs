@@ -4,11 +4,11 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{FAST, bearer, names, put};
+use super::{HIGH_LIMITS, bearer, names, put};
 use crate::{Dir, Host, run, sign_in, token, until};
 
 /// Returns the bytes of the query database and its write-ahead log, as text.
-pub(crate) fn content(data: &std::path::Path) -> String {
+pub(crate) fn database_contents(data: &std::path::Path) -> String {
     let files =
         ["queries.sqlite-wal", "queries.sqlite"].map(|file| fs::read(data.join(file)).unwrap_or_default());
     String::from_utf8_lossy(&files.concat()).into_owned()
@@ -23,9 +23,9 @@ fn indexes(dir: &Dir) -> Vec<String> {
 }
 
 #[test]
-fn deleted_and_replaced_values_leave_the_rows_the_indexes_and_the_log() {
+fn deleted_and_replaced_values_are_erased_from_rows_indexes_and_the_wal() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &FAST);
+    let host = Host::start(&dir.0, &HIGH_LIMITS);
     let is_secret = |number: &usize| number % 7 < 5;
     let post = |number: usize| {
         let word = if is_secret(&number) { "secret" } else { "public" };
@@ -33,7 +33,7 @@ fn deleted_and_replaced_values_leave_the_rows_the_indexes_and_the_log() {
     };
     host.batch("", (0..1100).map(|number| put(&number.to_string(), &post(number))));
     host.query(&json!({ "sort": ["word"] }));
-    assert!(indexes(&dir).len() == 1 && content(&dir.0).contains("secret"));
+    assert!(indexes(&dir).len() == 1 && database_contents(&dir.0).contains("secret"));
     let numbers = (0..1100).map(|number| number * 617 % 1100).filter(is_secret);
     host.batch(
         "",
@@ -42,21 +42,21 @@ fn deleted_and_replaced_values_leave_the_rows_the_indexes_and_the_log() {
             _ => json!({ "method": "DELETE", "name": number.to_string() }),
         }),
     );
-    until("the erasure", || !content(&dir.0).contains("secret"));
-    assert!(content(&dir.0).contains("public"));
+    until("the erasure", || !database_contents(&dir.0).contains("secret"));
+    assert!(database_contents(&dir.0).contains("public"));
 
     host.change("PUT /documents/last", r#""secret""#);
     host.query(&json!({}));
     assert!(host.stop());
-    let host = Host::start(&dir.0, &FAST);
-    assert!(content(&dir.0).contains("secret"));
+    let host = Host::start(&dir.0, &HIGH_LIMITS);
+    assert!(database_contents(&dir.0).contains("secret"));
     host.change("DELETE /documents/last", "");
     assert!(host.stop());
-    assert!(!content(&dir.0).contains("secret"), "a start without a query continues the copy");
+    assert!(!database_contents(&dir.0).contains("secret"), "a start without a query continues the copy");
 }
 
 #[test]
-fn a_damaged_missing_or_foreign_copy_is_replaced() {
+fn a_corrupt_missing_or_foreign_database_is_rebuilt() {
     let (dir, other) = (Dir::new(), Dir::new());
     let start = |dir: &Dir, value: &str| {
         let host = Host::start(&dir.0, &[]);
@@ -90,7 +90,7 @@ fn a_damaged_missing_or_foreign_copy_is_replaced() {
 }
 
 #[test]
-fn documents_work_while_the_copy_cannot_be_written() {
+fn documents_work_while_the_query_database_is_unwritable() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     fs::create_dir(dir.join("queries.sqlite-wal")).unwrap();
@@ -101,31 +101,31 @@ fn documents_work_while_the_copy_cannot_be_written() {
 }
 
 #[test]
-fn a_host_keeps_32_indexes_and_users_with_limits_cause_eight() {
+fn a_host_keeps_32_indexes_and_limited_users_create_at_most_eight() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let admin = bearer(&token(&tokens, "root", &["*=write", "admin"]));
-    let host = sign_in::start(&dir, &[&FAST[..], &["--tokens", &tokens]].concat());
+    let host = sign_in::start(&dir, &[&HIGH_LIMITS[..], &["--tokens", &tokens]].concat());
     let ann = bearer(&sign_in::signed(&json!({})));
-    let ask = |user: &str, field: usize| -> Value {
+    let query_field = |user: &str, field: usize| -> Value {
         host.query_with(user, &json!({ "selector": { field.to_string(): 1 } }))
     };
     host.batch(&admin, (0..1000).map(|number| put(&number.to_string(), &json!(1))));
-    ask(&admin, 0);
+    query_field(&admin, 0);
     assert_eq!(indexes(&dir).len(), 0);
     host.batch(&admin, [put("one more", &json!(1))]);
-    ask(&admin, 0);
+    query_field(&admin, 0);
     let used = indexes(&dir).remove(0);
-    (1..10).for_each(|field| _ = ask(&ann, field));
+    (1..10).for_each(|field| _ = query_field(&ann, field));
     let first = indexes(&dir);
     assert_eq!(first.len(), 9);
-    ask(&admin, 0);
-    (10..35).for_each(|field| _ = ask(&admin, field));
+    query_field(&admin, 0);
+    (10..35).for_each(|field| _ = query_field(&admin, field));
     let last = indexes(&dir);
     assert!(last.len() == 32 && first.iter().all(|name| last.contains(name)), "an index in use stays");
 
     assert!(host.stop());
-    let host = sign_in::start(&dir, &[&FAST[..], &["--tokens", &tokens]].concat());
+    let host = sign_in::start(&dir, &[&HIGH_LIMITS[..], &["--tokens", &tokens]].concat());
     for field in ["0", "40", "41"] {
         host.query_with(&admin, &json!({ "selector": { field: 1 } }));
     }
@@ -135,9 +135,9 @@ fn a_host_keeps_32_indexes_and_users_with_limits_cause_eight() {
 }
 
 #[test]
-fn a_large_document_that_changes_leaves_the_copy_until_a_query_needs_it() {
+fn a_large_changing_document_is_omitted_from_the_database_until_a_query_needs_it() {
     let dir = Dir::new();
-    let mut host = Host::start(&dir.0, &FAST);
+    let mut host = Host::start(&dir.0, &HIGH_LIMITS);
     let large = json!({ "filler": "filler".repeat(5000), "count": 0 });
     host.batch("", ["large/a", "large/b", "large/deleted"].map(|name| put(name, &large)));
     let other = json!({ "prefix": "users/" });
@@ -148,22 +148,22 @@ fn a_large_document_that_changes_leaves_the_copy_until_a_query_needs_it() {
                 host.change(&format!("PUT /documents/large/{name}?at=/count"), count);
             }
         }
-        until("the erasure", || !content(&dir.0).contains("filler"));
+        until("the erasure", || !database_contents(&dir.0).contains("filler"));
         host.change("DELETE /documents/large/deleted", "");
         if restarts {
             assert!(host.stop());
-            host = Host::start(&dir.0, &FAST);
+            host = Host::start(&dir.0, &HIGH_LIMITS);
         }
-        let answer = host.query(&json!({ "prefix": "large/", "sum": ["count"] }));
-        assert_eq!(names(&answer), ["large/a", "large/b"]);
-        assert_eq!(answer["sum"]["count"], if restarts { 8 } else { 6 });
+        let response = host.query(&json!({ "prefix": "large/", "sum": ["count"] }));
+        assert_eq!(names(&response), ["large/a", "large/b"]);
+        assert_eq!(response["sum"]["count"], if restarts { 8 } else { 6 });
     }
 }
 
 #[test]
-fn a_query_finds_a_large_document_beside_its_changes_and_other_queries() {
+fn a_query_finds_a_large_document_during_concurrent_writes_and_queries() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &FAST);
+    let host = Host::start(&dir.0, &HIGH_LIMITS);
     host.batch("", [put("large", &json!({ "filler": "filler".repeat(5000) }))]);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
@@ -181,13 +181,13 @@ fn a_query_finds_a_large_document_beside_its_changes_and_other_queries() {
 }
 
 #[test]
-fn compact_gives_the_space_of_the_copy_back() {
+fn compact_reclaims_the_space_of_the_query_database() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     host.change("PUT /documents/a", "1");
     host.query(&json!({}));
     assert!(host.stop());
     assert!(run(&["compact", "--data", &dir.join("")]).status.success());
-    assert_eq!(content(&dir.0), "");
+    assert_eq!(database_contents(&dir.0), "");
     assert_eq!(names(&Host::start(&dir.0, &[]).query(&json!({}))), ["a"]);
 }

@@ -32,7 +32,7 @@ pub(super) fn add(host: &Host, key: &str, (name, at): (&str, &str), amount: i64)
     let body = json!([{"op": "add", "at": at, "amount": amount}]);
     let mut answer = (503, Value::Null);
     until("an answer", || {
-        answer = host.ask_with(&format!("POST /documents/{name}"), &headers, &body.to_string());
+        answer = host.request_with(&format!("POST /documents/{name}"), &headers, &body.to_string());
         answer.0 != 503
     });
     answer
@@ -46,14 +46,14 @@ fn a_taken_share_sells_alone_and_the_open_one_after_its_host_returns() {
     // A sale with a key would wait for the peer.
     let sell_alone = || {
         let sale = r#"[{"op": "add", "at": "/pens", "amount": -1}]"#;
-        oslo.ask_with("POST /documents/shelf", "Prefer: wait=1\r\n", sale).0
+        oslo.request_with("POST /documents/shelf", "Prefer: wait=1\r\n", sale).0
     };
     for _ in 0..3 {
         until("a unit of the own share", || sell_alone() == 200);
     }
     assert_eq!(sell_alone(), 503);
 
-    let lima = start(&dir, "lima", &["--peer", &oslo.links]);
+    let lima = start(&dir, "lima", &["--peer", &oslo.peer_addr]);
     lima.wait_for("/documents/shelf?at=/pens", &json!(5));
     for (key, amount) in [("delivery", 10), ("order-1", -2)] {
         assert_eq!(add(&lima, key, ("shelf", "/pens"), amount).1["repeated"], true, "{key}");
@@ -69,7 +69,7 @@ fn a_taken_share_sells_alone_and_the_open_one_after_its_host_returns() {
 fn a_lasting_key_counts_as_a_repeat_without_its_ordinary_claim() {
     let dir = cluster("0.1.4", ["oslo", "lima"]);
     let oslo = start(&dir, "oslo", &[]);
-    let _lima = start(&dir, "lima", &["--peer", &oslo.links]);
+    let _lima = start(&dir, "lima", &["--peer", &oslo.peer_addr]);
     assert_eq!(add(&oslo, "bonus", ("account", "/points"), 50).1["repeated"], true);
     assert_eq!(add(&oslo, "bonus", ("account", "/points"), 60).0, 422);
     assert_eq!(oslo.get("/documents/account"), json!({"open": true, "points": 50, "runs": 2}));
@@ -89,7 +89,7 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
     assert_eq!(part.len(), 195);
     assert!(part.iter().all(|(key, record)| records[key] == *record));
 
-    let donor = start(&dir, "donor", &["--peer", &fragment.links]);
+    let donor = start(&dir, "donor", &["--peer", &fragment.peer_addr]);
     let whole = json!({"value": records, "kinds": {}});
     until("the rest of the document", || fragment.get(READ) == whole);
     assert!(donor.get(READ) == whole);
@@ -103,7 +103,7 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
 fn the_status_names_a_document_whose_rest_exceeds_the_limit_for_pending_chunks() {
     let dir = cluster("0.1.4", ["fragment", "donor"]);
     let fragment = start(&dir, "fragment", &["--max-pending-bytes", "10000"]);
-    let _donor = start(&dir, "donor", &["--peer", &fragment.links]);
+    let _donor = start(&dir, "donor", &["--peer", &fragment.peer_addr]);
     let is_warning =
         |reason: &Value| reason["name"] == "not_received" && reason["text"].to_string().contains("records");
     until("the warning", || fragment.get("/status")["reasons"].as_array().unwrap().iter().any(is_warning));

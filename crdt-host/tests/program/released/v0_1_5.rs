@@ -26,7 +26,7 @@ fn a_stored_join_and_small_documents_open_whole_without_a_peer() {
 fn the_stored_cluster_continues_with_its_keys_and_a_missed_write() {
     let dir = cluster("0.1.5", ["oslo", "lima"]);
     let oslo = start(&dir, "oslo", &[]);
-    let lima = start(&dir, "lima", &["--peer", &oslo.links]);
+    let lima = start(&dir, "lima", &["--peer", &oslo.peer_addr]);
     lima.wait_for("/documents/missed", &json!({"by": "lima"}));
     assert_eq!(add(&lima, "bonus", ("account", "/points"), 50).1["repeated"], true);
     assert_eq!(add(&lima, "gift", ("account", "/points"), 5).0, 200);

@@ -3,7 +3,7 @@
 use crdt_host::rules::Rules;
 use serde_json::{Value, json};
 
-use super::changes::{Hosted, user};
+use super::changes::{HostedDoc, user};
 use super::example;
 
 pub(super) fn load(bytes: impl AsRef<[u8]>) -> Result<Rules, String> {
@@ -13,41 +13,42 @@ pub(super) fn load(bytes: impl AsRef<[u8]>) -> Result<Rules, String> {
 }
 
 /// Loads the same rules for all documents.
-pub(super) fn for_all(rules: Value) -> Result<Rules, String> {
+pub(super) fn global_rules(rules: Value) -> Result<Rules, String> {
     load(json!({"documents": {"*": rules}}).to_string())
 }
 
 #[track_caller]
-fn assert_refused(loaded: Result<Rules, String>, reason: &str) {
+fn assert_rejected(loaded: Result<Rules, String>, reason: &str) {
     let error = loaded.unwrap_err();
     assert!(error.contains(reason), "{error} lacks {reason}");
 }
 
 #[test]
-fn a_file_works_as_editors_save_it() {
+fn common_encodings_load_and_malformed_files_are_rejected() {
     let text = example().replace("\"title\"", "\"tätel\"").replace('\n', "\r\n").replace("  ", "\t");
-    let marked = format!("\u{feff}{text}");
-    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    let with_bom = format!("\u{feff}{text}");
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| with_bom.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
     for bytes in [
         text.clone().into_bytes(),
-        marked.clone().into_bytes(),
+        with_bom.clone().into_bytes(),
         utf16(u16::to_le_bytes),
         utf16(u16::to_be_bytes),
     ] {
         let rules = load(bytes).unwrap();
-        let set =
-            |value| Hosted::named("boards/1").set(&rules, &user("app", &["role:backend"]), "/tätel", value);
+        let set = |value| {
+            HostedDoc::named("boards/1").set(&rules, &user("app", &["role:backend"]), "/tätel", value)
+        };
         assert!(set(json!("a")).is_ok() && set(json!(1)).is_err());
     }
-    assert_refused(load(b"{\n\"$comment\": \"J\xfcrgen\"}"), "line 2 has an invalid character");
-    assert_refused(load("{\n  // note\n}"), "JSON has no comments");
-    assert_refused(load(r#"{"documents": {},}"#), "trailing comma at line 1");
-    assert_refused(load(r#"{"documents": {"a": {}, "a": {}}}"#), r#"the key "a" is there twice at line 1"#);
-    assert_refused(load(""), "invalid JSON");
-    assert_refused(load(r#"{"boards/": {}}"#), r#"unknown key "boards/"; the keys are documents"#);
-    assert_refused(load(r#"{"documents": {"a": {}, "a*": {}}}"#), "the same meaning");
+    assert_rejected(load(b"{\n\"$comment\": \"J\xfcrgen\"}"), "line 2 has an invalid character");
+    assert_rejected(load("{\n  // note\n}"), "JSON has no comments");
+    assert_rejected(load(r#"{"documents": {},}"#), "trailing comma at line 1");
+    assert_rejected(load(r#"{"documents": {"a": {}, "a": {}}}"#), r#"the key "a" is there twice at line 1"#);
+    assert_rejected(load(""), "invalid JSON");
+    assert_rejected(load(r#"{"boards/": {}}"#), r#"unknown key "boards/"; the keys are documents"#);
+    assert_rejected(load(r#"{"documents": {"a": {}, "a*": {}}}"#), "the same meaning");
     for names in ["a/*/b", "{name}/", "{user}-x", "exact:"] {
-        assert_refused(
+        assert_rejected(
             load(json!({"documents": {names: {}}}).to_string()),
             &format!("documents {names:?}: "),
         );
@@ -55,7 +56,7 @@ fn a_file_works_as_editors_save_it() {
 }
 
 #[test]
-fn a_keyword_that_a_merge_cannot_keep_is_refused_unless_the_place_is_whole() {
+fn a_keyword_that_a_merge_can_violate_is_rejected_unless_the_kind_is_whole() {
     let object = |key: &str| json!({"type": "object", "properties": {key: {"const": 1}}});
     for (kind, keyword, value) in [
         (None, "required", json!(["a"])),
@@ -81,15 +82,15 @@ fn a_keyword_that_a_merge_cannot_keep_is_refused_unless_the_place_is_whole() {
         let schema = json!({"additionalProperties": {"items": {"$ref": "#/$defs/a%20b"}}, "$defs": {"a b": {keyword: value}}});
         let kinds = kind.map_or(json!({}), |kind| json!({"/x/*": kind}));
         let reason = format!("documents \"*\": schema at \"#/$defs/a b\": `{keyword}` cannot hold for a");
-        assert_refused(for_all(json!({"schema": schema, "kinds": kinds})), &reason);
-        assert!(for_all(json!({"schema": schema, "kinds": {"/*/*": "whole"}})).is_ok(), "{keyword}");
-        let at_one_key = for_all(json!({"schema": schema, "kinds": {"/x/*": "whole"}}));
+        assert_rejected(global_rules(json!({"schema": schema, "kinds": kinds})), &reason);
+        assert!(global_rules(json!({"schema": schema, "kinds": {"/*/*": "whole"}})).is_ok(), "{keyword}");
+        let at_one_key = global_rules(json!({"schema": schema, "kinds": {"/x/*": "whole"}}));
         assert_eq!(at_one_key.is_ok(), kind.is_some(), "{keyword}");
     }
 }
 
 #[test]
-fn a_mistake_is_named_with_its_place() {
+fn an_invalid_rule_is_reported_with_its_location() {
     for (rules, reason) in [
         (json!({"schema": {"items": {"maxlength": 1}}}), "\"#/items\": `maxlength` is unknown"),
         (json!({"schema": {"$defs": {"a": {"format": "email"}}}}), "\"#/$defs/a\": `format` is not checked"),
@@ -114,7 +115,7 @@ fn a_mistake_is_named_with_its_place() {
         (json!({"write": ["/a/{user}"], "kinds": {"/a": "whole"}}), "leads into a value"),
         (json!({"write": ["/0"], "schema": {"type": "array"}}), "permits no such key"),
     ] {
-        assert_refused(for_all(rules), reason);
+        assert_rejected(global_rules(rules), reason);
     }
 }
 
@@ -126,8 +127,9 @@ fn the_longest_match_decides() {
     let rules = load(json!({"documents": Value::Object(documents.collect())}).to_string()).unwrap();
     let ann = user("ann", &[]);
     for (rank, name) in (0..).zip(["b", "a//x", "a/bob/y", "a/ann/y", "a/ann/xy", "a/ann/x"]) {
-        let fitting: Vec<i32> =
-            (0..6).filter(|value| Hosted::named(name).set(&rules, &ann, "", json!(value)).is_ok()).collect();
-        assert_eq!(fitting, [rank], "{name}");
+        let accepted: Vec<i32> = (0..6)
+            .filter(|value| HostedDoc::named(name).set(&rules, &ann, "", json!(value)).is_ok())
+            .collect();
+        assert_eq!(accepted, [rank], "{name}");
     }
 }

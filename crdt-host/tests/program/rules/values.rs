@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::changes::{Hosted, user};
-use super::files::for_all;
+use super::changes::{HostedDoc, user};
+use super::files::global_rules;
 
 #[test]
-fn each_keyword_divides_values_as_the_standard_says() {
-    assert_verdicts([
+fn each_keyword_validates_as_json_schema_specifies() {
+    assert_validation([
         (json!({"type": "integer"}), json!([1, 1.0, -0.0]), json!([1.5, "1", null])),
         (json!({"type": ["number", "null"]}), json!([1, 1.5, null]), json!([true, []])),
         (json!({"enum": [1, "a", [{"b": 2.0}]]}), json!([1.0, "a", [{"b": 2}]]), json!([true, "1", []])),
@@ -40,7 +40,7 @@ fn each_keyword_divides_values_as_the_standard_says() {
 
 #[test]
 fn patterns_are_those_of_javascript_and_multiples_are_decimal() {
-    assert_verdicts([
+    assert_validation([
         (json!({"pattern": r"^\S$"}), json!(["\u{85}", "a"]), json!(["\u{feff}", "\u{b}", "\u{a0}"])),
         (json!({"pattern": r"^[^\s]$"}), json!(["\u{85}"]), json!(["\u{feff}", "\u{2028}"])),
         (json!({"pattern": "^[+--]$"}), json!(["+", ",", "-"]), json!(["."])),
@@ -58,13 +58,13 @@ fn patterns_are_those_of_javascript_and_multiples_are_decimal() {
 }
 
 /// Checks a list of valid values and one of invalid values for each schema.
-fn assert_verdicts(rows: impl IntoIterator<Item = (Value, Value, Value)>) {
+fn assert_validation(rows: impl IntoIterator<Item = (Value, Value, Value)>) {
     let ann = user("ann", &[]);
     for (schema, valid, invalid) in rows {
-        let rules = for_all(json!({"schema": schema, "kinds": {"": "whole"}})).unwrap();
+        let rules = global_rules(json!({"schema": schema, "kinds": {"": "whole"}})).unwrap();
         for (values, is_valid) in [(valid, true), (invalid, false)] {
             for value in values.as_array().unwrap() {
-                let result = Hosted::with_kinds(json!({"": "whole"})).set(&rules, &ann, "", value.clone());
+                let result = HostedDoc::with_kinds(json!({"": "whole"})).set(&rules, &ann, "", value.clone());
                 assert_eq!(result.is_ok(), is_valid, "{schema} {value}: {result:?}");
             }
         }
@@ -72,17 +72,17 @@ fn assert_verdicts(rows: impl IntoIterator<Item = (Value, Value, Value)>) {
 }
 
 #[test]
-fn nested_alternatives_and_long_keys_get_a_quick_and_short_refusal() {
+fn nested_alternatives_and_long_keys_fail_fast_with_a_short_error() {
     let branch = json!({"type": "array", "items": {"$ref": "#"}});
-    let rules = for_all(json!({"schema": {"anyOf": [branch, branch]}, "kinds": {"": "whole"}})).unwrap();
+    let rules = global_rules(json!({"schema": {"anyOf": [branch, branch]}, "kinds": {"": "whole"}})).unwrap();
     let deep = (0..60).fold(json!(1), |value, _| Value::Array(vec![value]));
     let reason =
-        Hosted::with_kinds(json!({"": "whole"})).set(&rules, &user("ann", &[]), "", deep).unwrap_err();
+        HostedDoc::with_kinds(json!({"": "whole"})).set(&rules, &user("ann", &[]), "", deep).unwrap_err();
     assert!(reason.contains("nested too deeply"), "{reason}");
 
     let rules =
-        for_all(json!({"schema": {"type": "object", "additionalProperties": {"$ref": "#"}}})).unwrap();
+        global_rules(json!({"schema": {"type": "object", "additionalProperties": {"$ref": "#"}}})).unwrap();
     let at = format!("/{}", "k\n".repeat(500)).repeat(60);
-    let reason = Hosted::named("a").set(&rules, &user("ann", &[]), &at, json!(1)).unwrap_err();
+    let reason = HostedDoc::named("a").set(&rules, &user("ann", &[]), &at, json!(1)).unwrap_err();
     assert!(reason.len() < 400 && !reason.contains('\n'), "{reason}");
 }

@@ -11,17 +11,17 @@ use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
 use serde_json::json;
 
-use super::{CLAIMS, Login, SECRET, signed, with_secret};
+use super::{CLAIMS, Issuer, SECRET, signed, with_secret};
 use crate::{Dir, Host, expect};
 
-const FORMS: usize = 5;
+const ENCODINGS: usize = 5;
 
 /// Encodes `text` with CR LF line endings. Encoding 0 is UTF-8 with a byte order mark, and 1 to 4 are the variants of
 /// UTF-16.
-fn saved(text: &str, form: usize) -> Vec<u8> {
-    let mark = if form < 3 { "\u{feff}" } else { "" };
-    let text = format!("{mark}{}", text.replace('\n', "\r\n"));
-    match form {
+fn encoded(text: &str, encoding: usize) -> Vec<u8> {
+    let bom = if encoding < 3 { "\u{feff}" } else { "" };
+    let text = format!("{bom}{}", text.replace('\n', "\r\n"));
+    match encoding {
         0 => text.into_bytes(),
         1 | 3 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         _ => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
@@ -29,11 +29,11 @@ fn saved(text: &str, form: usize) -> Vec<u8> {
 }
 
 #[test]
-fn each_file_works_in_each_form() {
-    for form in 0..FORMS {
+fn each_file_loads_in_each_encoding() {
+    for encoding in 0..ENCODINGS {
         let dir = Dir::new();
         let save = |name: &str, text: &str| {
-            fs::write(dir.join(name), saved(text, form)).unwrap();
+            fs::write(dir.join(name), encoded(text, encoding)).unwrap();
             dir.join(name)
         };
         certificates::make("cluster", &dir.0, &["host".to_owned()]).unwrap();
@@ -48,8 +48,8 @@ fn each_file_works_in_each_form() {
         let added = add_token(tokens.as_ref(), "eve", &[]).unwrap();
         assert!(Tokens::load(tokens.as_ref()).unwrap().user(&added).is_some());
 
-        let login = Login::new("a");
-        let (secret, keys) = (save("secret", &format!("{SECRET}\n")), save("keys", &login.jwks()));
+        let issuer = Issuer::new("a");
+        let (secret, keys) = (save("secret", &format!("{SECRET}\n")), save("keys", &issuer.jwks()));
         let files = [
             "--tokens",
             &tokens,
@@ -61,7 +61,7 @@ fn each_file_works_in_each_form() {
             &dir.join(""),
         ];
         let host = Host::start(&dir.0.join("data"), &[&CLAIMS[..], &files].concat());
-        for token in [signed(&json!({})), login.token(&json!({}))] {
+        for token in [signed(&json!({})), issuer.token(&json!({}))] {
             host.check(&token, "GET /documents", "", (200, ""));
         }
         expect(
@@ -71,16 +71,16 @@ fn each_file_works_in_each_form() {
         );
         let doctor = ["doctor", "--data", &dir.join("other"), "--http", "127.0.0.1:0"];
         fs::create_dir(dir.join("site")).unwrap();
-        let public = ["--jwt-keys", &save("site/keys", &login.jwks()), "--pages", &dir.join("site")];
+        let public = ["--jwt-keys", &save("site/keys", &issuer.jwks()), "--pages", &dir.join("site")];
         expect(&[&doctor[..], &CLAIMS, &public].concat(), 1, "would publish");
     }
 }
 
 #[test]
-fn another_encoding_is_named_with_its_line() {
+fn an_encoding_error_names_its_line() {
     let dir = Dir::new();
-    let half = [saved("a\nb\n", 1), vec![0]].concat();
-    for bytes in [&b"a\r\nb\nJ\xfcrgen\n"[..], &half] {
+    let truncated_utf16 = [encoded("a\nb\n", 1), vec![0]].concat();
+    for bytes in [&b"a\r\nb\nJ\xfcrgen\n"[..], &truncated_utf16] {
         fs::write(dir.join("file"), bytes).unwrap();
         let error = read_text(Path::new(&dir.join("file"))).unwrap_err().to_string();
         assert!(error.starts_with("line 3 ") && error.contains("UTF-8"), "{error}");
@@ -88,15 +88,15 @@ fn another_encoding_is_named_with_its_line() {
 }
 
 #[test]
-fn a_secret_counts_as_bytes_and_as_text_unless_that_is_weak() {
+fn a_secret_is_accepted_as_raw_bytes_and_as_text_unless_the_text_is_weak() {
     let (spaced, binary) = (format!("{SECRET} "), [0x80, 0xfe, 1, b' '].repeat(8));
     let public = "-----BEGIN PUBLIC KEY-----MCowBQYDK2VwAyEA";
     let short = "only twenty letters.";
     for (content, secrets) in [
         (format!("{spaced}\n").into_bytes(), [(spaced.as_bytes(), 200), (SECRET.as_bytes(), 200)]),
         (binary.clone(), [(&binary[..], 200), (binary.trim_ascii(), 401)]),
-        (saved(short, 1), [(&saved(short, 1)[..], 200), (short.as_bytes(), 401)]),
-        (saved(public, 1), [(&saved(public, 1)[..], 200), (public.as_bytes(), 401)]),
+        (encoded(short, 1), [(&encoded(short, 1)[..], 200), (short.as_bytes(), 401)]),
+        (encoded(public, 1), [(&encoded(public, 1)[..], 200), (public.as_bytes(), 401)]),
     ] {
         let dir = Dir::new();
         fs::write(dir.join("secret"), content).unwrap();

@@ -7,12 +7,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
-use super::{CLAIMS, KeyServer, Login, SECRET, signed, start};
-use crate::replicas::{closed, connect};
+use super::{CLAIMS, Issuer, KeyServer, SECRET, signed, start};
+use crate::replicas::{close_code, connect};
 use crate::{Dir, Host, expect, program, until};
 
 #[test]
-fn the_client_counts_only_in_a_token_without_an_audience() {
+fn the_client_id_is_checked_only_if_the_token_has_no_audience() {
     let dir = Dir::new();
     let host = start(&dir, &[]);
     for (claims, status) in [
@@ -26,16 +26,16 @@ fn the_client_counts_only_in_a_token_without_an_audience() {
         (json!({ "aud": null, "azp": "other" }), 401),
         (json!({ "aud": null, "azp": ["notes"] }), 401),
     ] {
-        assert_eq!(host.ask_as(&signed(&claims), "GET /documents", "").0, status, "{claims}");
+        assert_eq!(host.request_as(&signed(&claims), "GET /documents", "").0, status, "{claims}");
     }
 }
 
 #[test]
-fn each_issuer_of_the_options_or_the_variable_counts() {
+fn each_issuer_from_the_options_or_the_environment_is_accepted() {
     let dir = Dir::new();
     let statuses = |host: Host| {
         ["login", "second", "login,second", "third"]
-            .map(|issuer| host.ask_as(&signed(&json!({ "iss": issuer })), "GET /documents", "").0)
+            .map(|issuer| host.request_as(&signed(&json!({ "iss": issuer })), "GET /documents", "").0)
     };
     assert_eq!(statuses(start(&dir, &["--jwt-issuer", "second"])), [200, 200, 401, 401]);
     let options =
@@ -48,7 +48,7 @@ fn each_issuer_of_the_options_or_the_variable_counts() {
 }
 
 #[test]
-fn words_of_the_login_are_skipped_and_make_no_administrator() {
+fn provider_roles_are_ignored_and_grant_no_admin_permission() {
     let dir = Dir::new();
     let host = start(&dir, &["--jwt-rights-claim", "roles"]);
     for (roles, expected) in [
@@ -61,7 +61,7 @@ fn words_of_the_login_are_skipped_and_make_no_administrator() {
     ] {
         let token = signed(&json!({ "roles": roles }));
         let found = [("PUT /documents/team/a", "1"), ("GET /status", "")]
-            .map(|(line, body)| host.ask_as(&token, line, body).0);
+            .map(|(line, body)| host.request_as(&token, line, body).0);
         assert_eq!(found, expected, "{roles}");
     }
     assert!(host.log().contains("a role of the login"));
@@ -76,34 +76,34 @@ fn words_of_the_login_are_skipped_and_make_no_administrator() {
 
 #[test]
 fn a_key_is_withdrawn_even_if_no_usable_key_remains() {
-    let (dir, login) = (Dir::new(), Login::new("a"));
-    let token = login.token(&json!({}));
-    let other: Value = serde_json::from_str(&Login::new("b").jwks()).unwrap();
-    let server = KeyServer::start(200, login.jwks());
-    let host = server.host(&dir, &[]);
+    let (dir, issuer) = (Dir::new(), Issuer::new("a"));
+    let token = issuer.token(&json!({}));
+    let other: Value = serde_json::from_str(&Issuer::new("b").jwks()).unwrap();
+    let server = KeyServer::start(200, issuer.jwks());
+    let host = server.start_host(&dir, &[]);
     for (keys, warning, status) in [
         (json!([{ "kty": "EC", "crv": "P-521" }]), "no usable key", 401),
         (json!([]), "has no key", 401),
         (json!(vec![&other["keys"][3]; 101]), "the limit is 100", 503),
     ] {
-        server.set(200, login.jwks());
+        server.set(200, issuer.jwks());
         host.signal("-HUP");
-        until("the key", || host.ask_as(&token, "GET /documents", "").0 == 200);
-        let mut page = connect(&host, "users/ann/a", &token);
-        assert!(page.read().unwrap().is_text());
+        until("the key", || host.request_as(&token, "GET /documents", "").0 == 200);
+        let mut client = connect(&host, "users/ann/a", &token);
+        assert!(client.read().unwrap().is_text());
         server.set(200, json!({ "keys": keys }).to_string());
         host.signal("-HUP");
         until(warning, || host.log().contains(warning));
         host.check(&token, "GET /documents", "", (status, ""));
-        assert_eq!(closed(&mut page), 1012);
+        assert_eq!(close_code(&mut client), 1012);
     }
 }
 
 #[test]
-fn a_new_key_gets_503_while_the_login_is_down() {
-    let (dir, old, new) = (Dir::new(), Login::new("a"), Login::new("b"));
+fn a_new_key_gets_503_while_the_jwks_server_is_down() {
+    let (dir, old, new) = (Dir::new(), Issuer::new("a"), Issuer::new("b"));
     let server = KeyServer::start(200, old.jwks());
-    let host = server.host(&dir, &[]);
+    let host = server.start_host(&dir, &[]);
     host.check(&old.token(&json!({})), "GET /documents", "", (200, ""));
     server.set(500, String::new());
     host.signal("-HUP");
@@ -114,7 +114,7 @@ fn a_new_key_gets_503_while_the_login_is_down() {
 }
 
 #[test]
-fn the_doctor_unpacks_a_set_of_keys_and_names_its_faults() {
+fn the_doctor_decompresses_a_jwks_and_reports_its_errors() {
     let dir = Dir::new();
     let gzip = |text: &str| {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
@@ -125,7 +125,7 @@ fn the_doctor_unpacks_a_set_of_keys_and_names_its_faults() {
     let (data, file) = (dir.join("data"), dir.join("keys"));
     let doctor = [&["doctor", "--data", &data, "--http", "127.0.0.1:0"][..], &CLAIMS].concat();
     for (body, code, text) in [
-        (gzip(&Login::new("a").jwks()), 0, "ok   jwt: 1 usable key"),
+        (gzip(&Issuer::new("a").jwks()), 0, "ok   jwt: 1 usable key"),
         (gzip(&" ".repeat(2 << 20)), 1, "more than 1048576 bytes"),
         (br#"{"keys":[]}"#.to_vec(), 0, "warn jwt: the JWKS of --jwt-keys has no key"),
         (b"{\"keys\":[\n{},]}".to_vec(), 1, "line 2 column 4"),

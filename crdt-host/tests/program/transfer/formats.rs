@@ -41,7 +41,7 @@ fn each_layout_and_encoding_gives_the_same_documents() {
 }
 
 #[test]
-fn wrappers_of_mongodb_become_plain_values() {
+fn mongodb_extended_json_becomes_plain_values() {
     let site = Site::new(&[]);
     let nan = json!({"$numberDouble": "NaN"});
     let record = json!({"_id": {"$oid": "5ca4"}, "all": [
@@ -67,14 +67,14 @@ fn wrappers_of_mongodb_become_plain_values() {
     ]);
     assert_eq!(site.get("5ca4"), json!({"_id": "5ca4", "all": all}));
 
-    let own = json!({"key": "k", "n": 1, "at": {"$date": 1}});
+    let custom = json!({"key": "k", "n": 1, "at": {"$date": 1}});
     site.import(
-        own.to_string(),
+        custom.to_string(),
         &["--format", "json", "--id", "key", "--kinds", r#"{"/n": "stock"}"#],
         0,
         "",
     );
-    assert_eq!(site.get("k?kinds=true"), json!({"value": own, "kinds": {"/n": "stock"}}));
+    assert_eq!(site.get("k?kinds=true"), json!({"value": custom, "kinds": {"/n": "stock"}}));
 }
 
 #[test]
@@ -143,9 +143,9 @@ fn geojson_gives_one_document_for_each_feature() {
     site.import(&files[0], &["--id", "#"], 0, "1 created");
     site.import(&files[1], &["--id", "/properties/iso"], 0, "1 created");
     assert_eq!([site.get("1"), site.get("NO")], [feature.clone(), feature.clone()]);
-    let own = json!({"id": "own", "type": "FeatureCollection", "features": [feature]});
-    site.import(own.to_string(), &[], 0, "1 created");
-    assert_eq!(site.get("own"), own);
+    let with_id = json!({"id": "own", "type": "FeatureCollection", "features": [feature]});
+    site.import(with_id.to_string(), &[], 0, "1 created");
+    assert_eq!(site.get("own"), with_id);
 }
 
 #[test]
@@ -177,11 +177,11 @@ fn a_record_separator_is_white_space() {
 }
 
 #[test]
-fn a_cut_line_of_couchbackup_gets_advice_and_the_documents_before_it_stay() {
+fn a_truncated_couchbackup_line_is_reported_and_earlier_documents_are_kept() {
     let site = Site::new(&[]);
     let [a, b] = ["a", "b"].map(|id| json!([{"_id": id, "_rev": format!("1-{}", "a".repeat(32))}]));
-    let cut = r#"[{"_id":"b","_re{"marker":"@cloudant/couchbackup:resume"}"#;
-    let output = site.import(format!("{a}\n{cut}\n{b}\n"), &[], 1, "delete the cut line");
+    let truncated = r#"[{"_id":"b","_re{"marker":"@cloudant/couchbackup:resume"}"#;
+    let output = site.import(format!("{a}\n{truncated}\n{b}\n"), &[], 1, "delete the cut line");
     assert!(output.starts_with("1 created") && output.contains("in:2: "), "{output}");
     let output = site.import(format!("{a}\n{a}\n{b}\n"), &[], 0, "1 created, 1 existing, 1 skipped");
     assert!(!output.contains("warning"), "{output}");
@@ -231,10 +231,10 @@ fn a_revision_shows_that_a_record_comes_from_couchdb() {
     let revision = format!("2-{}", "c0".repeat(16));
     let gone = json!({"_id": "gone", "_rev": revision, "_deleted": true});
     let live = json!({"_id": "live", "_rev": revision, "_revisions": {"start": 2}, "n": 1});
-    let own = json!({"_id": "own", "_rev": "2-b", "_deleted": true, "copy": gone});
-    site.import(format!("[{own},{gone}]\n[{live}]\n"), &[], 0, "2 created, 0 existing, 1 skipped");
+    let lookalike = json!({"_id": "own", "_rev": "2-b", "_deleted": true, "copy": gone});
+    site.import(format!("[{lookalike},{gone}]\n[{live}]\n"), &[], 0, "2 created, 0 existing, 1 skipped");
     assert_eq!(site.get("live"), json!({"_id": "live", "n": 1}));
-    assert_eq!(site.get("own"), own);
+    assert_eq!(site.get("own"), lookalike);
     site.import(gone.to_string(), &["--format", "mongoexport"], 0, "1 created");
     assert_eq!(site.get("gone"), gone);
 }
@@ -249,7 +249,7 @@ fn a_missing_number_becomes_null_and_the_same_text_stays() {
 }
 
 #[test]
-fn a_stock_takes_a_whole_double_and_an_unused_kind_gets_a_warning() {
+fn a_bounded_counter_accepts_an_integral_float_and_an_unused_kind_warns() {
     let site = Site::new(&[]);
     let file = r#"{"id":"a","price":2.0,"l":[{"a/b":50.00},{"a/b":{"$numberDouble":"0.0"}},{"a/b":10}],"n":-3.0}
         {"id":"b","n":1.50}"#;
@@ -266,7 +266,7 @@ fn a_stock_takes_a_whole_double_and_an_unused_kind_gets_a_warning() {
 }
 
 #[test]
-fn a_fault_is_reported_with_its_line_and_its_cause() {
+fn an_input_error_is_reported_with_its_line_and_cause() {
     let site = Site::new(&[]);
     let cases: [(&[u8], usize, &str); 18] = [
         (b"{\"id\":1,\"n\":\n{\"id\":2}\n", 1, "in:1: invalid JSON"),

@@ -12,7 +12,7 @@ use crate::released::{released, unzip};
 use crate::{Dir, Host, program};
 
 /// Returns the snapshot that version 0.1.4 has written in the middle of a state transfer.
-fn fragment(dir: &Dir) -> Batch {
+fn partial_snapshot(dir: &Dir) -> Batch {
     let file = dir.0.join("fragment");
     unzip(&released("0.1.4/fragment.redb.gz"), &file);
     let stored = RedbStore::open(file).unwrap().load_document("records").unwrap();
@@ -28,7 +28,7 @@ fn fragment(dir: &Dir) -> Batch {
 #[test]
 fn an_export_waits_while_a_document_is_partial() {
     let dir = Dir::new();
-    let half = NamedBatch::new("half", DocumentInfo::default(), fragment(&dir));
+    let half = NamedBatch::new("half", DocumentInfo::default(), partial_snapshot(&dir));
     RedbStore::open(dir.0.join("documents.redb")).unwrap().commit_documents(&[half]).unwrap();
     let site = Site { host: Host::start(&dir.0, &[]), dir };
     ["a", "z"].into_iter().for_each(|name| site.put(name, &json!(1), &json!({})));

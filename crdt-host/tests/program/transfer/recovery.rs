@@ -10,7 +10,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::{SALE, Site, UPDATE};
-use crate::{Dir, finish, program};
+use crate::{Dir, program, run_command};
 
 #[test]
 fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
@@ -20,7 +20,7 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
         site.put(name, &json!({"note": "old"}), &json!({"/note": "text"}));
     }
     host.change("POST /yjs/pages/a", UPDATE);
-    let deadline = site.deadline("o/1");
+    let expiry = site.expiry("o/1");
     site.expect(&["backup", &file], 0, "");
     for name in ["o/1", "user", "user2", "pages/a"] {
         host.change(&format!("DELETE /documents/{name}"), "");
@@ -35,12 +35,12 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
     let scratch = Dir::new();
     let variables = [
         ("CRDT_HOST_URL", host.url()),
-        ("CRDT_HOST_PEER", host.links.clone()),
+        ("CRDT_HOST_PEER", host.peer_addr.clone()),
         ("CRDT_HOST_PREFIX", "of-an-import/".to_owned()),
         ("CRDT_HOST_CERTS", site.dir.join("data/certs")),
         ("TMPDIR", scratch.join("")),
     ];
-    let (code, output) = finish(program(&command).envs(variables));
+    let (code, output) = run_command(program(&command).envs(variables));
     assert!(code == 0 && output.contains(&format!("{plan} 4 written")), "{output}");
     assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 0);
     assert_eq!(host.get("/documents"), json!(["o/1", "o/2", "o/3", "o/4", "pages/a", "user"]));
@@ -50,7 +50,7 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
             json!({"value": {"note": "old"}, "kinds": {"/note": "text"}})
         );
     }
-    assert!(site.deadline("o/1").abs_diff(deadline) < 60);
+    assert!(site.expiry("o/1").abs_diff(expiry) < 60);
     assert_eq!(host.get("/yjs/pages/a"), UPDATE);
 
     host.change("PUT /documents/o/2", r#"{"other": 1}"#);
@@ -62,7 +62,7 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
 }
 
 #[test]
-fn a_yjs_document_returns_although_it_is_larger_than_a_request() {
+fn a_yjs_document_is_recovered_even_if_it_exceeds_the_request_limit() {
     let (old, new) = (Site::new(&["--yjs", "page"]), Site::new(&["--yjs", "page", "--max-request", "1000"]));
     // Twenty writers insert 100 characters each.
     let insertion = |writer| format!("\x01{writer}\0\x04\x01\x01t\x64{}", "x".repeat(100));
@@ -76,7 +76,7 @@ fn a_yjs_document_returns_although_it_is_larger_than_a_request() {
 }
 
 #[test]
-fn a_yjs_document_returns_without_its_removed_text_if_that_is_too_large() {
+fn an_oversized_yjs_document_is_recovered_without_its_removed_text() {
     let old = Site::new(&["--yjs", "page", "--yjs-keep-removed", "page"]);
     let new = Site::new(&["--yjs", "page", "--max-yjs-bytes", "1024"]);
     old.host.change("POST /yjs/page", UPDATE);
@@ -94,7 +94,7 @@ fn a_yjs_document_returns_without_its_removed_text_if_that_is_too_large() {
 }
 
 #[test]
-fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_returns() {
+fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_reconnects() {
     let site = Site::new(&["--yjs", "page", "--yjs", "old/*"]);
     let (host, file) = (&site.host, site.dir.join("backup"));
     let erasure = "\0\x01\x01\x01\0\x02";
@@ -107,7 +107,7 @@ fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_returns() {
     site.expect(&command, 0, "missing old/page\n1 missing, 0 different, 0 equal; 1 written");
     host.change("POST /yjs/page", erasure);
     assert_eq!(host.get("/yjs/old/page"), UPDATE);
-    assert!(site.deadline("old/page").abs_diff(site.deadline("page")) < 60);
+    assert!(site.expiry("old/page").abs_diff(site.expiry("page")) < 60);
     site.expect(&command, 0, "1 equal; 0 written");
 
     site.expect(
@@ -132,11 +132,11 @@ fn a_copy_has_no_units_of_its_original() {
     site.expect(&command, 0, "1 equal; 0 written");
     assert_eq!(site.get("event")["seats"], 4);
     assert_eq!(site.get("old/event"), json!({"seats": 0, "title": "old"}));
-    assert_eq!(site.host.ask("POST /documents/old/event", SALE).0, 409);
+    assert_eq!(site.host.request("POST /documents/old/event", SALE).0, 409);
 }
 
 #[test]
-fn a_recovery_returns_no_sold_unit() {
+fn a_recovery_does_not_restore_spent_units() {
     let site = Site::new(&[]);
     let (host, file) = (&site.host, site.dir.join("backup"));
     let event = |[seats, a, b]: [u8; 3]| json!({"seats": seats, "rows": [{"id": "a", "seats": a}, {"id": "b", "seats": b}]});
@@ -150,7 +150,7 @@ fn a_recovery_returns_no_sold_unit() {
     host.change("DELETE /documents/deleted", "");
     site.expect(&["recover", &file, "*", "--write"], 0, "the stock \"/rows/1/seats\" was 9, and will be 8");
     assert_eq!((site.get("changed"), site.get("deleted")), (event([4, 0, 8]), event([0, 0, 0])));
-    assert_eq!(host.ask("POST /documents/deleted", SALE).0, 409);
+    assert_eq!(host.request("POST /documents/deleted", SALE).0, 409);
 }
 
 #[test]
@@ -159,9 +159,9 @@ fn a_plan_of_several_batches_is_complete_before_the_first_write() {
     let (file, log) = (old.dir.join("backup"), old.dir.join("log"));
     old.import((0..1_001).map(|id| json!({"id": id}).to_string() + "\n").collect::<String>(), &[], 0, "");
     old.expect(&["backup", &file], 0, "");
-    let both = fs::File::create(&log).unwrap();
+    let log_file = fs::File::create(&log).unwrap();
     let mut command = program(&["recover", &file, "*", "--write", "--url", &full.host.url()]);
-    command.stdout(both.try_clone().unwrap()).stderr(both).status().unwrap();
+    command.stdout(log_file.try_clone().unwrap()).stderr(log_file).status().unwrap();
     let output = fs::read_to_string(log).unwrap();
     let (plan, _) = output.split_once("the host answers 507").unwrap();
     assert_eq!(plan.matches("missing ").count(), 1_001);

@@ -7,7 +7,7 @@ use super::{SALE, Site};
 const STOCK: [&str; 2] = ["--kinds", r#"{"/seats": "stock"}"#];
 
 #[test]
-fn the_summary_tells_a_repeat_from_a_record_that_differs() {
+fn the_summary_distinguishes_reimported_records_from_different_ones() {
     let site = Site::new(&[]);
     // This document has no idempotency key, as if it was imported yesterday and its key has expired.
     site.put("old", &json!({"id": "old", "seats": 2}), &json!({"/seats": "stock"}));
@@ -23,7 +23,7 @@ fn the_summary_tells_a_repeat_from_a_record_that_differs() {
 }
 
 #[test]
-fn a_repeat_names_a_kind_that_the_document_lacks() {
+fn a_reimport_reports_a_kind_that_the_document_lacks() {
     let site = Site::new(&[]);
     let file = r#"{"id":"a","seats":1,"none":null,"box":{"n":1}}"#;
     let others = ["--kinds", r#"{"/none": "stock", "/box": "whole", "/box/n": "counter"}"#];
@@ -45,7 +45,7 @@ fn a_yjs_document_differs_only_with_other_content() {
 }
 
 #[test]
-fn a_repeat_finds_the_documents_of_version_0_1_4() {
+fn a_reimport_recognizes_documents_imported_by_version_0_1_4() {
     let site = Site::new(&[]);
     let uuid = json!({"$uuid": "00112233-4455-4677-8899-aabbccddeeff"});
     let documents = [
@@ -74,7 +74,7 @@ fn a_repeat_finds_the_documents_of_version_0_1_4() {
 }
 
 #[test]
-fn a_repeat_with_escapes_finds_the_documents_that_were_read_as_csv() {
+fn a_reimport_with_escapes_recognizes_documents_that_were_read_as_csv() {
     let site = Site::new(&[]);
     let file = "id\tv\nDOM\\\\ann\t1\n\"a\"\t2\nb\tx\\ny\n";
     // Version 0.1.4 read every table as CSV.
@@ -88,9 +88,9 @@ fn a_repeat_with_escapes_finds_the_documents_that_were_read_as_csv() {
 }
 
 #[test]
-fn the_name_of_a_yjs_document_refuses_json_with_a_reason() {
+fn json_under_a_yjs_name_is_rejected_with_a_reason() {
     let site = Site::new(&["--yjs", "pages/*"]);
-    let (status, answer) = site.host.ask("PUT /documents/pages/a", "1");
-    assert_eq!((status, &answer["reason"]), (409, &json!("yjs")));
+    let (status, response) = site.host.request("PUT /documents/pages/a", "1");
+    assert_eq!((status, &response["reason"]), (409, &json!("yjs")));
     site.import("id\npages/a", &[], 1, "--yjs of the host reserves this name");
 }

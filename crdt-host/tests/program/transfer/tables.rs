@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Site;
 
 #[test]
-fn the_text_of_mysql_and_postgresql_gives_the_values_of_the_source() {
+fn mysql_and_postgresql_text_dumps_are_unescaped() {
     let site = Site::new(&[]);
     let batch = "ID\ta\tb\n1\tx\\ny\\tC:\\\\new\\0\t\"Quoted\"\n2\tNULL\tfrom\r\\na form\r\n3\t\\\\N\t\u{1}\u{1}\u{1}\n4\t\t\n";
     let rows = json!([
@@ -42,7 +42,7 @@ fn the_text_of_mysql_and_postgresql_gives_the_values_of_the_source() {
 }
 
 #[test]
-fn a_row_that_means_something_else_with_escapes_needs_a_format() {
+fn a_row_with_ambiguous_escapes_needs_an_explicit_format() {
     let site = Site::new(&[]);
     let files = [
         "id\ta\n1\tx\\ny\n",
@@ -77,7 +77,7 @@ fn a_row_that_means_something_else_with_escapes_needs_a_format() {
 }
 
 #[test]
-fn only_a_mark_without_quotes_is_null() {
+fn only_an_unquoted_null_marker_is_null() {
     let site = Site::new(&[]);
     let file = "id,a,b,c,d,e\n1,NULL,\"NULL\",\\N,,\"\"\n";
     let cases: [(&[&str], Value); 3] = [
@@ -107,7 +107,7 @@ fn a_cell_can_be_longer_than_each_buffer() {
 }
 
 #[test]
-fn several_fields_give_names_that_never_collide() {
+fn composite_keys_give_names_that_never_collide() {
     let site = Site::new(&[]);
     site.import("Post,Tag\na/b,c\na,b/c\na~1b,c\n1,\n", &["--id", "post,tag"], 0, "4 created");
     assert_eq!(site.host.get("/documents"), json!(["1/", "a/b~1c", "a~01b/c", "a~1b/c"]));
@@ -127,7 +127,7 @@ fn several_fields_give_names_that_never_collide() {
 }
 
 #[test]
-fn records_without_a_key_get_their_numbers() {
+fn records_without_a_key_are_named_by_row_number() {
     let site = Site::new(&[]);
     let rows = json!([{"day": "Mon", "rain": "0,5"}, {"day": "Mon", "rain": "0,5"}]);
     let files = [
@@ -198,7 +198,7 @@ fn the_first_row_is_the_header_of_a_table_without_a_key() {
 }
 
 #[test]
-fn only_a_decimal_that_no_double_prints_gets_a_warning() {
+fn only_a_decimal_that_loses_precision_gets_a_warning() {
     let site = Site::new(&[]);
     let printed =
         ["0.10000000000000001", "0.30000000000000004", "1.50000000000000000000", "-2.2250738585072014e-308"];

@@ -30,7 +30,7 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn is_single(&self) -> bool {
-        absence::is_single(&mut &**self.hub())
+        absence::is_standalone(&mut &**self.hub())
     }
 
     /// Returns whether the host is still receiving documents that differed when a link was established.
@@ -64,7 +64,7 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn may_report_missing_of(&self, name: &str) -> bool {
-        absence::may_report_missing_of(&mut &**self.hub(), name)
+        absence::may_report_not_found(&mut &**self.hub(), name)
     }
 
     /// Returns whether requests for `name` should go to its other replica hosts, because this host is starting,

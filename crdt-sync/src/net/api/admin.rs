@@ -41,9 +41,9 @@ impl<T: Replicated> Node<T> {
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
         let hub = self.hub();
         let loaded = self.loaded();
-        let engine = loaded.ask(|engine| engine.status_at(hub.now().mono))?;
+        let engine = loaded.user_read(|engine| engine.status_at(hub.now().mono))?;
         let status = collect_status::collect_status(hub, engine, loaded.conflicts.counts());
-        Ok(collect_status::with_refusals(status, loaded))
+        Ok(collect_status::with_rejections(status, loaded))
     }
 
     /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and operators need

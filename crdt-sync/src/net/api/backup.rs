@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::host::Host;
 use super::node::Node;
-use crate::net::document::store::panicked;
+use crate::net::document::store::panic_error;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::store_health::Health;
@@ -19,7 +19,7 @@ use crate::store::Backup;
 use crate::store::{StoreError, StoreFault};
 
 /// How often a backup checks whether the host has caught up with its peers.
-const POLL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// # Backups
 impl<T: Replicated> Node<T> {
@@ -64,9 +64,9 @@ impl<T: Replicated> Node<T> {
         // Persist pending deletions first, so that the backup contains no deleted document.
         hub.enter(deletions::write(hub)).await?;
         if !hub.enter(wait::flush_store(hub)).await {
-            warn_of_loss(hub);
+            warn_incomplete_backup(hub);
         }
-        hub.enter(copy(hub, file.as_ref())).await
+        hub.enter(copy_to_file(hub, file.as_ref())).await
     }
 }
 
@@ -79,8 +79,8 @@ impl Host {
     /// not catch up with its peers within `NetConfig::drain_timeout`.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
         let hub = self.hub();
-        hub.enter(self.store_all()).await?;
-        hub.enter(copy(hub, file.as_ref())).await
+        hub.enter(self.catch_up_and_flush()).await?;
+        hub.enter(copy_to_file(hub, file.as_ref())).await
     }
 
     /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
@@ -95,8 +95,8 @@ impl Host {
     #[cfg(feature = "redb")]
     pub async fn begin_backup(&self) -> Result<Backup, StoreError> {
         let hub = self.hub();
-        hub.enter(self.store_all()).await?;
-        hub.enter(stream(hub)).await
+        hub.enter(self.catch_up_and_flush()).await?;
+        hub.enter(stream_backup(hub)).await
     }
 
     /// Like [`begin_backup`](Self::begin_backup), but accepts an incomplete store. Use it to rescue the data of a host
@@ -109,24 +109,24 @@ impl Host {
     pub async fn begin_partial_backup(&self) -> Result<Backup, StoreError> {
         let hub = self.hub();
         if hub.enter(flush(hub)).await.is_err() {
-            warn_of_loss(hub);
+            warn_incomplete_backup(hub);
         }
-        hub.enter(stream(hub)).await
+        hub.enter(stream_backup(hub)).await
     }
 
     /// Waits until the host has caught up with its peers, then flushes the store.
-    async fn store_all(&self) -> Result<(), StoreError> {
+    async fn catch_up_and_flush(&self) -> Result<(), StoreError> {
         let hub = self.hub();
-        let joined = async {
+        let caught_up = async {
             while hub.keeps_all && !hub.is_stopping() && !self.is_complete() {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        let checked = match wait::within(hub.net.drain_timeout, joined).await {
+        let result = match wait::within(hub.net.drain_timeout, caught_up).await {
             Some(()) => flush(hub).await,
             None => Err("it has not got the documents of its peers".to_owned()),
         };
-        checked.map_err(|reason| StoreError::new(&hub.store_handle.place, StoreFault::Incomplete { reason }))
+        result.map_err(|reason| StoreError::new(&hub.store_handle.place, StoreFault::Incomplete { reason }))
     }
 }
 
@@ -134,7 +134,7 @@ impl Host {
 async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
     if hub.documents.len() > 0 {
         let now = hub.now();
-        hub.edit_tombstones(|known| known.cover_backup(now));
+        hub.edit_tombstones(|tombstones| tombstones.ensure_covered_time(now));
     }
     deletions::write(hub).await.map_err(|error| format!("its store fails: {}", error.fault))?;
     if let Health::StoreFailing { error, .. } = hub.store_health.health() {
@@ -143,20 +143,20 @@ async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
     if wait::flush_store(hub).await { Ok(()) } else { Err("its store lacks accepted writes".to_owned()) }
 }
 
-fn warn_of_loss(hub: &Hub) {
+fn warn_incomplete_backup(hub: &Hub) {
     tracing::warn!(node = %hub.name, "backup lacks writes that are not durable");
 }
 
 /// Starts a streaming backup. Returns `None` if the store does not support one.
 #[cfg(feature = "redb")]
-async fn begin(hub: &Hub) -> Result<Option<Backup>, StoreError> {
-    let begun = hub.store_handle.with(|store| store.begin_backup()).await;
-    begun.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
+async fn try_stream_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
+    let result = hub.store_handle.with(|store| store.begin_backup()).await;
+    result.unwrap_or_else(|| Err(panic_error(&hub.store_handle.place)))
 }
 
 #[cfg(feature = "redb")]
-async fn stream(hub: &Hub) -> Result<Backup, StoreError> {
-    begin(hub).await?.ok_or_else(|| {
+async fn stream_backup(hub: &Hub) -> Result<Backup, StoreError> {
+    try_stream_backup(hub).await?.ok_or_else(|| {
         let kind = std::io::ErrorKind::Unsupported;
         let reason = "this store cannot stream a backup".to_owned();
         StoreError::new(&hub.store_handle.place, StoreFault::Disk { kind, reason })
@@ -164,13 +164,13 @@ async fn stream(hub: &Hub) -> Result<Backup, StoreError> {
 }
 
 /// Writes a backup to `file`. Falls back to `Store::copy_to` if the store cannot stream.
-async fn copy(hub: &Hub, file: &Path) -> Result<(), StoreError> {
+async fn copy_to_file(hub: &Hub, file: &Path) -> Result<(), StoreError> {
     let file = file.to_owned();
     #[cfg(feature = "redb")]
-    if let Some(backup) = begin(hub).await? {
+    if let Some(backup) = try_stream_backup(hub).await? {
         let saved = tokio::task::spawn_blocking(move || backup.save(file, |_| {}).map(drop)).await;
-        return saved.unwrap_or_else(|_| Err(panicked(&hub.store_handle.place)));
+        return saved.unwrap_or_else(|_| Err(panic_error(&hub.store_handle.place)));
     }
     let copied = hub.store_handle.with(move |store| store.copy_to(&file)).await;
-    copied.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)))
+    copied.unwrap_or_else(|| Err(panic_error(&hub.store_handle.place)))
 }

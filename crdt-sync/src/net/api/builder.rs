@@ -11,25 +11,25 @@ use tracing::Instrument;
 
 use super::node::Node;
 use crate::net::config::NetConfig;
-use crate::net::document::access::Rule;
+use crate::net::document::access::AccessRule;
 use crate::net::document::lock_waits::node_task;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
 use crate::net::document::summary::Summaries;
 use crate::net::document::tombstones::SharedTombstones;
 use crate::net::document::typed::ValueCheck;
-use crate::net::document::typed::{Document, Make};
+use crate::net::document::typed::{Document, DocumentFactory};
 use crate::net::env;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::error::StartError;
-use crate::net::hub::{Hub, Parts, Running, spawn};
+use crate::net::hub::{HostGuard, Hub, Parts, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::count_conflicts::{self, count_conflicts};
-use crate::net::tasks::dial::dial_too;
 #[cfg(feature = "mdns")]
 use crate::net::tasks::dial::lan::Lan;
 use crate::net::tasks::dial::members::link_members;
+use crate::net::tasks::dial::start_dialling;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
@@ -40,8 +40,8 @@ use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::document::Typed;
-use crate::proto::keepers::bootstrap::Origin;
-use crate::proto::keepers::completeness::{Completeness, Start};
+use crate::proto::keepers::bootstrap::StoreOrigin;
+use crate::proto::keepers::completeness::{Completeness, Startup};
 use crate::proto::keepers::join::Join;
 use crate::proto::machine::Machine;
 use crate::proto::{Config, Now, Placement, PlacementError};
@@ -81,10 +81,10 @@ pub(in crate::net) struct Settings {
     finds_peers: bool,
     pub(in crate::net) keeps_all: bool,
     /// The type for documents that only peers open, and whether it is a struct.
-    pub(in crate::net) kept_type: Option<(Make, bool)>,
+    pub(in crate::net) kept_type: Option<(DocumentFactory, bool)>,
     must_join: bool,
     pub(in crate::net) assumed_type: Option<Summaries>,
-    pub(in crate::net) access: Option<Rule>,
+    pub(in crate::net) access: Option<AccessRule>,
     pub(in crate::net) placement: Placement,
     pub(in crate::net) value_check: Option<ValueCheck>,
 }
@@ -273,9 +273,9 @@ impl<T: Replicated> Builder<T> {
     /// certificate, so that no peer would accept it, if a peer's address has no port, if the store cannot be
     /// read, or if the listen address is in use. Nothing is left running.
     pub async fn start(self) -> Result<Node<T>, StartError> {
-        let engine = self.engine()?;
+        let engine = self.build_engine()?;
         let hub = self.settings.start(engine.clone(), true).await?;
-        let node = Self::node(hub, engine);
+        let node = Self::build_node(hub, engine);
         join::await_id(node.hub()).await;
         Ok(node)
     }
@@ -283,17 +283,17 @@ impl<T: Replicated> Builder<T> {
     // The compiler copies the body of an `async fn` into each caller. These two helpers are separate to limit code
     // size.
     #[inline(never)]
-    fn engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
+    fn build_engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
         let engine = Machine::new(self.settings.check()?, env::random(), Now::default())?;
         Ok(Arc::new(SharedMachine::new(engine)))
     }
 
     #[inline(never)]
-    fn node(hub: Arc<Hub>, engine: Arc<SharedMachine<Typed<T>>>) -> Node<T> {
+    fn build_node(hub: Arc<Hub>, engine: Arc<SharedMachine<Typed<T>>>) -> Node<T> {
         let document = Document::new(hub.root.clone(), engine);
         timers::start(&hub, &hub.root, Arc::<Document<T>>::downgrade(&document));
-        let in_use = DocumentGuard::new(hub.root.clone());
-        Node::new(Arc::new(Running(hub)), in_use, document)
+        let guard = DocumentGuard::new(hub.root.clone());
+        Node::new(Arc::new(HostGuard(hub)), guard, document)
     }
 }
 
@@ -314,7 +314,7 @@ impl Settings {
         if tokio::runtime::Handle::try_current().is_err() {
             return Err(StartError::NoRuntime);
         }
-        let (_, identity) = needed(self.listen, self.identity.as_ref())?;
+        let (_, identity) = required_settings(self.listen, self.identity.as_ref())?;
         self.net.validate()?;
         let mut config = self.config.clone().unwrap_or_else(|| Config::new(identity.cluster()));
         if config.name.is_empty() {
@@ -337,15 +337,15 @@ impl Settings {
         self: Box<Self>,
         engine: Arc<SharedMachine>,
         has_root: bool,
-    ) -> Boxed<'static, Result<Arc<Hub>, StartError>> {
+    ) -> BoxFuture<'static, Result<Arc<Hub>, StartError>> {
         Box::pin(self.start_hub(engine, has_root))
     }
 
     async fn start_hub(self, engine: Arc<SharedMachine>, has_root: bool) -> Result<Arc<Hub>, StartError> {
-        let (listen, identity) = needed(self.listen, self.identity)?;
+        let (listen, identity) = required_settings(self.listen, self.identity)?;
         let (trust, quic, server) = Trust::new(&identity, self.revoked, self.net.clone())
             .map_err(|error| StartError::Identity { reason: explain(&error) })?;
-        let allowed = networks(&self.allowed)?;
+        let allowed = parse_networks(&self.allowed)?;
         let store = match self.store {
             Some(store) => Some(root::recover(engine.clone(), store, has_root).await?),
             None => None,
@@ -377,27 +377,27 @@ impl Settings {
         let hub = Arc::new(Hub::new(parts));
         hub.links().socket = replacement.shared.clone();
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
-        let origin = Origin { must_join: self.must_join, is_empty, ..Origin::default() };
-        let start = Start { placement: self.placement, origin, ..Start::default() };
+        let origin = StoreOrigin { must_join: self.must_join, is_empty, ..StoreOrigin::default() };
+        let start = Startup { placement: self.placement, origin, ..Startup::default() };
         recover_completeness(&hub, start, &history).await;
-        hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
-        hub.documents.assume(self.kept_type, self.value_check);
+        hub.documents.register_stored(&hub.cluster, documents, self.assumed_type.is_some());
+        hub.documents.set_assumed_type(self.kept_type, self.value_check);
         if let Some(summaries) = self.assumed_type {
             let make = hub.documents.summaries.get_or_init(|| summaries).make;
-            count_conflicts::recall(&hub).await;
+            count_conflicts::restore_summaries(&hub).await;
             spawn(&hub, count_conflicts(hub.clone(), make));
         }
-        hub.recall_lags();
-        hub.shows(identity.validity());
+        hub.restore_lags();
+        hub.set_validity(identity.validity());
         if self.frozen {
             hub.input(Machine::freeze);
         }
         hub.store_health.set_open(has_store);
-        spawn(&hub, monitor::guard(hub.clone(), replacement));
+        spawn(&hub, monitor::supervise_socket(hub.clone(), replacement));
         start_tasks(&hub, self.peers, history);
         #[cfg(feature = "mdns")]
         if let Some(lan) = lan {
-            spawn(&hub, lan.search(hub.clone()));
+            spawn(&hub, lan.discover(hub.clone()));
         }
         tracing::info!(node = %hub.name, address = %hub.address(), "started");
         Ok(hub)
@@ -408,18 +408,18 @@ impl Settings {
 fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     tokio::spawn(node_task(root::run_store(hub.clone()).instrument(hub.span())));
     spawn(hub, evict::sweep(hub.clone()));
-    if hub.store_handle.is_given {
+    if hub.store_handle.is_configured {
         spawn(hub, stock::review(hub.clone()));
     }
     spawn(hub, presence::refresh(hub.clone()));
-    spawn(hub, monitor::expire(hub.clone()));
+    spawn(hub, monitor::close_expired_links(hub.clone()));
     if hub.has_root {
         let join = hub.read(|engine| Join::new(engine, !peers.is_empty()));
         hub.input(|engine, _| join.publish(engine));
-        *hub.placed.join.lock() = join;
+        *hub.placement.join.lock() = join;
     }
     for peer in peers {
-        dial_too(hub, peer);
+        start_dialling(hub, peer);
     }
     // Spawn these tasks after registering the peers, because they evaluate readiness. Without peers, the node would
     // assume that it is the first of a new cluster.
@@ -434,34 +434,37 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
 }
 
 /// Determines whether the recovered store is complete. `start` supplies the startup facts that the hub lacks.
-async fn recover_completeness(hub: &Hub, start: Start<'_>, history: &[u8]) {
+async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
     let is_confirmed =
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
-    let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|known| {
+    let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|tombstones| {
         if is_confirmed {
-            known.host_record_mut().note_sure();
+            tombstones.host_record_mut().mark_complete();
         }
-        let record = known.host_record();
-        (known.is_enabled(), record.was_sure(), record.is_joining())
+        let record = tombstones.host_record();
+        (tombstones.is_enabled(), record.was_complete(), record.is_joining())
     });
-    *hub.placed.completeness.write() = Completeness::new(Start {
+    *hub.placement.completeness.write() = Completeness::new(Startup {
         name: &hub.name,
         keeps_all: hub.keeps_all,
         few_links: hub.few_links,
         has_fixed_peers: !hub.net.dial_members,
         history: is_enabled.then_some(history),
-        origin: Origin { is_confirmed, was_sure, is_joining, ..start.origin },
+        origin: StoreOrigin { is_confirmed, was_confirmed: was_sure, is_joining, ..start.origin },
         ..start
     });
-    hub.input(|engine, _| engine.set_sure(is_confirmed));
+    hub.input(|engine, _| engine.set_complete(is_confirmed));
 }
 
-fn networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {
+fn parse_networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {
     allowed.iter().map(|text| text.parse().map_err(|_| StartError::Network { text: text.clone() })).collect()
 }
 
 /// Returns the two required settings, or an error if one is missing.
-fn needed<I>(listen: Option<SocketAddr>, identity: Option<I>) -> Result<(SocketAddr, I), StartError> {
+fn required_settings<I>(
+    listen: Option<SocketAddr>,
+    identity: Option<I>,
+) -> Result<(SocketAddr, I), StartError> {
     let missing = |what| StartError::Missing { what };
     let listen = listen.ok_or(missing("an address: Builder::listen"))?;
     Ok((listen, identity.ok_or(missing("a certificate: Builder::identity"))?))

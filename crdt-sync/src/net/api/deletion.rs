@@ -21,7 +21,7 @@ use crate::proto::multidoc::mux::Terms;
 use crate::proto::{DeletionMark, Silent, Token};
 
 /// How often `wait_for_deletions` checks whether a deletion has arrived.
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// # Deletion and expiry
 impl Host {
@@ -64,8 +64,9 @@ impl Host {
     #[doc(hidden)]
     pub async fn delete_expired(&self, name: &str) -> Result<bool, DeleteError> {
         let hub = self.hub();
-        let verdict = |document: &Loaded| hub.is_expired(&hub.key_of(name)) && deletions::always(document);
-        deletions::delete(hub, name, Box::new(verdict)).await
+        let should_delete =
+            |document: &Loaded| hub.is_expired(&hub.key_of(name)) && deletions::always(document);
+        deletions::delete(hub, name, Box::new(should_delete)).await
     }
 
     /// Returns whether this host has an expired document that covers `token`. Unlike `open`, it contacts no replica
@@ -145,12 +146,16 @@ impl Host {
         if hub.store_handle.is_volatile {
             return Err(WaitError::Volatile);
         }
-        let begun = env::instant();
+        let started_at = env::instant();
         if hub.enter(within(limit, persist::deletions::write(hub))).await == Some(Ok(())) {
             return Ok(());
         }
         let missing = hub.tombstones.unsaved().tombstones.len().max(1) as u64;
-        Err(WaitError::NotDurable { waited: begun.elapsed(), missing, health: hub.store_health.health() })
+        Err(WaitError::NotDurable {
+            waited: started_at.elapsed(),
+            missing,
+            health: hub.store_health.health(),
+        })
     }
 
     /// Waits until `count` connected peers have stored the deletions and expiry times that this host has sent them.
@@ -160,13 +165,13 @@ impl Host {
     pub async fn deletions_replicated(&self, count: usize, limit: Duration) -> Result<(), WaitError> {
         let hub = self.hub();
         let mut replicas = 0;
-        let most = hub.read(Machine::most_replicas);
+        let most = hub.read(Machine::max_acking_peers);
         if count > most {
             return Err(WaitError::TooManyReplicas { wanted: count, most });
         }
-        let mut question = SyncBarrier::default();
-        let stored = keepers::until(hub, limit, |host| {
-            replicas = question.poll(host).stored.len();
+        let mut barrier = SyncBarrier::default();
+        let stored = keepers::poll_until(hub, limit, |host| {
+            replicas = barrier.poll(host).stored.len();
             if replicas >= count { Ok(()) } else { Err(Silent::default()) }
         });
         if hub.enter(stored).await.is_ok() {
@@ -202,10 +207,10 @@ impl Host {
     pub async fn wait_for_deletions(&self, name: &str, mark: DeletionMark, limit: Duration) -> Ordering {
         let arrived = async {
             while self.compare_deletions(name, mark).is_lt() {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
             // The tombstone arrives a moment before the copy is dropped.
-            if self.hub().find(name).is_some_and(|document| document.is_unsettled()) {
+            if self.hub().find(name).is_some_and(|document| document.is_deletion_pending()) {
                 drop(self.hub().documents.loading.lock().await);
             }
         };
@@ -225,19 +230,19 @@ impl<T: Replicated> Node<T> {
         &self,
         condition: impl FnOnce(&Doc<T>) -> bool + Send,
     ) -> Result<bool, DeleteError> {
-        let verdict = |present: &Loaded| {
+        let should_delete = |current: &Loaded| {
             // The name may now refer to a newer document than this handle does.
-            if !std::ptr::eq(present, &raw const **self.loaded()) {
+            if !std::ptr::eq(current, &raw const **self.loaded()) {
                 return false;
             }
-            let engine = present.write_lock(&self.typed().engine);
+            let engine = current.write_lock(&self.typed().engine);
             let holds = condition(engine.doc());
             if holds {
-                present.mark_deleted();
+                current.mark_deleted();
             }
             holds
         };
-        deletions::delete(self.hub(), self.document(), Box::new(verdict)).await
+        deletions::delete(self.hub(), self.document(), Box::new(should_delete)).await
     }
 
     /// Returns whether this document was deleted, here or on another host.

@@ -18,7 +18,7 @@ use crate::proto::machine::Machine;
 use crate::store::ChangeKind;
 
 /// The maximum number of evicted documents to prefetch in one store access.
-const COPIES: usize = 255;
+const MAX_PREFETCH: usize = 255;
 
 /// A request for one page of changed documents, from [`Host::feed`].
 #[must_use]
@@ -144,25 +144,26 @@ impl<'a> Feed<'a> {
         let hub = self.host.hub();
         let (rows, mut position, mut has_more) = self.rows().await?;
         let mut entries = Vec::new();
-        let mut unstored = Vec::new();
+        let mut awaiting_commit = Vec::new();
         let mut copies = BTreeMap::new();
-        for (place, (number, name, kind)) in rows.iter().cloned().enumerate() {
+        for (index, (number, name, kind)) in rows.iter().cloned().enumerate() {
             let mut value = None;
             if kind == ChangeKind::Changed {
                 if let Some((found, document, token)) = self.read_loaded(&name, &mut read) {
                     document.input(hub, |engine, now| engine.flush_store(&token, now));
-                    unstored.push((entries.len(), number, document, token));
+                    awaiting_commit.push((entries.len(), number, document, token));
                     value = Some(found);
                 } else {
                     if !copies.contains_key(&number) {
-                        copies = feed::copies(hub, self.with_resting(&rows[place..]), make::<T>).await?;
+                        copies =
+                            feed::read_copies(hub, self.prefetch_batch(&rows[index..]), make::<T>).await?;
                     }
                     let Some(found) = read_copy(copies.remove(&number), &mut read) else { continue };
                     value = found;
                 }
             }
             let is_last = matches!(value, Some(ControlFlow::Break(_)));
-            entries.push(Some(FeedEntry { name, kind, value: value.map(either) }));
+            entries.push(Some(FeedEntry { name, kind, value: value.map(into_value) }));
             if is_last {
                 position.after = number;
                 has_more = true;
@@ -171,14 +172,14 @@ impl<'a> Feed<'a> {
             tokio::task::coop::consume_budget().await;
         }
         // If a state that was read in memory did not become durable, read the stored copy instead.
-        for (place, number) in hub.enter(feed::await_store(hub, unstored)).await {
-            let Some(entry) = entries[place].take() else { continue };
+        for (index, number) in hub.enter(feed::await_store(hub, awaiting_commit)).await {
+            let Some(entry) = entries[index].take() else { continue };
             let copy =
-                feed::copies(hub, vec![(number, entry.name.clone())], make::<T>).await?.remove(&number);
-            entries[place] =
-                read_copy(copy, &mut read).map(|value| FeedEntry { value: value.map(either), ..entry });
+                feed::read_copies(hub, vec![(number, entry.name.clone())], make::<T>).await?.remove(&number);
+            entries[index] =
+                read_copy(copy, &mut read).map(|value| FeedEntry { value: value.map(into_value), ..entry });
         }
-        position.seen = hub.enter(feed::last(hub)).await?;
+        position.seen = hub.enter(feed::last_sequence(hub)).await?;
         Ok(FeedPage { entries: entries.into_iter().flatten().collect(), position, has_more })
     }
 
@@ -208,11 +209,11 @@ impl<'a> Feed<'a> {
     }
 
     /// Returns the first row, plus the following rows whose documents are evicted.
-    fn with_resting(&self, rows: &[(u64, String, ChangeKind)]) -> Vec<(u64, String)> {
-        let later = rows.iter().skip(1).take(COPIES);
-        let resting = later
+    fn prefetch_batch(&self, rows: &[(u64, String, ChangeKind)]) -> Vec<(u64, String)> {
+        let later = rows.iter().skip(1).take(MAX_PREFETCH);
+        let evicted = later
             .filter(|(_, name, kind)| *kind == ChangeKind::Changed && self.host.hub().find(name).is_none());
-        rows.iter().take(1).chain(resting).map(|(number, name, _)| (*number, name.clone())).collect()
+        rows.iter().take(1).chain(evicted).map(|(number, name, _)| (*number, name.clone())).collect()
     }
 }
 
@@ -242,7 +243,7 @@ fn downcast<T: Replicated>(document: &dyn AnyDocument) -> Option<&Document<T>> {
     (document as &dyn Any).downcast_ref()
 }
 
-fn either<R>(flow: ControlFlow<R, R>) -> R {
+fn into_value<R>(flow: ControlFlow<R, R>) -> R {
     let (ControlFlow::Continue(value) | ControlFlow::Break(value)) = flow;
     value
 }

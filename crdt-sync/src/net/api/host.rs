@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::node::Node;
 use crate::net::document::typed::make;
 use crate::net::error::{NodeError, OpenError, ReloadError};
-use crate::net::hub::{Hub, Running};
+use crate::net::hub::{HostGuard, Hub};
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::{DrainReport, NodeStatus};
@@ -59,7 +59,7 @@ use crate::proto::machine::Machine;
 /// ```
 #[derive(Clone)]
 pub struct Host {
-    running: Arc<Running>,
+    running: Arc<HostGuard>,
 }
 
 impl fmt::Debug for Host {
@@ -71,7 +71,7 @@ impl fmt::Debug for Host {
 
 /// # Documents, peers and status
 impl Host {
-    pub(in crate::net) fn new(running: Arc<Running>) -> Self {
+    pub(in crate::net) fn new(running: Arc<HostGuard>) -> Self {
         Self { running }
     }
 
@@ -126,17 +126,17 @@ impl Host {
     }
 
     async fn open_as<T: Replicated>(&self, name: &str, as_draft: bool) -> Result<Node<T>, OpenError> {
-        expiry::clear(self.hub(), name).await?;
-        let (in_use, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
+        expiry::resolve_expired(self.hub(), name).await?;
+        let (guard, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
         let document: Arc<dyn Any + Send + Sync> = document;
         let document = document.downcast().map_err(|_| OpenError::OtherType { name: name.to_owned() })?;
-        let node = Node::new(self.running.clone(), in_use, document);
+        let node = Node::new(self.running.clone(), guard, document);
         if !as_draft {
-            node.loaded().keep(self.hub());
+            node.loaded().promote_draft(self.hub());
         }
-        if node.loaded().is_first_use() {
+        if node.loaded().mark_first_use() {
             self.hub().offer_for_use(node.loaded());
-            evict::make_room(self.hub(), name).await;
+            evict::enforce_memory_budget(self.hub(), name).await;
         }
         Ok(node)
     }
@@ -214,7 +214,7 @@ impl Host {
     #[must_use]
     #[doc(alias = "evicted")]
     pub fn resting(&self) -> usize {
-        self.hub().documents.evicted()
+        self.hub().documents.evicted_len()
     }
 
     /// Returns the estimated memory use of the loaded documents, in bytes: see

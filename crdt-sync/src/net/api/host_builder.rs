@@ -12,7 +12,7 @@ use crate::net::document::summary::Summaries;
 use crate::net::document::typed::{make, value_check};
 use crate::net::env;
 use crate::net::error::StartError;
-use crate::net::hub::Running;
+use crate::net::hub::HostGuard;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;
@@ -191,6 +191,6 @@ impl HostBuilder {
         let engine = Machine::without_document(config, env::random(), Now::default())?;
         let hub = self.node.settings.start(Arc::new(SharedMachine::new(engine)), false).await?;
         timers::start_timer(&hub, &hub.root);
-        Ok(Host::new(Arc::new(Running(hub))))
+        Ok(Host::new(Arc::new(HostGuard(hub))))
     }
 }

@@ -89,13 +89,13 @@ impl Node<Json> {
         let check = |change: &Delta<Json>, doc: &Doc<Json>| {
             rule.as_ref().map_or(Ok(()), |rule| rule(&doc.offered(change), doc))
         };
-        let accepts = |change: &Delta<Json>, doc: &Doc<Json>| {
+        let check_first_attempt = |change: &Delta<Json>, doc: &Doc<Json>| {
             check(change, doc).map_err(Some)?;
             if strings.borrow().is_empty() { Ok(()) } else { Err(None) }
         };
         Ok(self.write(|engine, now| {
             engine.assume_order(!has_rule);
-            match engine.write_if(now, None, edit, accepts) {
+            match engine.write_if(now, None, edit, check_first_attempt) {
                 Ok(written) => Ok(written),
                 Err(TryUpdateError::Update(error)) => Err(TryUpdateError::Update(error)),
                 Err(TryUpdateError::Closure(Some(error))) => Err(TryUpdateError::Closure(error)),

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::host::Host;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
-use crate::net::tasks::keepers::until;
+use crate::net::tasks::keepers::poll_until;
 use crate::proto::Silent;
-use crate::proto::keepers::absence::are_away;
+use crate::proto::keepers::absence::are_unreachable;
 use crate::proto::keepers::barrier::SyncBarrier;
 
 /// # Waiting for other members
@@ -68,7 +68,7 @@ impl Host {
     /// all remaining members are unreachable.
     #[doc(hidden)]
     pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {
-        hear_all(self.hub(), limit).await
+        sync_with_all(self.hub(), limit).await
     }
 
     /// Returns whether [`wait_until_sure`](Host::wait_until_sure) succeeds at once for all names.
@@ -82,7 +82,7 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn is_refused(&self) -> bool {
-        self.hub().placed.completeness.read().is_refused()
+        self.hub().placement.completeness.read().is_refused()
     }
 
     /// Returns whether the peers consider this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
@@ -97,7 +97,7 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn all_keep_promises(&self) -> bool {
-        self.hub().view().all_keep_promises()
+        self.hub().view().all_support_guarantees()
     }
 
     /// Like `all_keep_promises`, but all members must also support the rules of version 0.1.4 for keys and deliveries.
@@ -109,34 +109,34 @@ impl Host {
 }
 
 #[inline(never)]
-fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    let mut question = SyncBarrier::about(name);
-    hub.boxed(until(hub, limit, move |host| question.catch_up(host)))
+fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> BoxFuture<'a, Result<(), Silent>> {
+    let mut barrier = SyncBarrier::for_document(name);
+    hub.boxed(poll_until(hub, limit, move |host| barrier.catch_up(host)))
 }
 
 #[inline(never)]
-fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    hub.boxed(until(hub, limit, move |host| {
-        let is_sure = {
-            let ours = host.placed.completeness.read();
-            ours.is_sure_of(name) && !ours.is_refused()
+fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> BoxFuture<'a, Result<(), Silent>> {
+    hub.boxed(poll_until(hub, limit, move |host| {
+        let is_complete = {
+            let completeness = host.placement.completeness.read();
+            completeness.is_complete_for(name) && !completeness.is_refused()
         };
-        if is_sure { Ok(()) } else { host.review().check_sure_of(name) }
+        if is_complete { Ok(()) } else { host.review().check_complete_for(name) }
     }))
 }
 
 #[inline(never)]
-fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<bool, Silent>> {
-    hub.boxed(until(hub, limit, move |host| host.review().is_sole_holder(host, name)))
+fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> BoxFuture<'a, Result<bool, Silent>> {
+    hub.boxed(poll_until(hub, limit, move |host| host.review().is_sole_holder(host, name)))
 }
 
 #[inline(never)]
-fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
-    let mut question = SyncBarrier::about_all();
-    let heard = until(hub, limit, move |host| match question.poll(host).check_hosts() {
+fn sync_with_all(hub: &Hub, limit: Duration) -> BoxFuture<'_, Result<(), Silent>> {
+    let mut barrier = SyncBarrier::for_all();
+    let synced = poll_until(hub, limit, move |host| match barrier.poll(host).check_hosts() {
         // An outer `Err` keeps polling. `Ok(Err(_))` fails early, once only unreachable members remain.
-        Err(silent) if !are_away(host, &silent) => Err(silent),
+        Err(silent) if !are_unreachable(host, &silent) => Err(silent),
         result => Ok(result),
     });
-    hub.boxed(async { heard.await? })
+    hub.boxed(async { synced.await? })
 }

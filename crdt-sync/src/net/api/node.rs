@@ -18,11 +18,11 @@ use tokio::sync::watch;
 
 use super::subscription::Subscription;
 use crate::net::document::loaded::{Loaded, Unlock};
-use crate::net::document::reentrancy::Inside;
+use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::{NodeError, TryError, WaitError};
-use crate::net::hub::{Hub, Running};
+use crate::net::hub::{HostGuard, Hub};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::ConflictRecord;
 use crate::net::tasks::shutdown;
@@ -67,11 +67,11 @@ pub struct Node<T: Replicated> {
 struct Handle<T: Replicated> {
     document: Arc<Document<T>>,
     /// Keeps the document in memory.
-    in_use: DocumentGuard,
+    guard: DocumentGuard,
     /// Never sends a value. Its drop closes the channel, which ends the subscriptions of this handle.
     subscriptions_end: OnceLock<watch::Sender<()>>,
     /// Keeps the host running. The drop of the last one stops the host, and waits for the store.
-    running: Arc<Running>,
+    running: Arc<HostGuard>,
 }
 
 /// # Writing, reading and waiting
@@ -146,7 +146,7 @@ impl<T: Replicated> Node<T> {
     /// version 0.1.4.
     #[doc(hidden)]
     pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
-        self.read_engine(|engine| read(engine.doc(), engine.any().has_old_fragment()))
+        self.read_engine(|engine| read(engine.doc(), engine.erased().has_old_fragment()))
     }
 
     /// Edits the document without the entries that were added after `observed` was taken. The closure neither sees nor
@@ -265,7 +265,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("audit", "history"))]
     #[must_use]
     pub fn conflicts(&self) -> Vec<ConflictRecord<T::Entry>> {
-        self.handle.document.journal.records()
+        self.handle.document.conflict_log.records()
     }
 
     /// Returns a token for everything that this node has applied so far. Pass it to
@@ -274,7 +274,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn token(&self) -> Result<Token, NodeError> {
-        self.loaded().ask(Machine::token)
+        self.loaded().user_read(Machine::token)
     }
 
     /// Returns a hash of the document. It is equal on nodes that show the same data.
@@ -282,7 +282,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn fingerprint(&self) -> Result<u128, NodeError> {
-        self.loaded().ask(Machine::fingerprint)
+        self.loaded().user_read(Machine::fingerprint)
     }
 
     /// Waits until this node shows all updates of the token.
@@ -362,7 +362,7 @@ impl<T: Replicated> Node<T> {
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
         // A named document may not be replicating with any peer yet, in which case no response would arrive.
         self.hub().offer_once(self.loaded());
-        self.loaded().asked(self.hub(), limit).await
+        self.loaded().wait_for_sync(self.hub(), limit).await
     }
 
     /// Subscribes to the node's future events: applied updates, peers that connect or disconnect, state transfers,
@@ -439,7 +439,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("pause", "read-only"))]
     pub fn freeze(&self) -> Result<(), NodeError> {
-        self.drive_engine(|engine, now| engine.any_mut().freeze(now))?;
+        self.drive_engine(|engine, now| engine.erased_mut().freeze(now))?;
         tracing::info!(node = %self.name(), "frozen");
         Ok(())
     }
@@ -453,7 +453,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     pub async fn thaw(&self) -> Result<(), NodeError> {
         // Each call applies a limited number of bytes, and returns whether more are left. The lock is free between the calls.
-        while self.drive_engine(|engine, now| engine.any_mut().thaw(now))? {
+        while self.drive_engine(|engine, now| engine.erased_mut().thaw(now))? {
             tokio::task::yield_now().await;
         }
         tracing::info!(node = %self.name(), "thawed");
@@ -501,13 +501,13 @@ impl<T: Replicated> Node<T> {
 // Engine access, shared by all methods of the handle.
 impl<T: Replicated> Node<T> {
     pub(in crate::net) fn new(
-        running: Arc<Running>,
-        in_use: DocumentGuard,
+        running: Arc<HostGuard>,
+        guard: DocumentGuard,
         document: Arc<Document<T>>,
     ) -> Self {
         // Increment the handle count. Dropping `Handle` decrements it.
-        in_use.taken();
-        let handle = Handle { document, in_use, subscriptions_end: OnceLock::new(), running };
+        guard.acquire_handle();
+        let handle = Handle { document, guard, subscriptions_end: OnceLock::new(), running };
         Self { handle: Arc::new(handle) }
     }
 
@@ -534,18 +534,18 @@ impl<T: Replicated> Node<T> {
         let loaded = self.loaded();
         // The lock is not reentrant. A call from within the user's closure must fail here, or it would wait for itself. The guard
         // marks this thread until the function returns.
-        let _inside = Inside::enter(loaded)?;
+        let _guard = ReentrancyGuard::enter(loaded)?;
         // This early check only saves a stopped node the wait for the lock.
         self.check_running()?;
 
         // Recording the access delays eviction. For the root, it also makes busy links pause for application calls.
-        loaded.visited();
+        loaded.record_access();
         let engine = loaded.write_lock(&self.handle.document.engine);
         // A shutdown or a deletion can have passed while this thread waited. The write would then reach no store and no peer.
         self.check_running()?;
-        loaded.check_present()?;
+        loaded.check_not_deleted()?;
         // A fair unlock would make a loop of writes wait for the links after each one.
-        Ok(loaded.drive(hub, engine, Machine::any_mut, Unlock::Fast, input))
+        Ok(loaded.drive(hub, engine, Machine::erased_mut, Unlock::Fast, input))
     }
 
     /// Returns an error if the shutdown of the host or of this document has begun.
@@ -558,8 +558,8 @@ impl<T: Replicated> Node<T> {
     pub(super) fn read_engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
         let loaded = self.loaded();
         // Even a read within a read could deadlock, because a waiting writer blocks new readers.
-        let _inside = Inside::enter(loaded)?;
-        loaded.visited();
+        let _guard = ReentrancyGuard::enter(loaded)?;
+        loaded.record_access();
         let engine = loaded.read_lock(&self.handle.document.engine);
         Ok(read(&engine))
     }
@@ -569,7 +569,7 @@ impl<T: Replicated> Node<T> {
         &self.handle.running.0
     }
 
-    pub(super) fn running(&self) -> &Arc<Running> {
+    pub(super) fn running(&self) -> &Arc<HostGuard> {
         &self.handle.running
     }
 
@@ -602,6 +602,6 @@ impl<T: Replicated> fmt::Debug for Node<T> {
 
 impl<T: Replicated> Drop for Handle<T> {
     fn drop(&mut self) {
-        self.in_use.dropped();
+        self.guard.release_handle();
     }
 }

@@ -22,10 +22,10 @@ use crate::proto::machine::Machine;
 use crate::proto::{Checks, DeletionMark, Now, PeerError, PeerId};
 
 /// The preferred message size, used when the engine can split its output.
-const MESSAGE: usize = 16 << 10;
+const TARGET_MESSAGE_BYTES: usize = 16 << 10;
 /// After this many small messages within [`COALESCE_WINDOW`], sending pauses until the window ends. One message then
 /// carries all accumulated updates, which reduces the cost of serving many clients.
-const SMALL_MESSAGES: u32 = 8;
+const COALESCE_THRESHOLD: u32 = 8;
 /// About one browser frame.
 const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 
@@ -72,44 +72,44 @@ pub struct Pipe {
     pub(super) hub: Arc<Hub>,
     document: DocumentGuard,
     peer: PeerId,
-    end: Arc<End>,
+    local_end: Arc<LocalEnd>,
     /// Whether the node validates each change from this client.
-    is_checked: bool,
+    is_validated: bool,
 }
 
 /// This node's end of a pipe.
-struct End {
+struct LocalEnd {
     /// Wakes [`Pipe::next`] when there may be something to send.
     wake: Notify,
     state: Mutex<State>,
 }
 
 struct State {
-    refused: Option<PeerError>,
-    copy: Screening,
+    rejection: Option<PeerError>,
+    deletion_check: DeletionCheck,
     /// The deletion mark from the client's previous link, if it supplied one.
     mark: Option<DeletionMark>,
     /// The start of the current coalescing window.
-    since: Instant,
+    window_start: Instant,
     /// The number of small messages sent in the current window.
-    small: u32,
+    small_messages: u32,
 }
 
 /// The result of checking whether the client's copy belongs to a deleted document.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Screening {
+enum DeletionCheck {
     Pending,
     Passed,
     Deleted,
 }
 
-impl PeerSink for End {
+impl PeerSink for LocalEnd {
     fn wake(&self) {
         self.wake.notify_one();
     }
 
-    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
-        self.lock().refused = Some(error.clone());
+    fn reject(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
+        self.lock().rejection = Some(error.clone());
         self.wake.notify_one();
         None
     }
@@ -140,11 +140,11 @@ impl<T: Replicated> Node<T> {
     #[doc(alias = "attach_validated")]
     pub fn attach_checked(&self, user: &str, checks: &Checks<T>) -> Result<Pipe, NodeError> {
         let connect = &mut |engine: &mut Machine, peer, now| {
-            engine.connected_checked(peer, user, checks.terms.clone(), now)
+            engine.connected_checked(peer, user, checks.policy.clone(), now)
         };
         let mut pipe = Pipe::new(self.hub(), self.loaded(), connect)?;
-        pipe.is_checked = true;
-        self.hub().had_checked_guests.store(true, Ordering::Relaxed);
+        pipe.is_validated = true;
+        self.hub().had_validated_clients.store(true, Ordering::Relaxed);
         Ok(pipe)
     }
 
@@ -168,15 +168,22 @@ impl Pipe {
     ) -> Result<Self, NodeError> {
         hub.check_running()?;
         // Fail on a reentrant call, which would otherwise deadlock in `attach`.
-        document.ask(|_| ())?;
-        let state =
-            State { refused: None, copy: Screening::Pending, mark: None, since: env::instant(), small: 0 };
-        let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
+        document.user_read(|_| ())?;
+        let state = State {
+            rejection: None,
+            deletion_check: DeletionCheck::Pending,
+            mark: None,
+            window_start: env::instant(),
+            small_messages: 0,
+        };
+        let end = Arc::new(LocalEnd { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
-        document.taken();
+        document.acquire_handle();
         hub.offer_once(&document);
-        let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end, is_checked: false };
-        pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| connect(engine, pipe.peer, now));
+        let pipe =
+            Self { hub: hub.clone(), document, peer: hub.next_peer(), local_end: end, is_validated: false };
+        pipe.document
+            .attach(hub, pipe.peer, pipe.local_end.clone(), |engine, now| connect(engine, pipe.peer, now));
         Ok(pipe)
     }
 
@@ -190,7 +197,7 @@ impl Pipe {
     /// Returns `None` if this host lacks a deletion that the replica knows of. The replica should retry later.
     #[must_use]
     pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
-        self.end.lock().mark = Some(last);
+        self.local_end.lock().mark = Some(last);
         let key = self.hub.key_of(&self.document.name);
         let now_ms = env::wall_ms();
         let tombstones = self.hub.tombstones.lock();
@@ -206,23 +213,23 @@ impl Pipe {
     /// If the link was rejected or the node has stopped.
     pub async fn next(&self) -> Result<Vec<u8>, PipeError> {
         let mut ended = self.hub.ended();
-        let mut deleted = self.document.deleted();
+        let mut deleted = self.document.watch_deleted();
         loop {
-            let pause = self.end.lock().pause();
+            let pause = self.local_end.lock().coalesce_delay();
             if let Some(pause) = pause {
                 self.hub.enter(async { sleep(pause).await }).await;
             }
-            self.check()?;
+            self.check_open()?;
             let message = self.document.output(&self.hub, |engine, now| {
-                let may_send = self.end.lock().may_send();
-                if may_send { engine.poll_message(self.peer, MESSAGE, now) } else { None }
+                let may_send = self.local_end.lock().may_send();
+                if may_send { engine.poll_message(self.peer, TARGET_MESSAGE_BYTES, now) } else { None }
             });
             if let Some(message) = message {
-                self.end.lock().count(message.len());
+                self.local_end.lock().record_sent(message.len());
                 return Ok(message);
             }
             tokio::select! {
-                () = self.end.wake.notified() => {}
+                () = self.local_end.wake.notified() => {}
                 _ = ended.wait_for(|ended| *ended) => {}
                 _ = deleted.wait_for(|deleted| *deleted) => {}
             }
@@ -236,21 +243,21 @@ impl Pipe {
     /// If the message is rejected, the link was rejected earlier, or the node has stopped.
     #[doc(alias = "receive")]
     pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
-        self.check()?;
-        let is_sure = self.is_checked.then(|| self.hub.check_sure_of(&self.document.name));
-        let (taken, pause) = self.document.input(&self.hub, |engine, now| {
+        self.check_open()?;
+        let is_sure = self.is_validated.then(|| self.hub.is_known_complete(&self.document.name));
+        let (result, pause) = self.document.input(&self.hub, |engine, now| {
             if let Some(is_sure) = is_sure
                 && !self.document.is_root()
             {
-                engine.set_sure(is_sure);
+                engine.set_complete(is_sure);
             }
-            let taken = engine.handle_message(self.peer, message, now);
-            self.screen(engine, now);
-            (taken, engine.pause(self.peer, now))
+            let result = engine.handle_message(self.peer, message, now);
+            self.run_deletion_check(engine, now);
+            (result, engine.pause(self.peer, now))
         });
-        self.check_present()?;
-        if let Err(error) = taken {
-            self.end.refuse(&error);
+        self.check_not_deleted()?;
+        if let Err(error) = result {
+            self.local_end.reject(&error);
             return Err(PipeError::Refused(error));
         }
         if let Some(pause) = pause {
@@ -275,26 +282,27 @@ impl Pipe {
     }
 
     /// Checks whether the client's copy belongs to a deleted document, as soon as its hello has arrived.
-    fn screen(&self, engine: &mut Machine, now: Now) {
-        let mut state = self.end.lock();
-        let guest = (self.peer, state.mark.unwrap_or_default());
-        if state.copy == Screening::Pending
-            && let Some(is_deleted) = self.document.screen(&self.hub, (engine, now), guest)
+    fn run_deletion_check(&self, engine: &mut Machine, now: Now) {
+        let mut state = self.local_end.lock();
+        let client = (self.peer, state.mark.unwrap_or_default());
+        if state.deletion_check == DeletionCheck::Pending
+            && let Some(is_deleted) = self.document.reject_deleted_copy(&self.hub, (engine, now), client)
         {
-            state.copy = if is_deleted { Screening::Deleted } else { Screening::Passed };
-            self.end.wake.notify_one();
+            state.deletion_check = if is_deleted { DeletionCheck::Deleted } else { DeletionCheck::Passed };
+            self.local_end.wake.notify_one();
         }
     }
 
-    fn check_present(&self) -> Result<(), PipeError> {
-        let is_deleted = self.end.lock().copy == Screening::Deleted || self.document.is_deleted();
+    fn check_not_deleted(&self) -> Result<(), PipeError> {
+        let is_deleted =
+            self.local_end.lock().deletion_check == DeletionCheck::Deleted || self.document.is_deleted();
         if is_deleted { Err(PipeError::Deleted) } else { Ok(()) }
     }
 
-    pub(super) fn check(&self) -> Result<(), PipeError> {
-        self.check_present()?;
-        let refused = self.end.lock().refused.clone();
-        if let Some(error) = refused {
+    pub(super) fn check_open(&self) -> Result<(), PipeError> {
+        self.check_not_deleted()?;
+        let rejection = self.local_end.lock().rejection.clone();
+        if let Some(error) = rejection {
             return Err(PipeError::Refused(error));
         }
         if *self.hub.ended().borrow() { Err(PipeError::Stopped) } else { Ok(()) }
@@ -310,11 +318,11 @@ impl fmt::Debug for Pipe {
 impl Drop for Pipe {
     fn drop(&mut self) {
         self.document.detach(&self.hub, self.peer);
-        self.document.dropped();
+        self.document.release_handle();
     }
 }
 
-impl End {
+impl LocalEnd {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -324,21 +332,21 @@ impl State {
     /// Returns whether sending is allowed. A client with a mark treats the first message as acceptance of its copy, so
     /// the deletion check must pass first.
     fn may_send(&self) -> bool {
-        self.mark.is_none() || self.copy == Screening::Passed
+        self.mark.is_none() || self.deletion_check == DeletionCheck::Passed
     }
 
-    fn count(&mut self, bytes: usize) {
-        if self.since.elapsed() >= COALESCE_WINDOW {
-            self.since = env::instant();
-            self.small = 0;
+    fn record_sent(&mut self, bytes: usize) {
+        if self.window_start.elapsed() >= COALESCE_WINDOW {
+            self.window_start = env::instant();
+            self.small_messages = 0;
         }
-        self.small += u32::from(bytes < MESSAGE / 2);
+        self.small_messages += u32::from(bytes < TARGET_MESSAGE_BYTES / 2);
     }
 
     /// Returns how long to delay the next message so that it can batch more updates.
-    fn pause(&self) -> Option<Duration> {
-        let left = COALESCE_WINDOW.saturating_sub(self.since.elapsed());
-        (self.small > SMALL_MESSAGES && !left.is_zero()).then_some(left)
+    fn coalesce_delay(&self) -> Option<Duration> {
+        let remaining = COALESCE_WINDOW.saturating_sub(self.window_start.elapsed());
+        (self.small_messages > COALESCE_THRESHOLD && !remaining.is_zero()).then_some(remaining)
     }
 }
 

@@ -21,7 +21,7 @@ impl Host {
         if !placement.is_empty() && (hub.few_links || !hub.keeps_all) {
             return Err(PlacementError::Unsupported);
         }
-        hub.place(placement);
+        hub.set_placement(placement);
         Ok(())
     }
 

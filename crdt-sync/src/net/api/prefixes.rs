@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::host::Host;
-use crate::net::env::{self, Boxed};
+use crate::net::env::{self, BoxFuture};
 use crate::net::error::WaitError;
 use crate::net::hub::Hub;
-use crate::net::tasks::keepers::until;
+use crate::net::tasks::keepers::poll_until;
 use crate::proto::Silent;
 use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::machine::Machine;
@@ -33,7 +33,7 @@ impl Host {
     /// whose changes are still arriving after `limit`.
     #[doc(hidden)]
     pub async fn unheard_below(&self, prefix: &str, limit: Duration) -> Result<Silent, Silent> {
-        hear_links(self.hub(), prefix, limit).await
+        catch_up_reachable(self.hub(), prefix, limit).await
     }
 
     /// Waits until the current state of all documents under `prefix` is durable, and therefore visible in the
@@ -43,45 +43,49 @@ impl Host {
     /// As [`Node::durable`](crate::Node::durable). Volatile documents and stores are no error.
     pub async fn durable_below(&self, prefix: &str, limit: Duration) -> Result<(), WaitError> {
         let hub = self.hub();
-        let begun = env::instant();
-        let left = || limit.saturating_sub(begun.elapsed());
-        let mut unstored = Vec::new();
+        let started_at = env::instant();
+        let remaining = || limit.saturating_sub(started_at.elapsed());
+        let mut awaiting_commit = Vec::new();
         for document in hub.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {
             let token =
                 document.read(|engine| if Machine::is_stored(engine) { None } else { Some(engine.token()) });
             if let Some(token) = token {
                 // Request all flushes before waiting, so that the documents share one commit.
                 document.input(hub, |engine, now| engine.flush_store(&token, now));
-                unstored.push((document, token));
+                awaiting_commit.push((document, token));
             }
             tokio::task::coop::consume_budget().await;
         }
-        for (document, token) in unstored {
-            match document.durable(hub, &token, left()).await {
+        for (document, token) in awaiting_commit {
+            match document.durable(hub, &token, remaining()).await {
                 Err(_) if document.is_deleted() => {}
                 result => ignore_volatile(result)?,
             }
         }
-        ignore_volatile(self.deletions_durable(left()).await)
+        ignore_volatile(self.deletions_durable(remaining()).await)
     }
 }
 
 #[inline(never)]
-fn catch_up<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    let mut question = SyncBarrier::below(prefix);
-    hub.boxed(until(hub, limit, move |host| question.poll(host).check_hosts_below(prefix)))
+fn catch_up<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> BoxFuture<'a, Result<(), Silent>> {
+    let mut barrier = SyncBarrier::for_prefix(prefix);
+    hub.boxed(poll_until(hub, limit, move |host| barrier.poll(host).check_hosts_below(prefix)))
 }
 
 #[inline(never)]
-fn hear_links<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, Result<Silent, Silent>> {
-    let mut question = SyncBarrier::below(prefix);
-    let begun = hub.started.elapsed();
-    hub.boxed(until(hub, limit, move |host| {
-        let answers = question.poll(host);
-        if answers.check_hosts_below(prefix).is_err() {
-            question.check_links(host, &answers, begun)?;
+fn catch_up_reachable<'a>(
+    hub: &'a Hub,
+    prefix: &'a str,
+    limit: Duration,
+) -> BoxFuture<'a, Result<Silent, Silent>> {
+    let mut barrier = SyncBarrier::for_prefix(prefix);
+    let started_at = hub.started.elapsed();
+    hub.boxed(poll_until(hub, limit, move |host| {
+        let responses = barrier.poll(host);
+        if responses.check_hosts_below(prefix).is_err() {
+            barrier.check_links(host, &responses, started_at)?;
         }
-        Ok(answers.silent_below(prefix))
+        Ok(responses.unacked_for_prefix(prefix))
     }))
 }
 

@@ -16,7 +16,7 @@ use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 
 /// User names are truncated to this length.
-const MAX_USER: usize = 255;
+const MAX_USER_BYTES: usize = 255;
 
 /// One client's presence in a document, visible on all hosts of the cluster. Use it for names and cursors.
 ///
@@ -43,13 +43,13 @@ const MAX_USER: usize = 255;
 pub struct Presence {
     hub: Arc<Hub>,
     /// This client's record, without a value.
-    own: Record,
+    local: Record,
     has_value: AtomicBool,
     /// `None` only while the handle is dropped.
     changed: Option<watch::Receiver<()>>,
     /// The other clients' records as last returned by [`changes`](Presence::changes), by client id, each with its
     /// change number.
-    told: Mutex<BTreeMap<u64, (u64, Arc<Record>)>>,
+    delivered: Mutex<BTreeMap<u64, (u64, Arc<Record>)>>,
 }
 
 /// The new value of another client, from [`Presence::changes`].
@@ -71,9 +71,10 @@ impl Presence {
     pub const MAX_BYTES: usize = 16 << 10;
 
     fn new(hub: &Arc<Hub>, document: &str, user: &str) -> Self {
-        let end = (0..=user.len().min(MAX_USER)).rev().find(|end| user.is_char_boundary(*end)).unwrap_or(0);
+        let end =
+            (0..=user.len().min(MAX_USER_BYTES)).rev().find(|end| user.is_char_boundary(*end)).unwrap_or(0);
         let id = u64::from_le_bytes(env::random());
-        let own = Record {
+        let local = Record {
             document: document.to_owned(),
             id,
             version: 0,
@@ -81,7 +82,13 @@ impl Presence {
             value: None,
         };
         let changed = Some(hub.presences.lock().enter(document));
-        Self { hub: hub.clone(), own, has_value: AtomicBool::new(false), changed, told: Mutex::default() }
+        Self {
+            hub: hub.clone(),
+            local,
+            has_value: AtomicBool::new(false),
+            changed,
+            delivered: Mutex::default(),
+        }
     }
 
     /// Replaces the value. `None` hides this client from the others.
@@ -96,7 +103,7 @@ impl Presence {
         if value.is_none() && !self.has_value.load(Ordering::Relaxed) {
             return Ok(());
         }
-        if !table.publish(Record { value: value.map(str::to_owned), ..self.own.clone() }, env::instant()) {
+        if !table.publish(Record { value: value.map(str::to_owned), ..self.local.clone() }, env::instant()) {
             return Err(PresenceError::Full);
         }
         self.has_value.store(value.is_some(), Ordering::Relaxed);
@@ -119,20 +126,21 @@ impl Presence {
     }
 
     fn take_changes(&self) -> Vec<PresenceChange> {
-        let mut told = self.told.lock();
+        let mut delivered = self.delivered.lock();
         let table = self.hub.presences.lock();
-        let others = table.present(&self.own.document).filter(|(_, record)| record.id != self.own.id);
+        let others = table.present(&self.local.document).filter(|(_, record)| record.id != self.local.id);
         let present = others.map(|(number, record)| (record.id, (number, record.clone()))).collect();
         drop(table);
-        let mut before = std::mem::replace(&mut *told, present);
+        let mut before = std::mem::replace(&mut *delivered, present);
         let mut changes = Vec::new();
-        for (id, (number, record)) in &*told {
+        for (id, (number, record)) in &*delivered {
             if before.remove(id).is_none_or(|(old, _)| old != *number) {
                 changes.push(PresenceChange(record.clone()));
             }
         }
-        let left = before.into_values().map(|(_, record)| Record { value: None, ..Record::clone(&record) });
-        changes.extend(left.map(|record| PresenceChange(Arc::new(record))));
+        let departed =
+            before.into_values().map(|(_, record)| Record { value: None, ..Record::clone(&record) });
+        changes.extend(departed.map(|record| PresenceChange(Arc::new(record))));
         changes
     }
 }
@@ -142,13 +150,13 @@ impl Drop for Presence {
         // This cannot fail, because clearing a value needs no extra capacity.
         let _ = self.set(None);
         self.changed = None;
-        self.hub.presences.lock().leave(&self.own.document);
+        self.hub.presences.lock().leave(&self.local.document);
     }
 }
 
 impl fmt::Debug for Presence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Presence").field("user", &self.own.user).finish_non_exhaustive()
+        f.debug_struct("Presence").field("user", &self.local.user).finish_non_exhaustive()
     }
 }
 

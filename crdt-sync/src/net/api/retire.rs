@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::host::Host;
 use super::node::Node;
-use crate::net::document::reentrancy::Inside;
+use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
@@ -75,7 +75,7 @@ impl<T: Replicated> Node<T> {
     /// If this node was shut down, or the call comes from within its own `update` or `read`.
     pub fn retire_unlisted(&self, _: GoneForGood) -> Result<(), NodeError> {
         let hub = self.hub();
-        let _inside = Inside::enter(&hub.root)?;
+        let _guard = ReentrancyGuard::enter(&hub.root)?;
         hub.check_running()?;
         hub.root.input(hub, |engine, now| engine.retire_unlisted(now));
         tracing::info!(node = %self.name(), "unlisted members retired");
@@ -142,10 +142,10 @@ impl Host {
 }
 
 fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
-    let _inside = Inside::enter(&hub.root)?;
+    let _guard = ReentrancyGuard::enter(&hub.root)?;
     hub.check_running()?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
-    let away = hub.read(Machine::away);
+    let away = hub.read(Machine::unreachable_members);
     if !away.is_empty() {
         tracing::warn!(node = %hub.name, member, ?away, "retirement waits for members that are away");
     }
@@ -156,7 +156,7 @@ fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {
     hub.check_running()?;
     hub.reclaims_rights.store(true, Ordering::SeqCst);
     for document in hub.loaded() {
-        let _inside = Inside::enter(&document)?;
+        let _guard = ReentrancyGuard::enter(&document)?;
         document.input(hub, |engine, now| engine.escrow_mut().reclaim_rights(now));
     }
     Ok(())

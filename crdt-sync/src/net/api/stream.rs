@@ -10,9 +10,9 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader
 use tokio::time::timeout;
 
 use super::pipe::{Pipe, PipeError};
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 
-const LAST: u32 = 1 << 31;
+const CLOSE_FLAG: u32 = 1 << 31;
 
 trait Stream: AsyncRead + AsyncWrite + Send {}
 
@@ -53,16 +53,16 @@ impl Pipe {
 
     /// Reads and writes concurrently, to avoid a deadlock when both sides have full buffers.
     #[inline(never)]
-    fn exchange<'a>(&'a self, stream: Pin<&'a mut dyn Stream>) -> Boxed<'a, io::Result<()>> {
+    fn exchange<'a>(&'a self, stream: Pin<&'a mut dyn Stream>) -> BoxFuture<'a, io::Result<()>> {
         self.hub.boxed(async move {
-            let (from, to) = split(stream);
-            let mut send = pin!(self.send_all(to));
+            let (reader, writer) = split(stream);
+            let mut send = pin!(self.send_all(writer));
             let received = tokio::select! {
                 biased;
-                received = self.receive_all(BufReader::new(from)) => received,
+                received = self.receive_all(BufReader::new(reader)) => received,
                 sent = &mut send => return sent,
             };
-            if self.check().is_err() {
+            if self.check_open().is_err() {
                 // Send the close reason. A slow peer gets the same timeout as for any other message.
                 let _ = timeout(self.hub.net.idle_timeout, send).await;
             }
@@ -70,39 +70,39 @@ impl Pipe {
         })
     }
 
-    async fn send_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    async fn send_all(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
         let error: PipeError = loop {
             // If no message is ready within `keep_alive`, send an empty one.
             match timeout(self.hub.net.keep_alive, self.next()).await.unwrap_or(Ok(Vec::new())) {
-                Ok(message) => write_message(&mut to, 0, &message).await?,
+                Ok(message) => write_message(&mut writer, 0, &message).await?,
                 Err(error) => break error,
             }
         };
         // Best effort: the pipe's error matters more than a failure to send it.
-        let _ = write_message(&mut to, LAST, error.to_string().as_bytes()).await;
+        let _ = write_message(&mut writer, CLOSE_FLAG, error.to_string().as_bytes()).await;
         Err(io::Error::other(error))
     }
 
-    async fn receive_all(&self, mut from: BufReader<impl AsyncRead + Unpin>) -> io::Result<()> {
-        while !self.fill(&mut from).await?.is_empty() {
-            let head = self.read_exact(&mut from, 4).await?;
-            let head = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
-            let len = (head & !LAST) as usize;
+    async fn receive_all(&self, mut reader: BufReader<impl AsyncRead + Unpin>) -> io::Result<()> {
+        while !self.fill(&mut reader).await?.is_empty() {
+            let header = self.read_exact(&mut reader, 4).await?;
+            let header = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
+            let len = (header & !CLOSE_FLAG) as usize;
             let allowed = self.max_message_bytes();
             if len > allowed {
                 let text =
                     format!("a message of the peer has {len} bytes, but `max_frame` allows only {allowed}");
                 return Err(io::Error::new(ErrorKind::InvalidData, text));
             }
-            let message = self.read_exact(&mut from, len).await?;
-            if head & LAST != 0 {
+            let message = self.read_exact(&mut reader, len).await?;
+            if header & CLOSE_FLAG != 0 {
                 let text = format!(
                     "the peer ended the link: {:?}",
                     String::from_utf8_lossy(&message[..len.min(1024)])
                 );
                 return Err(io::Error::new(ErrorKind::ConnectionAborted, text));
             }
-            let handled = if message.is_empty() { self.check() } else { self.take(&message).await };
+            let handled = if message.is_empty() { self.check_open() } else { self.take(&message).await };
             handled.map_err(io::Error::other)?;
         }
         Ok(())
@@ -111,33 +111,33 @@ impl Pipe {
     /// Reads `len` bytes. The buffer grows only as data arrives, so a forged length cannot force a large allocation.
     async fn read_exact(
         &self,
-        from: &mut BufReader<impl AsyncRead + Unpin>,
+        reader: &mut BufReader<impl AsyncRead + Unpin>,
         len: usize,
     ) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < len {
-            let arrived = self.fill(from).await?;
+            let arrived = self.fill(reader).await?;
             if arrived.is_empty() {
                 return Err(io::Error::new(ErrorKind::UnexpectedEof, "the stream ended inside a message"));
             }
-            let taken = arrived.len().min(len - bytes.len());
-            bytes.extend_from_slice(&arrived[..taken]);
-            from.consume(taken);
+            let count = arrived.len().min(len - bytes.len());
+            bytes.extend_from_slice(&arrived[..count]);
+            reader.consume(count);
         }
         Ok(bytes)
     }
 
     /// Waits for buffered bytes. Returns an empty slice at the end of the stream.
-    async fn fill<'a>(&self, from: &'a mut BufReader<impl AsyncRead + Unpin>) -> io::Result<&'a [u8]> {
-        let arrived = timeout(self.hub.net.idle_timeout, from.fill_buf()).await;
+    async fn fill<'a>(&self, reader: &'a mut BufReader<impl AsyncRead + Unpin>) -> io::Result<&'a [u8]> {
+        let arrived = timeout(self.hub.net.idle_timeout, reader.fill_buf()).await;
         arrived
             .map_err(|_| io::Error::new(ErrorKind::TimedOut, "the peer sent nothing within `idle_timeout`"))?
     }
 }
 
-async fn write_message(to: &mut (impl AsyncWrite + Unpin), flag: u32, message: &[u8]) -> io::Result<()> {
-    let head = u32::try_from(message.len()).map_err(io::Error::other)? | flag;
+async fn write_message(writer: &mut (impl AsyncWrite + Unpin), flag: u32, message: &[u8]) -> io::Result<()> {
+    let header = u32::try_from(message.len()).map_err(io::Error::other)? | flag;
     // Use a single write, because Nagle's algorithm would delay a second one.
-    to.write_all(&[&head.to_le_bytes(), message].concat()).await?;
-    to.flush().await
+    writer.write_all(&[&header.to_le_bytes(), message].concat()).await?;
+    writer.flush().await
 }

@@ -35,7 +35,7 @@ impl<T: Replicated> Subscription<T> {
             notices: document.subscribe(hub.subscriber_events()),
             ended: hub.ended(),
             dropped,
-            deleted: document.deleted(),
+            deleted: document.watch_deleted(),
             document: Arc::downgrade(document),
             node: hub.name.clone(),
             value: PhantomData,
@@ -46,16 +46,16 @@ impl<T: Replicated> Subscription<T> {
     ///
     /// Safe to cancel: no event is lost.
     pub async fn next(&mut self) -> Option<Notice> {
-        let told = tokio::select! {
+        let received = tokio::select! {
             // Deliver events that were queued before the shutdown.
             biased;
-            told = self.notices.recv() => told,
+            received = self.notices.recv() => received,
             // Shutdown needs a separate signal, because the subscriber may hold a handle that keeps the channel open.
             _ = self.ended.wait_for(|ended| *ended) => return None,
             _ = self.deleted.wait_for(|deleted| *deleted) => return None,
             _ = self.dropped.changed() => return None,
         };
-        let missed = match told {
+        let missed = match received {
             // The engine's event queue overflowed.
             Ok(Notice::Event(Event::Lost { events })) => events,
             Ok(notice) => return Some(notice),

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::node::Node;
 use super::subscription::Subscription;
-use crate::net::document::reentrancy::Inside;
+use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::NodeError;
 use crate::net::replicated::Replicated;
@@ -80,11 +80,11 @@ impl<T: Replicated> Watch<T> {
     /// `on_change` runs like the closure of [`Node::read`], so keep it short and do not call the node from it.
     /// Cancel-safe: the next call reports the changes. If `on_change` panics, its report is lost, so rebuild your copy
     /// with a new watch.
-    pub async fn next<R>(&mut self, see: impl FnOnce(&Doc<T>, &Changes<T>) -> R) -> Option<R> {
-        let mut see = Some(see);
+    pub async fn next<R>(&mut self, on_change: impl FnOnce(&Doc<T>, &Changes<T>) -> R) -> Option<R> {
+        let mut on_change = Some(on_change);
         loop {
             if let Some(result) =
-                self.try_next(|doc, changes| see.take().map(|see| see(doc, changes))).ok()?
+                self.try_next(|doc, changes| on_change.take().map(|see| see(doc, changes))).ok()?
             {
                 return result;
             }
@@ -108,11 +108,11 @@ impl<T: Replicated> Watch<T> {
     /// node's own `update` or `read`.
     pub fn try_next<R>(
         &mut self,
-        see: impl FnOnce(&Doc<T>, &Changes<T>) -> R,
+        on_change: impl FnOnce(&Doc<T>, &Changes<T>) -> R,
     ) -> Result<Option<R>, NodeError> {
         let document = self.document.upgrade().ok_or(NodeError::Stopped)?;
-        let _inside = Inside::enter(&document.loaded)?;
-        document.loaded.check_present()?;
+        let _guard = ReentrancyGuard::enter(&document.loaded)?;
+        document.loaded.check_not_deleted()?;
         // Check for shutdown before taking the changes. No change can follow the shutdown, so none is missed.
         let has_ended = self.subscription.has_ended() || *self.is_shut_down.borrow();
         let mut engine = document.loaded.write_lock(&document.engine);
@@ -122,7 +122,7 @@ impl<T: Replicated> Watch<T> {
         if std::mem::replace(&mut self.has_reported, true) && changes.is_empty() {
             return if has_ended { Err(NodeError::Stopped) } else { Ok(None) };
         }
-        Ok(Some(see(engine.doc(), &changes)))
+        Ok(Some(on_change(engine.doc(), &changes)))
     }
 }
 

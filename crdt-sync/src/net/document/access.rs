@@ -13,4 +13,4 @@ pub enum Access {
 }
 
 /// Maps a peer name and a document name to the peer's permission.
-pub(in crate::net) type Rule = Box<dyn Fn(&str, &str) -> Access + Send + Sync>;
+pub(in crate::net) type AccessRule = Box<dyn Fn(&str, &str) -> Access + Send + Sync>;

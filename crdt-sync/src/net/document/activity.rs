@@ -10,39 +10,39 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::net::status::totals::Figures;
+use crate::net::status::totals::IdleStats;
 use crate::proto::digest::Key;
 
 /// The keys of the documents whose trigger has fired. No other lock is taken under this one.
-type Rung = Arc<Mutex<BTreeSet<Key>>>;
+type FiredKeys = Arc<Mutex<BTreeSet<Key>>>;
 
 /// A one-shot trigger that wakes a dormant document on its next use.
 #[derive(Default)]
-pub(in crate::net) struct Alarm {
-    is_set: AtomicBool,
-    to: OnceLock<(Key, Rung)>,
+pub(in crate::net) struct WakeTrigger {
+    is_armed: AtomicBool,
+    target: OnceLock<(Key, FiredKeys)>,
 }
 
-impl Alarm {
+impl WakeTrigger {
     /// Arms the trigger. Call it before examining the document, so that no later change is missed.
-    pub(in crate::net) fn set(&self) {
-        self.is_set.swap(true, Ordering::AcqRel);
+    pub(in crate::net) fn arm(&self) {
+        self.is_armed.swap(true, Ordering::AcqRel);
     }
 
     /// Fires the trigger if it is armed. Call it after a change, or under the lock that protects the change.
-    pub(in crate::net) fn ring(&self) {
-        if self.is_set.swap(false, Ordering::AcqRel)
-            && let Some((key, rung)) = self.to.get()
+    pub(in crate::net) fn fire(&self) {
+        if self.is_armed.swap(false, Ordering::AcqRel)
+            && let Some((key, fired)) = self.target.get()
         {
-            rung.lock().insert(*key);
+            fired.lock().insert(*key);
         }
     }
 }
 
 /// A document that periodic tasks skip.
 pub(in crate::net) struct Dormant {
-    pub(in crate::net) figures: Figures,
-    pub(in crate::net) until: Option<Instant>,
+    pub(in crate::net) stats: IdleStats,
+    pub(in crate::net) wake_at: Option<Instant>,
 }
 
 /// The dormant documents whose keys share a first byte. The metrics include maxima, which cannot be subtracted, so a
@@ -50,23 +50,23 @@ pub(in crate::net) struct Dormant {
 #[derive(Default)]
 struct Bucket {
     documents: BTreeMap<Key, Dormant>,
-    sum: Option<Figures>,
+    sum: Option<IdleStats>,
 }
 
 /// The loaded documents. Each one is active or dormant.
 #[derive(Default)]
 pub(super) struct Activity {
-    rung: Rung,
+    fired: FiredKeys,
     active: BTreeSet<Key>,
     dormant: BTreeMap<u8, Bucket>,
     deadlines: BTreeSet<(Instant, Key)>,
     /// The cached aggregate over all dormant documents. Cleared whenever that set changes.
-    sum: Option<Figures>,
+    sum: Option<IdleStats>,
 }
 
 impl Activity {
-    pub(super) fn insert(&mut self, key: Key, alarm: &Alarm) {
-        alarm.to.get_or_init(|| (key, self.rung.clone()));
+    pub(super) fn insert(&mut self, key: Key, trigger: &WakeTrigger) {
+        trigger.target.get_or_init(|| (key, self.fired.clone()));
         self.remove(&key);
         self.active.insert(key);
     }
@@ -77,19 +77,19 @@ impl Activity {
         let Some(dormant) = bucket.documents.remove(key) else { return self.active.remove(key) };
         bucket.sum = None;
         self.sum = None;
-        if let Some(until) = dormant.until {
+        if let Some(until) = dormant.wake_at {
             self.deadlines.remove(&(until, *key));
         }
         true
     }
 
     /// Makes a document dormant, unless its trigger has fired since it was armed.
-    pub(super) fn suspend(&mut self, alarm: &Alarm, dormant: Dormant) {
-        let Some((key, _)) = alarm.to.get() else { return };
-        if !alarm.is_set.load(Ordering::Acquire) || !self.active.remove(key) {
+    pub(super) fn suspend(&mut self, trigger: &WakeTrigger, dormant: Dormant) {
+        let Some((key, _)) = trigger.target.get() else { return };
+        if !trigger.is_armed.load(Ordering::Acquire) || !self.active.remove(key) {
             return;
         }
-        self.deadlines.extend(dormant.until.map(|until| (until, *key)));
+        self.deadlines.extend(dormant.wake_at.map(|until| (until, *key)));
         let bucket = self.dormant.entry(key[0]).or_default();
         bucket.sum = None;
         self.sum = None;
@@ -98,7 +98,7 @@ impl Activity {
 
     /// Wakes the documents that were used, or whose deadline has come.
     pub(super) fn wake_due(&mut self, now: Instant) {
-        let mut keys = std::mem::take(&mut *self.rung.lock());
+        let mut keys = std::mem::take(&mut *self.fired.lock());
         keys.extend(self.deadlines.iter().take_while(|(until, _)| *until <= now).map(|(_, key)| *key));
         for key in keys {
             if self.remove(&key) {
@@ -115,10 +115,10 @@ impl Activity {
     }
 
     /// Returns the aggregated metrics of the dormant documents.
-    pub(super) fn figures(&mut self) -> &Figures {
+    pub(super) fn dormant_stats(&mut self) -> &IdleStats {
         self.sum.get_or_insert_with(|| {
-            Figures::sum(self.dormant.values_mut().map(|Bucket { documents, sum }| {
-                &*sum.get_or_insert_with(|| Figures::sum(documents.values().map(|dormant| &dormant.figures)))
+            IdleStats::sum(self.dormant.values_mut().map(|Bucket { documents, sum }| {
+                &*sum.get_or_insert_with(|| IdleStats::sum(documents.values().map(|dormant| &dormant.stats)))
             }))
         })
     }

@@ -12,22 +12,22 @@ use super::loaded::Loaded;
 use crate::net::env;
 
 /// The largest number of documents in one batch.
-const DOCUMENTS: usize = 4_096;
+const MAX_BATCH_DOCUMENTS: usize = 4_096;
 /// The maximum batching delay while a change feed reader is waiting.
-const HURRIED: Duration = Duration::from_millis(50);
+const FEED_BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// How soon the store must get the changes of a document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::net) enum Urgency {
     /// The commit may be delayed, so that later changes can share it.
-    MayGather,
+    Deferrable,
     /// A caller, a peer or a task waits for the commit.
     Urgent,
 }
 
 impl Urgency {
     pub(in crate::net) fn urgent_if(is_urgent: bool) -> Self {
-        if is_urgent { Self::Urgent } else { Self::MayGather }
+        if is_urgent { Self::Urgent } else { Self::Deferrable }
     }
 }
 
@@ -36,15 +36,15 @@ impl Urgency {
 pub(in crate::net) struct DirtySet {
     /// The dirty names, and whether any of them is urgent.
     names: Mutex<(BTreeSet<String>, bool)>,
-    news: Notify,
+    changed: Notify,
     /// The number of waiting readers of the feed.
     readers: AtomicUsize,
 }
 
 /// A guard that caps the batching delay until it is dropped.
-pub(in crate::net) struct Hurry<'a>(&'a DirtySet);
+pub(in crate::net) struct ExpediteGuard<'a>(&'a DirtySet);
 
-impl Drop for Hurry<'_> {
+impl Drop for ExpediteGuard<'_> {
     fn drop(&mut self) {
         self.0.readers.fetch_sub(1, Ordering::Relaxed);
     }
@@ -64,41 +64,41 @@ impl DirtySet {
         names.0.insert(document.name.clone());
         names.1 |= is_urgent;
         drop(names);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Triggers a commit for pending tombstones. The empty name is a placeholder that matches no named document.
     pub(in crate::net) fn wake(&self) {
-        self.put_back(String::new());
-        self.news.notify_one();
+        self.requeue(String::new());
+        self.changed.notify_one();
     }
 
     /// Waits until a document is dirty, then for the batching delay, unless a commit is urgent.
-    pub(in crate::net) async fn due(&self, wait: Duration) {
+    pub(in crate::net) async fn wait_until_due(&self, max_delay: Duration) {
         while self.names().0.is_empty() {
-            self.news.notified().await;
+            self.changed.notified().await;
         }
-        let begun = env::instant();
-        while !self.names().1 && env::instant() < begun + self.gather_time(wait) {
-            if timeout_at(begun + self.gather_time(wait), self.news.notified()).await.is_err() {
+        let started_at = env::instant();
+        while !self.names().1 && env::instant() < started_at + self.batch_delay(max_delay) {
+            if timeout_at(started_at + self.batch_delay(max_delay), self.changed.notified()).await.is_err() {
                 break;
             }
         }
     }
 
     /// Returns the batching delay, given the store's `max_delay`.
-    fn gather_time(&self, wait: Duration) -> Duration {
-        if self.readers.load(Ordering::Relaxed) > 0 { wait.min(HURRIED) } else { wait }
+    fn batch_delay(&self, max_delay: Duration) -> Duration {
+        if self.readers.load(Ordering::Relaxed) > 0 { max_delay.min(FEED_BATCH_DELAY) } else { max_delay }
     }
 
-    pub(in crate::net) fn hurry(&self) -> Hurry<'_> {
+    pub(in crate::net) fn expedite(&self) -> ExpediteGuard<'_> {
         self.readers.fetch_add(1, Ordering::Relaxed);
-        self.news.notify_one();
-        Hurry(self)
+        self.changed.notify_one();
+        ExpediteGuard(self)
     }
 
     /// Requeues a document that did not fit into a batch.
-    pub(in crate::net) fn put_back(&self, name: String) {
+    pub(in crate::net) fn requeue(&self, name: String) {
         self.names().0.insert(name);
     }
 
@@ -106,7 +106,7 @@ impl DirtySet {
     pub(in crate::net) fn take(&self) -> BTreeSet<String> {
         let mut names = self.names();
         names.1 = false;
-        let rest = names.0.iter().nth(DOCUMENTS).cloned();
+        let rest = names.0.iter().nth(MAX_BATCH_DOCUMENTS).cloned();
         let rest = rest.map(|first| names.0.split_off(&first)).unwrap_or_default();
         std::mem::replace(&mut names.0, rest)
     }

@@ -10,8 +10,8 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockUpgradableReadGuard, RwLockWr
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use super::activity::Alarm;
-use super::lock_waits::{LockWaits, MOMENT, ReadLock, STALL};
+use super::activity::WakeTrigger;
+use super::lock_waits::{LockWaits, ReadLock, SHORT_WAIT, STALL_THRESHOLD};
 use super::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
@@ -34,7 +34,7 @@ pub(in crate::net) trait PeerSink: Send + Sync {
     fn wake(&self);
 
     /// Signals that the engine rejected the peer. Returns a member's name and address if the rejection is new.
-    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)>;
+    fn reject(&self, error: &PeerError) -> Option<(String, SocketAddr)>;
 }
 
 /// A type-erased document in memory.
@@ -48,42 +48,42 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) conflicts: Arc<ConflictWatch>,
     pub(in crate::net) engine: Arc<SharedMachine>,
     /// Fires on every input, access and handle drop.
-    pub(in crate::net) alarm: Alarm,
+    pub(in crate::net) wake_trigger: WakeTrigger,
     /// The number of handles, substreams and tasks that pin the document in memory.
-    uses: AtomicUsize,
+    pins: AtomicUsize,
     /// The number of handles that the application has, without their clones.
     handles: AtomicUsize,
     /// The total number of handles opened since the document was loaded.
-    opened: AtomicU64,
+    open_count: AtomicU64,
     /// The value of `open_count` when the last single use ended.
-    opened_once: AtomicU64,
+    single_use_mark: AtomicU64,
     /// The last state hash that matched a peer's, or 0.
-    compared: AtomicU64,
+    matched_hash: AtomicU64,
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
-    pub(in crate::net) is_quiet: AtomicBool,
+    pub(in crate::net) needs_offer: AtomicBool,
     /// Whether the document exists only for its handles, until its first change.
     pub(in crate::net) is_draft: AtomicBool,
     /// Whether it was loaded for a peer, with the type that the host assumes for all documents.
     pub(in crate::net) is_type_assumed: AtomicBool,
     /// The last rejection of this named document and its time, by peer name.
-    pub(in crate::net) refusals: Mutex<BTreeMap<String, (LinkError, Instant)>>,
+    pub(in crate::net) rejections: Mutex<BTreeMap<String, (LinkError, Instant)>>,
     /// Whether the document is queued for a commit.
     pub(in crate::net) is_dirty: AtomicBool,
     /// The outcome of the last commit, if the engine was locked at the time and has yet to receive it.
-    pub(in crate::net) late_result: Mutex<Option<bool>>,
+    pub(in crate::net) deferred_commit_result: Mutex<Option<bool>>,
     pub(in crate::net) waits: LockWaits,
     /// The number of updates that the peers' backlogs account for.
-    pub(in crate::net) tracked: Mutex<u64>,
+    pub(in crate::net) tracked_updates: Mutex<u64>,
     /// The updates that the host must hand off. Set during graceful shutdown.
-    pub(in crate::net) at_stop: OnceLock<Token>,
+    pub(in crate::net) shutdown_token: OnceLock<Token>,
     /// The metrics from the last successful read of the engine, and the time since which it has been found locked.
     totals: Mutex<(Totals, Option<Instant>)>,
     /// Counts the peers that have sent their hello.
-    pub(in crate::net) greeted: AtomicU64,
+    pub(in crate::net) hello_count: AtomicU64,
     /// The last sample of (accesses, updates, attached peers), and when it last changed.
-    active: Mutex<((u64, u64, u64), Instant)>,
+    last_activity: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
-    pub(in crate::net) attached: AtomicU64,
+    pub(in crate::net) attach_count: AtomicU64,
     pub(in crate::net) weight: Weight,
     /// Whether the application has opened a handle since the document was loaded.
     was_used: AtomicBool,
@@ -102,7 +102,7 @@ pub(in crate::net) struct Loaded {
     /// The peers of the engine.
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
-    visits: AtomicU64,
+    access_count: AtomicU64,
     /// Counts the engine's inputs. Tasks that wait for an update or an ack watch it.
     progress: watch::Sender<u64>,
     /// The engine's next timer deadline.
@@ -128,25 +128,25 @@ impl Loaded {
             is_struct,
             conflicts: Arc::default(),
             engine,
-            alarm: Alarm::default(),
-            uses: AtomicUsize::new(0),
+            wake_trigger: WakeTrigger::default(),
+            pins: AtomicUsize::new(0),
             handles: AtomicUsize::new(0),
-            opened: AtomicU64::new(0),
-            opened_once: AtomicU64::new(0),
-            compared: AtomicU64::new(0),
-            is_quiet: AtomicBool::new(true),
+            open_count: AtomicU64::new(0),
+            single_use_mark: AtomicU64::new(0),
+            matched_hash: AtomicU64::new(0),
+            needs_offer: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
             is_type_assumed: AtomicBool::new(false),
-            refusals: Mutex::default(),
+            rejections: Mutex::default(),
             is_dirty: AtomicBool::new(false),
-            late_result: Mutex::default(),
+            deferred_commit_result: Mutex::default(),
             waits: LockWaits::default(),
-            tracked: Mutex::default(),
-            at_stop: OnceLock::new(),
+            tracked_updates: Mutex::default(),
+            shutdown_token: OnceLock::new(),
             totals: Mutex::default(),
-            greeted: AtomicU64::new(0),
-            active: Mutex::new(((0, 0, 0), env::instant())),
-            attached: AtomicU64::new(0),
+            hello_count: AtomicU64::new(0),
+            last_activity: Mutex::new(((0, 0, 0), env::instant())),
+            attach_count: AtomicU64::new(0),
             weight: Weight::default(),
             was_used: AtomicBool::new(false),
             was_offered: AtomicBool::new(false),
@@ -156,7 +156,7 @@ impl Loaded {
             deleted: watch::Sender::new(false),
             is_suspended: AtomicBool::new(false),
             sinks: Mutex::default(),
-            visits: AtomicU64::new(0),
+            access_count: AtomicU64::new(0),
             progress: watch::Sender::new(0),
             timer: watch::Sender::new(None),
             notices: OnceLock::new(),
@@ -169,55 +169,55 @@ impl Loaded {
     }
 
     /// Pins the document in memory until the matching [`unpin`](Loaded::unpin).
-    pub(in crate::net) fn used(&self) {
-        self.uses.fetch_add(1, Ordering::AcqRel);
+    pub(in crate::net) fn pin(&self) {
+        self.pins.fetch_add(1, Ordering::AcqRel);
     }
 
-    pub(in crate::net) fn unused(&self) {
-        self.uses.fetch_sub(1, Ordering::AcqRel);
+    pub(in crate::net) fn unpin(&self) {
+        self.pins.fetch_sub(1, Ordering::AcqRel);
     }
 
-    pub(in crate::net) fn is_used(&self) -> bool {
-        self.uses.load(Ordering::Acquire) > 0
+    pub(in crate::net) fn is_pinned(&self) -> bool {
+        self.pins.load(Ordering::Acquire) > 0
     }
 
     /// Records a new application handle.
-    pub(in crate::net) fn taken(&self) {
+    pub(in crate::net) fn acquire_handle(&self) {
         self.handles.fetch_add(1, Ordering::AcqRel);
-        self.opened.fetch_add(1, Ordering::AcqRel);
+        self.open_count.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Returns the total number of handles opened since the document was loaded.
-    pub(in crate::net) fn opened(&self) -> u64 {
-        self.opened.load(Ordering::Acquire)
+    pub(in crate::net) fn open_count(&self) -> u64 {
+        self.open_count.load(Ordering::Acquire)
     }
 
     /// Notes that all handles so far belonged to single uses.
     pub(in crate::net) fn end_single_use(&self) {
-        self.opened_once.store(self.opened(), Ordering::Release);
-        self.alarm.ring();
+        self.single_use_mark.store(self.open_count(), Ordering::Release);
+        self.wake_trigger.fire();
     }
 
     /// Returns whether the application had no handle, except for single uses.
     pub(in crate::net) fn has_only_single_uses(&self) -> bool {
-        self.opened_once.load(Ordering::Acquire) == self.opened()
+        self.single_use_mark.load(Ordering::Acquire) == self.open_count()
     }
 
     /// Marks the document as used. Returns `true` only for the first call since it was loaded.
-    pub(in crate::net) fn is_first_use(&self) -> bool {
+    pub(in crate::net) fn mark_first_use(&self) -> bool {
         !self.was_used.swap(true, Ordering::AcqRel)
     }
 
     /// Marks the document as offered to all peers. Returns `true` only for the first call since it was loaded.
-    pub(in crate::net) fn is_first_offer(&self) -> bool {
+    pub(in crate::net) fn mark_first_offer(&self) -> bool {
         !self.was_offered.swap(true, Ordering::AcqRel)
     }
 
     /// Records that an application handle was dropped.
-    pub(in crate::net) fn dropped(&self) {
+    pub(in crate::net) fn release_handle(&self) {
         self.weight.touch();
         self.handles.fetch_sub(1, Ordering::AcqRel);
-        self.alarm.ring();
+        self.wake_trigger.fire();
     }
 
     /// Returns whether the engine has peers.
@@ -231,10 +231,10 @@ impl Loaded {
 
     /// Returns the time since the last application access, new update or new peer. Activity is sampled only when this
     /// method is called.
-    pub(in crate::net) fn idle(&self) -> Duration {
+    pub(in crate::net) fn idle_time(&self) -> Duration {
         let updates = self.read(|engine| engine.vector().len());
-        let activity = (self.visits(), updates, self.attached.load(Ordering::Relaxed));
-        let mut active = self.active.lock();
+        let activity = (self.access_count(), updates, self.attach_count.load(Ordering::Relaxed));
+        let mut active = self.last_activity.lock();
         if active.0 != activity {
             *active = (activity, env::instant());
         }
@@ -247,25 +247,25 @@ impl Loaded {
     }
 
     /// Records that a substream has closed, so that the next change offers the document again.
-    pub(in crate::net) fn quiet(&self) {
-        self.is_quiet.store(true, Ordering::SeqCst);
+    pub(in crate::net) fn mark_needs_offer(&self) {
+        self.needs_offer.store(true, Ordering::SeqCst);
     }
 
     /// Notes that a peer has the document with this state hash.
-    pub(in crate::net) fn compared(&self, state: u64) {
-        self.compared.store(state, Ordering::Relaxed);
-        self.alarm.ring();
-        self.progressed();
+    pub(in crate::net) fn record_match(&self, state_hash: u64) {
+        self.matched_hash.store(state_hash, Ordering::Relaxed);
+        self.wake_trigger.fire();
+        self.notify_progress();
     }
 
     /// Returns whether the state has matched a peer's at any time since the document was loaded.
     pub(in crate::net) fn was_shared(&self) -> bool {
-        self.compared.load(Ordering::Relaxed) != 0
+        self.matched_hash.load(Ordering::Relaxed) != 0
     }
 
     /// Returns whether the document is unchanged since it last matched a peer's.
     pub(in crate::net) fn is_shared(&self) -> bool {
-        self.compared.load(Ordering::Relaxed) == self.read(Machine::state_hash)
+        self.matched_hash.load(Ordering::Relaxed) == self.read(Machine::state_hash)
     }
 
     /// Prepares an unused engine for eviction. Returns its state hash and its detached writer, or `None` if it must
@@ -273,8 +273,9 @@ impl Loaded {
     pub(in crate::net) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
-        let is_tracked = self.tracked.try_lock().is_some_and(|tracked| *tracked == engine.vector().len());
-        if !is_tracked || self.conflicts.is_behind() || !engine.can_evict() {
+        let is_tracked =
+            self.tracked_updates.try_lock().is_some_and(|tracked| *tracked == engine.vector().len());
+        if !is_tracked || self.conflicts.has_pending() || !engine.can_evict() {
             return None;
         }
         Some((engine.state_hash(), engine.park_writer()))
@@ -288,7 +289,7 @@ impl Loaded {
     /// Signals the deletion to handles, waiting calls and clients. Call it under the engine's lock.
     pub(in crate::net) fn mark_deleted(&self) {
         self.deleted.send_replace(true);
-        self.progressed();
+        self.notify_progress();
     }
 
     pub(in crate::net) fn is_deleted(&self) -> bool {
@@ -296,22 +297,22 @@ impl Loaded {
     }
 
     /// Returns whether the host is about to drop the document, or checks it against a deletion.
-    pub(in crate::net) fn is_unsettled(&self) -> bool {
+    pub(in crate::net) fn is_deletion_pending(&self) -> bool {
         self.is_suspended.load(Ordering::SeqCst) || self.is_deleted()
     }
 
     /// Returns a receiver that becomes `true` when the document is deleted.
-    pub(in crate::net) fn deleted(&self) -> watch::Receiver<bool> {
+    pub(in crate::net) fn watch_deleted(&self) -> watch::Receiver<bool> {
         self.deleted.subscribe()
     }
 
     /// Returns an error if the document was deleted.
-    pub(in crate::net) fn check_present(&self) -> Result<(), NodeError> {
+    pub(in crate::net) fn check_not_deleted(&self) -> Result<(), NodeError> {
         if self.is_deleted() { Err(NodeError::Deleted) } else { Ok(()) }
     }
 
     /// Notes whether a peer lets this host write the document.
-    pub(in crate::net) fn granted(&self, peer: &str, may_write: bool) {
+    pub(in crate::net) fn record_grant(&self, peer: &str, may_write: bool) {
         let mut grants = self.grants.lock();
         grants.insert(peer.to_owned(), may_write);
     }
@@ -348,15 +349,15 @@ impl Loaded {
 
     /// Locks the engine of this document for a change.
     pub(in crate::net) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
-        self.waits.lock(|patience| engine.try_write_for(patience), || engine.write())
+        self.waits.lock(|timeout| engine.try_write_for(timeout), || engine.write())
     }
 
     /// Write-locks the engine, or returns `None` if another writer holds it beyond `SHORT_WAIT`. It does wait for
     /// readers, because overlapping reads could otherwise starve it.
     pub(in crate::net) fn write_lock_unless_busy(&self) -> Option<WriteLock<'_>> {
-        let shared = || self.engine.try_upgradable_read_for(MOMENT);
-        let upgrade_within = |patience| match shared() {
-            Some(shared) => RwLockUpgradableReadGuard::try_upgrade_for(shared, patience).ok().map(Some),
+        let shared = || self.engine.try_upgradable_read_for(SHORT_WAIT);
+        let upgrade_within = |timeout| match shared() {
+            Some(shared) => RwLockUpgradableReadGuard::try_upgrade_for(shared, timeout).ok().map(Some),
             None => Some(None),
         };
         self.waits.lock(upgrade_within, || shared().map(RwLockUpgradableReadGuard::upgrade))
@@ -365,17 +366,17 @@ impl Loaded {
     /// Reads the engine, or returns `None` if its lock is not free within the limit.
     pub(in crate::net) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
         let wait = || self.engine.try_read_for(limit);
-        let engine = if limit < STALL {
+        let engine = if limit < STALL_THRESHOLD {
             wait()
         } else {
-            self.waits.lock(|patience| self.engine.try_read_for(patience).map(Some), wait)
+            self.waits.lock(|timeout| self.engine.try_read_for(timeout).map(Some), wait)
         };
         engine.map(|engine| read(&*engine))
     }
 
     /// Returns the document's metrics, and its status if the lock is acquired within `limit`. Otherwise returns the
     /// cached metrics, so that one blocked document cannot block the host's status.
-    pub(in crate::net) fn survey(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
+    pub(in crate::net) fn sample_status(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
         let (status, warnings) =
             self.try_read(limit, |engine| (engine.status_at(now), warnings_of(&self.name, engine))).unzip();
         let mut last = self.totals.lock();
@@ -394,14 +395,14 @@ impl Loaded {
     }
 
     /// Records a read or write by the application.
-    pub(in crate::net) fn visited(&self) {
-        self.visits.fetch_add(1, Ordering::Relaxed);
-        self.alarm.ring();
+    pub(in crate::net) fn record_access(&self) {
+        self.access_count.fetch_add(1, Ordering::Relaxed);
+        self.wake_trigger.fire();
     }
 
     /// Returns the number of accesses so far.
-    pub(in crate::net) fn visits(&self) -> u64 {
-        self.visits.load(Ordering::Relaxed)
+    pub(in crate::net) fn access_count(&self) -> u64 {
+        self.access_count.load(Ordering::Relaxed)
     }
 
     /// Returns a receiver for the engine's next timer deadline.
@@ -410,7 +411,7 @@ impl Loaded {
     }
 
     /// Wakes all waiting tasks.
-    pub(in crate::net) fn progressed(&self) {
+    pub(in crate::net) fn notify_progress(&self) {
         if self.progress.receiver_count() > 0 {
             self.progress.send_modify(|count| *count = count.wrapping_add(1));
         }
@@ -435,8 +436,8 @@ impl Loaded {
     }
 
     /// Subscribes to notices. The first call sets the channel's capacity.
-    pub(in crate::net) fn subscribe(&self, room: usize) -> broadcast::Receiver<Notice> {
-        self.notices.get_or_init(|| broadcast::Sender::new(room)).subscribe()
+    pub(in crate::net) fn subscribe(&self, capacity: usize) -> broadcast::Receiver<Notice> {
+        self.notices.get_or_init(|| broadcast::Sender::new(capacity)).subscribe()
     }
 }
 

@@ -13,9 +13,9 @@ use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// How long an ordinary write may hold an engine's lock.
-pub(super) const MOMENT: Duration = Duration::from_millis(2);
+pub(super) const SHORT_WAIT: Duration = Duration::from_millis(2);
 /// By default only a longer wait counts as a stall. Shorter ones are common on a busy machine, and each would cost a thread.
-pub(super) const STALL: Duration = Duration::from_millis(50);
+pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
 
 tokio::task_local! {
     static NODE_TASK: ();
@@ -47,10 +47,10 @@ pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
 
 impl LockWaits {
     pub(super) fn read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
-        let in_turn = |engine| ReadLock { engine, _overtaker: None };
+        let plain_guard = |engine| ReadLock { engine, _overtaker: None };
         self.lock(
-            |patience| lock.try_read_for(patience).map(in_turn),
-            || self.overtake(lock).unwrap_or_else(|| in_turn(lock.read())),
+            |timeout| lock.try_read_for(timeout).map(plain_guard),
+            || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
         )
     }
 
@@ -65,21 +65,21 @@ impl LockWaits {
     pub(super) fn lock<G>(&self, try_for: impl FnOnce(Duration) -> Option<G>, wait: impl FnOnce() -> G) -> G {
         let is_configured = self.blocks_in_place.load(Ordering::Relaxed);
         let is_stalled = self.stalled.load(Ordering::Relaxed) > 0;
-        let patience = if is_configured { MOMENT } else { STALL };
-        if let Some(guard) = try_for(if is_stalled { Duration::ZERO } else { patience }) {
+        let timeout = if is_configured { SHORT_WAIT } else { STALL_THRESHOLD };
+        if let Some(guard) = try_for(if is_stalled { Duration::ZERO } else { timeout }) {
             return guard;
         }
         // Count only threads that waited the full timeout. Otherwise ordinary contention could keep the count above
         // zero forever.
-        let counted = usize::from(!is_stalled);
-        self.stalled.fetch_add(counted, Ordering::Relaxed);
+        let increment = usize::from(!is_stalled);
+        self.stalled.fetch_add(increment, Ordering::Relaxed);
         let may_block = is_configured || NODE_TASK.try_with(|()| ()).is_ok();
         let guard = if may_block && is_on_multi_thread_runtime() {
             tokio::task::block_in_place(wait)
         } else {
             wait()
         };
-        self.stalled.fetch_sub(counted, Ordering::Relaxed);
+        self.stalled.fetch_sub(increment, Ordering::Relaxed);
         guard
     }
 }

@@ -12,7 +12,7 @@ use crate::proto::keepers::join::Join;
 
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]
-pub(in crate::net) struct Placed {
+pub(in crate::net) struct PlacementState {
     pub(in crate::net) completeness: RwLock<Completeness>,
     /// The progress of the root document's initial sync.
     pub(in crate::net) join: Mutex<Join>,
@@ -21,12 +21,12 @@ pub(in crate::net) struct Placed {
     /// Wakes the task that reviews the links, on the same events.
     pub(in crate::net) needs_review: Notify,
     /// The number of local documents that are no longer assigned to this host.
-    pub(in crate::net) leaving: AtomicUsize,
+    pub(in crate::net) pending_handoffs: AtomicUsize,
     /// The replica hosts of those documents that are disconnected or have a different placement.
-    pub(in crate::net) awaited: Mutex<Vec<String>>,
+    pub(in crate::net) awaited_hosts: Mutex<Vec<String>>,
 }
 
-impl Placed {
+impl PlacementState {
     pub(in crate::net) fn is_current(&self, placement: &Arc<Placement>) -> bool {
         self.completeness.read().is_current(placement)
     }

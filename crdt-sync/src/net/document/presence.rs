@@ -37,13 +37,13 @@ impl Record {
 }
 
 /// The sender of a record and its connected peers. This host need not forward the record to them.
-pub(in crate::net) type Reached = Arc<[String]>;
+pub(in crate::net) type CoveredPeers = Arc<[String]>;
 
 struct Entry {
     record: Arc<Record>,
     /// `None` for a local client.
-    reached: Option<Reached>,
-    received: Instant,
+    covered: Option<CoveredPeers>,
+    received_at: Instant,
     /// The entry's key in [`Table::changes`].
     change: u64,
     /// The value of `change` when the record's value last changed. A refresh does not advance it.
@@ -67,7 +67,7 @@ pub(in crate::net) struct Presences {
 pub(in crate::net) struct Table {
     rooms: BTreeMap<String, Room>,
     /// All records in arrival order. Each link needs only a cursor into this map.
-    changes: BTreeMap<u64, (Arc<Record>, Option<Reached>)>,
+    changes: BTreeMap<u64, (Arc<Record>, Option<CoveredPeers>)>,
     last_change: u64,
     bytes: usize,
     changed: watch::Sender<()>,
@@ -86,13 +86,18 @@ impl Table {
     }
 
     /// Adds a record, unless it is stale or the table is full. Returns whether it was added.
-    pub(in crate::net) fn insert(&mut self, record: Record, reached: Option<Reached>, now: Instant) -> bool {
+    pub(in crate::net) fn insert(
+        &mut self,
+        record: Record,
+        covered: Option<CoveredPeers>,
+        now: Instant,
+    ) -> bool {
         let old = self.rooms.get(&record.document).and_then(|room| room.entries.get(&record.id));
         let bytes = self.bytes + record.bytes() - old.map_or(0, |old| old.record.bytes());
         let is_outdated = old.is_some_and(|old| old.record.version >= record.version);
         // A peer must not overwrite a local client's record.
-        let replaces_own_guest = reached.is_some() && old.is_some_and(|old| old.reached.is_none());
-        if bytes > MAX_BYTES || is_outdated || replaces_own_guest {
+        let overwrites_local = covered.is_some() && old.is_some_and(|old| old.covered.is_none());
+        if bytes > MAX_BYTES || is_outdated || overwrites_local {
             return false;
         }
         self.bytes = bytes;
@@ -101,10 +106,10 @@ impl Table {
         let value_change =
             old.filter(|old| old.record.value == record.value).map_or(change, |old| old.value_change);
         let record = Arc::new(record);
-        self.changes.insert(change, (record.clone(), reached.clone()));
+        self.changes.insert(change, (record.clone(), covered.clone()));
         let room = self.rooms.entry(record.document.clone()).or_default();
         if let Some(old) =
-            room.entries.insert(record.id, Entry { record, reached, received: now, change, value_change })
+            room.entries.insert(record.id, Entry { record, covered, received_at: now, change, value_change })
         {
             self.changes.remove(&old.change);
         }
@@ -121,17 +126,17 @@ impl Table {
         for room in self.rooms.values_mut() {
             let before = room.entries.len();
             room.entries.retain(|_, entry| {
-                let is_present_here = entry.reached.is_none() && entry.record.value.is_some();
-                let age = now.saturating_duration_since(entry.received);
+                let is_present_here = entry.covered.is_none() && entry.record.value.is_some();
+                let age = now.saturating_duration_since(entry.received_at);
                 if is_present_here && age >= REFRESH {
                     due.push(Record::clone(&entry.record));
                 }
-                let stays = is_present_here || age < LIFETIME;
-                if !stays {
+                let keep = is_present_here || age < LIFETIME;
+                if !keep {
                     self.changes.remove(&entry.change);
                     self.bytes -= entry.record.bytes();
                 }
-                stays
+                keep
             });
             if room.entries.len() < before {
                 room.changed.send_replace(());
@@ -154,9 +159,9 @@ impl Table {
 
     /// Returns the next record that `peer` may lack, and advances `position` past it.
     pub(in crate::net) fn next_for(&self, peer: &str, position: &mut u64) -> Option<Arc<Record>> {
-        for (change, (record, reached)) in self.changes.range(*position + 1..) {
+        for (change, (record, covered)) in self.changes.range(*position + 1..) {
             *position = *change;
-            if !reached.iter().flat_map(|names| names.iter()).any(|name| name == peer) {
+            if !covered.iter().flat_map(|names| names.iter()).any(|name| name == peer) {
                 return Some(record.clone());
             }
         }
@@ -201,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_a_peer_ends_and_an_own_one_is_repeated() {
+    fn remote_records_expire_and_local_records_refresh() {
         let (mut table, now) = (Table::default(), env::instant());
         table.publish(record(1, 0, Some("here")), now);
         table.insert(record(2, 5, Some("there")), Some(["oslo".to_owned()].into()), now);
@@ -220,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_takes_only_records_that_need_no_more_room() {
+    fn a_full_table_accepts_only_records_that_fit() {
         let (mut table, now) = (Table::default(), env::instant());
         let large = "x".repeat(MAX_BYTES / 4);
-        let taken = [1, 2, 3, 4].map(|id| table.publish(record(id, 0, Some(&large)), now));
-        assert_eq!(taken, [true, true, true, false]);
+        let accepted = [1, 2, 3, 4].map(|id| table.publish(record(id, 0, Some(&large)), now));
+        assert_eq!(accepted, [true, true, true, false]);
         assert!(table.publish(record(1, 0, None), now) && table.publish(record(4, 0, Some(&large)), now));
     }
 }

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use super::activity::{Activity, Dormant};
 use super::loaded::Loaded;
-use super::summary::{Count, Summaries, Summary};
-use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
+use super::summary::{ScanResult, Summaries, Summary};
+use super::typed::{AnyDocument, DocumentFactory, Entry, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::readiness::Reason;
-use crate::net::status::totals::{Figures, Totals};
+use crate::net::status::totals::{IdleStats, Totals};
 use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::multidoc::eviction::{FULL_IDLE, Overflow};
@@ -32,13 +32,13 @@ const CONFLICT_BYTES: usize = 16 << 20;
 pub(in crate::net) struct Documents {
     table: Mutex<Table>,
     /// Notified when a document needs its conflicts counted, or a summary needs to be stored.
-    pub(in crate::net) has_uncounted: Notify,
+    pub(in crate::net) summary_work: Notify,
     /// Serializes document loads, because there is only one store.
     pub(in crate::net) loading: Arc<tokio::sync::Mutex<()>>,
     /// The estimated memory use of the loaded documents, in bytes.
     bytes: Arc<AtomicUsize>,
     /// Serializes evictions under memory pressure. Other callers wait here, so that loading cannot outpace eviction.
-    pub(in crate::net) room: tokio::sync::Mutex<Room>,
+    pub(in crate::net) eviction: tokio::sync::Mutex<EvictionState>,
     /// The documents whose expiry state has changed and is not yet in the change feed. Take this lock before all
     /// others.
     pub(in crate::net) expiry_changes: Mutex<BTreeSet<Key>>,
@@ -52,7 +52,7 @@ pub(in crate::net) struct Documents {
 
 /// The state of eviction under memory pressure.
 #[derive(Default)]
-pub(in crate::net) struct Room {
+pub(in crate::net) struct EvictionState {
     pub(in crate::net) overflow: Overflow,
     /// The documents that the program has opened, and that may have grown since.
     pub(in crate::net) unmeasured: VecDeque<Key>,
@@ -75,18 +75,18 @@ struct Table {
     /// The expired keys that would otherwise be listed.
     hidden: BTreeSet<Key>,
     /// The open conflicts of documents without a type, as of their last count. Most documents have none, and no entry.
-    counted: BTreeMap<Key, usize>,
+    conflict_counts: BTreeMap<Key, usize>,
     /// The documents whose conflicts have yet to be counted.
     uncounted: BTreeSet<Key>,
     counts_conflicts: bool,
     /// The type for documents that only peers open, and whether it is a struct.
-    kept_type: Option<(Make, bool)>,
+    kept_type: Option<(DocumentFactory, bool)>,
     /// The documents whose data did not match `kept_type`.
-    foreign: BTreeSet<Key>,
+    type_mismatches: BTreeSet<Key>,
     /// The documents known to contain an incomplete state transfer that version 0.1.4 merged.
     partial: BTreeSet<Key>,
     /// The accumulated metrics of all engines that have left memory.
-    past: Totals,
+    past_totals: Totals,
     /// The estimated size of the conflict records of evicted documents.
     conflict_bytes: usize,
 }
@@ -98,15 +98,15 @@ struct Evicted {
     /// The detached writer, which lets this incarnation keep its replica id after a reload.
     parked: Option<Box<ParkedWriter>>,
     /// `None` until the program has opened the document with its type.
-    make: Option<Make>,
+    make: Option<DocumentFactory>,
     is_typed: bool,
     /// `None` if the document has not been loaded since startup.
-    share: Option<Box<Share>>,
+    stats: Option<Box<EvictedStats>>,
 }
 
 /// An evicted document's contribution to [`Table::past_totals`]. It is subtracted on reload, because the new engine
 /// counts it again.
-struct Share {
+struct EvictedStats {
     /// The time of the eviction, if the program has used the document.
     evicted_at: Option<Instant>,
     updates: u64,
@@ -148,7 +148,7 @@ impl Table {
         self.loaded.get(key).map(|entry| DocumentGuard::new(entry.loaded.clone()))
     }
 
-    fn set_valued(&mut self, key: Key, has_value: bool) {
+    fn set_has_value(&mut self, key: Key, has_value: bool) {
         if has_value {
             self.valueless.remove(&key);
         } else {
@@ -158,16 +158,16 @@ impl Table {
     }
 
     /// Adds the metrics of a document that leaves memory to `past_totals`, and returns its contribution.
-    fn add_past(&mut self, entry: &Entry) -> Share {
-        let (totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
+    fn archive_stats(&mut self, entry: &Entry) -> EvictedStats {
+        let (totals, _) = entry.loaded.sample_status(Duration::ZERO, Duration::ZERO);
         let conflicts =
             entry.typed.park_conflicts().filter(|(_, bytes)| self.conflict_bytes + bytes <= CONFLICT_BYTES);
         self.conflict_bytes += conflicts.as_ref().map_or(0, |(_, bytes)| *bytes);
-        self.past.add(&totals);
+        self.past_totals.add(&totals);
         // Keep only this warning, because the `unreadable` count shows when it ends. Others could never be cleared.
-        self.past.warnings.retain(|warning| matches!(warning, Reason::Unreadable { .. }));
-        Share {
-            evicted_at: (entry.loaded.opened() > 0).then(env::instant),
+        self.past_totals.warnings.retain(|warning| matches!(warning, Reason::Unreadable { .. }));
+        EvictedStats {
+            evicted_at: (entry.loaded.open_count() > 0).then(env::instant),
             updates: totals.updates,
             unreadable: totals.unreadable,
             stranded_rights: totals.stranded_rights,
@@ -177,25 +177,25 @@ impl Table {
     }
 
     /// Replaces the number of open conflicts of a document without a type.
-    fn set_counted(&mut self, key: Key, open: usize) {
+    fn set_conflict_count(&mut self, key: Key, open: usize) {
         self.uncounted.remove(&key);
-        self.past.conflicts.open -= self.counted.remove(&key).unwrap_or(0);
+        self.past_totals.conflicts.open -= self.conflict_counts.remove(&key).unwrap_or(0);
         if open > 0 {
-            self.counted.insert(key, open);
-            self.past.conflicts.open += open;
+            self.conflict_counts.insert(key, open);
+            self.past_totals.conflicts.open += open;
         }
     }
 
     /// Subtracts the contribution of a reloaded or forgotten document. Returns its conflict records.
-    fn subtract(&mut self, share: Share) -> Option<Box<dyn Any + Send>> {
-        self.past.updates -= share.updates;
-        self.past.unreadable -= share.unreadable;
-        self.past.stranded_rights -= share.stranded_rights;
-        self.past.conflicts.open -= share.open_conflicts;
-        if self.past.conflicts.open == 0 {
-            self.past.conflicts.most_siblings = 0;
+    fn subtract_stats(&mut self, stats: EvictedStats) -> Option<Box<dyn Any + Send>> {
+        self.past_totals.updates -= stats.updates;
+        self.past_totals.unreadable -= stats.unreadable;
+        self.past_totals.stranded_rights -= stats.stranded_rights;
+        self.past_totals.conflicts.open -= stats.open_conflicts;
+        if self.past_totals.conflicts.open == 0 {
+            self.past_totals.conflicts.most_siblings = 0;
         }
-        let (records, bytes) = share.conflicts?;
+        let (records, bytes) = stats.conflicts?;
         self.conflict_bytes -= bytes;
         Some(records)
     }
@@ -206,12 +206,12 @@ pub(in crate::net) struct DocumentGuard(Arc<Loaded>);
 
 impl DocumentGuard {
     pub(in crate::net) fn new(document: Arc<Loaded>) -> Self {
-        document.used();
+        document.pin();
         Self(document)
     }
 
     /// Returns whether both guards refer to the same loaded instance.
-    pub(in crate::net) fn is(&self, other: &Self) -> bool {
+    pub(in crate::net) fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
@@ -224,7 +224,7 @@ impl Clone for DocumentGuard {
 
 impl Drop for DocumentGuard {
     fn drop(&mut self) {
-        self.0.unused();
+        self.0.unpin();
     }
 }
 
@@ -242,7 +242,7 @@ impl Documents {
     }
 
     /// Registers the documents found in the store at startup, all as evicted.
-    pub(in crate::net) fn found(
+    pub(in crate::net) fn register_stored(
         &self,
         cluster: &str,
         documents: BTreeMap<String, DocumentInfo>,
@@ -259,7 +259,7 @@ impl Documents {
                 parked: None,
                 make: None,
                 is_typed: false,
-                share: None,
+                stats: None,
             };
             (key_of(cluster, &name), evicted)
         });
@@ -285,11 +285,11 @@ impl Documents {
     }
 
     /// Records the result of a conflict count, unless the document has changed or acquired a type meanwhile.
-    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, count: Count) {
+    pub(in crate::net) fn record_count(&self, key: Key, info: DocumentInfo, count: ScanResult) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
-            table.set_counted(key, count.open_conflicts);
-            table.set_valued(key, count.has_value);
+            table.set_conflict_count(key, count.open_conflicts);
+            table.set_has_value(key, count.has_value);
             if count.is_partial {
                 table.partial.insert(key);
             }
@@ -307,17 +307,17 @@ impl Documents {
     }
 
     /// Returns the names of the documents that contain an incomplete state transfer.
-    pub(in crate::net) fn partial(&self) -> Vec<String> {
+    pub(in crate::net) fn partial_names(&self) -> Vec<String> {
         let keys = self.table().partial.clone();
         keys.iter().filter_map(|key| self.name_of(key)).collect()
     }
 
     /// Applies a persisted summary in place of a recount, if it matches the stored state hash.
-    pub(in crate::net) fn recall(&self, key: Key, summary: Summary) {
+    pub(in crate::net) fn restore_summary(&self, key: Key, summary: Summary) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info.state == summary.state) {
-            table.set_counted(key, summary.open_conflicts);
-            table.set_valued(key, summary.has_value);
+            table.set_conflict_count(key, summary.open_conflicts);
+            table.set_has_value(key, summary.has_value);
         }
     }
 
@@ -325,8 +325,8 @@ impl Documents {
     pub(in crate::net) fn summarize(&self, key: &Key) {
         let Some(summaries) = self.summaries.get() else { return };
         let Some((loaded, typed)) = self.find_typed(key) else { return };
-        summaries.note(&loaded, &*typed, self.value_check.get());
-        self.has_uncounted.notify_one();
+        summaries.record(&loaded, &*typed, self.value_check.get());
+        self.summary_work.notify_one();
     }
 
     /// Re-evaluates whether a loaded document has a value, if the host lists only such documents.
@@ -337,7 +337,7 @@ impl Documents {
         check(&*typed, &mut |has_value| {
             let mut table = self.table();
             if table.loaded.get(&key).is_some_and(|entry| Arc::ptr_eq(&entry.typed, &typed)) {
-                table.set_valued(key, has_value);
+                table.set_has_value(key, has_value);
             }
         });
     }
@@ -348,51 +348,52 @@ impl Documents {
 
     /// Returns whether a document that the application had opened was evicted within `FULL_IDLE`.
     pub(in crate::net) fn was_just_evicted(&self, key: &Key) -> bool {
-        let evicted_at = self.table().evicted.get(key).and_then(|evicted| evicted.share.as_ref()?.evicted_at);
+        let evicted_at = self.table().evicted.get(key).and_then(|evicted| evicted.stats.as_ref()?.evicted_at);
         evicted_at.is_some_and(|at| at.elapsed() < FULL_IDLE)
     }
 
     /// Returns the idle time, key and size of each document that may be evicted under memory pressure.
-    pub(in crate::net) fn displaceable(&self) -> Vec<(Duration, Key, usize)> {
+    pub(in crate::net) fn eviction_candidates(&self) -> Vec<(Duration, Key, usize)> {
         let table = self.table();
         let now = env::instant();
-        let free = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
-        free.filter_map(|(key, Entry { loaded, .. })| {
-            Some((loaded.weight.idle(now)?, *key, loaded.weight.bytes()))
-        })
-        .collect()
+        let unopened = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
+        unopened
+            .filter_map(|(key, Entry { loaded, .. })| {
+                Some((loaded.weight.idle_time(now)?, *key, loaded.weight.bytes()))
+            })
+            .collect()
     }
 
     /// Returns the bytes of the loaded documents that the program has not used.
     pub(in crate::net) fn bytes_for_peers(&self) -> usize {
         let table = self.table();
         let all = table.loaded.values().map(|entry| &entry.loaded);
-        all.filter(|loaded| loaded.visits() == 0 && !loaded.has_handles())
+        all.filter(|loaded| loaded.access_count() == 0 && !loaded.has_handles())
             .map(|loaded| loaded.weight.bytes())
             .sum()
     }
 
     /// Adds a document that was loaded.
     pub(in crate::net) fn insert(&self, key: Key, entry: Entry) {
-        entry.loaded.weight.count_in(self.bytes.clone());
+        entry.loaded.weight.register(self.bytes.clone());
         entry.loaded.measure();
         let mut table = self.table();
-        let share = table.evicted.remove(&key).and_then(|evicted| evicted.share);
-        if let Some(records) = share.and_then(|share| table.subtract(*share)) {
+        let stats = table.evicted.remove(&key).and_then(|evicted| evicted.stats);
+        if let Some(records) = stats.and_then(|share| table.subtract_stats(*share)) {
             entry.typed.resume_conflicts(records);
         }
         if !entry.is_untyped {
-            table.set_counted(key, 0);
+            table.set_conflict_count(key, 0);
         }
         if entry.loaded.is_draft.load(Ordering::Acquire) {
             table.drafts.insert(key);
         }
-        let is_new = !entry.is_untyped && *entry.loaded.tracked.lock() == 0;
+        let is_new = !entry.is_untyped && *entry.loaded.tracked_updates.lock() == 0;
         if is_new && self.value_check.get().is_some() {
             table.valueless.insert(key);
         }
         table.names.insert(entry.loaded.name.as_str().into(), key);
-        table.activity.insert(key, &entry.loaded.alarm);
+        table.activity.insert(key, &entry.loaded.wake_trigger);
         table.loaded.insert(key, entry);
         table.update_hidden(key);
         drop(table);
@@ -400,7 +401,7 @@ impl Documents {
     }
 
     /// Makes a draft an ordinary document. Returns whether it was one.
-    pub(in crate::net) fn keep(&self, key: &Key, document: &Loaded) -> bool {
+    pub(in crate::net) fn promote_draft(&self, key: &Key, document: &Loaded) -> bool {
         let mut table = self.table();
         if document.is_deleted() {
             // The key may already belong to a new document with the same name.
@@ -424,15 +425,15 @@ impl Documents {
             table.drafts.union(&table.valueless).filter_map(|key| Some((key, table.loaded.get(key)?)));
         // Skip unused drafts, such as one left by a rejected write. The next sweep discards them.
         let open = loaded.filter(|(key, entry)| {
-            entry.loaded.has_handles() || table.drafts.contains(*key) && entry.loaded.is_used()
+            entry.loaded.has_handles() || table.drafts.contains(*key) && entry.loaded.is_pinned()
         });
         open.map(|(_, entry)| entry.loaded.name.clone()).collect()
     }
 
     /// Removes a draft if it is unused.
-    pub(in crate::net) fn discard(&self, key: &Key) {
+    pub(in crate::net) fn discard_draft(&self, key: &Key) {
         let mut table = self.table();
-        let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used());
+        let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_pinned());
         if is_unused && table.drafts.remove(key) {
             table.valueless.remove(key);
             table.unlist(key);
@@ -448,7 +449,11 @@ impl Documents {
     }
 
     /// Sets the type for documents that only peers open, and the check for values.
-    pub(in crate::net) fn assume(&self, kept_type: Option<(Make, bool)>, value_check: Option<ValueCheck>) {
+    pub(in crate::net) fn set_assumed_type(
+        &self,
+        kept_type: Option<(DocumentFactory, bool)>,
+        value_check: Option<ValueCheck>,
+    ) {
         if let Some(check) = value_check {
             self.value_check.get_or_init(|| check);
         }
@@ -460,21 +465,21 @@ impl Documents {
     }
 
     /// Records that a document does not have the assumed type. Returns whether this was newly recorded.
-    pub(in crate::net) fn note_foreign(&self, key: Key) -> bool {
+    pub(in crate::net) fn record_type_mismatch(&self, key: Key) -> bool {
         let mut table = self.table();
-        table.kept_type.is_some() && table.foreign.insert(key)
+        table.kept_type.is_some() && table.type_mismatches.insert(key)
     }
 
     /// Returns the factory for loading a document on a peer's behalf, typed if possible. `is_struct` is used only for a
     /// new document.
-    pub(in crate::net) fn maker(&self, key: &Key, is_struct: bool) -> Make {
+    pub(in crate::net) fn factory_for(&self, key: &Key, is_struct: bool) -> DocumentFactory {
         let table = self.table();
         let evicted = table.evicted.get(key);
         let is_struct = evicted.map_or(is_struct, |evicted| evicted.info.is_struct);
         let assumed = table.kept_type.filter(|kept| kept.1 == is_struct).map(|kept| kept.0);
         let typed = evicted.and_then(|evicted| evicted.make).or(assumed);
         match typed {
-            Some(make) if !table.foreign.contains(key) => make,
+            Some(make) if !table.type_mismatches.contains(key) => make,
             _ => make_untyped(is_struct),
         }
     }
@@ -492,7 +497,7 @@ impl Documents {
     }
 
     /// Returns the metadata of an evicted document.
-    pub(in crate::net) fn at_rest(&self, key: &Key) -> Option<DocumentInfo> {
+    pub(in crate::net) fn evicted_info(&self, key: &Key) -> Option<DocumentInfo> {
         self.table().evicted.get(key).map(|evicted| evicted.info)
     }
 
@@ -588,11 +593,11 @@ impl Documents {
     }
 
     /// Returns the active documents, and a consistent snapshot of the metrics of all others.
-    pub(in crate::net) fn survey(&self) -> (Vec<DocumentGuard>, Figures) {
+    pub(in crate::net) fn snapshot(&self) -> (Vec<DocumentGuard>, IdleStats) {
         let mut table = self.table();
         table.activity.wake_due(env::instant());
-        let mut others = table.activity.figures().clone();
-        others.totals.add(&table.past);
+        let mut others = table.activity.dormant_stats().clone();
+        others.totals.add(&table.past_totals);
         (table.activity.active().filter_map(|key| table.guard(key)).collect(), others)
     }
 
@@ -610,7 +615,7 @@ impl Documents {
     pub(in crate::net) fn suspend(&self, key: &Key, dormant: Dormant) {
         let table = &mut *self.table();
         if let Some(entry) = table.loaded.get(key) {
-            table.activity.suspend(&entry.loaded.alarm, dormant);
+            table.activity.suspend(&entry.loaded.wake_trigger, dormant);
         }
     }
 
@@ -618,7 +623,7 @@ impl Documents {
         self.table().loaded.len()
     }
 
-    pub(in crate::net) fn evicted(&self) -> usize {
+    pub(in crate::net) fn evicted_len(&self) -> usize {
         self.table().evicted.len()
     }
 
@@ -647,7 +652,7 @@ impl Documents {
     pub(in crate::net) fn remove_unused(&self, key: &Key, check: impl FnOnce(&Loaded) -> bool) -> bool {
         let table = self.table();
         let may_remove =
-            table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded));
+            table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_pinned() && check(&entry.loaded));
         may_remove && Self::remove_from(table, key)
     }
 
@@ -655,24 +660,26 @@ impl Documents {
         table.unlist(key);
         let loaded = table.loaded.remove(key);
         let evicted = table.evicted.remove(key);
-        table.set_counted(*key, 0);
-        let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
-        table.foreign.remove(key);
+        table.set_conflict_count(*key, 0);
+        let existed = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
+        table.type_mismatches.remove(key);
         table.partial.remove(key);
         table.update_hidden(*key);
         table.valueless.remove(key);
-        let share = loaded.as_ref().map(|entry| table.add_past(entry));
-        if let Some(share) = share.or(evicted.and_then(|evicted| evicted.share).map(|share| *share)) {
-            table.subtract(share);
+        let stats = loaded.as_ref().map(|entry| table.archive_stats(entry));
+        if let Some(share) = stats.or(evicted.and_then(|evicted| evicted.stats).map(|share| *share)) {
+            table.subtract_stats(share);
         }
         drop(table);
-        was_held
+        existed
     }
 
     /// Evicts a document if it is unused and fully stored. Returns whether it was evicted.
     pub(in crate::net) fn evict(&self, key: &Key) -> bool {
         let mut table = self.table();
-        let Some(entry) = table.loaded.get(key).filter(|entry| !entry.loaded.is_used()) else { return false };
+        let Some(entry) = table.loaded.get(key).filter(|entry| !entry.loaded.is_pinned()) else {
+            return false;
+        };
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
         let Some((name, _)) = table.names.get_key_value(entry.loaded.name.as_str()) else { return false };
@@ -681,14 +688,14 @@ impl Documents {
         let is_typed = !entry.is_untyped;
         if !is_typed && table.counts_conflicts {
             table.uncounted.insert(*key);
-            self.has_uncounted.notify_one();
+            self.summary_work.notify_one();
         }
         table.activity.remove(key);
         let entry = table.loaded.remove(key);
-        let share = entry.as_ref().map(|entry| Box::new(table.add_past(entry)));
+        let stats = entry.as_ref().map(|entry| Box::new(table.archive_stats(entry)));
         table
             .evicted
-            .insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, is_typed, share });
+            .insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, is_typed, stats });
         drop(table);
         // Deallocate the document outside the lock.
         drop(entry);

@@ -12,7 +12,7 @@ use crate::net::env;
 use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
 
 /// The upper limit for [`Store::longest_wait`]. A store may return any duration, which could overflow the clock.
-const MAX_GATHER_TIME: Duration = Duration::from_secs(3600);
+const MAX_BATCH_DELAY: Duration = Duration::from_secs(3600);
 
 /// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
 pub(in crate::net) fn is_volatile(document: &str) -> bool {
@@ -25,14 +25,14 @@ pub(in crate::net) struct StoreHandle {
     store: Mutex<Option<Box<dyn Store>>>,
     pub(in crate::net) place: String,
     /// How long updates may be batched before a commit.
-    pub(in crate::net) wait: Duration,
+    pub(in crate::net) max_batch_delay: Duration,
     pub(in crate::net) is_volatile: bool,
     /// Whether the application configured this store. Otherwise it is an in-memory store for evicted documents.
-    pub(in crate::net) is_given: bool,
+    pub(in crate::net) is_configured: bool,
     /// Whether the store supports named documents.
-    pub(in crate::net) has_names: bool,
+    pub(in crate::net) supports_named: bool,
     /// The id of this incarnation in the store's change feed.
-    pub(in crate::net) start: u64,
+    pub(in crate::net) incarnation: u64,
     /// The latest sequence number in the change feed.
     pub(in crate::net) last_change: watch::Sender<u64>,
 }
@@ -43,19 +43,28 @@ impl StoreHandle {
     pub(in crate::net) async fn open(
         store: Option<Box<dyn Store>>,
     ) -> Result<(Arc<Self>, BTreeMap<String, DocumentInfo>), StoreError> {
-        let is_given = store.is_some();
+        let is_configured = store.is_some();
         let mut store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
         let place = store.place();
-        let wait = store.longest_wait().min(MAX_GATHER_TIME);
+        let max_batch_delay = store.longest_wait().min(MAX_BATCH_DELAY);
         let is_volatile = store.is_volatile();
         let listing = spawn_blocking(move || (store.documents(), store));
-        let (documents, store) = listing.await.map_err(|_| panicked(&place))?;
+        let (documents, store) = listing.await.map_err(|_| panic_error(&place))?;
         let documents = documents?;
         let store = Mutex::new(Some(store));
-        let has_names = documents.is_some();
-        let start = u64::from_le_bytes(env::random());
+        let supports_named = documents.is_some();
+        let incarnation = u64::from_le_bytes(env::random());
         let last_change = watch::Sender::new(0);
-        let store_handle = Self { store, place, wait, is_volatile, is_given, has_names, start, last_change };
+        let store_handle = Self {
+            store,
+            place,
+            max_batch_delay,
+            is_volatile,
+            is_configured,
+            supports_named,
+            incarnation,
+            last_change,
+        };
         Ok((Arc::new(store_handle), documents.unwrap_or_default()))
     }
 
@@ -63,17 +72,17 @@ impl StoreHandle {
     pub(in crate::net) fn in_memory() -> Arc<Self> {
         let store = MemoryStore::default();
         let place = store.place();
-        let wait = Duration::ZERO;
+        let max_batch_delay = Duration::ZERO;
         let store = Mutex::new(Some(Box::new(store) as _));
         let last_change = watch::Sender::new(0);
         Arc::new(Self {
             store,
             place,
-            wait,
+            max_batch_delay,
             is_volatile: true,
-            is_given: false,
-            has_names: true,
-            start: 0,
+            is_configured: false,
+            supports_named: true,
+            incarnation: 0,
             last_change,
         })
     }
@@ -96,16 +105,16 @@ impl StoreHandle {
     }
 
     /// Runs `finish` on the store, then closes it. A concurrent call blocks until then.
-    pub(in crate::net) fn close(&self, last: impl FnOnce(&mut dyn Store)) {
+    pub(in crate::net) fn close(&self, finish: impl FnOnce(&mut dyn Store)) {
         let Ok(mut slot) = self.store.lock() else { return };
         if let Some(mut store) = slot.take() {
-            last(&mut *store);
+            finish(&mut *store);
         }
     }
 }
 
 /// Returns the error of a store that can no longer be used.
-pub(in crate::net) fn panicked(place: &str) -> StoreError {
+pub(in crate::net) fn panic_error(place: &str) -> StoreError {
     let kind = ErrorKind::Other;
     let reason = "the store panicked".to_owned();
     StoreError::new(place, StoreFault::Disk { kind, reason })

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::loaded::Loaded;
 use super::store::is_volatile;
-use super::typed::{AnyDocument, Document, Make, ValueCheck, make};
+use super::typed::{AnyDocument, Document, DocumentFactory, ValueCheck, make};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
 use crate::proto::digest::{Key, key_of};
@@ -22,7 +22,7 @@ pub(in crate::net) struct Summary {
 
 /// The result of scanning an evicted document.
 #[derive(Clone, Copy)]
-pub(in crate::net) struct Count {
+pub(in crate::net) struct ScanResult {
     pub(in crate::net) open_conflicts: usize,
     pub(in crate::net) has_value: bool,
     /// Whether the document contains an incomplete state transfer. It then gets no summary, so each restart detects it
@@ -32,9 +32,9 @@ pub(in crate::net) struct Count {
 
 /// Computes, encodes and decodes the summaries for one document type.
 pub(in crate::net) struct Summaries {
-    pub(in crate::net) make: Make,
+    pub(in crate::net) make: DocumentFactory,
     /// A hash of the type and the library version. Summaries with a different hash are ignored.
-    reader: Key,
+    schema_hash: Key,
     count: fn(&dyn AnyDocument) -> Option<usize>,
     /// The encoded summaries that are not yet stored, by document name.
     pub(in crate::net) unsaved: Mutex<BTreeMap<String, Vec<u8>>>,
@@ -42,12 +42,17 @@ pub(in crate::net) struct Summaries {
 
 impl Summaries {
     pub(in crate::net) fn of<T: Replicated>() -> Self {
-        let reader = key_of(env!("CARGO_PKG_VERSION"), &format!("{:?}", T::shape().to_bytes()));
-        Self { make: make::<T>, reader, count: count::<T>, unsaved: Mutex::default() }
+        let schema_hash = key_of(env!("CARGO_PKG_VERSION"), &format!("{:?}", T::shape().to_bytes()));
+        Self { make: make::<T>, schema_hash, count: count::<T>, unsaved: Mutex::default() }
     }
 
     /// Queues the summary of a loaded document, if it has this type and does not change during the count.
-    pub(in crate::net) fn note(&self, loaded: &Loaded, typed: &dyn AnyDocument, check: Option<&ValueCheck>) {
+    pub(in crate::net) fn record(
+        &self,
+        loaded: &Loaded,
+        typed: &dyn AnyDocument,
+        check: Option<&ValueCheck>,
+    ) {
         let Some(state) = try_state_hash(loaded) else { return };
         let Some(open) = (self.count)(typed) else { return };
         let mut flags = 0;
@@ -55,15 +60,15 @@ impl Summaries {
             check(typed, &mut |has_value| flags = if has_value { HAS_VALUE } else { HAS_NO_VALUE });
         }
         if try_state_hash(loaded) == Some(state) && !is_volatile(&loaded.name) {
-            let row =
-                [&self.reader[..], &state.to_le_bytes(), &(open as u64).to_le_bytes(), &[flags]].concat();
+            let row = [&self.schema_hash[..], &state.to_le_bytes(), &(open as u64).to_le_bytes(), &[flags]]
+                .concat();
             self.unsaved.lock().insert(loaded.name.clone(), row);
         }
     }
 
     /// Decodes a row. Returns `None` if it is for another type, or lacks a required `has_value` result.
-    pub(in crate::net) fn read(&self, row: &[u8], checks_values: bool) -> Option<Summary> {
-        let (state, rest) = row.strip_prefix(&self.reader[..])?.split_first_chunk()?;
+    pub(in crate::net) fn decode(&self, row: &[u8], checks_values: bool) -> Option<Summary> {
+        let (state, rest) = row.strip_prefix(&self.schema_hash[..])?.split_first_chunk()?;
         let (open, flags) = rest.split_first_chunk()?;
         let has_value = match flags {
             [_] if !checks_values => true,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::store::{StoreHandle, panicked};
+use super::store::{StoreHandle, panic_error};
 use crate::proto::digest::Key;
-use crate::proto::keepers::completeness::HISTORY;
-use crate::proto::tombstones::{HEAD, Tombstones};
+use crate::proto::keepers::completeness::HISTORY_KEY;
+use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
 /// A host's tombstones. Lock order: `all`, then `unsaved`. No other lock is taken under either.
@@ -19,9 +19,9 @@ pub(in crate::net) struct SharedTombstones {
     /// The uncommitted changes. A tombstone is committed in the same batch as the removal of its document.
     unsaved: Mutex<DeletionBatch>,
     /// Serializes commits, so that waiting callers do not each occupy a blocking thread.
-    pub(in crate::net) turn: tokio::sync::Mutex<()>,
+    pub(in crate::net) commit_lock: tokio::sync::Mutex<()>,
     /// The number of batches that are being committed.
-    pub(in crate::net) saving: AtomicU64,
+    pub(in crate::net) batches_in_flight: AtomicU64,
     /// The number of documents that the store has removed.
     pub(in crate::net) removed: AtomicU64,
 }
@@ -30,12 +30,13 @@ impl SharedTombstones {
     /// Loads the tombstones. Also returns the placement history, which is stored as a row among them.
     pub(in crate::net) async fn open(
         store: &Arc<StoreHandle>,
-        keep: Duration,
+        retention: Duration,
     ) -> Result<(Self, Vec<u8>), StoreError> {
-        let rows = store.with(|store| store.tombstones()).await.ok_or_else(|| panicked(&store.place))??;
+        let rows =
+            store.with(|store| store.tombstones()).await.ok_or_else(|| panic_error(&store.place))??;
         let Some(mut rows) = rows else { return Ok(Default::default()) };
-        let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
-        let tombstones = Tombstones::recover(rows, keep).map_err(|error| {
+        let history = rows.iter().position(|(key, _)| *key == HISTORY_KEY).map(|at| rows.swap_remove(at).1);
+        let tombstones = Tombstones::recover(rows, retention).map_err(|error| {
             StoreError::new(&store.place, StoreFault::Damaged { reason: format!("a tombstone: {error}") })
         })?;
         Ok((Self { all: Mutex::new(tombstones), ..Self::default() }, history.unwrap_or_default()))
@@ -52,11 +53,11 @@ impl SharedTombstones {
     /// Edits the tombstones. If the second result of `change` is `true`, the header row is queued for the next batch.
     pub(in crate::net) fn edit<R>(&self, change: impl FnOnce(&mut Tombstones) -> (R, bool)) -> (R, bool) {
         let mut all = self.lock();
-        let (result, has_new_head) = change(&mut all);
-        if has_new_head {
-            self.unsaved().tombstones.insert(HEAD, all.row(&HEAD));
+        let (result, header_changed) = change(&mut all);
+        if header_changed {
+            self.unsaved().tombstones.insert(HEADER_KEY, all.row(&HEADER_KEY));
         }
-        (result, has_new_head)
+        (result, header_changed)
     }
 
     /// Returns the hash of a document's deletions for the terms of a substream.

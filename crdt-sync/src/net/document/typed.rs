@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::loaded::Loaded;
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
-use crate::net::status::conflicts::{ConflictLog, look_at_some};
+use crate::net::status::conflicts::{ConflictLog, inspect_batch};
 use crate::proto::document::Typed;
 use crate::proto::document::untyped::{UntypedBytes, UntypedStruct};
 use crate::proto::machine::Machine;
@@ -18,7 +18,7 @@ pub(in crate::net) struct Document<T: Replicated> {
     /// The same engine as that of `loaded`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The most recent conflicts.
-    pub(in crate::net) journal: ConflictLog,
+    pub(in crate::net) conflict_log: ConflictLog,
 }
 
 /// A type-erased [`Document`]. Tasks use this trait to avoid monomorphization.
@@ -37,7 +37,7 @@ pub(in crate::net) trait AnyDocument: Any + Send + Sync {
 pub(in crate::net) struct Entry {
     pub(in crate::net) loaded: Arc<Loaded>,
     pub(in crate::net) typed: Arc<dyn AnyDocument>,
-    pub(in crate::net) make: Make,
+    pub(in crate::net) make: DocumentFactory,
     /// Whether the type is not known.
     pub(in crate::net) is_untyped: bool,
 }
@@ -47,31 +47,34 @@ pub(in crate::net) struct Entry {
 pub(in crate::net) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
 
 /// Creates an empty named document of one type.
-pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
+pub(in crate::net) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
 
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
-        Arc::new(Self { loaded, engine, journal: ConflictLog::new(TypeId::of::<T>()) })
+        Arc::new(Self { loaded, engine, conflict_log: ConflictLog::new(TypeId::of::<T>()) })
     }
 }
 
 impl<T: Replicated> AnyDocument for Document<T> {
     fn examine_conflicts(&self) -> bool {
         let before = self.loaded.conflicts.counts();
-        let has_more =
-            look_at_some(&self.loaded.conflicts, self.loaded.read_lock(&self.engine).doc(), &self.journal);
+        let has_more = inspect_batch(
+            &self.loaded.conflicts,
+            self.loaded.read_lock(&self.engine).doc(),
+            &self.conflict_log,
+        );
         if self.loaded.conflicts.counts() != before {
-            self.loaded.alarm.ring();
+            self.loaded.wake_trigger.fire();
         }
         has_more
     }
 
     fn park_conflicts(&self) -> Option<(Box<dyn Any + Send>, usize)> {
-        self.journal.park()
+        self.conflict_log.park()
     }
 
     fn resume_conflicts(&self, parked: Box<dyn Any + Send>) {
-        self.journal.resume(parked);
+        self.conflict_log.resume(parked);
         self.loaded.conflicts.wake();
     }
 }
@@ -90,15 +93,15 @@ pub(in crate::net) fn make<T: Replicated>(
 }
 
 pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
-    Box::new(move |document, tell| {
+    Box::new(move |document, callback| {
         if let Some(document) = (document as &dyn Any).downcast_ref::<Document<T>>() {
             let engine = document.loaded.read_lock(&document.engine);
-            tell(has_value(engine.doc()));
+            callback(has_value(engine.doc()));
         }
     })
 }
 
 /// Returns the factory for an untyped document.
-pub(in crate::net) fn make_untyped(is_struct: bool) -> Make {
+pub(in crate::net) fn make_untyped(is_struct: bool) -> DocumentFactory {
     if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }

@@ -27,12 +27,12 @@ struct Measurement {
     bytes: usize,
     updates: u64,
     /// The result of [`Machine::rough_memory`].
-    rough: usize,
+    estimate: usize,
 }
 
 impl Weight {
     /// Attaches the host-wide byte count. Call it before the first measurement.
-    pub(super) fn count_in(&self, total: Arc<AtomicUsize>) {
+    pub(super) fn register(&self, total: Arc<AtomicUsize>) {
         self.total.get_or_init(|| total);
         self.touch();
     }
@@ -41,12 +41,14 @@ impl Weight {
     pub(super) fn measure(&self, engine: &Machine) {
         let Some(total) = self.total.get() else { return };
         let updates = engine.vector().len();
-        let rough = engine.rough_memory();
+        let estimate = engine.rough_memory();
         let last = *self.last.lock();
-        if updates > last.updates + last.updates / 8 + 16 || rough.abs_diff(last.rough) >= last.bytes / 64 {
+        if updates > last.updates + last.updates / 8 + 16
+            || estimate.abs_diff(last.estimate) >= last.bytes / 64
+        {
             let bytes = engine.memory();
             total.fetch_add(bytes, Ordering::Relaxed);
-            let last = std::mem::replace(&mut *self.last.lock(), Measurement { bytes, updates, rough });
+            let last = std::mem::replace(&mut *self.last.lock(), Measurement { bytes, updates, estimate });
             total.fetch_sub(last.bytes, Ordering::Relaxed);
         }
     }
@@ -61,7 +63,7 @@ impl Weight {
     }
 
     /// Returns the time since the last use, or `None` if the document is hot and must stay.
-    pub(super) fn idle(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn idle_time(&self, now: Instant) -> Option<Duration> {
         let idle = now.saturating_duration_since((*self.used_at.lock())?);
         (idle >= FULL_IDLE || !self.is_hot.load(Ordering::Relaxed)).then_some(idle)
     }

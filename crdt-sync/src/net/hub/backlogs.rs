@@ -20,7 +20,7 @@ use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy;
 
 /// The maximum number of disconnected peers whose backlog is kept. Each backlog can have one entry per document.
-const MAX_ABSENT: usize = 16;
+const MAX_OFFLINE_BACKLOGS: usize = 16;
 
 impl Hub {
     /// Adds the new updates of a named document to all backlogs.
@@ -30,22 +30,24 @@ impl Hub {
 
     /// Like `track`, but returns a guard that keeps other threads from tracking the document.
     fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
-        let mut tracked = document.tracked.lock();
+        let mut tracked = document.tracked_updates.lock();
         let name = document.name.as_str();
         let now = self.started.elapsed();
         let updates = document.read(|engine| engine.vector().len());
-        let news = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
+        let new_updates = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
         self.each_link(|link| {
             let peer = link.substreams.mux().engine(name).map(|substream| substream.peer);
-            let measured = peer.and_then(|peer| document.read(|engine| engine.standing(peer, now)));
+            let measured = peer.and_then(|peer| document.read(|engine| engine.sync_status(peer, now)));
             if let Some(peer) = peer {
                 self.track_store(link, document, peer);
             }
-            policy::track(&mut self.link_context(link), name, news, measured);
+            policy::track(&mut self.link_context(link), name, new_updates, measured);
         });
-        if news > 0 {
-            for (_, backlog) in self.absent.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name)) {
-                backlog.changed(self.key_of(name), news, now);
+        if new_updates > 0 {
+            for (_, backlog) in
+                self.offline_backlogs.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name))
+            {
+                backlog.record_updates(self.key_of(name), new_updates, now);
             }
         }
         tracked
@@ -55,13 +57,13 @@ impl Hub {
     pub(super) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
         let is_stored = document.read(|engine| {
             if self.is_stopped() {
-                engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates())
+                engine.has_stored(peer, document.shutdown_token.get_or_init(|| engine.token()).updates())
             } else {
                 engine.has_stored(peer, engine.vector())
             }
         });
         if let Some(is_stored) = is_stored {
-            link.substreams.backlog.lock().stored(self.key_of(&document.name), is_stored);
+            link.substreams.backlog.lock().set_stored(self.key_of(&document.name), is_stored);
         }
     }
 
@@ -71,29 +73,29 @@ impl Hub {
         // Hold the guard, so that a change after the check below is tracked after the confirmation.
         let _tracked = document.as_ref().map(|document| self.track_locked(document));
         if let Some(document) = &document {
-            document.compared(state);
+            document.record_match(state);
         }
         if document.as_ref().is_none_or(|document| document.read(Machine::state_hash) == state) {
-            link.substreams.backlog.lock().equal(&self.key_of(name), self.started.elapsed());
+            link.substreams.backlog.lock().mark_equal(&self.key_of(name), self.started.elapsed());
         }
     }
 
     /// Closes the substreams and clears the backlog entries of a document that this host no longer has.
-    pub(in crate::net) fn forgotten(&self, name: &str) {
+    pub(in crate::net) fn stop_replicating(&self, name: &str) {
         let key = self.key_of(name);
         let now = self.started.elapsed();
         self.each_link(|link| {
             link.substreams.close(name, CloseReason::Absent);
             link.substreams.backlog.lock().forget(&key, now);
         });
-        for backlog in self.absent.lock().values_mut() {
+        for backlog in self.offline_backlogs.lock().values_mut() {
             backlog.forget(&key, now);
         }
     }
 
     /// Gives a new link the backlog of its peer.
     pub(in crate::net) fn resume_backlog(&self, link: &Link) {
-        let backlog = self.absent.lock().remove(&link.name);
+        let backlog = self.offline_backlogs.lock().remove(&link.name);
         if let Some(mut backlog) = backlog {
             backlog.restart();
             *link.substreams.backlog.lock() = backlog;
@@ -110,32 +112,32 @@ impl Hub {
             return;
         }
         let backlog = std::mem::take(&mut *link.substreams.backlog.lock());
-        let mut absent = self.absent.lock();
-        if absent.len() >= MAX_ABSENT {
-            absent.pop_first();
+        let mut offline = self.offline_backlogs.lock();
+        if offline.len() >= MAX_OFFLINE_BACKLOGS {
+            offline.pop_first();
         }
-        absent.insert(link.name.clone(), backlog);
+        offline.insert(link.name.clone(), backlog);
     }
 
     /// Restores each peer's replication lag from the store.
-    pub(in crate::net) fn recall_lags(&self) {
+    pub(in crate::net) fn restore_lags(&self) {
         if self.few_links {
             return;
         }
         let stored = self.read(Machine::stored_lags);
         let now_ms = env::wall_ms();
-        let backlogs = stored.into_iter().take(MAX_ABSENT).map(|(name, lag)| {
+        let backlogs = stored.into_iter().take(MAX_OFFLINE_BACKLOGS).map(|(name, lag)| {
             let documents = usize::try_from(lag.documents).unwrap_or(usize::MAX);
             let age = (documents > 0).then(|| Duration::from_millis(now_ms.saturating_sub(lag.since_ms)));
-            (name, Backlog::recalled(TotalLag { documents, updates: lag.documents, age }))
+            (name, Backlog::from_stored_lag(TotalLag { documents, updates: lag.documents, age }))
         });
-        *self.absent.lock() = backlogs.collect();
+        *self.offline_backlogs.lock() = backlogs.collect();
     }
 
     /// Persists the replication lag of each peer that keeps all documents. A connected peer is about to catch up, so
     /// its lag is recorded as zero except at shutdown.
     pub(in crate::net) fn store_lags(&self) {
-        if self.few_links || !self.store_handle.is_given {
+        if self.few_links || !self.store_handle.is_configured {
             return;
         }
         let mut lags = self.lags();
@@ -162,11 +164,11 @@ impl Hub {
     pub(in crate::net) fn lags(&self) -> BTreeMap<String, TotalLag> {
         let now = self.started.elapsed();
         let retired = self.read(Machine::retired);
-        let mut absent = self.absent.lock();
-        absent.retain(|name, _| !retired.contains(name));
+        let mut offline = self.offline_backlogs.lock();
+        offline.retain(|name, _| !retired.contains(name));
         let mut lags: BTreeMap<_, _> =
-            absent.iter().map(|(name, backlog)| (name.clone(), backlog.total(now))).collect();
-        drop(absent);
+            offline.iter().map(|(name, backlog)| (name.clone(), backlog.total(now))).collect();
+        drop(offline);
         self.each_link(|link| _ = lags.insert(link.name.clone(), link.substreams.backlog.lock().total(now)));
         lags
     }

@@ -27,18 +27,18 @@ impl Hub {
 
     pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {
         let now = self.now();
-        let known = self.tombstones.lock();
-        known.is_due(key, known.early(now))
+        let tombstones = self.tombstones.lock();
+        tombstones.is_due(key, tombstones.earliest_now(now))
     }
 
     /// Updates the expiry state in the registry. Returns the changes that are not yet in the change feed.
     pub(in crate::net) fn update_expired(&self) -> MutexGuard<'_, BTreeSet<Key>> {
         let mut unreported = self.documents.expiry_changes.lock();
         let now = self.now();
-        let mut known = self.tombstones.lock();
-        let time_ms = known.early(now);
-        let changes = known.take_expired(time_ms);
-        drop(known);
+        let mut tombstones = self.tombstones.lock();
+        let time_ms = tombstones.earliest_now(now);
+        let changes = tombstones.take_expired(time_ms);
+        drop(tombstones);
         for (key, is_expired) in changes {
             if self.documents.set_expired(key, is_expired) {
                 unreported.insert(key);
@@ -49,7 +49,7 @@ impl Hub {
 
     /// Returns whether both hosts keep all documents, or neither does. A server and a device do not split escrow rights
     /// evenly.
-    pub(in crate::net) fn is_equal(&self, link: &Link) -> bool {
+    pub(in crate::net) fn has_same_role(&self, link: &Link) -> bool {
         link.substreams.mux().peer_keeps_all() == Some(self.keeps_all)
     }
 

@@ -25,7 +25,7 @@ use crate::net::document::dirty::Urgency;
 use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::eviction::Reach;
+use crate::proto::multidoc::eviction::OfferScope;
 use crate::proto::{Event, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
@@ -34,7 +34,7 @@ type EraseType<D> = fn(&mut Machine<D>) -> &mut Machine;
 /// The actions that an engine requests after one input.
 struct Effects {
     /// The peers that the driver must disconnect, each with the reason.
-    refused_peers: Vec<(PeerId, PeerError)>,
+    rejected_peers: Vec<(PeerId, PeerError)>,
     /// The peers for which the engine may have a frame or a datagram.
     ready_peers: Vec<PeerId>,
     /// The engine's next timeout, as the time since the start of the host.
@@ -54,7 +54,7 @@ impl Loaded {
     pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let engine = self.engine.try_write().unwrap_or_else(|| {
             // The status counts the inputs that wait for a lock. The usual input does not pay for this count.
-            let _waiting = hub.inbound.wait();
+            let _waiting = hub.inbound.begin_wait();
             self.write_lock(&self.engine)
         });
         self.input_locked(hub, engine, input)
@@ -81,7 +81,7 @@ impl Loaded {
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
         // Periodic tasks skip a dormant document until its trigger fires, and any input may give them work.
-        self.alarm.ring();
+        self.wake_trigger.fire();
         // A time from before the wait for the lock could be earlier than that of the previous input.
         let now = hub.now();
         let result = input(&mut engine, now);
@@ -107,7 +107,7 @@ impl Loaded {
         mut guard: WriteLock<'_>,
         output: impl FnOnce(&mut Machine, Now) -> R,
     ) -> R {
-        self.alarm.ring();
+        self.wake_trigger.fire();
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
 
@@ -121,7 +121,7 @@ impl Loaded {
     }
 
     /// Calls the engine when its timer is due.
-    pub(in crate::net) fn timeout(&self, hub: &Hub) {
+    pub(in crate::net) fn handle_timeout(&self, hub: &Hub) {
         // Clear the timer first. `set_timer` keeps an earlier time, so the expired one would hide the next timeout.
         self.timer.send_replace(None);
         self.input(hub, |engine, now| engine.handle_timeout(now));
@@ -132,18 +132,18 @@ impl Loaded {
         let was_closed = self.is_closed.swap(false, Ordering::AcqRel);
         if was_closed {
             self.is_shut_down.send_replace(false);
-            self.input(hub, |engine, now| engine.stay(now));
+            self.input(hub, |engine, now| engine.cancel_leave(now));
         }
     }
 
     /// Makes a *draft* an ordinary document. A draft is an empty document that neither the store nor the peers know of.
-    pub(in crate::net) fn keep(&self, hub: &Hub) {
+    pub(in crate::net) fn promote_draft(&self, hub: &Hub) {
         if !self.is_draft.load(Ordering::Acquire) {
             return;
         }
         // The registry decides under its lock, because another thread may promote or delete the draft concurrently.
-        if hub.documents.keep(&hub.key_of(&self.name), self) {
-            hub.dirty.add(self, Urgency::MayGather);
+        if hub.documents.promote_draft(&hub.key_of(&self.name), self) {
+            hub.dirty.add(self, Urgency::Deferrable);
             hub.offer(&self.name);
         }
     }
@@ -152,15 +152,15 @@ impl Loaded {
     fn collect_effects(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Effects {
         let is_changed = self.publish_events(hub, engine);
         let missing_members = engine.take_missing();
-        let refused_peers = std::iter::from_fn(|| engine.poll_refused()).collect();
+        let rejected_peers = std::iter::from_fn(|| engine.poll_refused()).collect();
         // The root needs no request, because its own task for the store watches all its inputs.
         let store_request = if self.is_root() { None } else { engine.wants_store().map(Urgency::urgent_if) };
         // Every link is already a peer of the root, so there are no more peers to connect.
-        let lacks_peers = engine.escrow_mut().take_lack_of_peers() && !self.is_root();
+        let lacks_peers = engine.escrow_mut().take_needs_peers() && !self.is_root();
         let ready_peers = engine.ready(now);
         let timeout = engine.poll_timeout();
         Effects {
-            refused_peers,
+            rejected_peers,
             ready_peers,
             timeout,
             is_changed,
@@ -172,12 +172,12 @@ impl Loaded {
 
     /// Performs the requested actions. The engine's lock must be released.
     fn perform(&self, hub: &Hub, effects: &Effects) {
-        for (peer, error) in &effects.refused_peers {
+        for (peer, error) in &effects.rejected_peers {
             // A *sink* is the sending side of a peer. Unlock the sink table before the rejection, which takes other
             // locks.
             let sink = self.sinks().get(peer).cloned();
             if let Some(sink) = sink {
-                hub.refuse(self, &*sink, error);
+                hub.reject_peer(self, &*sink, error);
             }
         }
         self.set_timer(hub, effects.timeout);
@@ -185,7 +185,7 @@ impl Loaded {
         if effects.is_changed {
             // A host can list only the documents that have a value, and the change may have added or removed it.
             hub.documents.check_value(|| hub.key_of(&self.name));
-            self.keep(hub);
+            self.promote_draft(hub);
         }
         // Drafts are not stored. A draft's first change has promoted it just above, so that change is stored.
         if let Some(urgency) = effects.store_request
@@ -197,7 +197,7 @@ impl Loaded {
         self.open_substreams(hub, effects);
         self.wake_senders(&effects.ready_peers);
         // Any input can be the one that a caller of `wait_for`, `durable` or `replicated` waits for.
-        self.progressed();
+        self.notify_progress();
     }
 
     /// Opens substreams, if the engine needs peers that it does not have.
@@ -211,11 +211,11 @@ impl Loaded {
 
         // `needs_offer` is set while a peer that has the document may lack a substream. The first change opens the
         // missing substreams, and later changes reuse them. Closing a substream sets the flag again.
-        let ends_quiet = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
-        match Reach::of(ends_quiet, can_reach_members, effects.lacks_peers) {
-            Reach::Nobody => {}
-            Reach::Holders => hub.changed(&self.name),
-            Reach::Everybody => hub.offer(&self.name),
+        let must_offer = effects.is_changed && self.needs_offer.swap(false, Ordering::SeqCst);
+        match OfferScope::new(must_offer, can_reach_members, effects.lacks_peers) {
+            OfferScope::Nobody => {}
+            OfferScope::Holders => hub.offer_change(&self.name),
+            OfferScope::Everybody => hub.offer(&self.name),
         }
     }
 
@@ -256,7 +256,7 @@ impl Loaded {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
             if matches!(event, Event::PeerUp { .. }) {
                 // A caller of `replicated` watches this count, because a new peer does not know of its wait.
-                self.greeted.fetch_add(1, Ordering::Relaxed);
+                self.hello_count.fetch_add(1, Ordering::Relaxed);
             }
             self.record_event(hub, &event);
             self.notify(Notice::Event(event));
@@ -295,7 +295,7 @@ impl Loaded {
                 );
             }
             Event::Drift { ahead, .. } => {
-                hub.clock.stamp_ahead(*ahead);
+                hub.clock.record_skew(*ahead);
                 tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
             }
             Event::Voided { users, .. } => {
@@ -321,14 +321,14 @@ impl Loaded {
             Event::HiddenRecords(hidden) => {
                 tracing::warn!(document, %hidden, "records hidden by a new field")
             }
-            Event::Conflict { update, dot } => self.conflicts.found(*update, *dot),
+            Event::Conflict { update, dot } => self.conflicts.enqueue(*update, *dot),
             Event::WalkStarted { peer, role } => {
                 tracing::info!(document, link = peer.0, ?role, "state transfer started");
             }
             Event::WalkFinished { peer, role, outcome } => {
                 // A state transfer reports no single conflicts, so the receiver searches the document for them.
                 if *role == WalkRole::Receiver {
-                    self.conflicts.search();
+                    self.conflicts.request_search();
                 }
                 tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
             }
@@ -340,8 +340,9 @@ impl Loaded {
 /// Requests temporary links to these members, on a host that normally connects only to its neighbours.
 fn request_links(hub: &Hub, missing_members: &[String]) {
     // The stability round cannot finish while one of them is unreachable, so dialling the others would be wasted.
-    let is_any_away = hub.read(Machine::away).iter().any(|name| missing_members.contains(name));
-    if !is_any_away {
+    let any_unreachable =
+        hub.read(Machine::unreachable_members).iter().any(|name| missing_members.contains(name));
+    if !any_unreachable {
         hub.input(|root, now| root.seek_members(missing_members, now));
     }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::Hub;
 use crate::net::document::access::Access;
-use crate::net::link::peer_table::Phase;
+use crate::net::link::peer_table::DialPhase;
 use crate::net::link::substreams::Substream;
 use crate::proto::digest::Key;
 use crate::proto::keepers::completeness::Completeness;
-use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
+use crate::proto::keepers::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::keepers::review::{Review, review};
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
@@ -21,7 +21,7 @@ use crate::proto::{MemberState, Now};
 /// Do not call these methods while holding a document's lock.
 impl Hub {
     pub(in crate::net) fn view(&self) -> ClusterView {
-        ClusterView::of(&mut &*self)
+        ClusterView::capture(&mut &*self)
     }
 
     pub(in crate::net) fn review(&self) -> Review {
@@ -30,29 +30,30 @@ impl Hub {
 
     /// Returns whether the local copy of a document is known to be complete, which is required to admit validated
     /// clients.
-    pub(in crate::net) fn check_sure_of(&self, document: &str) -> bool {
-        let is_sure = || {
-            let ours = self.placed.completeness.read();
-            ours.is_sure() && (document.is_empty() || ours.is_sure_of(document))
+    pub(in crate::net) fn is_known_complete(&self, document: &str) -> bool {
+        let is_complete = || {
+            let completeness = self.placement.completeness.read();
+            completeness.is_complete() && (document.is_empty() || completeness.is_complete_for(document))
         };
-        if is_sure() {
+        if is_complete() {
             return true;
         }
         // The cached state may be stale, so re-evaluate it before giving up.
         self.review();
-        is_sure()
+        is_complete()
     }
 
     /// Records that a peer rejected the local store as older than the cluster's tombstones.
-    pub(super) fn note_refused_store(&self) {
-        HostContext::completeness(&mut &*self, Completeness::refuse);
+    pub(super) fn mark_store_rejected(&self) {
+        HostContext::completeness(&mut &*self, Completeness::mark_refused);
     }
 
     /// Edits the tombstones, and schedules a commit if their header has changed.
     pub(in crate::net) fn edit_tombstones<R>(&self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
         let has_documents = self.keeps_all || self.documents.len() > 0;
-        let (result, is_unsaved) =
-            self.tombstones.edit(|known| (change(known), known.take_head_change(has_documents)));
+        let (result, is_unsaved) = self
+            .tombstones
+            .edit(|tombstones| (change(tombstones), tombstones.take_header_change(has_documents)));
         if is_unsaved {
             self.dirty.wake();
         }
@@ -68,14 +69,14 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
-        let mut ours = self.placed.completeness.write();
-        let from = ours.bootstrap.state();
-        let result = change(&mut ours);
-        let to = ours.bootstrap.state();
-        drop(ours);
+        let mut completeness = self.placement.completeness.write();
+        let from = completeness.bootstrap.state();
+        let result = change(&mut completeness);
+        let to = completeness.bootstrap.state();
+        drop(completeness);
         if from != to && self.keeps_all {
             tracing::info!(node = %self.name, %from, %to, "state changed");
-            self.placed.needs_review.notify_one();
+            self.placement.needs_review.notify_one();
         }
         result
     }
@@ -108,7 +109,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn each_lost_link(&mut self, mut each: impl FnMut(&str, &mut Backlog)) {
-        for (peer, backlog) in self.absent.lock().iter_mut() {
+        for (peer, backlog) in self.offline_backlogs.lock().iter_mut() {
             each(peer, backlog);
         }
     }
@@ -117,16 +118,20 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         Hub::offer(self, name);
     }
 
-    fn dialling(&self) -> Dialling {
+    fn dialling(&self) -> DialStatus {
         // Bound the startup wait, because a dead member never responds.
         let is_starting = self.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
         let members =
             if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
         let is_empty = self.documents.len() == 0;
         let links = self.links();
-        let unlinked =
-            || links.peers.targets().filter(|target| target.phase != Phase::Own && !links.reach(target));
-        let was_linked = |name: &String| links.peers.met().get(name).is_some_and(|met| met.made > 0);
+        let unlinked = || {
+            links
+                .peers
+                .targets()
+                .filter(|target| target.phase != DialPhase::Local && !links.is_connected(target))
+        };
+        let was_linked = |name: &String| links.peers.known().get(name).is_some_and(|met| met.link_count > 0);
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
         // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
         let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
@@ -134,7 +139,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let awaits_member = members
             .iter()
             .any(|member| member.state == MemberState::Here && !links.live.contains_key(&member.name));
-        Dialling {
+        DialStatus {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
             awaits_peers: has_untried_peer || awaits_member,
@@ -143,11 +148,11 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn silence(&self, member: &str) -> Option<Duration> {
-        Some(self.links().peers.met().get(member)?.heard?.elapsed())
+        Some(self.links().peers.known().get(member)?.last_received?.elapsed())
     }
 
     fn may_write(&self, member: &str, name: &str) -> bool {
-        self.rule(member, name) == Access::Write
+        self.apply_access_rule(member, name) == Access::Write
     }
 
     fn key_of(&self, name: &str) -> Key {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Hub;
 use crate::net::document::loaded::Loaded;
-use crate::net::document::reentrancy::Inside;
+use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
@@ -48,13 +48,13 @@ impl Hub {
     /// Opens substreams with all peers, for a caller that wants their writes at once. Later calls do nothing.
     pub(in crate::net) fn offer_once(&self, document: &Loaded) {
         // Skip the offer if the caller holds the document's lock. The next change then opens the substreams.
-        if !document.is_root() && Inside::enter(document).is_ok() && document.is_first_offer() {
+        if !document.is_root() && ReentrancyGuard::enter(document).is_ok() && document.mark_first_offer() {
             self.offer(&document.name);
         }
     }
 
     /// Opens substreams with all peers, for a caller that is waiting for replication.
-    pub(in crate::net) fn offer_for_copy(&self, name: &str) {
+    pub(in crate::net) fn offer_for_replication(&self, name: &str) {
         self.each_link(|link| {
             policy::open_for_copy(&mut self.link_context(link), name, |_| self.early_data(name))
         });
@@ -62,8 +62,8 @@ impl Hub {
 
     /// Returns the early data of a loaded document, unless a deletion of it is in progress.
     fn early_data(&self, name: &str) -> Option<Vec<u8>> {
-        let document = self.find(name).filter(|document| !document.is_unsettled())?;
-        document.look(Machine::early_data).ok()?
+        let document = self.find(name).filter(|document| !document.is_deletion_pending())?;
+        document.guarded_read(Machine::early_data).ok()?
     }
 
     /// Applies the access rule to all substreams again.
@@ -82,8 +82,8 @@ impl Hub {
     }
 
     /// Opens substreams for a changed document with the peers that have it.
-    pub(in crate::net) fn changed(&self, name: &str) {
-        self.each_link(|link| policy::changed(&mut self.link_context(link), name));
+    pub(in crate::net) fn offer_change(&self, name: &str) {
+        self.each_link(|link| policy::on_change(&mut self.link_context(link), name));
     }
 
     /// Closes a substream, and ignores any further data that the peer sends on it.
@@ -98,7 +98,7 @@ impl Hub {
     /// Disconnects all engines, because the link is gone.
     pub(in crate::net) fn end_substreams(&self, link: &Link) {
         self.keep_backlog(link);
-        let substreams = link.substreams.mux().unlinked();
+        let substreams = link.substreams.mux().reset();
         for substream in &substreams {
             substream.document.detach(self, substream.peer);
         }
@@ -130,13 +130,13 @@ impl LinkContext for HubLink<'_> {
     }
 
     fn any_other(&mut self, name: &str, test: impl Fn(&Mux<Self::Peer>, &Backlog) -> bool) -> bool {
-        let mut holds = false;
+        let mut found = false;
         self.hub.each_link(|link| {
-            if !holds && link.peer != self.link.peer && self.hub.may_see(&link.name, name) {
-                holds = test(&link.substreams.mux(), &link.substreams.backlog.lock());
+            if !found && link.peer != self.link.peer && self.hub.may_see(&link.name, name) {
+                found = test(&link.substreams.mux(), &link.substreams.backlog.lock());
             }
         });
-        holds
+        found
     }
 
     fn now(&self) -> Duration {
@@ -177,7 +177,7 @@ impl LinkContext for HubLink<'_> {
 
     fn watch(&mut self, name: &str) {
         if let Some(document) = self.hub.find(name) {
-            document.quiet();
+            document.mark_needs_offer();
         }
     }
 

@@ -32,11 +32,11 @@ use tracing::Instrument;
 
 use self::store_task::StoreTask;
 use super::config::NetConfig;
-use super::document::access::{Access, Rule};
+use super::document::access::{Access, AccessRule};
 use super::document::dirty::DirtySet;
 use super::document::loaded::Loaded;
 use super::document::loaded::PeerSink;
-use super::document::placed::Placed;
+use super::document::placed::PlacementState;
 use super::document::presence::Presences;
 use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
@@ -44,12 +44,12 @@ use super::document::tombstones::SharedTombstones;
 use super::env;
 use super::error::NodeError;
 use super::link::connection::Link;
-use super::link::table::{GOOD_LINK, Links};
+use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
-use super::status::store_health::{BLOCKED, StoreHealth};
+use super::status::store_health::{STORE_STALL_TIMEOUT, StoreHealth};
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
@@ -63,7 +63,7 @@ use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::{Now, PeerId};
 
 /// The maximum number of events by which a subscriber may lag. The first subscription preallocates the whole buffer.
-const SUBSCRIBER_EVENTS: usize = 1 << 20;
+const MAX_SUBSCRIBER_EVENTS: usize = 1 << 20;
 
 /// The state that all tasks of one host share. It does not depend on the types of the documents.
 ///
@@ -106,17 +106,17 @@ pub(super) struct Hub {
     pub(super) keeps_all: bool,
     /// Whether the node links to its neighbours only.
     pub(super) few_links: bool,
-    access: Option<Rule>,
-    pub(super) placed: Placed,
+    access: Option<AccessRule>,
+    pub(super) placement: PlacementState,
     /// Whether a peer has rejected this node as retired.
-    pub(super) is_called_retired: AtomicBool,
+    pub(super) rejected_as_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.
     pub(super) reclaims_rights: AtomicBool,
     pub(super) is_stop_announced: AtomicBool,
-    pub(super) had_checked_guests: AtomicBool,
+    pub(super) had_validated_clients: AtomicBool,
     links: Mutex<Links>,
     /// The backlogs of disconnected peers, by name.
-    pub(super) absent: Mutex<BTreeMap<String, Backlog>>,
+    pub(super) offline_backlogs: Mutex<BTreeMap<String, Backlog>>,
     pub(super) started: Instant,
     next_peer: AtomicU64,
     stopping: AtomicBool,
@@ -143,7 +143,7 @@ pub(super) struct Parts {
     pub(super) store_handle: Arc<StoreHandle>,
     pub(super) tombstones: SharedTombstones,
     pub(super) keeps_all: bool,
-    pub(super) access: Option<Rule>,
+    pub(super) access: Option<AccessRule>,
 }
 
 impl Hub {
@@ -158,16 +158,16 @@ impl Hub {
         root.waits.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;
         // Members that both use a document may have no link to each other.
-        let keeps_all = keeps_all || few_links && store_handle.has_names;
-        let begin = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
+        let keeps_all = keeps_all || few_links && store_handle.supports_named;
+        let start_time = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
         Self {
             name,
             cluster: config.cluster,
             incarnation: env::random(),
             handshake_gate: HandshakeGate::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
             store_health: StoreHealth::default(),
-            store_task: StoreTask::new(net.drain_timeout.saturating_add(BLOCKED)),
-            clock: ClockWatch::new(begin, config.max_drift),
+            store_task: StoreTask::new(net.drain_timeout.saturating_add(STORE_STALL_TIMEOUT)),
+            clock: ClockWatch::new(start_time, config.max_drift),
             inbound: Inbound::default(),
             socket_lost: AtomicBool::new(false),
             validity: Mutex::default(),
@@ -188,13 +188,13 @@ impl Hub {
             keeps_all,
             few_links,
             access,
-            placed: Placed::default(),
-            is_called_retired: AtomicBool::new(false),
+            placement: PlacementState::default(),
+            rejected_as_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
-            had_checked_guests: AtomicBool::new(false),
+            had_validated_clients: AtomicBool::new(false),
             is_stop_announced: AtomicBool::new(false),
             links: Mutex::default(),
-            absent: Mutex::default(),
+            offline_backlogs: Mutex::default(),
             started: env::instant(),
             next_peer: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
@@ -214,14 +214,14 @@ impl Hub {
     /// waiting for the lock could be earlier than the engine's last one.
     pub(super) fn now(&self) -> Now {
         let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms() };
-        if let Some(by_ms) = self.clock.compare(now) {
+        if let Some(by_ms) = self.clock.detect_step(now) {
             tracing::warn!(node = %self.name, by_ms, "this machine's clock was set");
         }
         now
     }
 
     /// Returns a callback that records transferred bytes as progress on a link.
-    pub(super) fn counter(&self, flow: &Flow) -> impl Fn(usize) {
+    pub(super) fn progress_recorder(&self, flow: &Flow) -> impl Fn(usize) {
         |bytes| flow.add(bytes, || self.started.elapsed())
     }
 
@@ -251,7 +251,7 @@ impl Hub {
     }
 
     /// Closes a link after a protocol violation by its peer, unless it is already closed.
-    pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
+    pub(super) fn reject_link(&self, link: &Link, error: LinkError) {
         let (close, error) = match error {
             LinkError::Protocol(PeerError::OutdatedStore { is_ours: true }) => {
                 (Close::OwnStoreOutdated, LinkError::OutdatedStore { name: self.name.clone() })
@@ -259,7 +259,7 @@ impl Hub {
             LinkError::Protocol(PeerError::OutdatedStore { is_ours: false }) => {
                 (Close::StoreOutdated, LinkError::OutdatedStore { name: link.name.clone() })
             }
-            error => (Close::refusal(&error), error),
+            error => (Close::for_rejection(&error), error),
         };
         self.close_link(link, close, error);
     }
@@ -271,14 +271,14 @@ impl Hub {
         }
         let address = link.connection.remote_address();
         // Record the cause first, because another thread removes a closed link immediately.
-        self.links().fail(&link.name, address, error.clone());
+        self.links().record_failure(&link.name, address, error.clone());
         link.close(close, &error.to_string());
-        self.announce(&link.name, address, error);
+        self.publish_error(&link.name, address, error);
     }
 
     /// Closes a link if its peer is no longer acceptable.
     pub(super) fn recheck(&self, link: &Link) -> Result<(), Close> {
-        let Err(error) = self.trust.allows(&link.connection) else { return Ok(()) };
+        let Err(error) = self.trust.verify_peer(&link.connection) else { return Ok(()) };
         self.close_link(link, Close::Untrusted, LinkError::Untrusted { reason: error.to_string() });
         Err(Close::Untrusted)
     }
@@ -293,54 +293,59 @@ impl Hub {
     }
 
     /// Records a link error for a member. Notifies subscribers if the error needs an operator's attention.
-    pub(super) fn report(&self, name: &str, address: SocketAddr, error: LinkError) {
+    pub(super) fn report_error(&self, name: &str, address: SocketAddr, error: LinkError) {
         // Set the flag first, so that a reader who sees this error in the status also sees the node as retired.
         if matches!(error, LinkError::Retired { .. }) {
             self.links().retired_by.insert(name.to_owned());
-            self.is_called_retired.store(true, Ordering::Release);
+            self.rejected_as_retired.store(true, Ordering::Release);
         }
-        self.links().fail(name, address, error.clone());
-        self.announce(name, address, error);
+        self.links().record_failure(name, address, error.clone());
+        self.publish_error(name, address, error);
     }
 
     /// Passes a recorded error to the log, the engine and the subscribers.
-    fn announce(&self, name: &str, address: SocketAddr, error: LinkError) {
+    fn publish_error(&self, name: &str, address: SocketAddr, error: LinkError) {
         match &error {
             LinkError::DuplicateName { .. } => tracing::error!(peer = %name, %address, %error, "refused"),
-            error if error.is_refusal() => tracing::warn!(peer = %name, %address, %error, "refused"),
+            error if error.needs_attention() => tracing::warn!(peer = %name, %address, %error, "refused"),
             error => tracing::debug!(peer = %name, %address, %error, "not linked"),
         }
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
-            self.root.input(self, |engine, now| engine.escrow_mut().refused_as_double(name, now));
+            self.root.input(self, |engine, now| engine.escrow_mut().rejected_as_duplicate(name, now));
         }
         if matches!(&error, LinkError::OutdatedStore { name } if *name == self.name) {
-            self.note_refused_store();
+            self.mark_store_rejected();
         }
-        if error.is_refusal() {
+        if error.needs_attention() {
             self.notify(&Notice::Refused { name: name.to_owned(), address, error });
         }
     }
 
     /// Records that a document cannot be replicated with a peer. The link and its other documents are unaffected.
-    pub(super) fn fault(&self, document: &Loaded, (name, address): (String, SocketAddr), error: LinkError) {
+    pub(super) fn report_document_error(
+        &self,
+        document: &Loaded,
+        (name, address): (String, SocketAddr),
+        error: LinkError,
+    ) {
         tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
-        document.refusals.lock().insert(name.clone(), (error.clone(), env::instant()));
+        document.rejections.lock().insert(name.clone(), (error.clone(), env::instant()));
         document.notify(Notice::Refused { name, address, error });
     }
 
     /// Stops replicating a document with a peer that its engine has rejected.
-    pub(in crate::net) fn refuse(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
+    pub(in crate::net) fn reject_peer(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
         if !document.is_root() && matches!(error, PeerError::Undecodable { .. }) {
-            self.documents.note_foreign(self.key_of(&document.name));
+            self.documents.record_type_mismatch(self.key_of(&document.name));
         }
-        let Some((name, address)) = sink.refuse(error) else { return };
+        let Some((name, address)) = sink.reject(error) else { return };
         let error = LinkError::Protocol(error.clone());
         if !document.is_root() {
-            return self.fault(document, (name, address), error);
+            return self.report_document_error(document, (name, address), error);
         }
         let link = self.links().live.get(&name).cloned();
         if let Some(link) = link.filter(|link| std::ptr::addr_eq(Arc::as_ptr(link), sink)) {
-            self.refuse_link(&link, error);
+            self.reject_link(&link, error);
         }
     }
 
@@ -351,7 +356,7 @@ impl Hub {
 
     pub(super) fn links_changed(&self) {
         self.link_changes.send_modify(|count| *count = count.wrapping_add(1));
-        self.placed.needs_review.notify_one();
+        self.placement.needs_review.notify_one();
     }
 
     /// Returns a receiver for future requests to redial immediately.
@@ -367,22 +372,31 @@ impl Hub {
 
     /// Returns a peer's permission for a named document. Only the document's replica hosts have access.
     pub(super) fn access(&self, peer: &str, document: &str) -> Access {
-        if self.placed.holds(peer, document) { self.rule(peer, document) } else { Access::None }
+        if self.placement.holds(peer, document) {
+            self.apply_access_rule(peer, document)
+        } else {
+            Access::None
+        }
     }
 
     /// Returns a peer's permission in a substream. A former replica host retains access for its handoff.
     pub(super) fn substream_access(&self, link: &Link, document: &str) -> Access {
-        if self.exchanges(link, document) { self.rule(&link.name, document) } else { Access::None }
+        if self.allows_substream(link, document) {
+            self.apply_access_rule(&link.name, document)
+        } else {
+            Access::None
+        }
     }
 
-    fn rule(&self, peer: &str, document: &str) -> Access {
+    fn apply_access_rule(&self, peer: &str, document: &str) -> Access {
         self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
     }
 
     /// Returns whether a peer may delete a document. An access rule needs the name, so it denies the deletion of an
     /// unknown name.
     pub(super) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
-        document.map_or(self.access.is_none(), |document| self.rule(peer, document) == Access::Write)
+        document
+            .map_or(self.access.is_none(), |document| self.apply_access_rule(peer, document) == Access::Write)
     }
 
     pub(super) fn may_see(&self, peer: &str, document: &str) -> bool {
@@ -411,7 +425,7 @@ impl Hub {
 
     /// Returns how many notices a subscriber can be behind.
     pub(super) fn subscriber_events(&self) -> usize {
-        self.net.subscriber_events.min(SUBSCRIBER_EVENTS)
+        self.net.subscriber_events.min(MAX_SUBSCRIBER_EVENTS)
     }
 
     /// Returns an id for a new connection. Ids are never used again.
@@ -437,11 +451,12 @@ impl Hub {
     /// Members reject a retired node immediately, so each stable link cancels out one peer's rejection. Thus no single
     /// peer can block a connected node's writes, and retired nodes cannot vouch for each other.
     pub(in crate::net) fn is_retired(&self) -> bool {
-        if !self.is_called_retired.load(Ordering::Acquire) {
+        if !self.rejected_as_retired.load(Ordering::Acquire) {
             return false;
         }
         let links = self.links();
-        links.retired_by.len() > links.live.values().filter(|link| link.since.elapsed() >= GOOD_LINK).count()
+        links.retired_by.len()
+            > links.live.values().filter(|link| link.since.elapsed() >= STABLE_LINK_AGE).count()
     }
 
     /// Returns the address that the node listens on.
@@ -468,7 +483,7 @@ impl Hub {
         self.orphaned.store(true, Ordering::Release);
         tracing::error!(node = %self.name, "the runtime of the node is gone");
         for document in &self.loaded() {
-            document.progressed();
+            document.notify_progress();
         }
     }
 
@@ -477,7 +492,7 @@ impl Hub {
     }
 
     /// Records the validity of the current certificate.
-    pub(super) fn shows(&self, validity: Option<Validity>) {
+    pub(super) fn set_validity(&self, validity: Option<Validity>) {
         *self.validity.lock() = validity;
     }
 
@@ -488,17 +503,17 @@ impl Hub {
             link.wake.notify_one();
         }
         for document in &self.loaded() {
-            document.progressed();
+            document.notify_progress();
         }
         self.links_changed();
     }
 
     /// Closes all links and ends all tasks.
-    pub(super) fn end(&self, words: &str) {
+    pub(super) fn terminate(&self, reason: &str) {
         self.stop();
-        self.endpoint.close(Close::Bye.code(), words.as_bytes());
+        self.endpoint.close(Close::Shutdown.code(), reason.as_bytes());
         if !self.ended.send_replace(true) {
-            tracing::info!(node = %self.name, why = words, "stopped");
+            tracing::info!(node = %self.name, why = reason, "stopped");
         }
     }
 
@@ -508,11 +523,12 @@ impl Hub {
     }
 
     /// Returns whether links to this peer, or to all peers, are forbidden.
-    pub(super) fn is_barred(&self, name: Option<&str>) -> bool {
+    pub(super) fn is_blocked(&self, name: Option<&str>) -> bool {
         let links = self.links();
-        let cut = links.all_cut || name.is_some_and(|name| links.cut.contains(name));
+        let is_partitioned =
+            links.all_partitioned || name.is_some_and(|name| links.partitioned.contains(name));
         drop(links);
-        cut || name.is_some_and(|name| self.trust.is_revoked(name))
+        is_partitioned || name.is_some_and(|name| self.trust.is_revoked(name))
     }
 
     /// Returns whether there is a link to this name, or to this address.
@@ -541,7 +557,7 @@ impl Hub {
     pub(super) fn boxed<'a, T: 'a>(
         &'a self,
         future: impl Future<Output = T> + Send + 'a,
-    ) -> env::Boxed<'a, T> {
+    ) -> env::BoxFuture<'a, T> {
         Box::pin(self.enter(future))
     }
 }
@@ -562,12 +578,12 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
 }
 
 /// A guard that all handles share. Dropping it terminates the host, and waits until the store has the last writes.
-pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
+pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);
 
-impl Drop for Running {
+impl Drop for HostGuard {
     fn drop(&mut self) {
-        self.0.end("dropped");
-        if self.0.store_handle.is_given {
+        self.0.terminate("dropped");
+        if self.0.store_handle.is_configured {
             self.0.store_task.cancel();
         }
     }

@@ -20,7 +20,7 @@ impl Loaded {
         connect: impl FnOnce(&mut Machine, Now),
     ) {
         self.sinks().insert(peer, sink);
-        self.attached.fetch_add(1, Ordering::Relaxed);
+        self.attach_count.fetch_add(1, Ordering::Relaxed);
         let is_assumed = self.is_type_assumed.load(Ordering::Relaxed) && !self.has_handles();
         self.input(hub, |engine, now| {
             connect(engine, now);
@@ -35,18 +35,18 @@ impl Loaded {
     ///
     /// Returns `None` while the peer's lineage is unknown. Until then, call it under the engine's lock after each input
     /// from the peer.
-    pub(in crate::net) fn screen(
+    pub(in crate::net) fn reject_deleted_copy(
         &self,
         hub: &Hub,
         (engine, now): (&mut Machine, Now),
         (peer, mark): (PeerId, DeletionMark),
     ) -> Option<bool> {
-        let copy = engine.lineage_of(peer)?;
+        let lineage = engine.lineage_of(peer)?;
         let key = hub.key_of(&self.name);
         let tombstones = hub.tombstones.lock();
         let is_suspect = tombstones.contains(&key) || tombstones.is_stale(mark, now.wall_ms);
         let is_deleted =
-            is_suspect && tombstones.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
+            is_suspect && tombstones.is_deleted_copy(&key, (&lineage, mark), &engine.lineage(), now.wall_ms);
         drop(tombstones);
         if is_deleted {
             engine.disconnected(peer, now);

@@ -11,19 +11,19 @@ use crate::proto::Placement;
 impl Hub {
     /// Returns whether the placement assigns `name` to this host.
     pub(in crate::net) fn holds(&self, name: &str) -> bool {
-        self.placed.holds(&self.name, name)
+        self.placement.holds(&self.name, name)
     }
 
     /// Returns whether the placement allows a substream.
-    pub(in crate::net) fn exchanges(&self, link: &Link, name: &str) -> bool {
+    pub(in crate::net) fn allows_substream(&self, link: &Link, name: &str) -> bool {
         let has_document = !self.holds(name) && self.documents.contains(&self.key_of(name));
         let mux = link.substreams.mux();
-        self.placed.completeness.read().exchanges(&link.name, &mux.notes, name, has_document)
+        self.placement.completeness.read().allows_substream(&link.name, &mux.notes, name, has_document)
     }
 
     /// Replaces the placement, and reconnects if it has changed.
-    pub(in crate::net) fn place(&self, placement: Placement) {
-        let is_new = self.placed.completeness.write().place(placement);
+    pub(in crate::net) fn set_placement(&self, placement: Placement) {
+        let is_new = self.placement.completeness.write().set_placement(placement);
         if is_new {
             tracing::info!(node = %self.name, "placement changed");
             // Earlier comparisons skipped the names that were not assigned to the peer, so they must be repeated.
@@ -31,11 +31,11 @@ impl Hub {
                 link.close(Close::Redundant, "the placement has changed");
                 link.substreams.backlog.lock().restart();
             });
-            for backlog in self.absent.lock().values_mut() {
+            for backlog in self.offline_backlogs.lock().values_mut() {
                 backlog.restart();
             }
-            self.placed.changed.notify_one();
-            self.placed.needs_review.notify_one();
+            self.placement.changed.notify_one();
+            self.placement.needs_review.notify_one();
             self.retry_now();
         }
     }

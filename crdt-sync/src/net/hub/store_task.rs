@@ -11,24 +11,24 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 
 /// Owns the future of the task. The runtime only polls it.
 pub(in crate::net) struct StoreTask {
     /// The lock prevents a concurrent poll from taking a batch during the final commits.
-    future: Mutex<Option<Boxed<'static, ()>>>,
+    future: Mutex<Option<BoxFuture<'static, ()>>>,
     cancelled: Notify,
     /// How long a thread waits for the last commits.
-    pub(in crate::net) limit: Duration,
+    pub(in crate::net) timeout: Duration,
 }
 
 impl StoreTask {
-    pub(super) fn new(limit: Duration) -> Arc<Self> {
-        Arc::new(Self { future: Mutex::default(), cancelled: Notify::new(), limit })
+    pub(super) fn new(timeout: Duration) -> Arc<Self> {
+        Arc::new(Self { future: Mutex::default(), cancelled: Notify::new(), timeout })
     }
 
     /// Returns the task for the runtime. Dropping it cancels `future`, even before the first poll.
-    pub(in crate::net) fn run(self: Arc<Self>, future: Boxed<'static, ()>) -> impl Future<Output = ()> {
+    pub(in crate::net) fn run(self: Arc<Self>, future: BoxFuture<'static, ()>) -> impl Future<Output = ()> {
         *self.future.lock() = Some(future);
         let guard = CancelGuard(self);
         async move {
@@ -43,7 +43,7 @@ impl StoreTask {
     /// Drops the future on this thread. A concurrent call waits for that.
     pub(super) fn cancel(&self) {
         // Use a timeout, because a poll may be blocked on a document that this thread has locked.
-        if let Some(mut future) = self.future.try_lock_for(self.limit) {
+        if let Some(mut future) = self.future.try_lock_for(self.timeout) {
             *future = None;
             self.cancelled.notify_one();
         }

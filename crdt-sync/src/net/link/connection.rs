@@ -19,19 +19,19 @@ use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
 use crate::net::transport::trust::chain_of;
-use crate::proto::activity::{Activity, STEP};
+use crate::proto::activity::{Activity, PROGRESS_BYTES};
 use crate::proto::{PeerError, PeerId};
 
 /// An existing connection has this long, plus three round trips, to respond before a new one replaces it.
-pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
+pub(in crate::net) const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The number of probes in that time, since datagrams can be lost.
-const PROBES: u32 = 4;
+const PROBE_ATTEMPTS: u32 = 4;
 /// A link may be silent for this many round trips, even beyond its idle timeout. QUIC allows about as many for
 /// retransmissions.
 const SILENT_ROUND_TRIPS: u32 = 9;
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
 /// differs.
-const OURS: u8 = 0;
+const DRIVER_TAG: u8 = 0;
 const PING: u8 = 0;
 const PONG: u8 = 1;
 
@@ -51,21 +51,21 @@ pub(in crate::net) struct Link {
     pub(in crate::net) frames_sent: AtomicU64,
     pub(in crate::net) frames_received: AtomicU64,
     /// Bytes that the stream has not accepted yet.
-    pub(in crate::net) waiting: AtomicUsize,
+    pub(in crate::net) queued_bytes: AtomicUsize,
     /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
     pub(in crate::net) activity: Arc<Activity>,
     /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
-    heard: Mutex<Heard>,
+    last_packet: Mutex<LastPacket>,
     /// The sequence number of the last probe sent.
-    asked: AtomicU64,
+    last_ping: AtomicU64,
     /// The sequence number in the peer's last probe response.
-    answered: watch::Sender<u64>,
+    last_pong: watch::Sender<u64>,
 }
 
 /// The time of the last received packet.
-struct Heard {
+struct LastPacket {
     at: Instant,
     /// The number of received packets at that time.
     packets: u64,
@@ -78,7 +78,7 @@ impl PeerSink for Link {
     }
 
     /// Leaves the link open, because the hub must record the cause before closing it.
-    fn refuse(&self, _: &PeerError) -> Option<(String, SocketAddr)> {
+    fn reject(&self, _: &PeerError) -> Option<(String, SocketAddr)> {
         self.connection.close_reason().is_none().then(|| (self.name.clone(), self.address()))
     }
 }
@@ -105,11 +105,11 @@ impl Link {
             wake: Notify::new(),
             frames_sent: AtomicU64::new(0),
             frames_received: AtomicU64::new(0),
-            waiting: AtomicUsize::new(0),
-            heard: Mutex::new(Heard { at: env::instant(), packets: 0 }),
+            queued_bytes: AtomicUsize::new(0),
+            last_packet: Mutex::new(LastPacket { at: env::instant(), packets: 0 }),
             since: env::instant(),
-            asked: AtomicU64::new(0),
-            answered: watch::Sender::new(0),
+            last_ping: AtomicU64::new(0),
+            last_pong: watch::Sender::new(0),
         })
     }
 
@@ -118,8 +118,8 @@ impl Link {
         canonical(self.connection.remote_address())
     }
 
-    pub(in crate::net) fn close(&self, reason: Close, words: &str) {
-        self.connection.close(reason.code(), words.as_bytes());
+    pub(in crate::net) fn close(&self, reason: Close, message: &str) {
+        self.connection.close(reason.code(), message.as_bytes());
     }
 
     /// Returns the bytes and frames on this link so far.
@@ -135,25 +135,25 @@ impl Link {
     }
 
     /// Returns the time of the last received packet, as of the last check.
-    pub(in crate::net) fn heard(&self) -> Instant {
+    pub(in crate::net) fn last_received(&self) -> Instant {
         self.note_packets(self.connection.stats().udp_rx.datagrams)
     }
 
     fn note_packets(&self, packets: u64) -> Instant {
-        let mut heard = self.heard.lock();
-        if heard.packets != packets {
-            *heard = Heard { at: env::instant(), packets };
+        let mut last = self.last_packet.lock();
+        if last.packets != packets {
+            *last = LastPacket { at: env::instant(), packets };
         }
-        heard.at
+        last.at
     }
 
     /// Samples the link's statistics every second. Returns when the peer has been silent for too long.
     ///
     /// QUIC restarts its idle timer at the first unacknowledged packet, so a dead link could last 17 seconds instead of
     /// ten. The host would then consider itself connected while its peers consider it unreachable.
-    pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant, idle_timeout: Duration) {
+    pub(in crate::net) async fn monitor_idle(self: Arc<Self>, started: Instant, idle_timeout: Duration) {
         let mut before = self.connection.stats();
-        let mut checked = started.elapsed();
+        let mut sampled_at = started.elapsed();
         loop {
             let stats = self.connection.stats();
             let silence = self.note_packets(stats.udp_rx.datagrams).elapsed();
@@ -164,12 +164,12 @@ impl Link {
             // Count packets as progress too. After a loss, head-of-line blocking hides data from the reader until the
             // retransmission arrives.
             if stats.frame_rx.stream > before.frame_rx.stream
-                && stats.udp_rx.bytes - before.udp_rx.bytes >= STEP
+                && stats.udp_rx.bytes - before.udp_rx.bytes >= PROGRESS_BYTES
             {
-                self.activity.received.note_progress(checked);
+                self.activity.received.note_progress(sampled_at);
             }
             before = stats;
-            checked = started.elapsed();
+            sampled_at = started.elapsed();
             sleep(env::until_tick(started)).await;
         }
     }
@@ -180,9 +180,9 @@ impl Link {
             address: self.address(),
             dialled: self.dialled,
             round_trip: self.connection.rtt(),
-            since_heard: self.heard().elapsed(),
-            waiting_bytes: self.waiting.load(Ordering::Relaxed)
-                + self.substreams.waiting.load(Ordering::Relaxed),
+            since_heard: self.last_received().elapsed(),
+            waiting_bytes: self.queued_bytes.load(Ordering::Relaxed)
+                + self.substreams.queued_bytes.load(Ordering::Relaxed),
             waiting_datagram_bytes: DATAGRAM_BUFFER
                 .saturating_sub(self.connection.datagram_send_buffer_space()),
             traffic: self.traffic(),
@@ -191,21 +191,21 @@ impl Link {
 
     /// Pings the peer, and returns whether it responds. Earlier packets do not prove liveness, because their sender may
     /// have died since.
-    pub(in crate::net) async fn answers(&self) -> bool {
-        let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut answered = self.answered.subscribe();
-        let pause = (PROBE + self.activity.allowance()) / PROBES;
-        let heard = async {
-            for _ in 0..PROBES {
-                let _ = self.connection.send_datagram(own_datagram(PING, question).into());
-                if timeout(pause, answered.wait_for(|last| *last >= question)).await.is_ok() {
+    pub(in crate::net) async fn probe(&self) -> bool {
+        let sequence = self.last_ping.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut pongs = self.last_pong.subscribe();
+        let interval = (PROBE_TIMEOUT + self.activity.timeout_margin()) / PROBE_ATTEMPTS;
+        let ping = async {
+            for _ in 0..PROBE_ATTEMPTS {
+                let _ = self.connection.send_datagram(probe_datagram(PING, sequence).into());
+                if timeout(interval, pongs.wait_for(|last| *last >= sequence)).await.is_ok() {
                     return true;
                 }
             }
             false
         };
         tokio::select! {
-            heard = heard => heard,
+            is_alive = ping => is_alive,
             _ = self.connection.closed() => false,
         }
     }
@@ -213,16 +213,16 @@ impl Link {
     /// Handles a datagram of the driver. Returns false if it belongs to the engine.
     pub(in crate::net) fn handle_datagram(&self, datagram: &[u8]) -> bool {
         match datagram {
-            [OURS, PING, question @ ..] => {
-                if let Ok(question) = <[u8; 8]>::try_from(question) {
-                    let answer = own_datagram(PONG, u64::from_le_bytes(question));
-                    let _ = self.connection.send_datagram(answer.into());
+            [DRIVER_TAG, PING, payload @ ..] => {
+                if let Ok(sequence) = <[u8; 8]>::try_from(payload) {
+                    let pong = probe_datagram(PONG, u64::from_le_bytes(sequence));
+                    let _ = self.connection.send_datagram(pong.into());
                 }
                 true
             }
-            [OURS, PONG, question @ ..] => {
-                if let Ok(question) = <[u8; 8]>::try_from(question) {
-                    self.answered.send_replace(u64::from_le_bytes(question));
+            [DRIVER_TAG, PONG, payload @ ..] => {
+                if let Ok(sequence) = <[u8; 8]>::try_from(payload) {
+                    self.last_pong.send_replace(u64::from_le_bytes(sequence));
                 }
                 true
             }
@@ -231,8 +231,8 @@ impl Link {
     }
 }
 
-fn own_datagram(kind: u8, question: u64) -> Vec<u8> {
-    let mut datagram = vec![OURS, kind];
-    datagram.extend_from_slice(&question.to_le_bytes());
+fn probe_datagram(kind: u8, sequence: u64) -> Vec<u8> {
+    let mut datagram = vec![DRIVER_TAG, kind];
+    datagram.extend_from_slice(&sequence.to_le_bytes());
     datagram
 }

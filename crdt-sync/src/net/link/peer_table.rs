@@ -14,13 +14,13 @@ use crate::net::transport::socket::canonical;
 use crate::proto::PeerError;
 
 /// The maximum number of known peers. A new one replaces the unlinked peer whose entry is the oldest.
-const REMEMBERED: usize = 1024;
+const MAX_KNOWN_PEERS: usize = 1024;
 
 /// The maximum number of addresses to dial per host name.
-const ADDRESSES: usize = 64;
+const MAX_ADDRESSES: usize = 64;
 
 /// How long the node rejects new links from a peer that flooded it.
-const BANISHED: Duration = Duration::from_secs(10);
+const BAN_DURATION: Duration = Duration::from_secs(10);
 
 /// The addresses to dial, and the known peers.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(in crate::net) struct PeerTable {
     /// them again when a later target leads to them.
     removed: BTreeMap<String, u64>,
     /// The peers that have presented a certificate, by certified name.
-    met: BTreeMap<String, Met>,
+    known: BTreeMap<String, PeerHistory>,
     /// Test addresses of host names. They replace a lookup by the system.
     #[cfg(test)]
     pub(in crate::net) names: BTreeMap<String, Vec<SocketAddr>>,
@@ -48,44 +48,44 @@ pub(in crate::net) struct DialTarget {
     /// The address of the host. It is unknown until the first lookup.
     pub(in crate::net) address: Option<SocketAddr>,
     /// The number of the configured target, if this one is an additional address of the same host.
-    further: Option<u64>,
+    parent: Option<u64>,
     /// Whether a node with few links should dial this target once.
-    is_visited: bool,
+    dial_requested: bool,
     /// Interrupts the backoff when the address changes, the target is removed or a dial is requested.
-    pub(in crate::net) moved: Arc<Notify>,
+    pub(in crate::net) wake: Arc<Notify>,
     /// The name of the peer at this address, if known.
     pub(in crate::net) name: Option<String>,
     /// Whether the peer was found at another address later. Another peer may have this address now.
-    pub(in crate::net) doubtful: bool,
-    pub(in crate::net) phase: Phase,
+    pub(in crate::net) is_name_stale: bool,
+    pub(in crate::net) phase: DialPhase,
     pub(in crate::net) failure: Option<Failure>,
 }
 
 /// The state of dialling.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::net) enum Phase {
+pub(in crate::net) enum DialPhase {
     /// The node does not dial: there is a link, or links to the peer are not allowed.
     #[default]
     Idle,
     Dialling,
     /// The node waits before the next attempt.
-    Pausing,
+    Backoff,
     /// The address leads to this node.
-    Own,
+    Local,
 }
 
 /// The connection history of a peer that has presented its certificate.
 #[derive(Clone, Debug)]
-pub(in crate::net) struct Met {
+pub(in crate::net) struct PeerHistory {
     /// The last known address.
     pub(in crate::net) address: SocketAddr,
     /// The number of connections to this peer that were kept.
-    pub(in crate::net) made: u64,
+    pub(in crate::net) link_count: u64,
     /// The time of the last packet on a connection that has ended.
-    pub(in crate::net) heard: Option<Instant>,
+    pub(in crate::net) last_received: Option<Instant>,
     pub(in crate::net) failure: Option<Failure>,
     /// The time of the last change of this entry.
-    touched: Instant,
+    updated_at: Instant,
 }
 
 /// The last error, and its time.
@@ -108,11 +108,11 @@ impl DialTarget {
             host,
             name: expected.clone(),
             expected,
-            further: None,
-            is_visited: true,
-            moved: Arc::default(),
-            doubtful: false,
-            phase: Phase::Idle,
+            parent: None,
+            dial_requested: true,
+            wake: Arc::default(),
+            is_name_stale: false,
+            phase: DialPhase::Idle,
             failure: None,
         }
     }
@@ -121,8 +121,8 @@ impl DialTarget {
     fn move_to(&mut self, address: SocketAddr) -> bool {
         let is_first = self.address.replace(address).is_none();
         // The peer at the old address may be linked, and another one can be at the new address.
-        self.doubtful = self.name.is_some() && self.expected.is_none();
-        self.moved.notify_one();
+        self.is_name_stale = self.name.is_some() && self.expected.is_none();
+        self.wake.notify_one();
         is_first
     }
 
@@ -161,27 +161,27 @@ impl PeerTable {
     /// new dial task.
     ///
     /// An unchanged address keeps its target. A new address reuses the target of one that has disappeared.
-    pub(in crate::net) fn locate(&mut self, target: u64, found: &[SocketAddr]) -> Vec<u64> {
+    pub(in crate::net) fn update_addresses(&mut self, target: u64, resolved: &[SocketAddr]) -> Vec<u64> {
         let Some(configured) = self.targets.get(&target).cloned() else { return Vec::new() };
-        let mut free = Vec::new();
+        let mut stale = Vec::new();
         let mut known = Vec::new();
         for (number, other) in &self.targets {
-            if *number == target || other.further == Some(target) {
-                match other.address.filter(|address| found.contains(address)) {
+            if *number == target || other.parent == Some(target) {
+                match other.address.filter(|address| resolved.contains(address)) {
                     Some(address) => known.push(address),
-                    None => free.push(*number),
+                    None => stale.push(*number),
                 }
             }
         }
-        let room = ADDRESSES.saturating_sub(known.len());
-        let mut fresh = found.iter().copied().filter(|address| !known.contains(address)).take(room);
-        let mut begun = Vec::new();
-        free.retain(|number| {
+        let capacity = MAX_ADDRESSES.saturating_sub(known.len());
+        let mut fresh = resolved.iter().copied().filter(|address| !known.contains(address)).take(capacity);
+        let mut to_dial = Vec::new();
+        stale.retain(|number| {
             let Some(address) = fresh.next() else { return true };
             if let Some(target) = self.targets.get_mut(number)
                 && target.move_to(address)
             {
-                begun.push(*number);
+                to_dial.push(*number);
             }
             false
         });
@@ -189,39 +189,39 @@ impl PeerTable {
             let new = DialTarget {
                 address: Some(address),
                 name: configured.expected.clone(),
-                phase: Phase::Idle,
+                phase: DialPhase::Idle,
                 failure: None,
-                further: Some(target),
-                moved: Arc::default(),
-                doubtful: false,
-                is_visited: false,
+                parent: Some(target),
+                wake: Arc::default(),
+                is_name_stale: false,
+                dial_requested: false,
                 ..configured.clone()
             };
-            begun.push(self.insert(new));
+            to_dial.push(self.insert(new));
         }
-        self.leave(target, &free);
-        begun
+        self.remove_stale(target, &stale);
+        to_dial
     }
 
     /// Removes the targets of a host that have no address any more. If the configured target is one of them, it
     /// takes over the address of another target.
-    fn leave(&mut self, configured: u64, free: &[u64]) {
-        for number in free.iter().filter(|number| **number != configured) {
+    fn remove_stale(&mut self, configured: u64, stale: &[u64]) {
+        for number in stale.iter().filter(|number| **number != configured) {
             if let Some(target) = self.targets.remove(number) {
-                target.moved.notify_one();
+                target.wake.notify_one();
             }
         }
-        let another = self.targets.iter().find(|(_, target)| target.further == Some(configured));
+        let another = self.targets.iter().find(|(_, target)| target.parent == Some(configured));
         if let Some(another) = another.map(|(number, _)| *number)
-            && free.contains(&configured)
+            && stale.contains(&configured)
             && let Some(another) = self.targets.remove(&another)
             && let Some(target) = self.targets.get_mut(&configured)
         {
-            another.moved.notify_one();
-            target.moved.notify_one();
+            another.wake.notify_one();
+            target.wake.notify_one();
             target.address = another.address;
             target.name = another.name;
-            target.doubtful = another.doubtful;
+            target.is_name_stale = another.is_name_stale;
         }
     }
 
@@ -232,7 +232,7 @@ impl PeerTable {
         let mut names: BTreeSet<String> = linked.into_iter().collect();
         self.targets.retain(|_, target| {
             if target.host == host {
-                target.moved.notify_one();
+                target.wake.notify_one();
                 names.extend(target.name.clone());
             }
             target.host != host
@@ -263,23 +263,23 @@ impl PeerTable {
 
     /// Returns whether [`targets`](Self::targets) lists this target.
     fn is_reported(&self, number: u64, target: &DialTarget) -> bool {
-        let host = target.further.unwrap_or(number);
+        let host = target.parent.unwrap_or(number);
         let mut named_siblings = self.targets.iter().filter(|(sibling_number, sibling)| {
-            let has_same_host = sibling.further.unwrap_or(**sibling_number) == host;
+            let has_same_host = sibling.parent.unwrap_or(**sibling_number) == host;
             **sibling_number != number && has_same_host && sibling.name.is_some()
         });
         match &target.name {
             Some(_) => !named_siblings
                 .any(|(sibling_number, sibling)| *sibling_number < number && sibling.name == target.name),
-            None => target.further.is_none() && named_siblings.next().is_none(),
+            None => target.parent.is_none() && named_siblings.next().is_none(),
         }
     }
 
     /// Returns the targets at the addresses of a configured host.
-    pub(in crate::net) fn places(&self, configured: u64) -> impl Iterator<Item = &DialTarget> {
+    pub(in crate::net) fn targets_of(&self, configured: u64) -> impl Iterator<Item = &DialTarget> {
         self.targets
             .iter()
-            .filter(move |(number, target)| **number == configured || target.further == Some(configured))
+            .filter(move |(number, target)| **number == configured || target.parent == Some(configured))
             .map(|(_, target)| target)
     }
 
@@ -289,21 +289,21 @@ impl PeerTable {
     }
 
     /// Returns whether this target is an additional address of a configured host.
-    pub(in crate::net) fn is_further(&self, target: u64) -> bool {
-        self.targets.get(&target).is_some_and(|target| target.further.is_some())
+    pub(in crate::net) fn is_additional(&self, target: u64) -> bool {
+        self.targets.get(&target).is_some_and(|target| target.parent.is_some())
     }
 
     /// Requests one dial attempt from this target's task.
-    pub(in crate::net) fn visit(&mut self, target: u64) {
+    pub(in crate::net) fn request_dial(&mut self, target: u64) {
         if let Some(target) = self.targets.get_mut(&target) {
-            target.is_visited = true;
-            target.moved.notify_one();
+            target.dial_requested = true;
+            target.wake.notify_one();
         }
     }
 
     /// Returns whether a dial attempt was requested, and clears the request.
-    pub(in crate::net) fn take_visit(&mut self, target: u64) -> bool {
-        self.targets.get_mut(&target).is_some_and(|target| std::mem::take(&mut target.is_visited))
+    pub(in crate::net) fn take_dial_request(&mut self, target: u64) -> bool {
+        self.targets.get_mut(&target).is_some_and(|target| std::mem::take(&mut target.dial_requested))
     }
 
     pub(in crate::net) fn target(&self, target: u64) -> Option<&DialTarget> {
@@ -316,18 +316,18 @@ impl PeerTable {
 
     /// Records which peer responded at this target. Marks the name as stale at the peer's previous addresses, because
     /// another peer may be there now.
-    pub(in crate::net) fn found(&mut self, target: u64, name: &str) {
-        let configured = self.targets.get(&target).map_or(0, |found| found.further.unwrap_or(target));
+    pub(in crate::net) fn record_name(&mut self, target: u64, name: &str) {
+        let configured = self.targets.get(&target).map_or(0, |found| found.parent.unwrap_or(target));
         if self.removed.get(name).is_some_and(|removed| configured >= *removed) {
             self.removed.remove(name);
         }
         let is_new = self.targets.get(&target).is_some_and(|target| target.name.as_deref() != Some(name));
-        for (at, other) in &mut self.targets {
-            if *at == target {
+        for (number, other) in &mut self.targets {
+            if *number == target {
                 other.name = Some(name.to_owned());
-                other.doubtful = false;
+                other.is_name_stale = false;
             } else if other.name.as_deref() == Some(name) {
-                other.doubtful |= is_new && other.expected.is_none();
+                other.is_name_stale |= is_new && other.expected.is_none();
             }
         }
     }
@@ -335,66 +335,77 @@ impl PeerTable {
     /// Records a failed attempt to dial. Returns the host if the error differs from the previous one.
     pub(in crate::net) fn dial_failed(&mut self, target: u64, error: LinkError) -> Option<&str> {
         let target = self.targets.get_mut(&target)?;
-        let is_news = target.failure.as_ref().is_none_or(|before| before.error != error);
+        let is_new_error = target.failure.as_ref().is_none_or(|before| before.error != error);
         target.failure = Some(Failure::new(error));
-        is_news.then_some(target.host.as_str())
+        is_new_error.then_some(target.host.as_str())
     }
 
-    pub(in crate::net) fn met(&self) -> &BTreeMap<String, Met> {
-        &self.met
+    pub(in crate::net) fn known(&self) -> &BTreeMap<String, PeerHistory> {
+        &self.known
     }
 
     /// Returns whether the peer flooded this node within the last [`BAN_DURATION`].
-    pub(in crate::net) fn is_banished(&self, name: &str) -> bool {
-        let failure = self.met.get(name).and_then(|met| met.failure.as_ref());
+    pub(in crate::net) fn is_banned(&self, name: &str) -> bool {
+        let failure = self.known.get(name).and_then(|met| met.failure.as_ref());
         failure.is_some_and(|Failure { error, at }| {
-            matches!(error, LinkError::Protocol(PeerError::Flood { .. })) && at.elapsed() < BANISHED
+            matches!(error, LinkError::Protocol(PeerError::Flood { .. })) && at.elapsed() < BAN_DURATION
         })
     }
 
     /// Returns a peer's entry, and inserts it if missing. A full table evicts its oldest entry of a disconnected peer.
-    fn meet(&mut self, name: &str, address: SocketAddr, is_linked: impl Fn(&str) -> bool) -> &mut Met {
-        if !self.met.contains_key(name) && self.met.len() >= REMEMBERED {
-            let others = self.met.iter().filter(|(name, _)| !is_linked(name));
-            let oldest = others.min_by_key(|(_, met)| met.touched).map(|(name, _)| name.clone());
-            oldest.and_then(|name| self.met.remove(&name));
+    fn entry(
+        &mut self,
+        name: &str,
+        address: SocketAddr,
+        is_linked: impl Fn(&str) -> bool,
+    ) -> &mut PeerHistory {
+        if !self.known.contains_key(name) && self.known.len() >= MAX_KNOWN_PEERS {
+            let others = self.known.iter().filter(|(name, _)| !is_linked(name));
+            let oldest = others.min_by_key(|(_, peer)| peer.updated_at).map(|(name, _)| name.clone());
+            oldest.and_then(|name| self.known.remove(&name));
         }
-        let touched = env::instant();
-        let new = Met { address: canonical(address), made: 0, heard: None, failure: None, touched };
-        let met = self.met.entry(name.to_owned()).or_insert(new);
-        met.touched = touched;
-        met
+        let updated_at = env::instant();
+        let new = PeerHistory {
+            address: canonical(address),
+            link_count: 0,
+            last_received: None,
+            failure: None,
+            updated_at,
+        };
+        let peer = self.known.entry(name.to_owned()).or_insert(new);
+        peer.updated_at = updated_at;
+        peer
     }
 
     /// Records a new connection that is kept.
-    pub(in crate::net) fn linked(
+    pub(in crate::net) fn record_connect(
         &mut self,
         name: &str,
         address: SocketAddr,
         is_linked: impl Fn(&str) -> bool,
     ) {
-        let met = self.meet(name, address, is_linked);
-        met.address = canonical(address);
-        met.made += 1;
+        let peer = self.entry(name, address, is_linked);
+        peer.address = canonical(address);
+        peer.link_count += 1;
     }
 
     /// Records the end of a connection.
-    pub(in crate::net) fn unlinked(&mut self, name: &str, heard: Instant) {
-        if let Some(met) = self.met.get_mut(name) {
-            met.heard = Some(heard);
-            met.touched = env::instant();
+    pub(in crate::net) fn record_disconnect(&mut self, name: &str, last_received: Instant) {
+        if let Some(peer) = self.known.get_mut(name) {
+            peer.last_received = Some(last_received);
+            peer.updated_at = env::instant();
         }
     }
 
     /// Records that a connection was lost or rejected.
-    pub(in crate::net) fn failed(
+    pub(in crate::net) fn record_failure(
         &mut self,
         name: &str,
         address: SocketAddr,
         error: LinkError,
         is_linked: impl Fn(&str) -> bool,
     ) {
-        self.meet(name, address, is_linked).failure = Some(Failure::new(error));
+        self.entry(name, address, is_linked).failure = Some(Failure::new(error));
     }
 }
 
@@ -418,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_news_until_it_is_known_and_again_when_it_is_another() {
+    fn a_dial_failure_is_reported_only_when_the_error_changes() {
         let mut table = PeerTable::default();
         let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
         let failed = |table: &mut PeerTable, error| table.dial_failed(target, error).map(str::to_owned);
@@ -443,12 +454,16 @@ mod tests {
                 if found.is_empty() {
                     continue;
                 }
-                let begun = table.locate(target, &found);
-                assert!(begun.iter().all(|number| !dialled.contains(number)), "each is dialled by one task");
-                dialled.extend(begun);
-                let mut places: Vec<_> = table.places(target).map(|place| place.address.unwrap()).collect();
-                places.sort();
-                assert_eq!(places, found, "{history:x}");
+                let to_dial = table.update_addresses(target, &found);
+                assert!(
+                    to_dial.iter().all(|number| !dialled.contains(number)),
+                    "each is dialled by one task"
+                );
+                dialled.extend(to_dial);
+                let mut addresses: Vec<_> =
+                    table.targets_of(target).map(|place| place.address.unwrap()).collect();
+                addresses.sort();
+                assert_eq!(addresses, found, "{history:x}");
                 assert!(table.targets.keys().all(|number| dialled.contains(number)));
                 assert_eq!(table.targets().count(), 1, "nobody was found there yet");
             }
@@ -457,47 +472,49 @@ mod tests {
     }
 
     #[test]
-    fn of_many_addresses_some_are_dialled_and_those_stay() {
+    fn dialled_addresses_are_capped_and_stable() {
         let mut table = PeerTable::default();
         let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
         let all: Vec<_> = (1..1000).map(|n| SocketAddr::from(([10, 0, 0, 1], n))).collect();
-        assert_eq!(table.locate(target, &all).len(), ADDRESSES);
+        assert_eq!(table.update_addresses(target, &all).len(), MAX_ADDRESSES);
         let reversed: Vec<_> = all.iter().rev().copied().collect();
-        assert!(table.locate(target, &reversed).is_empty());
+        assert!(table.update_addresses(target, &reversed).is_empty());
         assert!(
-            table.places(target).all(|place| place.address.is_some_and(|at| all[..ADDRESSES].contains(&at)))
+            table
+                .targets_of(target)
+                .all(|place| place.address.is_some_and(|at| all[..MAX_ADDRESSES].contains(&at)))
         );
     }
 
     #[test]
-    fn an_old_address_is_doubtful_until_its_peer_answers_there_again() {
+    fn an_old_address_is_stale_until_its_peer_responds_there() {
         let mut table = PeerTable::default();
         let mut add = |host: &str, expected: Option<&str>| {
             table.add(DialTarget::new(host.to_owned(), expected.map(str::to_owned))).unwrap()
         };
         let (one, other, _) = (add("one:1", None), add("other:1", None), add("third:1", Some("b")));
-        let doubts =
-            |table: &PeerTable| table.targets.values().map(|target| target.doubtful).collect::<Vec<_>>();
-        table.found(one, "a");
-        table.found(other, "b");
-        assert_eq!(doubts(&table), [false; 3]);
-        table.found(one, "b");
-        assert_eq!(doubts(&table), [false, true, false], "who is expected stays so");
-        table.found(other, "b");
-        table.found(one, "b");
-        assert_eq!(doubts(&table), [false; 3], "b is at both");
+        let stale =
+            |table: &PeerTable| table.targets.values().map(|target| target.is_name_stale).collect::<Vec<_>>();
+        table.record_name(one, "a");
+        table.record_name(other, "b");
+        assert_eq!(stale(&table), [false; 3]);
+        table.record_name(one, "b");
+        assert_eq!(stale(&table), [false, true, false], "who is expected stays so");
+        table.record_name(other, "b");
+        table.record_name(one, "b");
+        assert_eq!(stale(&table), [false; 3], "b is at both");
     }
 
     #[test]
-    fn the_longest_silent_stranger_is_forgotten_for_a_new_one() {
+    fn a_full_table_evicts_the_oldest_disconnected_peer() {
         let (mut table, address) = (PeerTable::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
         let is_linked = |name: &str| name == "n0";
-        for n in 0..REMEMBERED + 2 {
-            table.failed(&format!("n{n}"), address, LinkError::Cut, is_linked);
+        for n in 0..MAX_KNOWN_PEERS + 2 {
+            table.record_failure(&format!("n{n}"), address, LinkError::Cut, is_linked);
         }
-        assert_eq!(table.met().len(), REMEMBERED);
-        assert!(table.met().contains_key("n0"), "it is linked");
-        assert!(!table.met().contains_key("n1") && !table.met().contains_key("n2"));
-        assert!(table.met().contains_key(&format!("n{}", REMEMBERED + 1)));
+        assert_eq!(table.known().len(), MAX_KNOWN_PEERS);
+        assert!(table.known().contains_key("n0"), "it is linked");
+        assert!(!table.known().contains_key("n1") && !table.known().contains_key("n2"));
+        assert!(table.known().contains_key(&format!("n{}", MAX_KNOWN_PEERS + 1)));
     }
 }

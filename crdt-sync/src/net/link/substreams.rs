@@ -27,16 +27,16 @@ pub(in crate::net) struct Substreams {
     pub(in crate::net) backlog: Mutex<Backlog>,
     pub(in crate::net) wake: Notify,
     /// Bytes that the stream has not accepted yet.
-    pub(in crate::net) waiting: AtomicUsize,
+    pub(in crate::net) queued_bytes: AtomicUsize,
     /// Whether a task will open deferred substreams.
     pub(in crate::net) is_resuming: AtomicBool,
     /// The number of the peer's latest pending *sync* request, or 0.
-    pub(in crate::net) sync: AtomicU64,
+    pub(in crate::net) pending_sync: AtomicU64,
     /// Lets one document of this link at a time queue for the host's loading lock. That lock is fair, so a local read would
     /// otherwise wait behind thousands of them.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
     /// The documents that are waiting to be loaded, with the peer's terms. Lock order: `mux`, then this queue.
-    pub(in crate::net) unloaded: Mutex<VecDeque<(Arc<str>, Terms)>>,
+    pub(in crate::net) load_queue: Mutex<VecDeque<(Arc<str>, Terms)>>,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -49,7 +49,7 @@ pub(crate) struct Substream {
     /// Whether one side may only read.
     pub(in crate::net) is_restricted: bool,
     /// Whether the peer's copy is known not to be deleted. For a peer of version 0.1.1, its hello establishes this.
-    pub(in crate::net) is_screened: AtomicBool,
+    pub(in crate::net) passed_deletion_check: AtomicBool,
 }
 
 impl Substreams {
@@ -66,20 +66,20 @@ impl Substreams {
             mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
             backlog: Mutex::default(),
             wake: Notify::new(),
-            waiting: AtomicUsize::new(0),
+            queued_bytes: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),
-            sync: AtomicU64::new(0),
+            pending_sync: AtomicU64::new(0),
             loading: tokio::sync::Mutex::default(),
-            unloaded: Mutex::default(),
+            load_queue: Mutex::default(),
         })
     }
 
     /// Pops the next document to load. Documents that a caller is waiting for take priority.
-    pub(in crate::net) fn next_unloaded(&self) -> Option<(Arc<str>, Terms)> {
+    pub(in crate::net) fn next_to_load(&self) -> Option<(Arc<str>, Terms)> {
         let mux = self.mux();
-        let mut unloaded = self.unloaded.lock();
-        let first = unloaded.iter().position(|(name, _)| mux.expedited() == 0 || mux.is_expedited(name));
-        unloaded.remove(first.unwrap_or(0))
+        let mut queue = self.load_queue.lock();
+        let first = queue.iter().position(|(name, _)| mux.expedited_count() == 0 || mux.is_expedited(name));
+        queue.remove(first.unwrap_or(0))
     }
 
     pub(in crate::net) fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {
@@ -102,7 +102,7 @@ impl PeerSink for Substream {
         }
     }
 
-    fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
+    fn reject(&self, error: &PeerError) -> Option<(String, SocketAddr)> {
         let owner = self.owner.upgrade()?;
         let is_new = owner.close(&self.document.name, CloseReason::Fault(&error.to_string()));
         is_new.then(|| (owner.name.clone(), canonical(owner.connection.remote_address())))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::connection::Link;
-use super::peer_table::{DialTarget, Failure, PeerTable, Phase};
+use super::peer_table::{DialPhase, DialTarget, Failure, PeerTable};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
@@ -23,11 +23,11 @@ pub(in crate::net) struct Links {
     /// The current links by the name of the peer.
     pub(in crate::net) live: BTreeMap<String, Arc<Link>>,
     /// The peers that are blocked by a simulated partition.
-    pub(in crate::net) cut: BTreeSet<String>,
+    pub(in crate::net) partitioned: BTreeSet<String>,
     /// Whether a simulated partition blocks all peers.
-    pub(in crate::net) all_cut: bool,
+    pub(in crate::net) all_partitioned: bool,
     /// The addresses of the peers that a simulated partition has disconnected.
-    pub(in crate::net) cut_off: BTreeMap<String, SocketAddr>,
+    pub(in crate::net) partitioned_addresses: BTreeMap<String, SocketAddr>,
     /// The peers for which the node is currently deciding which connection to keep.
     pub(in crate::net) resolving: BTreeSet<String>,
     /// The members that have rejected this node as retired.
@@ -39,21 +39,21 @@ pub(in crate::net) struct Links {
     /// Counts of connections. The number of open ones is not kept here.
     pub(in crate::net) counts: Connections,
     /// The traffic of closed links.
-    pub(in crate::net) past: Traffic,
+    pub(in crate::net) closed_traffic: Traffic,
     pub(in crate::net) socket: Arc<socket::Shared>,
     /// The number of links that each pending call requires.
     pub(in crate::net) demands: Vec<usize>,
     /// The time of the last warning about a failed handshake.
-    told: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 impl Links {
     /// Registers this link for its peer, and returns the previous one.
-    pub(in crate::net) fn link(&mut self, link: &Arc<Link>) -> Option<Arc<Link>> {
+    pub(in crate::net) fn register(&mut self, link: &Arc<Link>) -> Option<Arc<Link>> {
         self.counts.made += 1;
         let old = self.live.insert(link.name.clone(), link.clone());
         let Self { peers, live, .. } = self;
-        peers.linked(&link.name, link.connection.remote_address(), |name| live.contains_key(name));
+        peers.record_connect(&link.name, link.connection.remote_address(), |name| live.contains_key(name));
         old
     }
 
@@ -61,11 +61,11 @@ impl Links {
     /// unauthenticated peers can cause any number of failures.
     pub(in crate::net) fn incoming_failed(&mut self) -> bool {
         self.counts.incoming_failed += 1;
-        let tell = self.told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
-        if tell {
-            self.told = Some(env::instant());
+        let should_warn = self.last_warning.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
+        if should_warn {
+            self.last_warning = Some(env::instant());
         }
-        tell
+        should_warn
     }
 
     /// Returns how many links the node should have at least.
@@ -73,19 +73,19 @@ impl Links {
         self.demands.iter().copied().max().unwrap_or(0)
     }
 
-    pub(in crate::net) fn fail(&mut self, name: &str, address: SocketAddr, error: LinkError) {
+    pub(in crate::net) fn record_failure(&mut self, name: &str, address: SocketAddr, error: LinkError) {
         if error.is_retirement() {
             self.split_from.insert(name.to_owned(), env::instant());
         }
         let Self { peers, live, counts, .. } = self;
-        counts.refused += u64::from(error.is_refusal());
+        counts.refused += u64::from(error.needs_attention());
         counts.duplicate_names += u64::from(matches!(error, LinkError::DuplicateName { .. }));
-        peers.failed(name, address, error, |name| live.contains_key(name));
+        peers.record_failure(name, address, error, |name| live.contains_key(name));
     }
 
     /// Returns whether this target has a link.
-    pub(in crate::net) fn reach(&self, target: &DialTarget) -> bool {
-        if !target.doubtful && target.name.as_ref().is_some_and(|name| self.live.contains_key(name)) {
+    pub(in crate::net) fn is_connected(&self, target: &DialTarget) -> bool {
+        if !target.is_name_stale && target.name.as_ref().is_some_and(|name| self.live.contains_key(name)) {
             return true;
         }
         // An expected peer can be linked from another address. Any other peer at this address does not count.
@@ -94,30 +94,35 @@ impl Links {
 
     /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
     pub(in crate::net) fn is_rejected(&self) -> bool {
-        self.peers.targets().filter(|target| target.phase != Phase::Own).any(|target| {
-            let met = target.name.as_ref().and_then(|name| self.peers.met().get(name));
-            is_rejection(target.failure.as_ref()) || met.is_some_and(|met| is_rejection(met.failure.as_ref()))
+        self.peers.targets().filter(|target| target.phase != DialPhase::Local).any(|target| {
+            let history = target.name.as_ref().and_then(|name| self.peers.known().get(name));
+            is_rejection(target.failure.as_ref())
+                || history.is_some_and(|met| is_rejection(met.failure.as_ref()))
         })
     }
 
     /// Requests a dial of one random idle target without a link.
-    pub(in crate::net) fn visit(&mut self, random: u64) {
-        let unlinked =
-            self.peers.numbered().filter(|(_, target)| target.phase == Phase::Idle && !self.reach(target));
+    pub(in crate::net) fn dial_random(&mut self, random: u64) {
+        let unlinked = self
+            .peers
+            .numbered()
+            .filter(|(_, target)| target.phase == DialPhase::Idle && !self.is_connected(target));
         let unlinked: Vec<u64> = unlinked.map(|(number, _)| number).collect();
         if !unlinked.is_empty() {
-            self.peers.visit(unlinked[random as usize % unlinked.len()]);
+            self.peers.request_dial(unlinked[random as usize % unlinked.len()]);
         }
     }
 
     /// Returns whether all addresses of a configured host have a link, or belong to this node.
-    pub(in crate::net) fn reach_all(&self, configured: u64) -> bool {
-        self.peers.places(configured).all(|target| target.phase == Phase::Own || self.reach(target))
+    pub(in crate::net) fn all_connected(&self, configured: u64) -> bool {
+        self.peers
+            .targets_of(configured)
+            .all(|target| target.phase == DialPhase::Local || self.is_connected(target))
     }
 }
 
 /// A link that lasts this long counts as stable, and resets the dial backoff.
-pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);
+pub(in crate::net) const STABLE_LINK_AGE: Duration = Duration::from_secs(5);
 
 fn is_rejection(failure: Option<&Failure>) -> bool {
     failure.is_some_and(|failure| failure.error.is_rejection())

@@ -15,11 +15,11 @@ pub(in crate::net) struct ClockWatch {
     tolerance_ms: i64,
     /// Wall-clock time minus monotonic time, in milliseconds.
     offset: AtomicI64,
-    noticed: Mutex<Noticed>,
+    anomalies: Mutex<ClockAnomalies>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::net) struct Noticed {
+pub(in crate::net) struct ClockAnomalies {
     /// The last step of this machine's clock: by how many milliseconds, and when.
     pub(in crate::net) step: Option<(i64, Instant)>,
     /// The skew of the last timestamp that was too far in the future, and when it arrived.
@@ -29,12 +29,12 @@ pub(in crate::net) struct Noticed {
 impl ClockWatch {
     pub(in crate::net) fn new(now: Now, tolerance: Duration) -> Self {
         let tolerance_ms = i64::try_from(tolerance.as_millis()).unwrap_or(i64::MAX);
-        Self { tolerance_ms, offset: AtomicI64::new(offset(now)), noticed: Mutex::default() }
+        Self { tolerance_ms, offset: AtomicI64::new(offset(now)), anomalies: Mutex::default() }
     }
 
     /// Compares wall-clock and monotonic time. Records a step and returns it in milliseconds, but tolerates gradual
     /// slewing.
-    pub(in crate::net) fn compare(&self, now: Now) -> Option<i64> {
+    pub(in crate::net) fn detect_step(&self, now: Now) -> Option<i64> {
         let new = offset(now);
         let old = self.offset.load(Ordering::Relaxed);
         // Rounding changes the offset twice per millisecond. Skip those stores, because all threads read this atomic.
@@ -42,22 +42,22 @@ impl ClockWatch {
             return None;
         }
         self.offset.store(new, Ordering::Relaxed);
-        let by = new.saturating_sub(old);
-        if by.saturating_abs() <= self.tolerance_ms {
+        let step_ms = new.saturating_sub(old);
+        if step_ms.saturating_abs() <= self.tolerance_ms {
             return None;
         }
-        self.noticed.lock().step = Some((by, env::instant()));
-        Some(by)
+        self.anomalies.lock().step = Some((step_ms, env::instant()));
+        Some(step_ms)
     }
 
     /// Records a timestamp that is too far in the future.
-    pub(in crate::net) fn stamp_ahead(&self, ahead: Duration) {
-        let mut noticed = self.noticed.lock();
-        noticed.ahead = Some((ahead, env::instant()));
+    pub(in crate::net) fn record_skew(&self, ahead: Duration) {
+        let mut anomalies = self.anomalies.lock();
+        anomalies.ahead = Some((ahead, env::instant()));
     }
 
-    pub(in crate::net) fn noticed(&self) -> Noticed {
-        *self.noticed.lock()
+    pub(in crate::net) fn anomalies(&self) -> ClockAnomalies {
+        *self.anomalies.lock()
     }
 }
 
@@ -75,17 +75,17 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_noticed_in_both_directions_and_a_slow_correction_is_none() {
+    fn detects_steps_in_both_directions_but_not_slewing() {
         let clock = ClockWatch::new(at(0, 1_000_000), Duration::from_secs(60));
-        assert_eq!(clock.compare(at(5_000, 1_005_000)), None, "it runs");
+        assert_eq!(clock.detect_step(at(5_000, 1_005_000)), None, "it runs");
         for minute in 1..100 {
             let slowly = minute * 59_000;
-            assert_eq!(clock.compare(at(5_000, 1_005_000 + slowly)), None, "it is corrected slowly");
+            assert_eq!(clock.detect_step(at(5_000, 1_005_000 + slowly)), None, "it is corrected slowly");
         }
         let right = 1_005_000 + 99 * 59_000;
-        assert_eq!(clock.compare(at(6_000, right + 3_600_000 + 1_000)), Some(3_600_000));
-        assert_eq!(clock.compare(at(9_000, right + 4_000)), Some(-3_600_000));
-        assert_eq!(clock.noticed().step.map(|(by, _)| by), Some(-3_600_000));
-        assert_eq!(clock.compare(at(9_000, 0)), Some(-((right + 4_000) as i64)), "the battery is empty");
+        assert_eq!(clock.detect_step(at(6_000, right + 3_600_000 + 1_000)), Some(3_600_000));
+        assert_eq!(clock.detect_step(at(9_000, right + 4_000)), Some(-3_600_000));
+        assert_eq!(clock.anomalies().step.map(|(by, _)| by), Some(-3_600_000));
+        assert_eq!(clock.detect_step(at(9_000, 0)), Some(-((right + 4_000) as i64)), "the battery is empty");
     }
 }

@@ -14,15 +14,15 @@ use crate::net::env;
 use crate::net::replicated::Replicated;
 
 /// The maximum number of records in the conflict log.
-const KEPT: usize = 256;
+const MAX_RECORDS: usize = 256;
 /// The maximum total size of the encoded values in the conflict log.
-const KEPT_BYTES: usize = 1 << 20;
+const MAX_RECORD_BYTES: usize = 1 << 20;
 /// The maximum number of conflicts queued for inspection. Further ones are only counted.
-const WAITING: usize = 4_096;
+const MAX_PENDING: usize = 4_096;
 /// The number of conflicts inspected per acquisition of the document's lock.
-const AT_ONCE: usize = 32;
+const BATCH_SIZE: usize = 32;
 /// How often open conflicts are checked for resolution.
-const EVERY: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How a conflict was decided, from the point of view of the node that had one write and received another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -86,60 +86,60 @@ pub struct ConflictCounts {
 /// A document's conflict counts, and its queue of conflicts to inspect. Independent of the document's type.
 #[derive(Default)]
 pub(in crate::net) struct ConflictWatch {
-    state: Mutex<Waiting>,
-    news: Notify,
+    state: Mutex<WatchState>,
+    changed: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct WatchState {
     /// The update id and the write's dot of each conflict that awaits inspection.
-    found: VecDeque<(Dot, Dot)>,
+    pending: VecDeque<(Dot, Dot)>,
     /// Whether a full scan is due, because entries have arrived outside of updates.
     needs_search: bool,
     counts: ConflictCounts,
 }
 
 impl ConflictWatch {
-    fn state(&self) -> MutexGuard<'_, Waiting> {
+    fn state(&self) -> MutexGuard<'_, WatchState> {
         self.state.lock()
     }
 
-    pub(in crate::net) fn found(&self, update: Dot, dot: Dot) {
+    pub(in crate::net) fn enqueue(&self, update: Dot, dot: Dot) {
         let mut state = self.state();
-        if state.found.len() < WAITING {
-            state.found.push_back((update, dot));
+        if state.pending.len() < MAX_PENDING {
+            state.pending.push_back((update, dot));
         } else {
             state.counts.unseen += 1;
         }
         drop(state);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Requests a search of the whole document. Stores and state transfers bring conflicts without an event.
-    pub(in crate::net) fn search(&self) {
+    pub(in crate::net) fn request_search(&self) {
         self.state().needs_search = true;
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Returns whether the counts are stale, because an inspection or a scan is pending.
-    pub(in crate::net) fn is_behind(&self) -> bool {
+    pub(in crate::net) fn has_pending(&self) -> bool {
         let state = self.state();
-        state.needs_search || !state.found.is_empty()
+        state.needs_search || !state.pending.is_empty()
     }
 
     /// Wakes the inspection task, which exits if the document is gone.
     pub(in crate::net) fn wake(&self) {
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     pub(in crate::net) fn counts(&self) -> ConflictCounts {
         self.state().counts
     }
 
-    fn take(&self) -> Vec<(Dot, Dot)> {
+    fn take_batch(&self) -> Vec<(Dot, Dot)> {
         let mut state = self.state();
-        let count = state.found.len().min(AT_ONCE);
-        state.found.drain(..count).collect()
+        let count = state.pending.len().min(BATCH_SIZE);
+        state.pending.drain(..count).collect()
     }
 }
 
@@ -197,7 +197,9 @@ impl ConflictLog {
     fn add(&self, entry: Record) {
         let mut entries = self.entries();
         entries.push_back(entry);
-        while entries.len() > KEPT || entries.iter().map(|entry| entry.bytes).sum::<usize>() > KEPT_BYTES {
+        while entries.len() > MAX_RECORDS
+            || entries.iter().map(|entry| entry.bytes).sum::<usize>() > MAX_RECORD_BYTES
+        {
             entries.pop_front();
         }
     }
@@ -207,13 +209,13 @@ impl ConflictLog {
         let listed: BTreeSet<Dot> = self.entries().iter().map(|entry| entry.record.dot).collect();
         let conflicts = doc.dots();
         let unlisted = conflicts.iter().filter(|dots| !dots.iter().any(|dot| listed.contains(dot)));
-        for dot in unlisted.flat_map(|dots| &dots[1..]).take(KEPT) {
+        for dot in unlisted.flat_map(|dots| &dots[1..]).take(MAX_RECORDS) {
             self.add(doc.describe(*dot, *dot));
         }
     }
 
     /// Marks resolved conflicts and updates `counts`. `is_open` returns whether a write is still part of a conflict.
-    fn resolve_duplicates(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
+    fn update_settled(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
         counts.open = 0;
         counts.most_siblings = 0;
         for entry in self.entries().iter_mut().filter(|entry| entry.record.settled_after.is_none()) {
@@ -232,44 +234,40 @@ impl ConflictLog {
 
 impl ConflictWatch {
     /// Waits for a new conflict, or until it is time to check whether the open ones are settled.
-    pub(in crate::net) async fn due(&self) {
+    pub(in crate::net) async fn wait_until_due(&self) {
         if self.counts().open == 0 {
-            self.news.notified().await;
+            self.changed.notified().await;
         } else {
-            let _ = timeout(EVERY, self.news.notified()).await;
+            let _ = timeout(RECHECK_INTERVAL, self.changed.notified()).await;
         }
     }
 }
 
 /// Inspects one batch of new conflicts and rechecks the open ones. Returns whether more may be pending.
-pub(in crate::net) fn look_at_some(
-    watch: &ConflictWatch,
-    doc: &dyn Conflicts,
-    journal: &ConflictLog,
-) -> bool {
-    let found = watch.take();
+pub(in crate::net) fn inspect_batch(watch: &ConflictWatch, doc: &dyn Conflicts, log: &ConflictLog) -> bool {
+    let batch = watch.take_batch();
     let mut counts = watch.counts();
-    let before = counts.unseen;
-    for (update, dot) in &found {
+    let unseen_before = counts.unseen;
+    for (update, dot) in &batch {
         let entry = doc.describe(*update, *dot);
         counts.count(entry.record.kind);
-        journal.add(entry);
+        log.add(entry);
     }
     // Scan only once the queue is empty. No conflict is queued while the engine is locked, so none is logged twice.
-    let searches = {
+    let should_search = {
         let state = watch.state();
-        state.needs_search && state.found.is_empty()
+        state.needs_search && state.pending.is_empty()
     };
-    if searches {
-        journal.add_unlisted(doc);
+    if should_search {
+        log.add_unlisted(doc);
     }
-    journal.resolve_duplicates(&mut counts, |dot| doc.is_open(dot));
+    log.update_settled(&mut counts, |dot| doc.is_open(dot));
     let mut state = watch.state();
-    state.needs_search &= !searches;
+    state.needs_search &= !should_search;
     // Include the conflicts that overflowed the queue in the meantime.
-    counts.unseen += state.counts.unseen - before;
+    counts.unseen += state.counts.unseen - unseen_before;
     state.counts = counts;
-    found.len() == AT_ONCE
+    batch.len() == BATCH_SIZE
 }
 
 impl ConflictCounts {
@@ -297,7 +295,7 @@ impl ConflictCounts {
 
 /// Returns the number of open conflicts that a search of the whole document lists.
 pub(in crate::net) fn count_open<T: Replicated>(doc: &Doc<T>) -> usize {
-    doc.find_conflicts().iter().flat_map(|conflict| &conflict.others).take(KEPT).count()
+    doc.find_conflicts().iter().flat_map(|conflict| &conflict.others).take(MAX_RECORDS).count()
 }
 
 /// The conflicts in a document of any type.
@@ -337,8 +335,8 @@ impl<T: Replicated> Conflicts for Doc<T> {
             _ => ConflictKind::Outdone,
         };
         let record = Record::new(update, dot, kind);
-        let bytes = size::<T>(&writes);
-        if bytes > KEPT_BYTES {
+        let bytes = encoded_size::<T>(&writes);
+        if bytes > MAX_RECORD_BYTES {
             return record;
         }
         Record { siblings: writes.others.len() + 1, writes: Some(Box::new(writes)), bytes, ..record }
@@ -363,7 +361,7 @@ impl Record {
 }
 
 /// Returns the encoded size of all writes in a conflict.
-fn size<T: Replicated>(conflict: &Conflict<T::Entry>) -> usize {
+fn encoded_size<T: Replicated>(conflict: &Conflict<T::Entry>) -> usize {
     let mut bytes = Writer::default();
     for (_, entry) in std::iter::once(&conflict.shown).chain(&conflict.others) {
         // Encoding cannot fail: the entry was either decoded from bytes or validated when it was written.

@@ -27,33 +27,33 @@ pub struct InboundStatus {
 #[derive(Default)]
 pub(in crate::net) struct Inbound {
     waiting: AtomicUsize,
-    most: AtomicUsize,
+    peak: AtomicUsize,
     waited_us: AtomicU64,
 }
 
 /// Counts one input as waiting, until dropped.
-pub(in crate::net) struct Waits<'a> {
+pub(in crate::net) struct WaitGuard<'a> {
     inbound: &'a Inbound,
     since: Instant,
 }
 
 impl Inbound {
-    pub(in crate::net) fn wait(&self) -> Waits<'_> {
+    pub(in crate::net) fn begin_wait(&self) -> WaitGuard<'_> {
         let waiting = self.waiting.fetch_add(1, Ordering::Relaxed) + 1;
-        self.most.fetch_max(waiting, Ordering::Relaxed);
-        Waits { inbound: self, since: env::instant() }
+        self.peak.fetch_max(waiting, Ordering::Relaxed);
+        WaitGuard { inbound: self, since: env::instant() }
     }
 
     pub(in crate::net) fn status(&self) -> InboundStatus {
         InboundStatus {
             waiting: self.waiting.load(Ordering::Relaxed),
-            most: self.most.load(Ordering::Relaxed),
+            most: self.peak.load(Ordering::Relaxed),
             waited: Duration::from_micros(self.waited_us.load(Ordering::Relaxed)),
         }
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let waited = u64::try_from(self.since.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.inbound.waited_us.fetch_add(waited, Ordering::Relaxed);

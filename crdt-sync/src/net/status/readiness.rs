@@ -260,7 +260,7 @@ impl Reason {
     /// Returns whether the node is not ready for this reason. The others are warnings.
     #[must_use]
     pub fn blocks(&self) -> bool {
-        let refuses = matches!(
+        let is_unavailable = matches!(
             self,
             Self::Stopped
                 | Self::Stopping
@@ -270,7 +270,7 @@ impl Reason {
                 | Self::Retired
                 | Self::StoreRefused
         );
-        refuses
+        is_unavailable
             || matches!(
                 self,
                 Self::Joining | Self::Behind { .. } | Self::StoreFailing { .. } | Self::StoreBlocked { .. }
@@ -320,7 +320,7 @@ impl Reason {
 
     /// Returns whether this reason often clears within seconds, for example at startup. It is logged only if it
     /// persists.
-    pub(in crate::net) fn may_pass(&self) -> bool {
+    pub(in crate::net) fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Busy
@@ -360,24 +360,24 @@ impl Readiness {
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let begin = match (self.is_ready(), self.reasons.is_empty()) {
+        let prefix = match (self.is_ready(), self.reasons.is_empty()) {
             (true, true) => return f.write_str("ready"),
             (true, false) => "ready, but ",
             (false, _) => "not ready: ",
         };
-        for (at, reason) in self.reasons.iter().enumerate() {
-            write!(f, "{}{reason}", if at == 0 { begin } else { "; " })?;
+        for (index, reason) in self.reasons.iter().enumerate() {
+            write!(f, "{}{reason}", if index == 0 { prefix } else { "; " })?;
         }
         Ok(())
     }
 }
 
-fn handing_over(f: &mut fmt::Formatter<'_>, documents: usize, awaited: &[String]) -> fmt::Result {
+fn fmt_handing_over(f: &mut fmt::Formatter<'_>, documents: usize, awaited: &[String]) -> fmt::Result {
     write!(f, "the host still has documents of other holders ({documents})")?;
     if awaited.is_empty() { Ok(()) } else { write!(f, ", and waits for {}", awaited.join(", ")) }
 }
 
-fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Silent) -> fmt::Result {
+fn fmt_awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Silent) -> fmt::Result {
     f.write_str("the host may lack documents that it holds")?;
     if prefixes != [""] {
         let shown: Vec<&str> =
@@ -388,33 +388,37 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
 }
 
 /// Returns a suffix that names the document, or an empty string for the root document.
-fn inside(document: &str) -> String {
+fn in_document(document: &str) -> String {
     if document.is_empty() { String::new() } else { format!(" in {document:?}") }
 }
 
 /// The texts come from peers, so `Debug` escapes them.
-fn unreadable(f: &mut fmt::Formatter<'_>, entries: usize, [document, path, error]: [&str; 3]) -> fmt::Result {
+fn fmt_unreadable(
+    f: &mut fmt::Formatter<'_>,
+    entries: usize,
+    [document, path, error]: [&str; 3],
+) -> fmt::Result {
     write!(
         f,
         "reads skip {entries} entries that this build cannot decode, such as {path:?}{}: ",
-        inside(document)
+        in_document(document)
     )?;
     write!(f, "{error:?}; fix the type, finish the upgrade, or remove them")
 }
 
-fn gc_blocked(
+fn fmt_gc_blocked(
     f: &mut fmt::Formatter<'_>,
     document: &str,
     tombstones: usize,
     obstacles: &[String],
 ) -> fmt::Result {
     let causes = obstacles.join("; ");
-    write!(f, "about {tombstones} tombstones{} wait for garbage collection: {causes}", inside(document))
+    write!(f, "about {tombstones} tombstones{} wait for garbage collection: {causes}", in_document(document))
 }
 
 /// Writes `text`, followed by up to 20 names.
-fn with_names(f: &mut fmt::Formatter<'_>, text: &str, documents: &[String]) -> fmt::Result {
-    let (shown, others) = documents.split_at(documents.len().min(20));
+fn fmt_with_names(f: &mut fmt::Formatter<'_>, text: &str, names: &[String]) -> fmt::Result {
+    let (shown, others) = names.split_at(names.len().min(20));
     write!(f, "{text}: {shown:?}")?;
     if others.is_empty() { Ok(()) } else { write!(f, " and {} more", others.len()) }
 }
@@ -456,23 +460,27 @@ impl fmt::Display for Reason {
             Self::Frozen { held } => write!(f, "the node is frozen and has deferred {held} updates"),
             Self::Joining => f.write_str("the node is new and does not have all data yet"),
             Self::StoreFailing { since, error } => {
-                write!(f, "the store has failed for {}: {error}", Rough(*since))
+                write!(f, "the store has failed for {}: {error}", HumanDuration(*since))
             }
             Self::StoreBlocked { since } => {
-                write!(f, "the store has not returned from a write for {}", Rough(*since))
+                write!(f, "the store has not returned from a write for {}", HumanDuration(*since))
             }
             Self::Isolated { since, error } => {
-                write!(f, "no peer has been linked for {}", Rough(*since))?;
+                write!(f, "no peer has been linked for {}", HumanDuration(*since))?;
                 error.as_ref().map_or(Ok(()), |error| write!(f, " ({error})"))
             }
             Self::CertificateEnded { since } => {
-                write!(f, "the node's certificate ended {} ago, and peers refuse it", Rough(*since))
+                write!(f, "the node's certificate ended {} ago, and peers refuse it", HumanDuration(*since))
             }
             Self::CertificateNotYetValid { begins_in } => {
-                write!(f, "the node's certificate begins in {}, by this machine's clock", Rough(*begins_in))
+                write!(
+                    f,
+                    "the node's certificate begins in {}, by this machine's clock",
+                    HumanDuration(*begins_in)
+                )
             }
             Self::CertificateEnds { ends_in } => {
-                write!(f, "the node's certificate ends in {}", Rough(*ends_in))
+                write!(f, "the node's certificate ends in {}", HumanDuration(*ends_in))
             }
             Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
             Self::SocketDead => f.write_str("the UDP socket of the node does not work any more"),
@@ -484,14 +492,19 @@ impl fmt::Display for Reason {
             Self::Behind { documents } => write!(f, "the host lacks changes of {documents} documents"),
             Self::ClockStepped { forward, by, ago } => {
                 let way = if *forward { "forward" } else { "back" };
-                write!(f, "this machine's clock was set {way} by {}, {} ago", Rough(*by), Rough(*ago))
+                write!(
+                    f,
+                    "this machine's clock was set {way} by {}, {} ago",
+                    HumanDuration(*by),
+                    HumanDuration(*ago)
+                )
             }
             Self::StampAhead { ahead, ago } => {
                 write!(
                     f,
                     "a write that arrived {} ago has a time {} ahead of the local clock",
-                    Rough(*ago),
-                    Rough(*ahead)
+                    HumanDuration(*ago),
+                    HumanDuration(*ahead)
                 )
             }
             Self::StoreCloned => {
@@ -500,21 +513,21 @@ impl fmt::Display for Reason {
             Self::GuestsWait => f.write_str(GUESTS_WAIT),
             Self::RightsStranded { rights } => write!(f, "{rights} {STRANDED}"),
             Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
-            Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
-            Self::AwaitsKeepers { prefixes, silent } => awaits_keepers(f, prefixes, silent),
+            Self::HandingOver { documents, awaited } => fmt_handing_over(f, *documents, awaited),
+            Self::AwaitsKeepers { prefixes, silent } => fmt_awaits_keepers(f, prefixes, silent),
             Self::StoreRefused => f.write_str(REFUSED),
-            Self::Partial { documents } => with_names(f, PARTIAL, documents),
-            Self::NotReceived { documents } => with_names(f, NOT_RECEIVED, documents),
-            Self::RetirementBlocked { members } => with_names(f, RETIREMENT_BLOCKED, members),
-            Self::Split { members } => with_names(f, SPLIT, members),
+            Self::Partial { documents } => fmt_with_names(f, PARTIAL, documents),
+            Self::NotReceived { documents } => fmt_with_names(f, NOT_RECEIVED, documents),
+            Self::RetirementBlocked { members } => fmt_with_names(f, RETIREMENT_BLOCKED, members),
+            Self::Split { members } => fmt_with_names(f, SPLIT, members),
             Self::Unreadable { entries, document, path, error } => {
-                unreadable(f, *entries, [document, path, error])
+                fmt_unreadable(f, *entries, [document, path, error])
             }
             Self::CountersBloated { document, entries } => {
-                write!(f, "counters{} have about {entries} entries, {BLOATED}", inside(document))
+                write!(f, "counters{} have about {entries} entries, {BLOATED}", in_document(document))
             }
             Self::GcBlocked { document, tombstones, obstacles } => {
-                gc_blocked(f, document, *tombstones, obstacles)
+                fmt_gc_blocked(f, document, *tombstones, obstacles)
             }
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
@@ -528,9 +541,9 @@ impl fmt::Display for Reason {
 }
 
 /// Displays a duration in one human-readable unit.
-struct Rough(Duration);
+struct HumanDuration(Duration);
 
-impl fmt::Display for Rough {
+impl fmt::Display for HumanDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
         match seconds {
@@ -557,15 +570,15 @@ mod tests {
         let both = Readiness::new(vec![warning, blocking.clone()]);
         assert!(!both.is_ready() && !both.needs_restart());
         assert_eq!(both.reasons[0], blocking);
-        let words =
+        let expected =
             "not ready: the node is frozen and has deferred 2 updates; a state transfer is incomplete";
-        assert_eq!(both.to_string(), words);
+        assert_eq!(both.to_string(), expected);
     }
 
     #[test]
-    fn a_time_is_told_in_its_largest_unit() {
-        let told = |seconds| Rough(Duration::from_secs(seconds)).to_string();
-        assert_eq!([3, 119, 120, 7_200, 172_800].map(told), ["3 s", "119 s", "2 min", "2 h", "2 days"]);
-        assert_eq!(Rough(Duration::from_millis(250)).to_string(), "250 ms");
+    fn a_duration_is_displayed_in_its_largest_unit() {
+        let display = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
+        assert_eq!([3, 119, 120, 7_200, 172_800].map(display), ["3 s", "119 s", "2 min", "2 h", "2 days"]);
+        assert_eq!(HumanDuration(Duration::from_millis(250)).to_string(), "250 ms");
     }
 }

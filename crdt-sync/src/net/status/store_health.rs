@@ -12,7 +12,7 @@ use crate::proto::Token;
 use crate::store::{StoreError, StoreFault};
 
 /// The time for one write, or for closing, after which a store counts as blocked.
-pub(in crate::net) const BLOCKED: Duration = Duration::from_secs(3);
+pub(in crate::net) const STORE_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a node can store its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +49,9 @@ pub(in crate::net) struct StoreHealth {
     pub(in crate::net) recheck: Notify,
     open: watch::Sender<bool>,
     /// When each writer's pending commit began. Index 0 is for named documents, and index 1 for the root.
-    writing: Mutex<[Option<Instant>; 2]>,
+    commit_started: Mutex<[Option<Instant>; 2]>,
     /// Each document's updates at the time of the last failure, until the store has them.
-    pub(in crate::net) owed: Mutex<Vec<(String, Token)>>,
+    pub(in crate::net) awaiting_recovery: Mutex<Vec<(String, Token)>>,
 }
 
 impl StoreHealth {
@@ -84,24 +84,30 @@ impl StoreHealth {
     }
 
     /// Records that the lost data has been restored.
-    pub(in crate::net) fn end_loss(&self) {
+    pub(in crate::net) fn clear_data_loss(&self) {
         self.has_lost_data.send_replace(false);
     }
 
     /// Waits until the store has its acknowledged data again.
-    pub(in crate::net) async fn regained(&self) {
+    pub(in crate::net) async fn wait_until_restored(&self) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.has_lost_data.subscribe().wait_for(|is_lost| !is_lost).await;
     }
 
     /// Records that one of the two writers has started or finished a commit.
     pub(in crate::net) fn set_writing(&self, is_root: bool, is_writing: bool) {
-        self.writing.lock()[usize::from(is_root)] = is_writing.then(env::instant);
+        self.commit_started.lock()[usize::from(is_root)] = is_writing.then(env::instant);
     }
 
     /// Returns how long the store has been writing the current batch, if it counts as blocked.
-    pub(in crate::net) fn blocked(&self) -> Option<Duration> {
-        self.writing.lock().iter().flatten().map(Instant::elapsed).max().filter(|since| *since >= BLOCKED)
+    pub(in crate::net) fn blocked_for(&self) -> Option<Duration> {
+        self.commit_started
+            .lock()
+            .iter()
+            .flatten()
+            .map(Instant::elapsed)
+            .max()
+            .filter(|since| *since >= STORE_STALL_TIMEOUT)
     }
 
     pub(in crate::net) fn set_open(&self, open: bool) {

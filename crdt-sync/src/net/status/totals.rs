@@ -92,22 +92,22 @@ impl Totals {
 
 /// The metrics of idle documents, which have no pending work and nothing to replicate.
 #[derive(Clone, Debug, Default)]
-pub(in crate::net) struct Figures {
+pub(in crate::net) struct IdleStats {
     pub(in crate::net) totals: Totals,
     replicas: usize,
     log_len: u64,
     log_bytes: usize,
 }
 
-impl Figures {
+impl IdleStats {
     /// Returns `None` unless the document is idle, because these metrics would then omit part of its status.
     pub(in crate::net) fn of(totals: Totals, status: &Status) -> Option<Self> {
         let Status { replicas, log_len, log_bytes, .. } = *status;
         let is_busy = status.partial || status.frozen || status.held > 0 || status.donor_walks > 0;
-        let is_level = |peer: &PeerStatus| peer.state == PeerState::Live && peer.too_large.is_none();
-        let is_silent = status.peers.iter().all(is_level) && status.guests.is_empty();
+        let is_in_sync = |peer: &PeerStatus| peer.state == PeerState::Live && peer.too_large.is_none();
+        let peers_idle = status.peers.iter().all(is_in_sync) && status.guests.is_empty();
         let is_stored = status.durable.is_none_or(|durable| durable >= status.updates);
-        (!is_busy && is_silent && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
+        (!is_busy && peers_idle && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
     }
 
     pub(in crate::net) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::handshake::{ExpectedPeer, HandshakeError, establish, serve};
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::report::Connections;
-use crate::net::transport::admission::{Answer, COOLING, Shaking};
+use crate::net::transport::admission::{Admission, FAILURE_COOLDOWN, HandshakePermit};
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
 
@@ -17,59 +17,59 @@ pub(in crate::net) async fn accept(hub: Arc<Hub>) {
     while let Some(incoming) = hub.endpoint.accept().await {
         let address = incoming.remote_address().ip();
         let validated = incoming.remote_address_validated();
-        let answer = hub.handshake_gate.ask(address, validated);
-        hub.links().counts.count_answer(&answer);
-        match answer {
-            Answer::Shake(shaking) => spawn(&hub, handle_incoming(hub.clone(), incoming, shaking)),
+        let decision = hub.handshake_gate.admit(address, validated);
+        hub.links().counts.count_admission(&decision);
+        match decision {
+            Admission::Accept(permit) => spawn(&hub, handle_incoming(hub.clone(), incoming, permit)),
             // `retry` cannot fail here, because `Validate` is returned only for an unvalidated address.
-            Answer::Validate => drop(incoming.retry()),
-            Answer::Refuse => incoming.refuse(),
-            Answer::Ignore => incoming.ignore(),
+            Admission::Validate => drop(incoming.retry()),
+            Admission::Reject => incoming.refuse(),
+            Admission::Ignore => incoming.ignore(),
         }
     }
 }
 
 impl Connections {
-    fn count_answer(&mut self, answer: &Answer) {
-        match answer {
-            Answer::Shake(_) => self.incoming += 1,
-            Answer::Validate => self.asked_for_proof += 1,
-            Answer::Refuse | Answer::Ignore => self.turned_away += 1,
+    fn count_admission(&mut self, decision: &Admission) {
+        match decision {
+            Admission::Accept(_) => self.incoming += 1,
+            Admission::Validate => self.asked_for_proof += 1,
+            Admission::Reject | Admission::Ignore => self.turned_away += 1,
         }
     }
 }
 
-async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking) {
+async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut permit: HandshakePermit) {
     let address = canonical(incoming.remote_address());
     let handshake = async {
         let connection = incoming.accept().map_err(|error| LinkError::handshake(&error))?;
-        establish(&hub, connection, ExpectedPeer::Anybody).await
+        establish(&hub, connection, ExpectedPeer::Any).await
     };
     match handshake.await {
-        Ok(greeted) => {
-            let _ = serve(&hub, greeted, Some(shaking)).await;
+        Ok(established) => {
+            let _ = serve(&hub, established, Some(permit)).await;
         }
         Err(failed) => {
-            if is_stranger(&hub, address, failed) {
+            if record_failed_handshake(&hub, address, failed) {
                 // Hold the slot for a while, to limit the rate of failed handshakes as well as their concurrency.
-                shaking.fail();
-                sleep(COOLING).await;
+                permit.fail();
+                sleep(FAILURE_COOLDOWN).await;
             }
         }
     }
 }
 
 /// Counts and logs a failed handshake. Returns `true` if the peer did not authenticate as a member.
-fn is_stranger(
+fn record_failed_handshake(
     hub: &Hub,
     address: std::net::SocketAddr,
     HandshakeError { name, error, .. }: HandshakeError,
 ) -> bool {
-    let tell = hub.links().incoming_failed();
+    let should_warn = hub.links().incoming_failed();
     match &name {
-        Some(name) if error.is_refusal() => hub.report(name, address, error),
+        Some(name) if error.needs_attention() => hub.report_error(name, address, error),
         Some(name) => tracing::debug!(peer = %name, %address, %error, "not linked"),
-        None if tell => tracing::warn!(%address, %error, "incoming handshake failed"),
+        None if should_warn => tracing::warn!(%address, %error, "incoming handshake failed"),
         None => tracing::debug!(%address, %error, "incoming handshake failed"),
     }
     name.is_none()

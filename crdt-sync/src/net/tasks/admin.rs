@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::dial::{configured::call, dial_too};
+use super::dial::{configured::redial_once, start_dialling};
 use crate::net::error::{NodeError, ReloadError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::DialTarget;
@@ -16,7 +16,7 @@ pub(in crate::net) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, 
     if !target.is_address() {
         return Err(NodeError::PeerAddress { address: target.host });
     }
-    Ok(dial_too(hub, target))
+    Ok(start_dialling(hub, target))
 }
 
 pub(in crate::net) fn remove_peer(hub: &Hub, address: &str) -> bool {
@@ -35,18 +35,18 @@ pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
     let mut links = hub.links();
     match peer {
         Some(peer) => {
-            links.cut.insert(peer.to_owned());
+            links.partitioned.insert(peer.to_owned());
         }
-        None => links.all_cut = true,
+        None => links.all_partitioned = true,
     }
-    let gone: Vec<_> =
+    let to_close: Vec<_> =
         links.live.values().filter(|link| peer.is_none_or(|peer| peer == link.name)).cloned().collect();
     // Remember the addresses, so that `heal` can also redial peers that are not configured.
-    let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
-    links.cut_off.extend(places);
+    let addresses = to_close.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
+    links.partitioned_addresses.extend(addresses);
     drop(links);
-    for link in &gone {
-        link.close(Close::Cut, "links cut for a test");
+    for link in &to_close {
+        link.close(Close::Partitioned, "links cut for a test");
     }
     tracing::info!(peer, "links cut for a test");
     hub.links_changed();
@@ -55,14 +55,14 @@ pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
 pub(in crate::net) fn heal(hub: &Arc<Hub>) {
     let _in_span = hub.span().entered();
     let mut links = hub.links();
-    links.cut.clear();
-    links.all_cut = false;
-    let cut_off = std::mem::take(&mut links.cut_off);
+    links.partitioned.clear();
+    links.all_partitioned = false;
+    let to_redial = std::mem::take(&mut links.partitioned_addresses);
     drop(links);
     tracing::info!("healed");
     hub.retry_now();
-    for (name, address) in cut_off {
-        spawn(hub, call(hub.clone(), name, address));
+    for (name, address) in to_redial {
+        spawn(hub, redial_once(hub.clone(), name, address));
     }
 }
 
@@ -82,7 +82,7 @@ pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), Reloa
     let replaced = hub.trust.replace(identity, &hub.endpoint);
     replaced.map_err(|error| ReloadError::Identity { reason: explain(&error) })?;
     tracing::info!("identity replaced");
-    hub.shows(identity.validity());
+    hub.set_validity(identity.validity());
     hub.recheck_all();
     hub.retry_now();
     Ok(())
@@ -90,17 +90,17 @@ pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), Reloa
 
 pub(in crate::net) fn revoke(hub: &Hub, name: &str) -> bool {
     let _in_span = hub.span().entered();
-    let new = hub.trust.revoke(name);
+    let newly_revoked = hub.trust.revoke(name);
     tracing::info!(peer = name, "revoked");
     hub.recheck_all();
     hub.links_changed();
-    new
+    newly_revoked
 }
 
 pub(in crate::net) fn reinstate(hub: &Hub, name: &str) -> bool {
     let _in_span = hub.span().entered();
-    let was = hub.trust.reinstate(name);
+    let was_revoked = hub.trust.reinstate(name);
     tracing::info!(peer = name, "reinstated");
     hub.retry_now();
-    was
+    was_revoked
 }

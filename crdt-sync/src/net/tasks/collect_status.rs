@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::net::document::loaded::Loaded;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::link::peer_table::{DialTarget, Failure, Met, Phase};
+use crate::net::link::peer_table::{DialPhase, DialTarget, Failure, PeerHistory};
 use crate::net::link::table::Links;
 use crate::net::status::conflicts::ConflictCounts;
 use crate::net::status::report::{Connections, DocumentCounts, KnownPeer, LinkState, NodeStatus};
@@ -25,16 +25,16 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     let members = hub.read(Machine::members);
     let lags = hub.lags();
     let documents = count_documents(hub);
-    let state = hub.keeps_all.then(|| hub.placed.completeness.read().bootstrap.state());
+    let state = hub.keeps_all.then(|| hub.placement.completeness.read().bootstrap.state());
     let links = hub.links();
     let mut peers = links.peers(&revoked, &engine);
     for member in members.iter().filter(|member| lags.contains_key(&member.name)) {
-        links.add_recalled(&mut peers, member, &engine, revoked.contains(&member.name));
+        links.add_stored_member(&mut peers, member, &engine, revoked.contains(&member.name));
     }
     for peer in &mut peers {
         peer.lag_documents = peer.name.as_ref().and_then(|name| lags.get(name)).map(|lag| lag.documents);
     }
-    let mut traffic = links.past;
+    let mut traffic = links.closed_traffic;
     for link in links.live.values() {
         traffic += link.traffic();
     }
@@ -59,10 +59,10 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
 }
 
 /// Reports each rejection of a named document as its peer's last error, unless the link has a more recent one.
-pub(in crate::net) fn with_refusals(mut status: NodeStatus, document: &Loaded) -> NodeStatus {
-    let refusals = document.refusals.lock();
+pub(in crate::net) fn with_rejections(mut status: NodeStatus, document: &Loaded) -> NodeStatus {
+    let rejections = document.rejections.lock();
     for peer in &mut status.peers {
-        if let Some((error, at)) = peer.name.as_ref().and_then(|name| refusals.get(name))
+        if let Some((error, at)) = peer.name.as_ref().and_then(|name| rejections.get(name))
             && peer.since_error.is_none_or(|since| at.elapsed() <= since)
         {
             peer.last_error = Some(error.clone());
@@ -77,11 +77,11 @@ impl Links {
     fn peers(&self, revoked: &BTreeSet<String>, engine: &Status) -> Vec<KnownPeer> {
         let named: BTreeSet<&str> = self.peers.targets().filter_map(|target| self.name_at(target)).collect();
         let targets = self.peers.targets().map(|target| {
-            let met = self.name_at(target).and_then(|name| Some((name, self.peers.met().get(name)?)));
-            self.known(Some(target), met, engine)
+            let history = self.name_at(target).and_then(|name| Some((name, self.peers.known().get(name)?)));
+            self.peer_status(Some(target), history, engine)
         });
-        let others = self.peers.met().iter().filter(|(name, _)| !named.contains(name.as_str()));
-        let others = others.map(|(name, met)| self.known(None, Some((name, met)), engine));
+        let others = self.peers.known().iter().filter(|(name, _)| !named.contains(name.as_str()));
+        let others = others.map(|(name, history)| self.peer_status(None, Some((name, history)), engine));
         let mut peers: Vec<KnownPeer> = targets.chain(others).collect();
         for peer in &mut peers {
             if peer.name.as_ref().is_some_and(|name| revoked.contains(name)) {
@@ -101,7 +101,13 @@ impl Links {
     }
 
     /// Adds a member that is known only from the store. If an unnamed target has its address, that entry is reused.
-    fn add_recalled(&self, peers: &mut Vec<KnownPeer>, member: &Member, engine: &Status, is_revoked: bool) {
+    fn add_stored_member(
+        &self,
+        peers: &mut Vec<KnownPeer>,
+        member: &Member,
+        engine: &Status,
+        is_revoked: bool,
+    ) {
         let name = Some(member.name.as_str());
         if peers.iter().any(|peer| peer.name.as_deref() == name) {
             return;
@@ -110,14 +116,14 @@ impl Links {
             peer.name.is_none()
                 && peer.configured.as_ref().is_some_and(|host| member.addresses.contains(host))
         });
-        let at = nameless_at_address.unwrap_or_else(|| {
+        let index = nameless_at_address.unwrap_or_else(|| {
             peers.push(KnownPeer {
-                state: self.state(name, None, Phase::Idle),
-                ..self.known(None, None, engine)
+                state: self.state(name, None, DialPhase::Idle),
+                ..self.peer_status(None, None, engine)
             });
             peers.len() - 1
         });
-        let peer = &mut peers[at];
+        let peer = &mut peers[index];
         peer.name = Some(member.name.clone());
         (peer.lag_updates, peer.lag) = lag(engine, name, None).unwrap_or_default();
         if is_revoked {
@@ -126,42 +132,47 @@ impl Links {
     }
 
     /// Builds a peer's status from its dial target and its connection history.
-    fn known(&self, target: Option<&DialTarget>, met: Option<(&str, &Met)>, engine: &Status) -> KnownPeer {
-        let name = target.and_then(|target| target.name.as_deref()).or(met.map(|(name, _)| name));
+    fn peer_status(
+        &self,
+        target: Option<&DialTarget>,
+        seen: Option<(&str, &PeerHistory)>,
+        engine: &Status,
+    ) -> KnownPeer {
+        let name = target.and_then(|target| target.name.as_deref()).or(seen.map(|(name, _)| name));
         let link = name.and_then(|name| self.live.get(name));
-        let met = met.map(|(_, met)| met);
+        let met = seen.map(|(_, met)| met);
         let failures =
             [target.and_then(|target| target.failure.as_ref()), met.and_then(|met| met.failure.as_ref())];
         let failure: Option<&Failure> = failures.into_iter().flatten().max_by_key(|failure| failure.at);
-        let heard = link.map(|link| link.heard()).or(met.and_then(|met| met.heard));
+        let last_received = link.map(|link| link.last_received()).or(met.and_then(|met| met.last_received));
         let (lag_updates, lag) = lag(engine, name, link.map(|link| link.peer)).unwrap_or_default();
         KnownPeer {
             name: name.map(str::to_owned),
             configured: target.map(|target| target.host.clone()),
             address: met.map(|met| met.address),
             state: self.state(name, link, target.map(|target| target.phase).unwrap_or_default()),
-            reconnects: met.map_or(0, |met| met.made.saturating_sub(1)),
+            reconnects: met.map_or(0, |met| met.link_count.saturating_sub(1)),
             last_error: failure.map(|failure| failure.error.clone()),
             since_error: failure.map(|failure| failure.at.elapsed()),
-            since_heard: heard.map(|heard| heard.elapsed()),
+            since_heard: last_received.map(|heard| heard.elapsed()),
             lag_updates,
             lag_documents: None,
             lag,
         }
     }
 
-    fn state(&self, name: Option<&str>, link: Option<&Arc<Link>>, dialling: Phase) -> LinkState {
+    fn state(&self, name: Option<&str>, link: Option<&Arc<Link>>, dialling: DialPhase) -> LinkState {
         if link.is_some() {
             return LinkState::Up;
         }
-        if self.all_cut || name.is_some_and(|name| self.cut.contains(name)) {
+        if self.all_partitioned || name.is_some_and(|name| self.partitioned.contains(name)) {
             return LinkState::Cut;
         }
         match dialling {
-            Phase::Idle => LinkState::Down,
-            Phase::Dialling => LinkState::Dialling,
-            Phase::Pausing => LinkState::Pausing,
-            Phase::Own => LinkState::Own,
+            DialPhase::Idle => LinkState::Down,
+            DialPhase::Dialling => LinkState::Dialling,
+            DialPhase::Backoff => LinkState::Pausing,
+            DialPhase::Local => LinkState::Own,
         }
     }
 }
@@ -176,8 +187,8 @@ fn lag(
         Some(id) => engine.peers.iter().find(|peer| peer.peer == id).map(|peer| (peer.lag_updates, peer.lag)),
         None => {
             let name = name?;
-            let at = engine.absent.binary_search_by(|peer| peer.name.as_str().cmp(name)).ok()?;
-            Some((Some(engine.absent[at].lag_updates), engine.absent[at].lag))
+            let index = engine.absent.binary_search_by(|peer| peer.name.as_str().cmp(name)).ok()?;
+            Some((Some(engine.absent[index].lag_updates), engine.absent[index].lag))
         }
     }
 }
@@ -210,7 +221,7 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
 /// Adds the named documents to the root document's status. Returns the totals over all documents, and the longest time
 /// for which a document has been locked.
 pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (Totals, Duration) {
-    let (loaded, others) = hub.documents.survey();
+    let (loaded, others) = hub.documents.snapshot();
     others.add_to(sum);
     let mut totals = others.totals;
     totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
@@ -218,8 +229,8 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (Totals, Duration) {
     let mut blocked = Duration::ZERO;
     let now = hub.started.elapsed();
     for document in loaded {
-        let (own, status) = document.survey(LOCK_WAIT, now);
-        totals.add(&own);
+        let (document_totals, status) = document.sample_status(LOCK_WAIT, now);
+        totals.add(&document_totals);
         blocked = blocked.max(document.blocked_for());
         if let Some(status) = status {
             unstored += unstored_updates(&status);
@@ -239,7 +250,7 @@ fn unstored_updates(status: &Status) -> u64 {
 
 fn count_documents(hub: &Hub) -> DocumentCounts {
     let total = hub.documents.len();
-    let evicted = hub.documents.evicted();
+    let evicted = hub.documents.evicted_len();
     let mut missing = 0;
     let mut expected = 0;
     hub.each_link(|link| {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::net::document::summary::Count;
-use crate::net::document::typed::{Entry, Make};
+use crate::net::document::summary::ScanResult;
+use crate::net::document::typed::{DocumentFactory, Entry};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
@@ -19,17 +19,17 @@ use crate::proto::{Now, Stored};
 use crate::store::Store;
 
 /// The sleep after each document, as a multiple of its scan time. This limits the task to a tenth of a core.
-const PAUSE: u32 = 9;
+const THROTTLE_FACTOR: u32 = 9;
 /// How long summaries are batched before a commit.
-const GATHER: Duration = Duration::from_secs(5);
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Restores the persisted counts of unchanged documents. If that fails, all documents are rescanned.
-pub(in crate::net) async fn recall(hub: &Hub) {
+pub(in crate::net) async fn restore_summaries(hub: &Hub) {
     let Some(summaries) = hub.documents.summaries.get() else { return };
     let Some(Ok(rows)) = hub.store_handle.with(|store| store.summaries()).await else { return };
     for (name, row) in rows {
-        if let Some(summary) = summaries.read(&row, hub.documents.value_check.get().is_some()) {
-            hub.documents.recall(hub.key_of(&name), summary);
+        if let Some(summary) = summaries.decode(&row, hub.documents.value_check.get().is_some()) {
+            hub.documents.restore_summary(hub.key_of(&name), summary);
         }
     }
 }
@@ -45,8 +45,8 @@ pub(super) async fn save_all(hub: &Arc<Hub>) {
 }
 
 async fn save(hub: &Arc<Hub>) {
-    let here = hub.clone();
-    hub.store_handle.with(move |store| commit_summaries(&here, store)).await;
+    let task_hub = hub.clone();
+    hub.store_handle.with(move |store| commit_summaries(&task_hub, store)).await;
 }
 
 /// Writes the unsaved summaries of the documents that still exist. It blocks.
@@ -61,33 +61,35 @@ fn commit_summaries(hub: &Hub, store: &mut dyn Store) {
 }
 
 /// Scans each document that had no summary at startup, or that was evicted while untyped.
-pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
-    let mut saved = env::instant();
+pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: DocumentFactory) {
+    let mut last_save = env::instant();
     loop {
         while let Some((key, name, info)) = hub.documents.next_uncounted() {
-            let begun = env::instant();
+            let started_at = env::instant();
             // A document that cannot be read as this type counts as conflict-free.
-            let unknown = Count { open_conflicts: 0, has_value: true, is_partial: false };
+            let unknown = ScanResult { open_conflicts: 0, has_value: true, is_partial: false };
             let found = count(&hub, name, info.is_struct, make).await.unwrap_or(unknown);
-            hub.documents.counted(key, info, found);
-            sleep(begun.elapsed() * PAUSE).await;
-            if saved.elapsed() >= GATHER {
+            hub.documents.record_count(key, info, found);
+            sleep(started_at.elapsed() * THROTTLE_FACTOR).await;
+            if last_save.elapsed() >= SAVE_INTERVAL {
                 save(&hub).await;
-                saved = env::instant();
+                last_save = env::instant();
             }
         }
         let has_rows = hub.documents.summaries.get().is_some_and(|all| !all.unsaved.lock().is_empty());
-        let pause = GATHER.saturating_sub(saved.elapsed());
+        let until_save = SAVE_INTERVAL.saturating_sub(last_save.elapsed());
         if !has_rows {
-            hub.documents.has_uncounted.notified().await;
-        } else if pause.is_zero() || timeout(pause, hub.documents.has_uncounted.notified()).await.is_err() {
+            hub.documents.summary_work.notified().await;
+        } else if until_save.is_zero()
+            || timeout(until_save, hub.documents.summary_work.notified()).await.is_err()
+        {
             save(&hub).await;
-            saved = env::instant();
+            last_save = env::instant();
         }
     }
 }
 
-async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Option<Count> {
+async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: DocumentFactory) -> Option<ScanResult> {
     let config = hub.read(|engine| named_config(engine.config()));
     let now = hub.now();
     let copy = make(&name, config, now).ok().filter(|copy| copy.loaded.is_struct == is_struct)?;
@@ -97,15 +99,15 @@ async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Opt
 }
 
 /// Loads the stored document into an empty copy, and counts its conflicts. It blocks.
-fn count_in_copy(hub: &Hub, copy: &Entry, stored: Stored, now: Now) -> Option<Count> {
+fn count_in_copy(hub: &Hub, copy: &Entry, stored: Stored, now: Now) -> Option<ScanResult> {
     Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).ok()?;
-    copy.loaded.conflicts.search();
+    copy.loaded.conflicts.request_search();
     copy.typed.examine_conflicts();
     let mut has_value = true;
     if let Some(check) = hub.documents.value_check.get() {
         check(&*copy.typed, &mut |found| has_value = found);
     }
-    hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
+    hub.documents.summaries.get()?.record(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
     let is_partial = copy.loaded.read(Machine::has_old_fragment);
-    Some(Count { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
+    Some(ScanResult { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::documents::check_name;
 use super::effects::Driver;
 use crate::net::document::loaded::Loaded;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::error::{DeleteError, NodeError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
@@ -18,20 +18,20 @@ use crate::proto::machine::Machine;
 use crate::proto::tombstones::MemberFlags;
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
-pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
+pub(in crate::net) type DeleteCondition<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
 
 /// Deletes a document if this host has it and `condition` holds. Returns whether it was deleted.
 #[inline(never)]
 pub(in crate::net) fn delete<'a>(
     hub: &'a Arc<Hub>,
     name: &'a str,
-    verdict: Verdict<'a>,
-) -> Boxed<'a, Result<bool, DeleteError>> {
+    condition: DeleteCondition<'a>,
+) -> BoxFuture<'a, Result<bool, DeleteError>> {
     hub.boxed(async move {
         check_allowed(hub, name)?;
         let mut host = Driver(hub.clone());
         let lock = host.lock().await;
-        Ok(deletions::delete(&mut host, &lock, name, |_, document| verdict(document)).await?)
+        Ok(deletions::delete(&mut host, &lock, name, |_, document| condition(document)).await?)
     })
 }
 
@@ -48,7 +48,7 @@ pub(in crate::net) fn expire<'a>(
     hub: &'a Arc<Hub>,
     name: &'a str,
     after: Option<Duration>,
-) -> Boxed<'a, Result<bool, DeleteError>> {
+) -> BoxFuture<'a, Result<bool, DeleteError>> {
     hub.boxed(async move {
         check_allowed(hub, name)?;
         if after.is_some() {
@@ -66,7 +66,7 @@ pub(in crate::net) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
 
 /// Returns the members that keep no tombstones, as far as this host knows.
 pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
-    let mut names = hub.read(Machine::present);
+    let mut names = hub.read(Machine::present_members);
     let tombstones = hub.tombstones.lock();
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
@@ -89,18 +89,18 @@ fn check_allowed(hub: &Hub, name: &str) -> Result<(), DeleteError> {
 }
 
 /// Responds to a *sync* request once all tombstones are stored. At most one task per link waits for the store.
-pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64) {
+pub(in crate::net) fn respond_to_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64) {
     // If a task is already running, it picks up the new number.
-    if number == 0 || link.substreams.sync.swap(number, Ordering::SeqCst) != 0 {
+    if number == 0 || link.substreams.pending_sync.swap(number, Ordering::SeqCst) != 0 {
         return;
     }
     let mut host = Driver(hub.clone());
     let link = link.clone();
     spawn(hub, async move {
-        let sync = &link.substreams.sync;
+        let sync = &link.substreams.pending_sync;
         let mut number = number;
         loop {
-            expiry::answer_sync(&mut host, link.peer.0, number).await;
+            expiry::ack_sync(&mut host, link.peer.0, number).await;
             match sync.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst) {
                 Ok(_) => return,
                 Err(newer) => number = newer,

@@ -11,9 +11,9 @@ use super::persist::deletions;
 use super::timers;
 use crate::net::document::dirty::Urgency;
 use crate::net::document::registry::DocumentGuard;
-use crate::net::document::typed::{AnyDocument, Entry, Make};
+use crate::net::document::typed::{AnyDocument, DocumentFactory, Entry};
 use crate::net::env;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::proto::RecoverError;
@@ -29,21 +29,21 @@ use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 pub(in crate::net) fn open<'a>(
     hub: &'a Arc<Hub>,
     name: &'a str,
-    make: Make,
+    make: DocumentFactory,
     as_draft: bool,
-) -> Boxed<'a, Result<Opened, OpenError>> {
+) -> BoxFuture<'a, Result<Opened, OpenError>> {
     hub.boxed(async move {
         check_name(name)?;
         hub.check_running()?;
-        if !hub.store_of(name).has_names {
+        if !hub.store_of(name).supports_named {
             return Err(OpenError::OneDocument { place: hub.store_of(name).place.clone() });
         }
-        if let Some(document) = opened(hub, name) {
+        if let Some(document) = find_open(hub, name) {
             return Ok(document);
         }
         let loading = hub.documents.loading.lock().await;
         // Check again, because another task may have loaded the document while this one waited for the lock.
-        if let Some(document) = opened(hub, name) {
+        if let Some(document) = find_open(hub, name) {
             return Ok(document);
         }
         if !hub.holds(name) && !hub.documents.contains(&hub.key_of(name)) {
@@ -52,7 +52,7 @@ pub(in crate::net) fn open<'a>(
         unload_untyped(hub, name).await?;
         let is_draft = as_draft && !hub.documents.contains(&hub.key_of(name));
         let _in_use = load(hub, name, (make, false), is_draft).await?;
-        let document = opened(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
+        let document = find_open(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
         drop(loading);
         Ok(document)
     })
@@ -63,9 +63,9 @@ pub(super) fn check_name(name: &str) -> Result<(), OpenError> {
 }
 
 /// Returns a document that is loaded with its type.
-fn opened(hub: &Hub, name: &str) -> Option<Opened> {
+fn find_open(hub: &Hub, name: &str) -> Option<Opened> {
     let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
-    if guard.is_unsettled() {
+    if guard.is_deletion_pending() {
         // The caller then takes the loading lock, which waits for the deletion to finish.
         return None;
     }
@@ -79,7 +79,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
         return Ok(());
     }
     let key = hub.key_of(name);
-    let begun = env::instant();
+    let started_at = env::instant();
     while let Some(document) = hub.find(name) {
         let state = document.read(Machine::state_hash);
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
@@ -90,7 +90,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
         if hub.documents.evict(&key) {
             break;
         }
-        if begun.elapsed() > hub.net.drain_timeout {
+        if started_at.elapsed() > hub.net.drain_timeout {
             let reason = "the document is still in exchange or not stored yet; open it again".to_owned();
             let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
             return Err(OpenError::Store(StoreError::new(&*hub.store_of(name).place, fault)));
@@ -108,7 +108,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
 pub(in crate::net) async fn find_or_load(
     hub: &Arc<Hub>,
     name: &str,
-    theirs: Terms,
+    peer_terms: Terms,
     is_wanted: impl FnOnce() -> bool,
 ) -> Result<DocumentGuard, CloseReason<'static>> {
     if let Some(document) = hub.find(name) {
@@ -126,9 +126,9 @@ pub(in crate::net) async fn find_or_load(
     let is_full =
         is_full_for_peers(hub.documents.bytes(), hub.net.awake_bytes, || hub.documents.bytes_for_peers())
             && !is_awaited(&mut &**hub, name);
-    let room = Capacity { keeps_all, documents: hub.documents.len(), is_full };
-    admit(hub.documents.contains(&key), room)?;
-    load_any(hub, name, theirs.is_struct).await.map_err(|error| {
+    let capacity = Capacity { keeps_all, documents: hub.documents.len(), is_full };
+    admit(hub.documents.contains(&key), capacity)?;
+    load_any(hub, name, peer_terms.is_struct).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
         CloseReason::Absent
     })
@@ -143,10 +143,10 @@ pub(super) async fn load_any(
 ) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
     let attempt =
-        || load(hub, name, (hub.documents.maker(&key, is_struct), hub.documents.assumes_type()), false);
+        || load(hub, name, (hub.documents.factory_for(&key, is_struct), hub.documents.assumes_type()), false);
     match attempt().await {
         // The data may not match the assumed type, so retry once untyped.
-        Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
+        Err(OpenError::Recover { .. }) if hub.documents.record_type_mismatch(key) => attempt().await,
         loaded => loaded,
     }
 }
@@ -155,22 +155,22 @@ pub(super) async fn load_any(
 async fn load(
     hub: &Arc<Hub>,
     name: &str,
-    (make, is_assumed): (Make, bool),
+    (make, is_assumed): (DocumentFactory, bool),
     is_draft: bool,
 ) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
     let config = hub.read(|engine| named_config(engine.config()));
-    let entry = make(name, config, hub.now()).map_err(|error| refused(name, error.into()))?;
+    let entry = make(name, config, hub.now()).map_err(|error| recover_error(name, error.into()))?;
     entry.loaded.weight.is_hot.store(hub.documents.was_just_evicted(&key), Ordering::Relaxed);
     let parked = hub.documents.take_parked(&key);
     let entry = if needs_store(hub, &key, &entry) {
-        let here = hub.clone();
-        let load = move |store: &mut dyn Store| recover(&here, &entry, store, parked).map(|()| entry);
+        let task_hub = hub.clone();
+        let load = move |store: &mut dyn Store| recover(&task_hub, &entry, store, parked).map(|()| entry);
         hub.store_of(name).with(load).await.unwrap_or(Err(OpenError::Host(NodeError::Stopped)))?
     } else {
         recover(hub, &entry, &mut MemoryStore::default(), parked).map(|()| entry)?
     };
-    *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
+    *entry.loaded.tracked_updates.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
     entry.loaded.waits.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
     entry.loaded.is_type_assumed.store(is_assumed, Ordering::Relaxed);
@@ -187,7 +187,7 @@ async fn load(
         document.input(hub, |engine, now| engine.escrow_mut().count_stranded(now));
     }
     if hub.is_stopped() && document.read(|engine| engine.escrow().may_have_stock()) {
-        document.input(hub, |engine, now| engine.escrow_mut().leave_stock(now));
+        document.input(hub, |engine, now| engine.escrow_mut().begin_shutdown(now));
     }
     hub.documents_changed.notify_one();
     Ok(document)
@@ -204,19 +204,19 @@ fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
 
 /// Removes a document without handles. Returns whether the host had it.
 #[inline(never)]
-pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<bool, OpenError>> {
+pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> BoxFuture<'a, Result<bool, OpenError>> {
     hub.boxed(async move {
         hub.check_running()?;
         give_up_rights(hub, name).await?;
         let key = hub.key_of(name);
         let _loading = hub.documents.loading.lock().await;
-        let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
+        let existed = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
         hub.documents.has_forgotten.store(true, Ordering::SeqCst);
-        hub.forgotten(name);
-        let called = name.to_owned();
-        match hub.store_of(name).with(move |store| store.forget_document(&called)).await {
+        hub.stop_replicating(name);
+        let owned_name = name.to_owned();
+        match hub.store_of(name).with(move |store| store.forget_document(&owned_name)).await {
             Some(Err(error)) => Err(OpenError::Store(error)),
-            _ => Ok(was_held),
+            _ => Ok(existed),
         }
     })
 }
@@ -235,14 +235,14 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
         return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
     hub.offer(name);
-    if !document.input(hub, |engine, now| engine.escrow_mut().give_up(now)) {
+    if !document.input(hub, |engine, now| engine.escrow_mut().relinquish_rights(now)) {
         return Ok(());
     }
-    let is_given = |engine: &Machine| !engine.escrow().holds_rights() && engine.is_settled();
-    if document.wait(hub, hub.net.drain_timeout, is_given).await? {
+    let is_transferred = |engine: &Machine| !engine.escrow().holds_rights() && engine.is_settled();
+    if document.wait(hub, hub.net.drain_timeout, is_transferred).await? {
         return Ok(());
     }
-    document.input(hub, |engine, now| engine.stay(now));
+    document.input(hub, |engine, now| engine.cancel_leave(now));
     Err(holds_rights())
 }
 
@@ -252,12 +252,12 @@ pub(super) async fn has_untyped_rights(hub: &Hub, name: &str) -> bool {
         return false;
     }
     // Only documents with escrow rights have a list of incarnations.
-    let called = name.to_owned();
-    let starts = hub.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
+    let owned_name = name.to_owned();
+    let starts = hub.store_of(name).with(move |store| store.begin_start(&owned_name, &[])).await;
     matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty())
 }
 
-fn refused(name: &str, error: RecoverError) -> OpenError {
+fn recover_error(name: &str, error: RecoverError) -> OpenError {
     OpenError::Recover { name: name.to_owned(), error }
 }
 
@@ -279,7 +279,7 @@ fn recover(
     let members = store.document_members(name).map_err(OpenError::Store)?;
     let recovered = engine.recover_from(now, stored);
     let recovered = recovered.and_then(|()| engine.keep_roster(&hub.name, &members, is_untyped, now));
-    recovered.map_err(|error| refused(name, error))?;
+    recovered.map_err(|error| recover_error(name, error))?;
     if hub.store_of(name).is_volatile {
         engine.assume_volatile();
     }

@@ -22,7 +22,7 @@ use crate::proto::digest::Key;
 use crate::proto::duties::drain::is_flushed;
 use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::duties::links::TICK;
-use crate::proto::keepers::completeness::HISTORY;
+use crate::proto::keepers::completeness::HISTORY_KEY;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
@@ -32,9 +32,9 @@ use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::{Now, Placement, Token};
 
 /// The polling interval of a duty that is waiting for peers.
-pub(super) const POLL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How many times to try removing a document while other tasks release it.
-const REMOVALS: usize = 10;
+const REMOVE_ATTEMPTS: usize = 10;
 
 /// The handle through which duties access the host.
 pub(super) struct Driver(pub(super) Arc<Hub>);
@@ -69,8 +69,8 @@ impl HostEffects for Driver {
                 tracing::error!(node = %self.name, document, %error, "document not loaded");
             }
             Outcome::Leaving(count, awaited) => {
-                *self.placed.awaited.lock() = awaited;
-                self.placed.leaving.store(count, Ordering::Relaxed);
+                *self.placement.awaited_hosts.lock() = awaited;
+                self.placement.pending_handoffs.store(count, Ordering::Relaxed);
             }
             _ => {}
         }
@@ -104,18 +104,18 @@ impl HostEffects for Driver {
         self.0.link_context(link)
     }
 
-    fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
-        for (peer, backlog) in self.absent.lock().iter_mut() {
+    fn each_disconnected(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
+        for (peer, backlog) in self.offline_backlogs.lock().iter_mut() {
             each(self, peer, backlog);
         }
     }
 
-    async fn silent_peers(&self, limit: Duration) -> Vec<String> {
+    async fn unresponsive_peers(&self, limit: Duration) -> Vec<String> {
         let mut probes = JoinSet::new();
         for link in self.links() {
             probes.spawn(async move {
-                let has_answered = within(limit, link.answers()).await == Some(true);
-                if has_answered { None } else { Some(link.name.clone()) }
+                let is_alive = within(limit, link.probe()).await == Some(true);
+                if is_alive { None } else { Some(link.name.clone()) }
             });
         }
         probes.join_all().await.into_iter().flatten().collect()
@@ -134,8 +134,8 @@ impl HostEffects for Driver {
     }
 
     async fn find_or_load(&mut self, name: &str) -> Result<DocumentGuard, CloseReason<'static>> {
-        let is_held = || self.documents.contains(&self.key_of(name));
-        documents::find_or_load(&self.0, name, Terms::default(), is_held).await
+        let exists = || self.documents.contains(&self.key_of(name));
+        documents::find_or_load(&self.0, name, Terms::default(), exists).await
     }
 
     async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<DocumentGuard, OpenError> {
@@ -145,10 +145,11 @@ impl HostEffects for Driver {
         }
     }
 
-    fn may_fit(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
+    fn may_match(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
         let key = self.key_of(name);
         let config = self.0.read(|engine| named_config(engine.config()));
-        self.documents.maker(&key, true)(name, config, self.now()).is_ok_and(|empty| empty.loaded.read(fits))
+        self.documents.factory_for(&key, true)(name, config, self.now())
+            .is_ok_and(|empty| empty.loaded.read(fits))
     }
 
     fn is_deleted(&self, document: &DocumentGuard) -> bool {
@@ -167,9 +168,9 @@ impl HostEffects for Driver {
         self.0.track(document);
     }
 
-    fn opened(&self, document: &DocumentGuard) -> Option<u64> {
-        let opened = document.opened();
-        (!document.has_handles()).then_some(opened)
+    fn open_count(&self, document: &DocumentGuard) -> Option<u64> {
+        let open_count = document.open_count();
+        (!document.has_handles()).then_some(open_count)
     }
 
     fn suspend(&self, document: &DocumentGuard) {
@@ -204,17 +205,17 @@ impl HostEffects for Driver {
     ) -> Result<(), DocumentGuard> {
         let name = document.name.clone();
         let loaded = Arc::clone(&document);
-        let is_same = |present: &Loaded| {
-            std::ptr::eq(present, &raw const *loaded)
-                && present.opened() == opened
-                && self.placed.is_current(placement)
-                && present.try_read(Duration::ZERO, test) == Some(true)
+        let is_same = |current: &Loaded| {
+            std::ptr::eq(current, &raw const *loaded)
+                && current.open_count() == opened
+                && self.placement.is_current(placement)
+                && current.try_read(Duration::ZERO, test) == Some(true)
         };
         drop(document);
-        for _ in 0..REMOVALS {
+        for _ in 0..REMOVE_ATTEMPTS {
             if self.documents.remove_unused(&self.key_of(&name), is_same) {
                 self.documents.has_forgotten.store(true, Ordering::SeqCst);
-                self.forgotten(&name);
+                self.stop_replicating(&name);
                 match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
                     // The next incarnation finds the document, and hands it off again.
                     Some(Err(error)) => {
@@ -224,7 +225,7 @@ impl HostEffects for Driver {
                 }
                 return Ok(());
             }
-            sleep(POLL / 10).await;
+            sleep(POLL_INTERVAL / 10).await;
         }
         Err(DocumentGuard::new(loaded))
     }
@@ -238,7 +239,7 @@ impl HostEffects for Driver {
     }
 
     fn save_history(&mut self, row: Option<Vec<u8>>) {
-        self.tombstones.unsaved().tombstones.insert(HISTORY, row);
+        self.tombstones.unsaved().tombstones.insert(HISTORY_KEY, row);
     }
 
     async fn has_untyped_rights(&self, name: &str) -> bool {
@@ -251,10 +252,10 @@ impl HostEffects for Driver {
     }
 
     async fn flushed(&self, document: &DocumentGuard) -> bool {
-        document.flushed(self).await;
+        document.wait_flushed(self).await;
         if document.is_root() {
             // Backlogs do not track the root document, so wait for its replication here.
-            document.copied(self).await;
+            document.wait_replicated(self).await;
         }
         true
     }
@@ -276,17 +277,17 @@ impl HostEffects for Driver {
 
 impl Loaded {
     /// Waits until the document [is flushed](is_flushed).
-    pub(super) async fn flushed(&self, hub: &Hub) {
+    pub(super) async fn wait_flushed(&self, hub: &Hub) {
         let mut progress = self.progress();
         let mut flushed_at = None;
         loop {
             progress.mark_unchanged();
             // The root also waits for the membership list, which is in the same file. Named documents can still write
             // theirs after the host terminates.
-            let needs_roster = self.is_root() && hub.store_handle.is_given;
+            let needs_roster = self.is_root() && hub.store_handle.is_configured;
             let (updates, is_stored, is_flushed) = self.read(|engine| {
                 let updates = engine.status().updates;
-                let is_stored = engine.has_stored_owed() && (!needs_roster || engine.is_roster_stored());
+                let is_stored = engine.is_drained_to_store() && (!needs_roster || engine.is_roster_stored());
                 (updates, is_stored, is_flushed(engine))
             });
             if !is_stored && flushed_at != Some(updates) {
@@ -304,9 +305,9 @@ impl Loaded {
 
     /// Waits until a peer has stored the updates that this node must hand off. Returns early if no peer has received
     /// them.
-    pub(super) async fn copied(&self, hub: &Hub) {
+    pub(super) async fn wait_replicated(&self, hub: &Hub) {
         let mut progress = self.progress();
-        let token = self.read(Machine::owed_and_applied);
+        let token = self.read(Machine::applied_to_drain);
         if token.updates().is_empty() {
             return;
         }

@@ -11,79 +11,79 @@ use crate::net::document::activity::Dormant;
 use crate::net::document::dirty::Urgency;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
-use crate::net::env::{self, Boxed};
+use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
-use crate::net::status::totals::Figures;
+use crate::net::status::totals::IdleStats;
 use crate::proto::digest::Key;
 use crate::proto::duties::idle;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::eviction::{Overflow, SWEEP, Usage};
+use crate::proto::multidoc::eviction::{Overflow, SWEEP_INTERVAL, Usage};
 
 /// The sweep interval per active document, used if the total exceeds [`SWEEP`]. This limits the sweep to a small share
 /// of one core.
-const SWEEP_EACH: Duration = Duration::from_micros(30);
+const SWEEP_PER_DOCUMENT: Duration = Duration::from_micros(30);
 /// A document becomes dormant after this time without a use.
 const DORMANT_AFTER: Duration = Duration::from_secs(1);
 /// How often a dormant document's replica hosts are recomputed, because the access rule can change.
-const KEEPERS_AGAIN: Duration = Duration::from_secs(10);
+const REPLICA_REFRESH: Duration = Duration::from_secs(10);
 /// The backoff between eviction attempts under memory pressure, while the store and the peers catch up.
-const ROOM_PAUSES_MS: [u64; 8] = [1, 2, 4, 8, 16, 32, 64, 128];
+const EVICT_BACKOFF_MS: [u64; 8] = [1, 2, 4, 8, 16, 32, 64, 128];
 
 /// Periodically closes substreams that are idle in both directions, and evicts unused documents.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     let rest_after = hub.net.rest_after;
     let mut hub = Driver(hub);
-    let mut known = None;
+    let mut last_members = None;
     loop {
         if hub.documents.loaded_len() == 0 {
             hub.documents_changed.notified().await;
-            sleep(SWEEP).await;
+            sleep(SWEEP_INTERVAL).await;
         }
         let view = hub.view();
-        let members = Some((view.basis(), hub.0.read(|engine| engine.retired().len())));
+        let members = Some((view.cache_key(), hub.0.read(|engine| engine.retired().len())));
         if hub.is_full() {
             for document in victims(&hub).iter().filter_map(|key| hub.documents.find(key)) {
-                document.alarm.ring();
+                document.wake_trigger.fire();
             }
         }
         // A membership change can affect any document, so it wakes all dormant ones.
-        let active = hub.documents.wake(members != known);
-        known = members;
+        let active = hub.documents.wake(members != last_members);
+        last_members = members;
         for key in &active {
             let Some(document) = hub.documents.find(key) else { continue };
             document.measure();
-            idle::name_keepers(&mut hub, &view, &document);
+            idle::update_replica_hosts(&mut hub, &view, &document);
             evict_if_idle(&mut hub, document, rest_after);
             tokio::task::coop::consume_budget().await;
         }
-        sleep(SWEEP.max(SWEEP_EACH * active.len() as u32)).await;
+        sleep(SWEEP_INTERVAL.max(SWEEP_PER_DOCUMENT * active.len() as u32)).await;
     }
 }
 
 /// Evicts other documents if the memory budget is exceeded. Call it after the application opens a document that was not
 /// in use.
 #[inline(never)]
-pub(in crate::net) fn make_room<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> Boxed<'a, ()> {
+pub(in crate::net) fn enforce_memory_budget<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> BoxFuture<'a, ()> {
     hub.boxed(async move {
-        let mut room = hub.documents.room.lock().await;
+        let mut eviction = hub.documents.eviction.lock().await;
         // Process two entries for each one added, so that the queue shrinks.
         for _ in 0..2 {
-            let Some(key) = room.unmeasured.pop_front() else { break };
+            let Some(key) = eviction.unmeasured.pop_front() else { break };
             match hub.documents.find(&key) {
-                Some(document) if document.has_handles() => room.unmeasured.push_back(key),
+                Some(document) if document.has_handles() => eviction.unmeasured.push_back(key),
                 Some(document) => document.measure(),
                 None => {}
             }
         }
-        room.unmeasured.push_back(hub.key_of(opened));
-        if !room.overflow.is_due(hub.documents.bytes(), hub.net.awake_bytes) {
+        eviction.unmeasured.push_back(hub.key_of(opened));
+        if !eviction.overflow.is_due(hub.documents.bytes(), hub.net.awake_bytes) {
             return;
         }
         let mut driver = Driver(hub.clone());
         let mut waiting = victims(hub);
-        for pause in ROOM_PAUSES_MS {
+        for backoff_ms in EVICT_BACKOFF_MS {
             for key in std::mem::take(&mut waiting) {
-                if displace(&mut driver, &key) {
+                if try_evict_now(&mut driver, &key) {
                     waiting.push(key);
                 }
                 tokio::task::coop::consume_budget().await;
@@ -91,19 +91,19 @@ pub(in crate::net) fn make_room<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> Boxed
             if waiting.is_empty() || !hub.is_full() {
                 break;
             }
-            sleep(Duration::from_millis(pause)).await;
+            sleep(Duration::from_millis(backoff_ms)).await;
         }
-        room.overflow.left = hub.documents.bytes();
+        eviction.overflow.remaining = hub.documents.bytes();
     })
 }
 
 fn victims(hub: &Hub) -> Vec<Key> {
-    Overflow::victims(hub.documents.displaceable(), hub.documents.bytes(), hub.net.awake_bytes)
+    Overflow::victims(hub.documents.eviction_candidates(), hub.documents.bytes(), hub.net.awake_bytes)
 }
 
 /// Evicts a document without handles immediately, or else requests urgent local and remote commits. Returns whether a
 /// retry may succeed.
-fn displace(hub: &mut Driver, key: &Key) -> bool {
+fn try_evict_now(hub: &mut Driver, key: &Key) -> bool {
     let Some(document) = hub.documents.find(key).filter(|document| !document.has_handles()) else {
         return false;
     };
@@ -122,13 +122,13 @@ fn displace(hub: &mut Driver, key: &Key) -> bool {
 }
 
 fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration) {
-    document.alarm.set();
+    document.wake_trigger.arm();
     let name = document.name.as_str();
-    let (usage, compared) = idle::sweep(hub, &document, |hub| Usage {
-        idle: document.idle(),
-        rest_after,
-        was_visited: document.visits() > 0,
-        was_used_once: document.opened() > 0 && document.has_only_single_uses(),
+    let (usage, matched_hash) = idle::sweep(hub, &document, |hub| Usage {
+        idle: document.idle_time(),
+        evict_after: rest_after,
+        was_accessed: document.access_count() > 0,
+        was_used_once: document.open_count() > 0 && document.has_only_single_uses(),
         has_handles: document.has_handles(),
         has_peers: document.has_peers(),
         is_settled: document.has_peers() && document.read(Machine::is_settled),
@@ -137,8 +137,8 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         has_pending_chunks: document.read(Machine::has_pending_chunks),
         is_full: hub.is_full(),
     });
-    if let Some(state) = compared {
-        document.compared(state);
+    if let Some(state) = matched_hash {
+        document.record_match(state);
     }
     let key = hub.key_of(name);
     let is_draft = document.is_draft.load(Ordering::Acquire);
@@ -152,7 +152,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
     hub.documents.note_partial(key, document.read(Machine::has_old_fragment));
     drop(document);
     if is_draft && !usage.awaits_donor() {
-        hub.documents.discard(&key);
+        hub.documents.discard_draft(&key);
     } else if usage.evicts() {
         if can_evict {
             hub.documents.summarize(&key);
@@ -163,13 +163,14 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
 
 /// Returns the dormant state for a loaded document, if its metrics cannot change before its next use.
 fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dormant> {
-    if usage.idle < DORMANT_AFTER || document.has_peers() && !usage.has_silent_peers() {
+    if usage.idle < DORMANT_AFTER || document.has_peers() && !usage.has_idle_peers() {
         return None;
     }
-    let (totals, status) = document.survey(Duration::ZERO, hub.started.elapsed());
-    let figures = Figures::of(totals, &status?)?;
-    let rest = usage.patience().checked_sub(usage.idle);
-    let keepers = document.read(Machine::needs_keepers).then_some(KEEPERS_AGAIN);
-    let until = rest.into_iter().chain(keepers).min().and_then(|wait| env::instant().checked_add(wait));
-    Some(Dormant { figures, until })
+    let (totals, status) = document.sample_status(Duration::ZERO, hub.started.elapsed());
+    let stats = IdleStats::of(totals, &status?)?;
+    let evict_in = usage.idle_timeout().checked_sub(usage.idle);
+    let refresh_in = document.read(Machine::needs_keepers).then_some(REPLICA_REFRESH);
+    let wake_at =
+        evict_in.into_iter().chain(refresh_in).min().and_then(|wait| env::instant().checked_add(wait));
+    Some(Dormant { stats, wake_at })
 }

@@ -8,30 +8,30 @@ use tokio::time::sleep;
 
 use super::effects::Driver;
 use super::persist;
-use crate::net::env::{self, Boxed};
+use crate::net::env::{self, BoxFuture};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::proto::duties::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
-use crate::proto::keepers::barrier::POLL;
+use crate::proto::duties::expiry::{ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
+use crate::proto::keepers::barrier::POLL_INTERVAL;
 
 /// Shrink the store after this many ticks with deletions, even if deletions are still ongoing.
-const BUSY_TICKS: u32 = 600;
+const MAX_BUSY_TICKS: u32 = 600;
 
 /// Defers shrinking the store until deletions have paused.
 #[derive(Default)]
-struct Shrinking {
+struct ShrinkScheduler {
     removed: u64,
-    busy: u32,
+    busy_ticks: u32,
 }
 
-impl Shrinking {
+impl ShrinkScheduler {
     /// Call it about once a second.
     async fn tick(&mut self, hub: &Hub) {
         let before = std::mem::replace(&mut self.removed, hub.tombstones.removed.load(Ordering::Relaxed));
-        self.busy += u32::from(self.removed != before);
-        if self.busy > 0 && (self.removed == before || self.busy >= BUSY_TICKS) {
+        self.busy_ticks += u32::from(self.removed != before);
+        if self.busy_ticks > 0 && (self.removed == before || self.busy_ticks >= MAX_BUSY_TICKS) {
             persist::deletions::shrink(hub).await;
-            self.busy = 0;
+            self.busy_ticks = 0;
         }
     }
 }
@@ -40,22 +40,25 @@ impl Shrinking {
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let mut host = Driver(hub.clone());
     let mut task = ExpiryTask::default();
-    let mut shrinking = Shrinking::default();
-    let mut pause = Duration::from_secs(1);
+    let mut shrinker = ShrinkScheduler::default();
+    let mut delay = Duration::from_secs(1);
     loop {
-        sleep(pause.min(env::until_tick(hub.started))).await;
-        if pause > POLL {
+        sleep(delay.min(env::until_tick(hub.started))).await;
+        if delay > POLL_INTERVAL {
             report_expired(&hub).await;
-            shrinking.tick(&hub).await;
+            shrinker.tick(&hub).await;
         }
-        pause = task.poll(&mut host).await;
+        delay = task.poll(&mut host).await;
     }
 }
 
 /// Waits until a name is no longer expired, because its document was deleted or a replica host supplied a later expiry
 /// time.
 #[inline(never)]
-pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<(), OpenError>> {
+pub(in crate::net) fn resolve_expired<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+) -> BoxFuture<'a, Result<(), OpenError>> {
     hub.boxed(async move {
         if !hub.is_expired(&hub.key_of(name)) {
             return Ok(());
@@ -63,13 +66,13 @@ pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, R
         hub.check_running()?;
         let mut host = Driver(hub.clone());
         let mut wait = ExpiredNameWait::new();
-        let begun = env::instant();
+        let started_at = env::instant();
         while let Some(silent) = wait.poll(&mut host, name).await? {
             hub.check_running()?;
-            if begun.elapsed() >= ANSWERS {
+            if started_at.elapsed() >= ACK_TIMEOUT {
                 return Err(OpenError::Expired { name: name.to_owned(), silent });
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     })

@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 use super::persist;
-use super::resting::{COPY_BYTES, bytes_of};
+use super::resting::{MAX_READ_BYTES, bytes_of};
 use super::wait::within;
 use crate::net::document::registry::DocumentGuard;
-use crate::net::document::store::panicked;
-use crate::net::document::typed::{AnyDocument, Make};
-use crate::net::env::{self, Boxed};
+use crate::net::document::store::panic_error;
+use crate::net::document::typed::{AnyDocument, DocumentFactory};
+use crate::net::env::{self, BoxFuture};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
@@ -21,9 +21,9 @@ use crate::proto::{Config, Now, Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
 /// The number of rows per store read. Commits are blocked during a read.
-const STEP: usize = 2048;
+const ROWS_PER_READ: usize = 2048;
 /// How long a page waits for its values to be committed. It then falls back to the older, stored values.
-const COMMIT: Duration = Duration::from_secs(2);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cursor into one store's change feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl FeedPosition {
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         let (numbers, _) = bytes.as_chunks();
-        let [start, after, since, seen] = std::array::from_fn(|place| u64::from_be_bytes(numbers[place]));
+        let [start, after, since, seen] = std::array::from_fn(|index| u64::from_be_bytes(numbers[index]));
         Self { start, after, since, seen }
     }
 
@@ -52,14 +52,15 @@ impl FeedPosition {
     #[must_use]
     pub fn to_bytes(self) -> [u8; 32] {
         let numbers = [self.start, self.after, self.since, self.seen].map(u64::to_be_bytes);
-        std::array::from_fn(|place| numbers.as_flattened()[place])
+        std::array::from_fn(|index| numbers.as_flattened()[index])
     }
 
     /// Returns whether the list has all changes after this position.
-    fn fits(self, list: &StoredChanges) -> bool {
+    fn is_valid_for(self, list: &StoredChanges) -> bool {
         let highest = self.after.max(self.since).max(self.seen);
-        let is_past = list.starts.iter().any(|(id, end)| *id == self.start && highest <= list.last.min(*end));
-        is_past && list.purged <= self.after.max(self.since)
+        let is_in_history =
+            list.starts.iter().any(|(id, end)| *id == self.start && highest <= list.last.min(*end));
+        is_in_history && list.purged <= self.after.max(self.since)
     }
 }
 
@@ -93,17 +94,18 @@ pub(in crate::net) fn rows<'a>(
     mut position: Option<FeedPosition>,
     is_wanted: &'a (dyn Fn(&str) -> bool + Sync),
     (limit, wait): (usize, Duration),
-) -> Boxed<'a, Result<Rows, FeedError>> {
+) -> BoxFuture<'a, Result<Rows, FeedError>> {
     hub.boxed(async move {
-        let begun = env::instant();
+        let started_at = env::instant();
         let mut rows = Vec::new();
         let mut commits = hub.store_handle.last_change.subscribe();
         let mut ended = hub.ended();
-        let _hurry = (!wait.is_zero()).then(|| hub.dirty.hurry());
+        let _expedite = (!wait.is_zero()).then(|| hub.dirty.expedite());
         let (position, has_more) = loop {
             hub.check_running()?;
-            let list = list(hub, position.map_or(0, |position| position.after), STEP).await?;
-            if position.is_some_and(|position| !position.fits(&list)) {
+            let list =
+                read_changes(hub, position.map_or(0, |position| position.after), ROWS_PER_READ).await?;
+            if position.is_some_and(|position| !position.is_valid_for(&list)) {
                 return Err(FeedError::Restart);
             }
             let (mut after, since) = position.map_or((0, list.last), |known| (known.after, known.since));
@@ -116,21 +118,21 @@ pub(in crate::net) fn rows<'a>(
                 }
                 after = number;
             }
-            let now = FeedPosition { start: hub.store_handle.start, after, since, seen: list.last };
-            position = Some(now);
+            let current = FeedPosition { start: hub.store_handle.incarnation, after, since, seen: list.last };
+            position = Some(current);
             let is_at_end = after >= list.last;
             if rows.len() == limit || is_at_end && !rows.is_empty() {
-                break (now, !is_at_end);
+                break (current, !is_at_end);
             }
-            let news = async {
+            let next_commit = async {
                 tokio::select! {
                     _ = commits.wait_for(|last| *last > after) => {}
                     _ = ended.wait_for(|ended| *ended) => {}
                 }
             };
-            let left = wait.saturating_sub(begun.elapsed());
-            if is_at_end && (left.is_zero() || within(left, news).await.is_none()) {
-                break (now, false);
+            let remaining = wait.saturating_sub(started_at.elapsed());
+            if is_at_end && (remaining.is_zero() || within(remaining, next_commit).await.is_none()) {
+                break (current, false);
             }
         };
         // Keep only each name's last row, because a document can change between two reads of the list.
@@ -138,31 +140,31 @@ pub(in crate::net) fn rows<'a>(
         rows.reverse();
         rows.retain(|(_, name, _)| names.insert(name.clone()));
         rows.reverse();
-        mark_ended(hub, &mut rows).await?;
+        mark_deleted(hub, &mut rows).await?;
         Ok((rows, position, has_more))
     })
 }
 
 /// Reports expired and deleted documents as deleted, even if the store still lists them. Deleting an expired document
 /// may wait for an unreachable member and then for a commit. The feed must not show the document meanwhile.
-async fn mark_ended(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
-    let mut has_ended = false;
+async fn mark_deleted(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
+    let mut any_deleted = false;
     for (_, name, kind) in rows {
-        if *kind == ChangeKind::Changed && is_ended(hub, name).await {
+        if *kind == ChangeKind::Changed && is_expired_or_deleted(hub, name).await {
             *kind = ChangeKind::Deleted;
-            has_ended = true;
+            any_deleted = true;
         }
     }
     // Commit first, so that a crash cannot undo an expiry or deletion that the feed has reported.
-    if has_ended { persist::deletions::write(hub).await } else { Ok(()) }
+    if any_deleted { persist::deletions::write(hub).await } else { Ok(()) }
 }
 
-async fn is_ended(hub: &Hub, name: &str) -> bool {
+async fn is_expired_or_deleted(hub: &Hub, name: &str) -> bool {
     let key = hub.key_of(name);
     if hub.is_expired(&key) {
         return true;
     }
-    if hub.tombstones.hash(&key) == 0 || !hub.placed.completeness.read().holds(name) {
+    if hub.tombstones.hash(&key) == 0 || !hub.placement.completeness.read().holds(name) {
         return false;
     }
     // A deletion holds this lock from clearing the expiry time until the document is removed.
@@ -170,21 +172,21 @@ async fn is_ended(hub: &Hub, name: &str) -> bool {
     !hub.documents.contains(&key)
 }
 
-async fn list(hub: &Hub, after: u64, limit: usize) -> Result<StoredChanges, FeedError> {
-    let start = hub.store_handle.start;
-    let list = hub.store_handle.with(move |store| store.changes(start, after, limit)).await;
+async fn read_changes(hub: &Hub, after: u64, limit: usize) -> Result<StoredChanges, FeedError> {
+    let incarnation = hub.store_handle.incarnation;
+    let list = hub.store_handle.with(move |store| store.changes(incarnation, after, limit)).await;
     list.ok_or(NodeError::Stopped)??.ok_or(FeedError::Unsupported)
 }
 
 /// Returns the number of the last stored change.
-pub(in crate::net) async fn last(hub: &Hub) -> Result<u64, FeedError> {
-    Ok(list(hub, 0, 0).await?.last)
+pub(in crate::net) async fn last_sequence(hub: &Hub) -> Result<u64, FeedError> {
+    Ok(read_changes(hub, 0, 0).await?.last)
 }
 
 /// Returns the position after the last stored change.
 pub(in crate::net) async fn end(hub: &Hub) -> Result<FeedPosition, FeedError> {
-    let last = last(hub).await?;
-    Ok(FeedPosition { start: hub.store_handle.start, after: last, since: last, seen: last })
+    let last = last_sequence(hub).await?;
+    Ok(FeedPosition { start: hub.store_handle.incarnation, after: last, since: last, seen: last })
 }
 
 /// Waits until these states are durable. Returns the page index and sequence number of each one that is not durable in
@@ -193,15 +195,17 @@ pub(in crate::net) async fn await_store(
     hub: &Hub,
     states: Vec<(usize, u64, DocumentGuard, Token)>,
 ) -> Vec<(usize, u64)> {
-    let begun = env::instant();
-    let mut lacking = Vec::new();
-    for (place, number, document, token) in states {
+    let started_at = env::instant();
+    let mut not_durable = Vec::new();
+    for (index, number, document, token) in states {
         let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(&token);
-        if document.wait(hub, COMMIT.saturating_sub(begun.elapsed()), is_stored).await != Ok(true) {
-            lacking.push((place, number));
+        if document.wait(hub, COMMIT_TIMEOUT.saturating_sub(started_at.elapsed()), is_stored).await
+            != Ok(true)
+        {
+            not_durable.push((index, number));
         }
     }
-    lacking
+    not_durable
 }
 
 /// The stored state of a document.
@@ -216,26 +220,26 @@ pub(in crate::net) enum StoredCopy {
 /// Reads stored copies for a non-empty prefix of `rows`, keyed by sequence number. The documents stay evicted. The
 /// reads share one store access, because each access may wait for a commit.
 #[inline(never)]
-pub(in crate::net) fn copies(
+pub(in crate::net) fn read_copies(
     hub: &Hub,
     rows: Vec<(u64, String)>,
-    make: Make,
-) -> Boxed<'_, Result<BTreeMap<u64, StoredCopy>, FeedError>> {
+    make: DocumentFactory,
+) -> BoxFuture<'_, Result<BTreeMap<u64, StoredCopy>, FeedError>> {
     hub.boxed(async move {
         let config = hub.read(|engine| named_config(engine.config()));
         let now = hub.now();
-        let start = hub.store_handle.start;
-        let contents = hub.store_handle.with(move |store| load(store, start, rows)).await;
+        let incarnation = hub.store_handle.incarnation;
+        let contents = hub.store_handle.with(move |store| load(store, incarnation, rows)).await;
         let contents = contents.ok_or(NodeError::Stopped)??;
         let recovering = spawn_blocking(move || {
             contents.into_iter().map(|content| recover_copy(content, make, &config, now)).collect()
         });
-        Ok(recovering.await.map_err(|_| panicked(&hub.store_handle.place))?)
+        Ok(recovering.await.map_err(|_| panic_error(&hub.store_handle.place))?)
     })
 }
 
 /// Decodes the stored content of one row. Returns the number of the row, and the copy.
-fn recover_copy(content: Content, make: Make, config: &Config, now: Now) -> (u64, StoredCopy) {
+fn recover_copy(content: Content, make: DocumentFactory, config: &Config, now: Now) -> (u64, StoredCopy) {
     let (number, name, stored) = content;
     let stored = match stored {
         Ok(stored) => stored,
@@ -249,7 +253,11 @@ fn recover_copy(content: Content, make: Make, config: &Config, now: Now) -> (u64
 /// The number and the name of a row, and the bytes of its document or the reason why there are none.
 type Content = (u64, String, Result<Stored, StoredCopy>);
 
-fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<Vec<Content>, StoreError> {
+fn load(
+    store: &mut dyn Store,
+    incarnation: u64,
+    rows: Vec<(u64, String)>,
+) -> Result<Vec<Content>, StoreError> {
     let mut contents = Vec::new();
     let mut bytes = 0;
     for (number, name) in rows {
@@ -258,7 +266,7 @@ fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<V
             Err(error) => return Err(error),
             Ok(stored) if stored.state.is_empty() && stored.records.is_empty() => {
                 // An empty result is either an empty document or a removed one. Only the former still has its row.
-                let rows = store.changes(start, number - 1, 1)?.unwrap_or_default().rows;
+                let rows = store.changes(incarnation, number - 1, 1)?.unwrap_or_default().rows;
                 if rows.first().is_some_and(|row| row.0 == number) {
                     Ok(stored)
                 } else {
@@ -271,7 +279,7 @@ fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<V
             }
         };
         contents.push((number, name, content));
-        if bytes > COPY_BYTES {
+        if bytes > MAX_READ_BYTES {
             break;
         }
     }

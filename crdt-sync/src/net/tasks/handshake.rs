@@ -15,33 +15,33 @@ use tokio::time::timeout;
 
 use super::stream;
 use crate::net::hub::Hub;
-use crate::net::link::connection::{Link, PROBE};
+use crate::net::link::connection::{Link, PROBE_TIMEOUT};
 use crate::net::tls::certs::node_of;
-use crate::net::transport::admission::Shaking;
+use crate::net::transport::admission::HandshakePermit;
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::net::transport::socket::canonical;
 use crate::net::transport::trust::chain_of;
 
-const PREFACE: usize = 17;
-const FRAMING: u8 = 1;
+const PREFACE_LEN: usize = 17;
+const FRAMING_VERSION: u8 = 1;
 /// The byte that the deciding node sends to keep a connection.
 const KEEP: u8 = 1;
 
 /// A connection whose two sides have exchanged their prefaces.
-pub(in crate::net) struct Greeted {
+pub(in crate::net) struct Established {
     pub(in crate::net) name: String,
     incarnation: [u8; 16],
     pub(in crate::net) connection: Connection,
     send: SendStream,
     receive: RecvStream,
-    pending: Pending,
+    abandon_guard: AbandonGuard,
 }
 
 /// Which node must be at the other end.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::net) enum ExpectedPeer<'a> {
     /// Any member.
-    Anybody,
+    Any,
     /// The member that was configured for this address. A different peer is an error.
     Configured(&'a str),
     /// The member that was at this address before. Another one may have the address now.
@@ -49,11 +49,11 @@ pub(in crate::net) enum ExpectedPeer<'a> {
 }
 
 /// Exchanges the prefaces if the peer is the expected one.
-async fn greet(
+async fn exchange_prefaces(
     connection: Connection,
     incarnation: [u8; 16],
     expected_peer: ExpectedPeer<'_>,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<Established, HandshakeError> {
     let name = peer_name(&connection)
         .ok_or_else(|| LinkError::handshake(&"the certificate of the peer names no node"))?;
     match expected_peer {
@@ -65,18 +65,18 @@ async fn greet(
         }
         _ => {}
     }
-    let pending = Pending(Some(connection.clone()));
+    let abandon_guard = AbandonGuard(Some(connection.clone()));
     let dialled = connection.side().is_client();
     let stream = if dialled { connection.open_bi().await } else { connection.accept_bi().await };
     let (mut send, mut receive) = stream.map_err(|error| HandshakeError::by_peer(&name, &error))?;
-    let mut preface = [FRAMING; PREFACE];
+    let mut preface = [FRAMING_VERSION; PREFACE_LEN];
     preface[1..].copy_from_slice(&incarnation);
     let sent = send.write_all(&preface).await;
     let received = receive.read_exact(&mut preface).await;
-    if sent.is_err() || received.is_err() || preface[0] != FRAMING {
+    if sent.is_err() || received.is_err() || preface[0] != FRAMING_VERSION {
         // Read the reason first: closing the connection deletes it.
         let reason = connection.close_reason();
-        connection.close(Close::Refused.code(), b"no preface");
+        connection.close(Close::Rejected.code(), b"no preface");
         return Err(match reason {
             Some(reason) => HandshakeError::by_peer(&name, &reason),
             None => LinkError::handshake(&"no preface").into(),
@@ -84,20 +84,20 @@ async fn greet(
     }
     let mut incarnation = [0; 16];
     incarnation.copy_from_slice(&preface[1..]);
-    Ok(Greeted { name, incarnation, connection, send, receive, pending })
+    Ok(Established { name, incarnation, connection, send, receive, abandon_guard })
 }
 
 /// Closes a connection that is abandoned before the decision, because it timed out or lost a race. Without this guard,
 /// the transport would close it with the code for a node shutdown.
-struct Pending(Option<Connection>);
+struct AbandonGuard(Option<Connection>);
 
-impl Pending {
-    fn done(mut self) {
+impl AbandonGuard {
+    fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Pending {
+impl Drop for AbandonGuard {
     fn drop(&mut self) {
         if let Some(connection) = &self.0 {
             connection.close(Close::Redundant.code(), b"given up");
@@ -129,10 +129,10 @@ impl From<LinkError> for HandshakeError {
 
 impl HandshakeError {
     fn by_peer(name: &str, error: &quinn::ConnectionError) -> Self {
-        let close = Close::of(error);
+        let close = Close::from_peer(error);
         // Before the prefaces, a peer reports a duplicate name only for its own name.
-        let said = close.and_then(|_| Close::explain(error, name));
-        let error = said.unwrap_or_else(|| LinkError::handshake(error));
+        let reported = close.and_then(|_| Close::explain(error, name));
+        let error = reported.unwrap_or_else(|| LinkError::handshake(error));
         Self { name: Some(name.to_owned()), close, error }
     }
 }
@@ -143,19 +143,19 @@ fn peer_name(connection: &Connection) -> Option<String> {
 }
 
 /// A connection that is registered in the link table and with the engine. Dropping it deregisters both.
-pub(in crate::net) struct Kept {
+pub(in crate::net) struct RegisteredLink {
     hub: Arc<Hub>,
     pub(in crate::net) link: Arc<Link>,
 }
 
-impl Drop for Kept {
+impl Drop for RegisteredLink {
     fn drop(&mut self) {
         // If the connection is closed already, this does nothing.
-        let reason = if self.hub.is_stopping() { Close::Bye } else { Close::Redundant };
+        let reason = if self.hub.is_stopping() { Close::Shutdown } else { Close::Redundant };
         self.link.close(reason, "over");
         let mut links = self.hub.links();
-        links.past += self.link.traffic();
-        links.peers.unlinked(&self.link.name, self.link.heard());
+        links.closed_traffic += self.link.traffic();
+        links.peers.record_disconnect(&self.link.name, self.link.last_received());
         if links.live.get(&self.link.name).is_some_and(|live| Arc::ptr_eq(live, &self.link)) {
             links.live.remove(&self.link.name);
         }
@@ -167,24 +167,24 @@ impl Drop for Kept {
 }
 
 /// The reason why a connection was discarded.
-struct Unkept {
+struct Discarded {
     close: Close,
     /// The error that the peer or the transport reported.
     error: Option<LinkError>,
 }
 
-impl From<Close> for Unkept {
+impl From<Close> for Discarded {
     fn from(close: Close) -> Self {
         Self { close, error: None }
     }
 }
 
-impl Unkept {
+impl Discarded {
     /// The peer or the transport closed the connection.
-    fn by_peer(connection: &Connection, own_name: &str) -> Self {
+    fn by_peer(connection: &Connection, local_name: &str) -> Self {
         let reason = connection.close_reason();
-        let close = reason.as_ref().and_then(Close::of).unwrap_or(Close::Redundant);
-        Self { close, error: reason.and_then(|reason| Close::explain(&reason, own_name)) }
+        let close = reason.as_ref().and_then(Close::from_peer).unwrap_or(Close::Redundant);
+        Self { close, error: reason.and_then(|reason| Close::explain(&reason, local_name)) }
     }
 }
 
@@ -203,66 +203,69 @@ impl Drop for NameGuard<'_> {
 /// Keeps the connection, or closes it and returns the reason.
 pub(in crate::net) async fn resolve_duplicates(
     hub: &Arc<Hub>,
-    greeted: Greeted,
-) -> Result<(Kept, SendStream, RecvStream), Close> {
-    let name = greeted.name.clone();
-    let connection = greeted.connection.clone();
+    established: Established,
+) -> Result<(RegisteredLink, SendStream, RecvStream), Close> {
+    let name = established.name.clone();
+    let connection = established.connection.clone();
     // Allow extra time, because each side may probe an older connection.
-    let limit = hub.net.handshake_timeout + PROBE + 6 * connection.rtt();
-    let decided = timeout(limit, decide(hub, greeted)).await;
-    let unkept = match decided {
+    let limit = hub.net.handshake_timeout + PROBE_TIMEOUT + 6 * connection.rtt();
+    let decided = timeout(limit, decide(hub, established)).await;
+    let discarded = match decided {
         Ok(Ok(kept)) => return Ok(kept),
-        Ok(Err(unkept)) => unkept,
+        Ok(Err(discarded)) => discarded,
         Err(_) => Close::Redundant.into(),
     };
-    let error = match unkept.close {
-        Close::DuplicateName if unkept.error.is_none() => {
+    let error = match discarded.close {
+        Close::DuplicateName if discarded.error.is_none() => {
             Some(LinkError::DuplicateName { name: name.clone() })
         }
-        _ => unkept.error,
+        _ => discarded.error,
     };
     if let Some(error) = error {
-        hub.report(&name, canonical(connection.remote_address()), error);
+        hub.report_error(&name, canonical(connection.remote_address()), error);
     }
-    connection.close(unkept.close.code(), b"not kept");
-    Err(unkept.close)
+    connection.close(discarded.close.code(), b"not kept");
+    Err(discarded.close)
 }
 
-async fn decide(hub: &Arc<Hub>, greeted: Greeted) -> Result<(Kept, SendStream, RecvStream), Unkept> {
-    let Greeted { name, incarnation, connection, mut send, mut receive, pending } = greeted;
-    pending.done();
+async fn decide(
+    hub: &Arc<Hub>,
+    established: Established,
+) -> Result<(RegisteredLink, SendStream, RecvStream), Discarded> {
+    let Established { name, incarnation, connection, mut send, mut receive, abandon_guard } = established;
+    abandon_guard.disarm();
     if name == hub.name {
-        let own = incarnation == hub.incarnation;
-        return Err(if own { Close::Own } else { Close::DuplicateName }.into());
+        let is_self = incarnation == hub.incarnation;
+        return Err(if is_self { Close::SelfDial } else { Close::DuplicateName }.into());
     }
-    let decides = hub.name < name;
-    if !decides {
-        let mut verdict = [0];
-        if receive.read_exact(&mut verdict).await.is_err() || verdict != [KEEP] {
-            return Err(Unkept::by_peer(&connection, &hub.name));
+    let is_decider = hub.name < name;
+    if !is_decider {
+        let mut decision = [0];
+        if receive.read_exact(&mut decision).await.is_err() || decision != [KEEP] {
+            return Err(Discarded::by_peer(&connection, &hub.name));
         }
     }
     let link = Link::new((hub.next_peer(), name), incarnation, connection, (hub.keeps_all, hub.max_frame));
     let _guard = lock_name(hub, &link.name)?;
     let old = hub.links().live.get(&link.name).cloned();
     if let Some(old) = &old
-        && let Some(reason) = objection(old, &link, decides).await
+        && let Some(reason) = reason_to_discard(old, &link, is_decider).await
     {
         return Err(reason.into());
     }
-    if decides && send.write_all(&[KEEP]).await.is_err() {
-        return Err(Unkept::by_peer(&link.connection, &hub.name));
+    if is_decider && send.write_all(&[KEEP]).await.is_err() {
+        return Err(Discarded::by_peer(&link.connection, &hub.name));
     }
-    Ok((keep(hub, link.clone())?, send, receive))
+    Ok((register(hub, link.clone())?, send, receive))
 }
 
 fn lock_name<'a>(hub: &'a Hub, name: &'a str) -> Result<NameGuard<'a>, Close> {
     let mut links = hub.links();
-    if links.all_cut || links.cut.contains(name) {
-        return Err(Close::Cut);
+    if links.all_partitioned || links.partitioned.contains(name) {
+        return Err(Close::Partitioned);
     }
-    if links.peers.is_banished(name) {
-        return Err(Close::Refused);
+    if links.peers.is_banned(name) {
+        return Err(Close::Rejected);
     }
     if !links.resolving.insert(name.to_owned()) {
         return Err(Close::Redundant);
@@ -271,18 +274,18 @@ fn lock_name<'a>(hub: &'a Hub, name: &'a str) -> Result<NameGuard<'a>, Close> {
 }
 
 /// Registers `link` as the only connection to its peer, and closes the previous one.
-fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
+fn register(hub: &Arc<Hub>, link: Arc<Link>) -> Result<RegisteredLink, Close> {
     let mut links = hub.links();
     if hub.is_stopping() {
-        return Err(Close::Bye);
+        return Err(Close::Shutdown);
     }
-    if links.all_cut || links.cut.contains(&link.name) {
-        return Err(Close::Cut);
+    if links.all_partitioned || links.partitioned.contains(&link.name) {
+        return Err(Close::Partitioned);
     }
-    let old = links.link(&link);
+    let old = links.register(&link);
     drop(links);
     hub.resume_backlog(&link);
-    let kept = Kept { hub: hub.clone(), link };
+    let kept = RegisteredLink { hub: hub.clone(), link };
     // Check trust after the connection is in the table. A concurrent change of trust then sees the
     // connection, or this check sees the change.
     let trusted = hub.recheck(&kept.link);
@@ -294,25 +297,26 @@ fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
     hub.root.attach(hub, kept.link.peer, kept.link.clone(), |engine, now| {
         engine.connected(kept.link.peer, &kept.link.name, now);
         engine.measure_link(kept.link.peer, kept.link.activity.clone());
-        engine.saw(kept.link.peer, address, now);
+        engine.observe_address(kept.link.peer, address, now);
     });
     hub.links_changed();
     Ok(kept)
 }
 
 /// Returns why the old connection stays and the new one is closed. Returns `None` if the new one replaces it.
-async fn objection(old: &Link, new: &Link, decides: bool) -> Option<Close> {
-    let same_start = old.incarnation == new.incarnation;
-    if same_start && !decides {
+async fn reason_to_discard(old: &Link, new: &Link, is_decider: bool) -> Option<Close> {
+    let same_incarnation = old.incarnation == new.incarnation;
+    if same_incarnation && !is_decider {
         // The peer decides, and has decided to keep the new connection.
         return None;
     }
     // Two live processes cannot have the same address, so the old process is dead.
-    let inherited = !same_start && old.connection.remote_address() == new.connection.remote_address();
-    if inherited || !old.answers().await {
+    let address_reused =
+        !same_incarnation && old.connection.remote_address() == new.connection.remote_address();
+    if address_reused || !old.probe().await {
         return None;
     }
-    Some(if same_start { Close::Redundant } else { Close::DuplicateName })
+    Some(if same_incarnation { Close::Redundant } else { Close::DuplicateName })
 }
 
 /// Completes the TLS handshake, and exchanges the prefaces. The timeout restarts once the peer is authenticated.
@@ -320,21 +324,23 @@ pub(in crate::net) async fn establish(
     hub: &Hub,
     connecting: Connecting,
     expected_peer: ExpectedPeer<'_>,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<Established, HandshakeError> {
     let connected = timeout(hub.net.handshake_timeout, connecting).await.map_err(|_| LinkError::Timeout)?;
     let connection = connected.map_err(|error| LinkError::handshake(&error))?;
     let limit = hub.net.handshake_timeout + 3 * connection.rtt();
-    timeout(limit, greet(connection, hub.incarnation, expected_peer)).await.map_err(|_| LinkError::Timeout)?
+    timeout(limit, exchange_prefaces(connection, hub.incarnation, expected_peer))
+        .await
+        .map_err(|_| LinkError::Timeout)?
 }
 
 /// Decides whether to keep this connection, and serves it until it closes. If it is discarded, returns the reason.
 pub(in crate::net) async fn serve(
     hub: &Arc<Hub>,
-    greeted: Greeted,
-    shaking: Option<Shaking>,
+    established: Established,
+    permit: Option<HandshakePermit>,
 ) -> Result<(), Close> {
-    let (kept, send, receive) = resolve_duplicates(hub, greeted).await?;
-    drop(shaking);
+    let (kept, send, receive) = resolve_duplicates(hub, established).await?;
+    drop(permit);
     stream::run(hub, &kept.link, send, receive).await;
     Ok(())
 }

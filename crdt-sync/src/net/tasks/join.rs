@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::POLL;
-use crate::net::env::Boxed;
+use super::effects::POLL_INTERVAL;
+use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::{DialTarget, Phase};
+use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::keepers::join::{Dials, Untried};
 
@@ -15,7 +15,7 @@ use crate::proto::keepers::join::{Dials, Untried};
 const MAX_ID_WAIT: Duration = Duration::from_secs(2);
 
 /// Waits until the first write can reuse a spare replica id, if the cluster has one.
-pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
+pub(in crate::net) fn await_id(hub: &Hub) -> BoxFuture<'_, ()> {
     Box::pin(async {
         let connections = || {
             let links = hub.links();
@@ -27,7 +27,7 @@ pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
             if !hub.read(|engine| engine.awaits_id(links)) {
                 return;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     })
 }
@@ -35,17 +35,17 @@ pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
 /// Advances the join. Returns whether the node is still waiting for data.
 pub(super) fn advance(hub: &Hub) -> bool {
     let Some(dials) = dials(hub) else { return false };
-    hub.read(|engine| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed()))
+    hub.read(|engine| hub.placement.join.lock().advance(engine, dials, hub.started.elapsed()))
 }
 
 /// Passes the state of the join to the engine.
 pub(super) fn publish(hub: &Hub) {
-    hub.input(|engine, _| hub.placed.join.lock().publish(engine));
+    hub.input(|engine, _| hub.placement.join.lock().publish(engine));
 }
 
 /// Returns the current dial state, or `None` once the join has finished.
 pub(super) fn dials(hub: &Hub) -> Option<Dials> {
-    if hub.placed.join.lock().has_ended() {
+    if hub.placement.join.lock().has_ended() {
         return None;
     }
     let links = hub.links();
@@ -66,10 +66,10 @@ impl Links {
 
     fn untried_state(&self, target: &DialTarget) -> Untried {
         match target.phase {
-            _ if target.failure.is_some() || self.reach(target) => Untried::None,
-            Phase::Own => Untried::None,
-            Phase::Idle => Untried::Postponed,
-            Phase::Dialling | Phase::Pausing => Untried::Dialling,
+            _ if target.failure.is_some() || self.is_connected(target) => Untried::None,
+            DialPhase::Local => Untried::None,
+            DialPhase::Idle => Untried::Postponed,
+            DialPhase::Dialling | DialPhase::Backoff => Untried::Dialling,
         }
     }
 }

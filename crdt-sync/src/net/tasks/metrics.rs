@@ -26,13 +26,13 @@ use crate::net::status::store_health::Health;
 use crate::proto::{MemberState, PeerState};
 
 /// The maximum number of node names whose totals are kept. Beyond it, a new name evicts another.
-const REMEMBERED: usize = 1_024;
+const MAX_NODES: usize = 1_024;
 
 /// Sums by the name of the counter.
 type Sums = BTreeMap<&'static str, u64>;
 
 /// The exported totals of all incarnations of each node, keyed by recorder address and node name.
-static GIVEN: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new());
+static EXPORTED_TOTALS: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new());
 
 /// Exports the metrics every second, and once more after the node has stopped.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
@@ -42,8 +42,8 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
         let mut counters = Counters::default();
         loop {
             let status = collect_status::status(&hub);
-            counters.give(&status);
-            gauges(&status, &readiness::readiness(&hub));
+            counters.export(&status);
+            export_gauges(&status, &readiness::readiness(&hub));
             if *ended.borrow_and_update() {
                 return;
             }
@@ -61,28 +61,28 @@ struct Counters {
     /// The address of the recorder.
     recorder: usize,
     /// The part of the sums that this node has exported.
-    given: Sums,
+    exported: Sums,
 }
 
 impl Counters {
-    fn give(&mut self, status: &NodeStatus) {
+    fn export(&mut self, status: &NodeStatus) {
         let recorder = with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
         if self.recorder != recorder {
-            *self = Self { recorder, given: Sums::new() };
+            *self = Self { recorder, exported: Sums::new() };
         }
-        let mut all = GIVEN.lock();
+        let mut all = EXPORTED_TOTALS.lock();
         let key = (recorder, status.name.clone());
-        if all.len() >= REMEMBERED && !all.contains_key(&key) {
+        if all.len() >= MAX_NODES && !all.contains_key(&key) {
             all.pop_first();
         }
         let sums = all.entry(key).or_default();
-        for (name, help, now) in counted(status) {
-            let before = self.given.insert(name, now);
+        for (name, help, value) in counter_values(status) {
+            let before = self.exported.insert(name, value);
             if before.is_none() {
                 describe_counter!(name, help);
             }
             let sum = sums.entry(name).or_default();
-            *sum += now.saturating_sub(before.unwrap_or(0));
+            *sum += value.saturating_sub(before.unwrap_or(0));
             counter!(name, "node" => status.name.clone()).absolute(*sum);
         }
     }
@@ -90,7 +90,7 @@ impl Counters {
 
 /// Returns the name, help text and value of each counter since the start of the node.
 #[rustfmt::skip]
-fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'static str, u64)> {
+fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'static str, u64)> {
     let sums = &status.engine.counters;
     let links = &status.connections;
     let traffic = &status.traffic;
@@ -139,12 +139,12 @@ fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'sta
 }
 
 /// Exports the current values.
-fn gauges(status: &NodeStatus, readiness: &Readiness) {
+fn export_gauges(status: &NodeStatus, readiness: &Readiness) {
     describe_gauge!("crdt_sync_limit_use", "The part of a limit in the configuration that is in use");
     for used in &status.engine.limits {
         gauge!("crdt_sync_limit_use", "node" => status.name.clone(), "limit" => used.limit).set(used.share());
     }
-    for (name, help, value) in measured(status, readiness) {
+    for (name, help, value) in gauge_values(status, readiness) {
         describe_gauge!(name, help);
         gauge!(name, "node" => status.name.clone()).set(value);
     }
@@ -152,7 +152,7 @@ fn gauges(status: &NodeStatus, readiness: &Readiness) {
 
 /// Returns the name, help text and value of each gauge.
 #[rustfmt::skip]
-fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
+fn gauge_values(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
     let engine = &status.engine;
     // Exclude revoked peers, whose lag would grow forever.
     let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));
@@ -166,9 +166,9 @@ fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Ite
     let documents = present.filter_map(|peer| peer.lag_documents).max();
     let missing = engine.peers.iter().filter_map(|peer| peer.missing_updates).max();
     let reconciling = engine.peers.iter().filter(|peer| peer.state == PeerState::Reconciling).count();
-    let missed = status.members.iter().filter(|member| member.state == MemberState::Missed).count();
+    let unreachable = status.members.iter().filter(|member| member.state == MemberState::Missed).count();
     let unstored = engine.durable.map_or(0, |durable| engine.updates.saturating_sub(durable));
-    let measured = [
+    let gauges = [
         ("crdt_sync_updates", "Updates applied", engine.updates as f64),
         ("crdt_sync_updates_not_durable", "Updates that the store does not have yet", unstored as f64),
         ("crdt_sync_documents", "Named documents, in memory or at rest", status.documents.total as f64),
@@ -188,7 +188,7 @@ fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Ite
         ("crdt_sync_connections", "Peers that are linked", status.connections.open as f64),
         ("crdt_sync_guests", "Attached replicas outside the cluster, such as browsers", engine.guests.len() as f64),
         ("crdt_sync_members", "Members of the cluster that the node has heard of, itself included", 1.0 + status.members.len() as f64),
-        ("crdt_sync_members_missed", "Members that others lost and that have not answered since", missed as f64),
+        ("crdt_sync_members_missed", "Members that others lost and that have not answered since", unreachable as f64),
         ("crdt_sync_peers_reconciling", "Linked peers that need a state transfer", reconciling as f64),
         ("crdt_sync_peer_lag_updates_max", "Updates that the slowest peer lacks", updates.unwrap_or(0) as f64),
         ("crdt_sync_peer_lag_bytes_max", "Bytes of the updates that the slowest peer lacks", bytes.unwrap_or(0) as f64),
@@ -202,7 +202,7 @@ fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Ite
         ("crdt_sync_inbound_waiting", "Frames of peers that wait for the document", status.inbound.waiting as f64),
         ("crdt_sync_inbound_waiting_max", "The most frames of peers that waited at the same time", status.inbound.most as f64),
     ];
-    let ends = status.certificate_ends.and_then(|ends| ends.duration_since(UNIX_EPOCH).ok());
+    let expiry = status.certificate_ends.and_then(|ends| ends.duration_since(UNIX_EPOCH).ok());
     let help = "When the certificate of the node ends";
-    measured.into_iter().chain(ends.map(|ends| ("crdt_sync_certificate_end_timestamp_seconds", help, ends.as_secs_f64())))
+    gauges.into_iter().chain(expiry.map(|ends| ("crdt_sync_certificate_end_timestamp_seconds", help, ends.as_secs_f64())))
 }

@@ -13,21 +13,21 @@ use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
-use crate::net::transport::socket::Replacement;
+use crate::net::transport::socket::Rebinder;
 use crate::proto::keepers::review;
 use crate::proto::multidoc::policy;
 
 /// The interval between full health checks.
-const LOOK: u32 = 5;
+const CHECK_INTERVAL_SECS: u32 = 5;
 /// How long a transient problem must persist before it is logged.
-const PATIENCE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How often a persistent problem is logged again.
-const AGAIN: Duration = Duration::from_secs(24 * 3600);
+const RELOG_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Marks the node as orphaned when the runtime drops the task that owns this guard.
-struct Lifeline(Weak<Hub>);
+struct RuntimeGuard(Weak<Hub>);
 
-impl Drop for Lifeline {
+impl Drop for RuntimeGuard {
     fn drop(&mut self) {
         if let Some(hub) = self.0.upgrade() {
             hub.orphan();
@@ -37,23 +37,23 @@ impl Drop for Lifeline {
 
 /// Spawns the periodic health check, which runs until the node or its runtime stops.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
-    let lifeline = Lifeline(Arc::downgrade(hub));
-    let watched = hub.clone();
+    let guard = RuntimeGuard(Arc::downgrade(hub));
+    let task_hub = hub.clone();
     let mut ended = hub.ended();
     hub.runtime.spawn(node_task(async move {
-        let _lifeline = lifeline;
+        let _guard = guard;
         tokio::select! {
-            () = look_after(&watched) => {}
+            () = run_checks(&task_hub) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
     }));
 }
 
-async fn look_after(hub: &Hub) {
-    let mut told = Told::default();
+async fn run_checks(hub: &Hub) {
+    let mut problems = ProblemLog::default();
     loop {
-        told.tell(hub, &readiness::readiness(hub));
-        for _ in 0..LOOK {
+        problems.update(hub, &readiness::readiness(hub));
+        for _ in 0..CHECK_INTERVAL_SECS {
             sleep(env::until_tick(hub.started)).await;
             // Tick every second, so that short clock steps are detected too.
             let resumed = review::tick(&mut &*hub);
@@ -68,21 +68,21 @@ async fn look_after(hub: &Hub) {
 
 /// Deduplicates the log messages about health problems.
 #[derive(Default)]
-struct Told {
+struct ProblemLog {
     /// For each reason, when it first appeared and when it was last logged.
     reasons: BTreeMap<&'static str, (Instant, Option<Instant>)>,
 }
 
-impl Told {
-    fn tell(&mut self, hub: &Hub, readiness: &Readiness) {
+impl ProblemLog {
+    fn update(&mut self, hub: &Hub, readiness: &Readiness) {
         let now = env::instant();
         let _in_span = hub.span().entered();
-        self.reasons.retain(|name, (_, told)| {
-            let stays = readiness.reasons.iter().any(|reason| reason.name() == *name);
-            if !stays && told.is_some() {
+        self.reasons.retain(|name, (_, logged_at)| {
+            let persists = readiness.reasons.iter().any(|reason| reason.name() == *name);
+            if !persists && logged_at.is_some() {
                 tracing::info!(reason = name, "attention no longer needed");
             }
-            stays
+            persists
         });
         for reason in &readiness.reasons {
             // Events report each limit separately, and a graceful shutdown needs no attention.
@@ -93,10 +93,10 @@ impl Told {
             if matches!(reason, Reason::Unreadable { document, .. } if document.is_empty()) {
                 continue;
             }
-            let (since, told) = self.reasons.entry(reason.name()).or_insert((now, None));
-            let lasted = !reason.may_pass() || now - *since >= PATIENCE;
-            if lasted && told.is_none_or(|told| now - told >= AGAIN) {
-                *told = Some(now);
+            let (since, logged_at) = self.reasons.entry(reason.name()).or_insert((now, None));
+            let is_reportable = !reason.is_transient() || now - *since >= GRACE_PERIOD;
+            if is_reportable && logged_at.is_none_or(|told| now - told >= RELOG_INTERVAL) {
+                *logged_at = Some(now);
                 tracing::warn!(reason = reason.name(), details = %reason, "needs attention");
             }
         }
@@ -104,7 +104,7 @@ impl Told {
 }
 
 /// Closes links whose peer certificates have expired. Revocations and CA changes trigger their own recheck.
-pub(in crate::net) async fn expire(hub: Arc<Hub>) {
+pub(in crate::net) async fn close_expired_links(hub: Arc<Hub>) {
     loop {
         sleep(env::until_tick(hub.started)).await;
         let now = env::wall();
@@ -117,7 +117,7 @@ pub(in crate::net) async fn expire(hub: Arc<Hub>) {
 }
 
 /// Replaces the socket each time the operating system has closed it.
-pub(in crate::net) async fn guard(hub: Arc<Hub>, socket: Replacement) {
+pub(in crate::net) async fn supervise_socket(hub: Arc<Hub>, socket: Rebinder) {
     socket.run(&hub.endpoint, |is_lost| set_socket_lost(&hub, is_lost)).await;
 }
 

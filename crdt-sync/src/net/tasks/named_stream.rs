@@ -14,24 +14,24 @@ use super::effects::Driver;
 use super::{deletions, documents};
 use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
-use crate::net::env::spread_below;
+use crate::net::env::jitter;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{Batch, Sender};
-use crate::net::transport::link_error::{LinkError, readable};
+use crate::net::transport::link_error::{LinkError, sanitize};
 use crate::proto::DeletionMark;
-use crate::proto::duties::links::learn;
+use crate::proto::duties::links::apply_metadata;
 use crate::proto::multidoc::deletion;
 use crate::proto::multidoc::mux::{CloseReason, Terms};
-use crate::proto::multidoc::output::{FRAME, take_turn};
-use crate::proto::multidoc::policy::{self, Action, News, Payload, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::multidoc::output::{FRAME_BYTES, take_turn};
+use crate::proto::multidoc::policy::{self, Action, Metadata, Payload, RESUME_AFTER, RETRY_AFTER};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
-const ENVELOPE: usize = 16;
+const ENVELOPE_BYTES: usize = 16;
 /// The lower bound of the frame size limit, regardless of the engines' limit. Any tombstone fits in it.
-const LEAST_FRAME: usize = 64 << 10;
+const MIN_FRAME_LIMIT: usize = 64 << 10;
 /// The rejection message for a host of version 0.1.1 that has a copy of a deleted document.
 const DELETED: &str = "the document was deleted; upgrade this host";
 
@@ -43,7 +43,7 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
     let Ok((send, receive)) = opened else { return };
     let read = async {
         if let Err(error) = read_substreams(&hub, &link, receive).await {
-            hub.refuse_link(&link, error);
+            hub.reject_link(&link, error);
         }
     };
     tokio::select! {
@@ -53,16 +53,22 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
 }
 
 async fn write_substreams(hub: &Hub, link: &Link, send: SendStream) {
-    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection)).with_ramp();
+    let mut send = Sender::new(&link.connection, send, Encoding::negotiated(&link.connection)).with_ramp();
     loop {
         send.keep_ramp_if(|| link.substreams.backlog.lock().is_catching_up());
         let mut batch = Batch::default();
-        while batch.bytes() < send.batch && add_next(hub, link, FRAME.min(send.batch), &mut batch) {}
+        while batch.bytes() < send.batch_limit
+            && add_next(hub, link, FRAME_BYTES.min(send.batch_limit), &mut batch)
+        {}
         if batch.bytes() == 0 {
             link.substreams.wake.notified().await;
             continue;
         }
-        if send.write_all(batch, &link.substreams.waiting, hub.counter(&link.activity.sent)).await.is_err() {
+        if send
+            .write_all(batch, &link.substreams.queued_bytes, hub.progress_recorder(&link.activity.sent))
+            .await
+            .is_err()
+        {
             return;
         }
     }
@@ -78,17 +84,22 @@ fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Batch) -> bool {
 
 /// Reads frames until the peer violates the protocol or the stream ends.
 async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStream) -> Result<(), LinkError> {
-    let encoding = Encoding::of(&link.connection);
+    let encoding = Encoding::negotiated(&link.connection);
     let mut frame = Vec::new();
     loop {
-        let count = hub.counter(&link.activity.received);
+        let on_progress = hub.progress_recorder(&link.activity.received);
         encoding
-            .next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame, count)
+            .next_frame(
+                &mut receive,
+                MIN_FRAME_LIMIT.max(hub.max_frame + ENVELOPE_BYTES),
+                &mut frame,
+                on_progress,
+            )
             .await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.link_context(link), &frame).map_err(LinkError::Protocol)?;
-        if let Action::Learn(news) = &action {
-            learn(&mut Driver(hub.clone()), link, news).await.map_err(LinkError::Protocol)?;
+        if let Action::Apply(news) = &action {
+            apply_metadata(&mut Driver(hub.clone()), link, news).await.map_err(LinkError::Protocol)?;
         }
         if let Some(pause) = perform(hub, link, action).await {
             sleep(pause).await;
@@ -101,20 +112,20 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
 /// Performs an action that the policy has requested. Returns how long to pause reading from the peer, for backpressure.
 async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substream>>) -> Option<Duration> {
     match action {
-        Action::Nothing | Action::Learn(News::Tombstone(_)) => {}
-        Action::Attach(name, theirs) => {
+        Action::Nothing | Action::Apply(Metadata::Tombstone(_)) => {}
+        Action::Attach(name, peer_terms) => {
             if link.substreams.mux().is_open(&name) || hub.find(&name).is_some() {
                 // Attach inline, because the peer may send engine frames immediately.
-                take_part(hub, link, &name, theirs).await;
+                accept_substream(hub, link, &name, peer_terms).await;
             } else {
                 // Load in the background, so that this document does not block the others on the link.
-                let here = hub.clone();
+                let task_hub = hub.clone();
                 let link = link.clone();
-                link.substreams.unloaded.lock().push_back((name, theirs));
+                link.substreams.load_queue.lock().push_back((name, peer_terms));
                 spawn(hub, async move {
-                    let _turn = link.substreams.loading.lock().await;
-                    if let Some((name, theirs)) = link.substreams.next_unloaded() {
-                        take_part(&here, &link, &name, theirs).await;
+                    let _guard = link.substreams.loading.lock().await;
+                    if let Some((name, terms)) = link.substreams.next_to_load() {
+                        accept_substream(&task_hub, &link, &name, terms).await;
                     }
                 });
             }
@@ -122,23 +133,23 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Deliver(substream, payload) => {
             return deliver(hub, link, &substream, &payload);
         }
-        Action::Sync(number) => deletions::answer_sync(hub, link, number),
-        Action::Learn(News::Horizon(_) | News::Members(_)) => hub.placed.needs_review.notify_one(),
-        Action::Learn(News::Note(_)) => {
-            hub.placed.changed.notify_one();
-            hub.placed.needs_review.notify_one();
+        Action::Sync(number) => deletions::respond_to_sync(hub, link, number),
+        Action::Apply(Metadata::Horizon(_) | Metadata::Members(_)) => hub.placement.needs_review.notify_one(),
+        Action::Apply(Metadata::Note(_)) => {
+            hub.placement.changed.notify_one();
+            hub.placement.needs_review.notify_one();
         }
         Action::Resume => resume_later(hub, link),
         Action::Retry(name, text) => {
             if let Some(document) = hub.find(&name) {
-                let error = LinkError::RefusedByPeer { reason: readable(text.as_bytes()) };
-                hub.fault(&document, (link.name.clone(), link.address()), error);
+                let error = LinkError::RefusedByPeer { reason: sanitize(text.as_bytes()) };
+                hub.report_document_error(&document, (link.name.clone(), link.address()), error);
             }
-            let here = Arc::downgrade(hub);
+            let weak_hub = Arc::downgrade(hub);
             let link = Arc::downgrade(link);
             spawn(hub, async move {
                 sleep(RETRY_AFTER).await;
-                if let (Some(hub), Some(link)) = (here.upgrade(), link.upgrade()) {
+                if let (Some(hub), Some(link)) = (weak_hub.upgrade(), link.upgrade()) {
                     policy::open(&mut hub.link_context(&link), &name);
                 }
             });
@@ -151,22 +162,23 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
 fn deliver(hub: &Hub, link: &Link, substream: &Substream, payload: &Payload<'_>) -> Option<Duration> {
     let document = &substream.document;
     let peer = substream.peer;
-    let (taken, is_deleted, pause) = document.input(hub, |engine, now| {
-        let taken = payload.deliver(engine, peer, now);
+    let (result, is_deleted, pause) = document.input(hub, |engine, now| {
+        let result = payload.deliver(engine, peer, now);
         let mut is_deleted = false;
-        if !substream.is_screened.load(Ordering::Relaxed)
-            && let Some(found) = document.screen(hub, (engine, now), (peer, DeletionMark::default()))
+        if !substream.passed_deletion_check.load(Ordering::Relaxed)
+            && let Some(found) =
+                document.reject_deleted_copy(hub, (engine, now), (peer, DeletionMark::default()))
         {
-            substream.is_screened.store(true, Ordering::Relaxed);
+            substream.passed_deletion_check.store(true, Ordering::Relaxed);
             is_deleted = found;
         }
-        (taken, is_deleted, engine.pause(peer, now))
+        (result, is_deleted, engine.pause(peer, now))
     });
     if is_deleted {
         hub.release(link, &document.name, CloseReason::Fault(DELETED));
-    } else if let Err(error) = taken {
+    } else if let Err(error) = result {
         // Frames that were in flight may reach an engine that has already rejected the peer.
-        hub.refuse(document, substream, &error);
+        hub.reject_peer(document, substream, &error);
     }
     pause
 }
@@ -178,7 +190,7 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
     }
     let substreams = Arc::downgrade(&link.substreams);
     spawn(hub, async move {
-        sleep(spread_below(RESUME_AFTER)).await;
+        sleep(jitter(RESUME_AFTER)).await;
         if let Some(substreams) = substreams.upgrade() {
             substreams.is_resuming.store(false, Ordering::Release);
             substreams.mux().resume();
@@ -188,45 +200,46 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 }
 
 /// Accepts or declines a substream that the peer has opened.
-async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
-    let agrees = || deletion::agrees(&mut hub.link_context(link), name, theirs);
+async fn accept_substream(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, peer_terms: Terms) {
+    let deletions_match = || deletion::has_same_deletions(&mut hub.link_context(link), name, peer_terms);
     let may_see = hub.substream_access(link, name) != Access::None;
-    if !hub.exchanges(link, name) {
+    if !hub.allows_substream(link, name) {
         // The placements differ, so readiness must not wait for this document.
         link.substreams.backlog.lock().forget(&hub.key_of(name), hub.started.elapsed());
     }
     let document = if may_see {
-        documents::find_or_load(hub, name, theirs, agrees).await
+        documents::find_or_load(hub, name, peer_terms, deletions_match).await
     } else {
         Err(CloseReason::Absent)
     };
     match document {
-        _ if may_see && !agrees() => deletion::decline(&mut hub.link_context(link), name),
-        Ok(document) => begin(hub, link, document, theirs),
+        _ if may_see && !deletions_match() => deletion::decline(&mut hub.link_context(link), name),
+        Ok(document) => attach_engine(hub, link, document, peer_terms),
         Err(reason) => _ = link.substreams.close(name, reason),
     }
     link.substreams.wake.notify_one();
 }
 
 /// Connects the engine of a document to the peer.
-fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
-    document.keep(hub);
+fn attach_engine(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
+    document.promote_draft(hub);
     let Some(ours) = hub.terms_with(hub.substream_access(link, &document.name), &document.name) else {
         link.substreams.close(&document.name, CloseReason::Absent);
         return;
     };
-    document.granted(&link.name, !theirs.is_read_only);
+    document.record_grant(&link.name, !theirs.is_read_only);
     let is_restricted = ours.is_read_only || theirs.is_read_only;
     let access = if ours.is_read_only { Access::Read } else { Access::Write };
     let peer = hub.next_peer();
     let owner = Arc::downgrade(&link.substreams);
-    let is_screened = link.substreams.mux().shares_deletions();
+    let shares_deletions = link.substreams.mux().shares_deletions();
     // Remember the expected hash, to detect a deletion that has happened since the terms were checked.
-    let expected = if is_screened { theirs.deletions } else { ours.deletions };
-    let is_screened = AtomicBool::new(is_screened);
-    let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
+    let expected = if shares_deletions { theirs.deletions } else { ours.deletions };
+    let passed_deletion_check = AtomicBool::new(shares_deletions);
+    let substream =
+        Arc::new(Substream { owner, document, peer, access, is_restricted, passed_deletion_check });
     let document = &substream.document;
-    let takes_share = hub.is_equal(link) && hub.placed.holds(&link.name, &document.name);
+    let takes_share = hub.has_same_role(link) && hub.placement.holds(&link.name, &document.name);
     let connect = policy::connect(&mut hub.link_context(link), &document.name, (peer, &link.name), ours);
     // Attach the peer to the engine before the mux can deliver its frames or close the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
@@ -236,7 +249,8 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
         }
     });
     let mut mux = link.substreams.mux();
-    let is_current = hub.tombstones.hash(&hub.key_of(&document.name)) == expected && !document.is_unsettled();
+    let is_current =
+        hub.tombstones.hash(&hub.key_of(&document.name)) == expected && !document.is_deletion_pending();
     if !is_current {
         mux.close(&document.name, CloseReason::Later);
     }
@@ -250,5 +264,5 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
         document.input(hub, |engine, now| engine.handle_early(peer, &bytes, now));
     }
     link.substreams.mux().wake(&document.name);
-    deletion::begun(&mut hub.link_context(link), &document.name);
+    deletion::on_substream_open(&mut hub.link_context(link), &document.name);
 }

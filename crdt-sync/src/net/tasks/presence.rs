@@ -16,7 +16,7 @@ use std::time::Duration;
 use quinn::RecvStream;
 use tokio::time::sleep;
 
-use crate::net::document::presence::{REFRESH, Reached, Record};
+use crate::net::document::presence::{CoveredPeers, REFRESH, Record};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
@@ -32,7 +32,7 @@ const MAX_PEERS: usize = 128;
 const MAX_FRAME: usize = 64 << 10;
 /// The delay after the send queue drains. If a value changes several times meanwhile, the peer receives only the
 /// latest.
-const PAUSE: Duration = Duration::from_millis(20);
+const COALESCE_DELAY: Duration = Duration::from_millis(20);
 
 /// Periodically republishes local records and expires stale ones. Sleeps while the table is empty.
 pub(in crate::net) async fn refresh(hub: Arc<Hub>) {
@@ -51,7 +51,7 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
         if let Ok(stream) = link.connection.accept_uni().await
             && let Err(error) = read(&hub, &link, stream).await
         {
-            hub.refuse_link(&link, error);
+            hub.reject_link(&link, error);
         }
     };
     tokio::select! {
@@ -69,13 +69,13 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
     stream.set_priority(1).ok()?;
     let mut stream = Sender::new(&link.connection, stream, Encoding::Plain);
     let mut position = 0;
-    let mut told = Vec::new();
+    let mut announced_peers = Vec::new();
     loop {
         let mut batch = Batch::default();
         let peers: Vec<String> = hub.links().live.keys().take(MAX_PEERS).cloned().collect();
-        if peers != told {
-            batch.push(with_texts(vec![PEERS], &peers));
-            told = peers;
+        if peers != announced_peers {
+            batch.push(append_strings(vec![PEERS], &peers));
+            announced_peers = peers;
         }
         while batch.bytes() < BATCH {
             // Release the lock before `may_see`, which runs the application's access rule.
@@ -87,7 +87,7 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
         let is_last = batch.bytes() < BATCH;
         stream.write_all(batch, &AtomicUsize::new(0), |_| {}).await.ok()?;
         if is_last {
-            sleep(PAUSE).await;
+            sleep(COALESCE_DELAY).await;
             changed.changed().await.ok()?;
         }
     }
@@ -95,20 +95,21 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
 
 async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
     let invalid = || LinkError::Protocol(FrameError::Value.into());
-    let mut reached: Reached = [link.name.clone()].into();
+    let mut covered: CoveredPeers = [link.name.clone()].into();
     let mut frame = Vec::new();
     loop {
         Encoding::Plain.next_frame(&mut stream, MAX_FRAME, &mut frame, |_| {}).await?;
         match frame.split_first() {
             Some((&PEERS, fields)) => {
-                let peers = texts(fields).filter(|peers| peers.len() <= MAX_PEERS).ok_or_else(invalid)?;
+                let peers =
+                    decode_strings(fields).filter(|peers| peers.len() <= MAX_PEERS).ok_or_else(invalid)?;
                 let peers = peers.into_iter().chain([link.name.clone()]);
-                reached = peers.collect();
+                covered = peers.collect();
             }
             Some((&RECORD, fields)) => {
                 let record = decode(fields).ok_or_else(invalid)?;
                 if may_see(hub, link, &record) {
-                    hub.presences.lock().insert(record, Some(reached.clone()), env::instant());
+                    hub.presences.lock().insert(record, Some(covered.clone()), env::instant());
                 }
             }
             _ => {}
@@ -123,14 +124,14 @@ fn may_see(hub: &Hub, link: &Link, record: &Record) -> bool {
 }
 
 fn encode(record: &Record) -> Vec<u8> {
-    let head = [&[RECORD][..], &record.id.to_le_bytes(), &record.version.to_le_bytes()].concat();
-    with_texts(head, [&record.document, &record.user].into_iter().chain(&record.value))
+    let header = [&[RECORD][..], &record.id.to_le_bytes(), &record.version.to_le_bytes()].concat();
+    append_strings(header, [&record.document, &record.user].into_iter().chain(&record.value))
 }
 
 fn decode(fields: &[u8]) -> Option<Record> {
     let (id, rest) = fields.split_first_chunk()?;
     let (version, rest) = rest.split_first_chunk()?;
-    let mut texts = texts(rest)?.into_iter();
+    let mut texts = decode_strings(rest)?.into_iter();
     let document = texts.next()?;
     let user = texts.next()?;
     let value = texts.next();
@@ -138,7 +139,7 @@ fn decode(fields: &[u8]) -> Option<Record> {
 }
 
 /// Appends length-prefixed strings. Each is shorter than a frame, so its length fits in two bytes.
-fn with_texts<'a>(mut frame: Vec<u8>, texts: impl IntoIterator<Item = &'a String>) -> Vec<u8> {
+fn append_strings<'a>(mut frame: Vec<u8>, texts: impl IntoIterator<Item = &'a String>) -> Vec<u8> {
     for text in texts {
         frame.extend_from_slice(&(text.len() as u16).to_le_bytes());
         frame.extend_from_slice(text.as_bytes());
@@ -146,7 +147,7 @@ fn with_texts<'a>(mut frame: Vec<u8>, texts: impl IntoIterator<Item = &'a String
     frame
 }
 
-fn texts(mut bytes: &[u8]) -> Option<Vec<String>> {
+fn decode_strings(mut bytes: &[u8]) -> Option<Vec<String>> {
     let mut texts = Vec::new();
     while !bytes.is_empty() {
         let (len, rest) = bytes.split_first_chunk()?;
@@ -170,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_has_fixed_bytes_and_no_part_of_them_gives_its_value() {
+    fn encoding_is_stable_and_truncation_yields_no_value() {
         let record =
             Record { document: "d".into(), id: 2, version: 3, user: "ü".into(), value: Some("{}".into()) };
         let frame = encode(&record);

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::collect_status::add_named;
 use super::join;
-use crate::net::document::reentrancy::Inside;
+use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::Failure;
@@ -22,20 +22,20 @@ use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::keepers::review::Review;
 
 /// The time limit for reading the document during a readiness check.
-const BUSY: Duration = Duration::from_secs(1);
+const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a named document must stay locked to count as stuck. One long edit should not restart the whole host.
-const NAMED_BUSY: Duration = Duration::from_secs(30);
+const NAMED_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The remaining validity of a certificate that causes a warning.
-const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
+const CERT_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// How long a clock anomaly is reported.
-const REMEMBERED: Duration = Duration::from_secs(3600);
+const CLOCK_WARNING_TTL: Duration = Duration::from_secs(3600);
 
 /// A split is reported for this multiple of the maximum dial backoff. A retired node that is still running redials
 /// within that time.
-const SPLIT_PAUSES: u32 = 4;
+const SPLIT_WARNING_BACKOFFS: u32 = 4;
 
 /// Returns all problems of the node.
 pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
@@ -45,19 +45,20 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     if hub.is_orphaned() {
         return Readiness::new(vec![Reason::NoRuntime]);
     }
-    let mut reasons = connectivity(hub);
+    let mut reasons = check_connectivity(hub);
     if hub.is_stop_announced.load(Ordering::Relaxed) {
         reasons.push(Reason::Stopping);
     }
     if hub.is_retired() {
         reasons.push(Reason::Retired);
     } else {
-        reasons.extend(split(hub));
+        reasons.extend(check_split(hub));
     }
-    reasons.extend(certificate(hub));
-    reasons.extend(store(hub));
-    reasons.extend(clocks(hub));
-    let Some(Root { mut status, is_partial, is_joining, unretirable, warnings }) = read_root(hub) else {
+    reasons.extend(check_certificate(hub));
+    reasons.extend(check_store(hub));
+    reasons.extend(check_clocks(hub));
+    let Some(RootSnapshot { mut status, is_partial, is_joining, unretirable, warnings }) = read_root(hub)
+    else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
@@ -66,14 +67,14 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     }
     let (mut totals, blocked) = add_named(hub, &mut status);
     totals.add_warnings(&warnings);
-    if blocked >= NAMED_BUSY {
+    if blocked >= NAMED_LOCK_TIMEOUT {
         reasons.push(Reason::Busy);
     }
     let review = hub.review();
-    let is_joining = is_joining || hub.has_root && hub.placed.completeness.read().awaits_cluster();
-    reasons.extend(keepers(hub, &review));
+    let is_joining = is_joining || hub.has_root && hub.placement.completeness.read().awaits_cluster();
+    reasons.extend(check_placement(hub, &review));
     let named = match review.state {
-        HostState::Joining if hub.placed.completeness.read().bootstrap.started_empty() => {
+        HostState::Joining if hub.placement.completeness.read().bootstrap.started_empty() => {
             Some(Reason::Joining)
         }
         HostState::Joining => Some(Reason::Behind { documents: review.missing }),
@@ -88,8 +89,8 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         reasons.push(Reason::CatchingUp);
     }
     reasons.extend(document_problems(&status, totals.warnings));
-    reasons.extend(fragments(hub, is_partial));
-    reasons.extend(not_received(hub));
+    reasons.extend(check_partial(hub, is_partial));
+    reasons.extend(check_not_received(hub));
     if !unretirable.is_empty() {
         reasons.push(Reason::RetirementBlocked { members: unretirable });
     }
@@ -97,7 +98,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
 }
 
 /// The root document's state, read under a single lock.
-struct Root {
+struct RootSnapshot {
     status: Status,
     is_partial: bool,
     is_joining: bool,
@@ -106,20 +107,20 @@ struct Root {
 }
 
 /// Returns `None` if the lock times out, or if the caller itself holds it.
-fn read_root(hub: &Hub) -> Option<Root> {
-    let _inside = Inside::enter(&hub.root).ok()?;
+fn read_root(hub: &Hub) -> Option<RootSnapshot> {
+    let _guard = ReentrancyGuard::enter(&hub.root).ok()?;
     let dials = join::dials(hub);
-    hub.root.try_read(BUSY, |engine| Root {
+    hub.root.try_read(ROOT_LOCK_TIMEOUT, |engine| RootSnapshot {
         status: engine.status(),
         is_partial: engine.has_old_fragment(),
         is_joining: dials
-            .is_some_and(|dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed())),
+            .is_some_and(|dials| hub.placement.join.lock().advance(engine, dials, hub.started.elapsed())),
         unretirable: engine.unretirable(),
         warnings: warnings_of("", engine),
     })
 }
 
-fn connectivity(hub: &Hub) -> Vec<Reason> {
+fn check_connectivity(hub: &Hub) -> Vec<Reason> {
     let mut reasons = Vec::new();
     if hub.socket_lost.load(Ordering::Relaxed) || is_endpoint_dead(hub) {
         reasons.push(Reason::SocketDead);
@@ -133,10 +134,10 @@ fn connectivity(hub: &Hub) -> Vec<Reason> {
     reasons
 }
 
-fn split(hub: &Hub) -> Option<Reason> {
-    let remembered = hub.net.dial_backoff_max.saturating_mul(SPLIT_PAUSES);
+fn check_split(hub: &Hub) -> Option<Reason> {
+    let ttl = hub.net.dial_backoff_max.saturating_mul(SPLIT_WARNING_BACKOFFS);
     let mut links = hub.links();
-    links.split_from.retain(|_, rejected| rejected.elapsed() < remembered);
+    links.split_from.retain(|_, rejected| rejected.elapsed() < ttl);
     let members: Vec<String> = links.split_from.keys().cloned().collect();
     (!members.is_empty()).then_some(Reason::Split { members })
 }
@@ -149,7 +150,7 @@ fn is_endpoint_dead(hub: &Hub) -> bool {
     matches!(dialled, Err(quinn::ConnectError::EndpointStopping))
 }
 
-fn certificate(hub: &Hub) -> Option<Reason> {
+fn check_certificate(hub: &Hub) -> Option<Reason> {
     let validity = hub.validity()?;
     let now = env::wall();
     if let Ok(begins_in) = validity.from.duration_since(now)
@@ -158,64 +159,64 @@ fn certificate(hub: &Hub) -> Option<Reason> {
         return Some(Reason::CertificateNotYetValid { begins_in });
     }
     match validity.until.duration_since(now) {
-        Ok(ends_in) if ends_in <= ENDS_SOON => Some(Reason::CertificateEnds { ends_in }),
+        Ok(ends_in) if ends_in <= CERT_EXPIRY_WARNING => Some(Reason::CertificateEnds { ends_in }),
         Ok(_) => None,
         Err(ended) => Some(Reason::CertificateEnded { since: ended.duration() }),
     }
 }
 
-fn store(hub: &Hub) -> Option<Reason> {
+fn check_store(hub: &Hub) -> Option<Reason> {
     if let Health::StoreFailing { since, error } = hub.store_health.health() {
         return Some(Reason::StoreFailing { since, error });
     }
-    let since = hub.store_health.blocked()?;
+    let since = hub.store_health.blocked_for()?;
     Some(Reason::StoreBlocked { since })
 }
 
-fn clocks(hub: &Hub) -> Vec<Reason> {
-    let noticed = hub.clock.noticed();
-    let step = noticed.step.map(|(by, at)| Reason::ClockStepped {
+fn check_clocks(hub: &Hub) -> Vec<Reason> {
+    let anomalies = hub.clock.anomalies();
+    let step = anomalies.step.map(|(by, at)| Reason::ClockStepped {
         forward: by > 0,
         by: Duration::from_millis(by.unsigned_abs()),
         ago: at.elapsed(),
     });
-    let ahead = noticed.ahead.map(|(ahead, at)| Reason::StampAhead { ahead, ago: at.elapsed() });
+    let ahead = anomalies.ahead.map(|(ahead, at)| Reason::StampAhead { ahead, ago: at.elapsed() });
     step.into_iter().chain(ahead).filter(is_recent).collect()
 }
 
 /// Returns whether a problem with a clock is recent enough to be reported.
 fn is_recent(reason: &Reason) -> bool {
     match reason {
-        Reason::ClockStepped { ago, .. } | Reason::StampAhead { ago, .. } => *ago < REMEMBERED,
+        Reason::ClockStepped { ago, .. } | Reason::StampAhead { ago, .. } => *ago < CLOCK_WARNING_TTL,
         _ => true,
     }
 }
 
-fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
+fn check_placement(hub: &Hub, review: &Review) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    let is_sure = hub.placed.completeness.read().is_sure();
-    if hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure {
+    let is_complete = hub.placement.completeness.read().is_complete();
+    if hub.had_validated_clients.load(Ordering::Relaxed) && !is_complete {
         reasons.push(Reason::GuestsWait);
     }
     if review.state == HostState::Refused {
         reasons.push(Reason::StoreRefused);
-    } else if hub.keeps_all && !review.unsure.is_empty() && !review.silent.names.is_empty() {
-        let prefixes = review.unsure.iter().cloned().collect();
-        reasons.push(Reason::AwaitsKeepers { prefixes, silent: review.silent.clone() });
+    } else if hub.keeps_all && !review.incomplete.is_empty() && !review.awaited.names.is_empty() {
+        let prefixes = review.incomplete.iter().cloned().collect();
+        reasons.push(Reason::AwaitsKeepers { prefixes, silent: review.awaited.clone() });
     }
     let peers = if hub.keeps_all { review.view.differing() } else { Vec::new() };
     if !peers.is_empty() {
         reasons.push(Reason::PlacementDiffers { peers });
     }
-    let documents = hub.placed.leaving.load(Ordering::Relaxed);
+    let documents = hub.placement.pending_handoffs.load(Ordering::Relaxed);
     if documents > 0 {
-        reasons.push(Reason::HandingOver { documents, awaited: hub.placed.awaited.lock().clone() });
+        reasons.push(Reason::HandingOver { documents, awaited: hub.placement.awaited_hosts.lock().clone() });
     }
     reasons
 }
 
-fn fragments(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
-    let mut documents = hub.documents.partial();
+fn check_partial(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
+    let mut documents = hub.documents.partial_names();
     if is_root_partial {
         documents.push(String::new());
     }
@@ -223,7 +224,7 @@ fn fragments(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
     (!documents.is_empty()).then_some(Reason::Partial { documents })
 }
 
-fn not_received(hub: &Hub) -> Option<Reason> {
+fn check_not_received(hub: &Hub) -> Option<Reason> {
     let mut keys = BTreeSet::new();
     hub.each_link(|link| keys.extend(link.substreams.backlog.lock().failed_keys()));
     let mut documents: Vec<String> = keys.iter().filter_map(|key| hub.documents.name_of(key)).collect();
@@ -244,7 +245,7 @@ fn document_problems(status: &Status, mut reasons: Vec<Reason>) -> Vec<Reason> {
     if status.stranded_rights > 0 {
         reasons.push(Reason::RightsStranded { rights: status.stranded_rights });
     }
-    for line in status.limits.iter().filter(|line| line.used > 0 && line.share() >= 0.8) {
+    for line in status.limits.iter().filter(|usage| usage.used > 0 && usage.share() >= 0.8) {
         let used = line.used as u64;
         let allowed = line.allowed as u64;
         reasons.push(Reason::LimitNear { limit: line.limit, used, allowed });
@@ -261,18 +262,18 @@ impl Links {
     /// If the node has peers but no link, returns the time of the last packet from a peer and the last error.
     fn isolated(
         &self,
-        own: &str,
+        local_name: &str,
         is_revoked: impl Fn(&str) -> bool,
     ) -> Option<(Option<Instant>, Option<&Failure>)> {
-        let met = || self.peers.met().iter().filter(|(name, _)| !is_revoked(name)).map(|(_, met)| met);
-        let targets = || self.peers.targets().filter(|target| target.name.as_deref() != Some(own));
-        let has_peers = targets().next().is_some() || met().any(|met| met.made > 0);
+        let known = || self.peers.known().iter().filter(|(name, _)| !is_revoked(name)).map(|(_, met)| met);
+        let targets = || self.peers.targets().filter(|target| target.name.as_deref() != Some(local_name));
+        let has_peers = targets().next().is_some() || known().any(|met| met.link_count > 0);
         if !self.live.is_empty() || !has_peers {
             return None;
         }
         let failures = targets().filter_map(|target| target.failure.as_ref());
-        let failures = failures.chain(met().filter_map(|met| met.failure.as_ref()));
-        Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
+        let failures = failures.chain(known().filter_map(|met| met.failure.as_ref()));
+        Some((known().filter_map(|met| met.last_received).max(), failures.max_by_key(|failure| failure.at)))
     }
 }
 
@@ -298,8 +299,8 @@ mod tests {
         hub.socket_lost.store(false, Ordering::Relaxed);
 
         let now = hub.now();
-        hub.clock.compare(Now { wall_ms: now.wall_ms + 3_600_000, ..now });
-        hub.clock.stamp_ahead(Duration::from_secs(120));
+        hub.clock.detect_step(Now { wall_ms: now.wall_ms + 3_600_000, ..now });
+        hub.clock.record_skew(Duration::from_secs(120));
         hub.now();
         assert_eq!(names(), ["clock_stepped", "stamp_ahead"]);
         let words = node.readiness().to_string();

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::net::document::store::is_volatile;
-use crate::net::document::typed::{AnyDocument, Make};
-use crate::net::env::Boxed;
+use crate::net::document::typed::{AnyDocument, DocumentFactory};
+use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
 use crate::proto::Stored;
 use crate::proto::machine::Machine;
@@ -12,7 +12,7 @@ use crate::proto::multidoc::eviction::named_config;
 use crate::store::{DocumentInfo, Store};
 
 /// One store access stops reading documents once they exceed this size.
-pub(super) const COPY_BYTES: usize = 256 << 10;
+pub(super) const MAX_READ_BYTES: usize = 256 << 10;
 
 /// A document's stored bytes, and its metadata at the time of the read.
 pub(in crate::net) struct Content {
@@ -24,28 +24,28 @@ pub(in crate::net) struct Content {
 
 /// Reads a non-empty prefix of `names`. An entry is `None` if its document is not evicted or cannot be read.
 #[inline(never)]
-pub(in crate::net) fn contents(hub: &Hub, names: Vec<String>) -> Boxed<'_, Vec<Option<Content>>> {
+pub(in crate::net) fn contents(hub: &Hub, names: Vec<String>) -> BoxFuture<'_, Vec<Option<Content>>> {
     hub.boxed(async move {
-        let resting: Vec<_> = names.into_iter().map(|name| find_in_store(hub, name)).collect();
-        let nothing: Vec<_> = resting.iter().map(|_| None).collect();
-        if resting.iter().all(Option::is_none) {
-            return nothing;
+        let evicted: Vec<_> = names.into_iter().map(|name| find_in_store(hub, name)).collect();
+        let all_none: Vec<_> = evicted.iter().map(|_| None).collect();
+        if evicted.iter().all(Option::is_none) {
+            return all_none;
         }
-        hub.store_handle.with(move |store| load(store, resting)).await.unwrap_or(nothing)
+        hub.store_handle.with(move |store| load(store, evicted)).await.unwrap_or(all_none)
     })
 }
 
 /// Returns a document's name and metadata, if it is evicted to the host's main store.
 fn find_in_store(hub: &Hub, name: String) -> Option<(String, DocumentInfo)> {
-    let info = hub.documents.at_rest(&hub.key_of(&name))?;
+    let info = hub.documents.evicted_info(&hub.key_of(&name))?;
     // Volatile documents are in a separate in-memory store.
     (!is_volatile(&name)).then_some((name, info))
 }
 
-fn load(store: &mut dyn Store, resting: Vec<Option<(String, DocumentInfo)>>) -> Vec<Option<Content>> {
+fn load(store: &mut dyn Store, evicted: Vec<Option<(String, DocumentInfo)>>) -> Vec<Option<Content>> {
     let mut contents = Vec::new();
     let mut bytes = 0;
-    for document in resting {
+    for document in evicted {
         let content = document.and_then(|(name, info)| {
             let stored = store.load_document(&name).ok()?;
             let members = store.document_members(&name).ok()?;
@@ -53,7 +53,7 @@ fn load(store: &mut dyn Store, resting: Vec<Option<(String, DocumentInfo)>>) -> 
         });
         bytes += content.as_ref().map_or(0, Content::bytes);
         contents.push(content);
-        if bytes > COPY_BYTES {
+        if bytes > MAX_READ_BYTES {
             break;
         }
     }
@@ -73,11 +73,11 @@ impl Content {
 
     /// Decodes a private copy. Returns `None` if the copy is stale, partial or unreadable. The caller then opens the
     /// document to get its content or the error.
-    pub(in crate::net) fn decode(self, hub: &Hub, make: Make) -> Option<Arc<dyn AnyDocument>> {
+    pub(in crate::net) fn decode(self, hub: &Hub, make: DocumentFactory) -> Option<Arc<dyn AnyDocument>> {
         hub.check_running().ok()?;
         let key = hub.key_of(&self.name);
         // After a change or deletion, the bytes may be stale, or belong to an unfinished commit or to another document.
-        if hub.documents.at_rest(&key) != Some(self.info) || hub.is_expired(&key) {
+        if hub.documents.evicted_info(&key) != Some(self.info) || hub.is_expired(&key) {
             return None;
         }
         let now = hub.now();

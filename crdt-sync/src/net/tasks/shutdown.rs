@@ -6,18 +6,20 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL};
+use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use super::{join, persist};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
-use crate::net::env::{self, Boxed};
+use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
-use crate::net::link::connection::PROBE;
+use crate::net::link::connection::PROBE_TIMEOUT;
 use crate::net::status::report::DrainReport;
-use crate::net::status::store_health::BLOCKED;
+use crate::net::status::store_health::STORE_STALL_TIMEOUT;
 use crate::proto::digest::Key;
-use crate::proto::duties::drain::{CopyStatus, Drain, TombstoneStatus, is_elsewhere, is_received, is_stored};
+use crate::proto::duties::drain::{
+    CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
+};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
 use crate::proto::machine::Machine;
@@ -30,50 +32,50 @@ const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
 /// Gracefully shuts down the host and all its documents.
 #[inline(never)]
-pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
+pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
     hub.boxed(async move {
         hub.stop();
         let host = &mut Driver(hub.clone());
-        let begun = env::instant();
+        let started_at = env::instant();
         let limit = hub.net.drain_timeout;
         let mut drain = Drain::begin(host, limit);
         if hub.is_orphaned() {
             // No task is left that could send or store anything. The caller may have no timer.
-            let report = report(hub, &mut drain, true, false);
-            hub.end("shut down without its runtime");
+            let report = build_report(hub, &mut drain, true, false);
+            hub.terminate("shut down without its runtime");
             return report;
         }
-        within(drain.stock_limit, async {
+        within(drain.handover_timeout, async {
             while !drain.hand_over(host).await {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         })
         .await;
-        let mut has_tombstones = false;
+        let mut tombstones_saved = false;
         // After an error, the final commit retries the write, and the store's health reports the failure.
-        let write = async { has_tombstones = persist::deletions::write(hub).await.is_ok() };
+        let write = async { tombstones_saved = persist::deletions::write(hub).await.is_ok() };
         let flush = async {
             while !drain.flush(host).await {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let flush = async { tokio::join!(write, flush) };
-        let left = limit.saturating_sub(begun.elapsed());
+        let remaining = limit.saturating_sub(started_at.elapsed());
         // The file of the store may have been removed since the last commit.
-        let presence = within(left.min(BLOCKED), persist::presence::check(hub));
-        let (flushed, _) = tokio::join!(within(left, flush), presence);
+        let loss_check = within(remaining.min(STORE_STALL_TIMEOUT), persist::data_loss::check(hub));
+        let (flushed, _) = tokio::join!(within(remaining, flush), loss_check);
         let flushed = flushed.is_some();
-        let report = report(hub, &mut drain, flushed, has_tombstones);
+        let report = build_report(hub, &mut drain, flushed, tombstones_saved);
         if report.only_here > 0 || !flushed {
-            name_silent(hub).await;
+            log_unresponsive(hub).await;
         }
-        let left = limit.saturating_sub(begun.elapsed());
-        within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), ids_handed_off(hub)).await;
+        let remaining = limit.saturating_sub(started_at.elapsed());
+        within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), wait_for_id_handoff(hub)).await;
         // Do not require `flushed`, which one crashed peer can prevent. One remote copy of the data is enough to
         // depart.
-        if !hub.store_handle.is_given && report.only_here + report.stock_documents == 0 {
-            let left = limit.saturating_sub(begun.elapsed());
-            within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), depart(hub)).await;
+        if !hub.store_handle.is_configured && report.only_here + report.stock_documents == 0 {
+            let remaining = limit.saturating_sub(started_at.elapsed());
+            within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), depart(hub)).await;
         }
         // Review now, because the periodic review may miss a join that has just finished.
         hub.review();
@@ -81,18 +83,18 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         join::publish(hub);
         within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
         hub.store_lags();
-        within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
-        hub.end("shut down");
+        within(MIN_SHUTDOWN_TIME, wait_roster_stored(hub)).await;
+        hub.terminate("shut down");
         // Wait concurrently, so that hung peers do not use up the store's time.
         let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
-        tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store_health.closed()));
+        tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
         report
     })
 }
 
-async fn ids_handed_off(hub: &Hub) {
+async fn wait_for_id_handoff(hub: &Hub) {
     while !hub.read(Machine::has_handed_off_ids) {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -105,25 +107,27 @@ async fn depart(hub: &Hub) {
         return;
     }
     while !hub.input(|engine, _| engine.depart()) {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Logs the members that are disconnected or unresponsive.
-async fn name_silent(hub: &Arc<Hub>) {
+async fn log_unresponsive(hub: &Arc<Hub>) {
     let mut limit = MIN_SHUTDOWN_TIME;
-    hub.each_link(|link| limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.allowance().min(PROBE)));
-    let mut members = hub.read(Machine::present);
-    let silent = Driver(hub.clone()).silent_peers(limit).await;
+    hub.each_link(|link| {
+        limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.timeout_margin().min(PROBE_TIMEOUT))
+    });
+    let mut members = hub.read(Machine::present_members);
+    let silent = Driver(hub.clone()).unresponsive_peers(limit).await;
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
         tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
     }
 }
 
-async fn roster_stored(hub: &Hub) {
+async fn wait_roster_stored(hub: &Hub) {
     let mut progress = hub.root.progress();
-    while hub.store_handle.is_given && !hub.read(Machine::is_roster_stored) {
+    while hub.store_handle.is_configured && !hub.read(Machine::is_roster_stored) {
         if progress.changed().await.is_err() {
             break;
         }
@@ -131,8 +135,13 @@ async fn roster_stored(hub: &Hub) {
 }
 
 /// Counts the documents that still depend on this host. `tombstones_saved` is true if all tombstones were committed.
-fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombstones: bool) -> DrainReport {
-    let (documents, units) = drain.stock_left;
+fn build_report(
+    hub: &Arc<Hub>,
+    drain: &mut Drain<Driver>,
+    flushed: bool,
+    tombstones_saved: bool,
+) -> DrainReport {
+    let (documents, units) = drain.rights_left;
     if documents > 0 {
         tracing::warn!(
             node = %hub.name,
@@ -141,11 +150,12 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
             "stock not handed over; if this host starts without this store, run `crdt-host reclaim --gone-for-good` on it"
         );
     }
-    let mut left = drain.report(&mut Driver(hub.clone()), |hub, key| standing(hub, key, has_tombstones));
+    let mut counts =
+        drain.report(&mut Driver(hub.clone()), |hub, key| copy_status(hub, key, tombstones_saved));
     // Peers' updates may have arrived after the wait for replication.
-    if !hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)) {
-        left.only_here += 1;
-        left.unsaved += usize::from(!hub.read(is_stored) || hub.store_health.has_lost_data());
+    if !hub.read(|engine| is_replicated(engine) || flushed && is_received(engine)) {
+        counts.only_here += 1;
+        counts.unsaved += usize::from(!hub.read(is_stored) || hub.store_health.has_lost_data());
     }
     let loses_rights =
         hub.loaded().iter().any(|document| document.read(|engine| engine.escrow().would_lose_rights()));
@@ -153,64 +163,64 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
         tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
     }
     // One crashed peer prevents the flush from finishing, even if other peers have stored all data.
-    let is_delivered = flushed || left.only_here + documents == 0;
+    let is_delivered = flushed || counts.only_here + documents == 0;
     DrainReport {
-        is_complete: is_delivered && left.unsaved == 0 && !loses_rights,
-        only_here: left.only_here,
-        unsaved: left.unsaved,
+        is_complete: is_delivered && counts.unsaved == 0 && !loses_rights,
+        only_here: counts.only_here,
+        unsaved: counts.unsaved,
         stock_documents: documents,
         stock_units: units,
     }
 }
 
 /// Returns where a document and its tombstone are stored, or `None` for a volatile document.
-fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
+fn copy_status(hub: &Hub, key: &Key, tombstones_saved: bool) -> Option<CopyStatus> {
     let name = hub.documents.name_of(key);
-    let is_lasting = !hub.store_handle.is_volatile;
+    let is_persistent = !hub.store_handle.is_volatile;
     if name.as_deref().is_some_and(is_volatile) {
         return None;
     }
     let (is_elsewhere, is_stored) = match hub.documents.find(key) {
         Some(document) => document.read(|engine| {
-            let had_stored = document.at_stop.get().is_some_and(|token| engine.covers_durably(token));
-            (is_elsewhere(engine), is_stored(engine) || had_stored)
+            let had_stored = document.shutdown_token.get().is_some_and(|token| engine.covers_durably(token));
+            (is_replicated(engine), is_stored(engine) || had_stored)
         }),
         // Without a persistent store, a document is evicted only if a peer has it.
-        None => (name.is_none() || !is_lasting, true),
+        None => (name.is_none() || !is_persistent, true),
     };
     let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
-        || hub.tombstones.saving.load(Ordering::SeqCst) > 0;
-    let is_present = !hub.store_health.has_lost_data();
-    let tombstone = if !is_lasting {
+        || hub.tombstones.batches_in_flight.load(Ordering::SeqCst) > 0;
+    let is_intact = !hub.store_health.has_lost_data();
+    let tombstone = if !is_persistent {
         TombstoneStatus::Volatile
-    } else if is_present && (has_tombstones || !is_waiting) {
+    } else if is_intact && (tombstones_saved || !is_waiting) {
         TombstoneStatus::Stored
     } else {
         TombstoneStatus::Unstored
     };
-    Some(CopyStatus { is_elsewhere, is_stored: is_stored && is_present, tombstone })
+    Some(CopyStatus { is_replicated: is_elsewhere, is_stored: is_stored && is_intact, tombstone })
 }
 
 impl Loaded {
     /// Shuts down one document while its host keeps running.
     #[inline(never)]
-    pub(in crate::net) fn shutdown_document<'a>(&'a self, hub: &'a Hub) -> Boxed<'a, bool> {
+    pub(in crate::net) fn shutdown_document<'a>(&'a self, hub: &'a Hub) -> BoxFuture<'a, bool> {
         hub.boxed(async move {
             self.close();
             if hub.is_orphaned() {
-                return self.read(|engine| is_stored(engine) || is_elsewhere(engine));
+                return self.read(|engine| is_stored(engine) || is_replicated(engine));
             }
             self.input(hub, |engine, now| engine.leave(now));
             let flush = async {
-                self.flushed(hub).await;
+                self.wait_flushed(hub).await;
                 if !self.read(is_stored) {
-                    self.copied(hub).await;
+                    self.wait_replicated(hub).await;
                 }
             };
             let flushed = within(hub.net.drain_timeout, flush).await.is_some();
             self.is_shut_down.send_replace(self.is_closed.load(Ordering::Acquire));
             self.read(|engine| {
-                let is_copied = is_elsewhere(engine) && !engine.escrow().would_lose_rights();
+                let is_copied = is_replicated(engine) && !engine.escrow().would_lose_rights();
                 if flushed { is_stored(engine) || is_received(engine) } else { is_copied }
             })
         })

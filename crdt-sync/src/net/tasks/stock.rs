@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL};
+use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::status::report::ReclaimReport;
-use crate::proto::duties::stock::{Reclaim, StockReview};
+use crate::proto::duties::stock::{EscrowReview, Reclaim};
 
 /// How often an idle review checks the connected hosts.
-const WATCH: Duration = Duration::from_millis(500);
+const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Polls the [`StockReview`] until the host stops.
+/// Polls the [`EscrowReview`] until the host stops.
 pub(in crate::net) async fn review(hub: Arc<Hub>) {
     let mut host = Driver(hub);
-    let mut review = StockReview::default();
+    let mut review = EscrowReview::default();
     loop {
-        sleep(if review.poll(&mut host).await { WATCH } else { POLL }).await;
+        sleep(if review.poll(&mut host).await { REVIEW_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -31,14 +31,14 @@ pub(in crate::net) async fn review(hub: Arc<Hub>) {
 pub(in crate::net) fn reclaim(
     hub: &Arc<Hub>,
     limit: Duration,
-) -> Boxed<'_, Result<ReclaimReport, OpenError>> {
+) -> BoxFuture<'_, Result<ReclaimReport, OpenError>> {
     hub.boxed(async move {
         hub.check_running()?;
         let host = &mut Driver(hub.clone());
         let mut reclaim = Reclaim::begin(host).await?;
         within(limit, async {
             while !reclaim.poll(host).await {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         })
         .await;

@@ -29,7 +29,7 @@ use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::Now;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::output::FRAME;
+use crate::proto::multidoc::output::FRAME_BYTES;
 
 /// How long one link may keep the engine locked while it builds frames, plus one frame. Waiting tasks then
 /// get the lock. With a shorter time, a busy link would spend its time on handing over the lock.
@@ -58,7 +58,7 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     tasks.spawn(node_task(presence::exchange(hub.clone(), link.clone()).instrument(span.clone())));
     tasks.spawn(node_task(named_stream::exchange(hub.clone(), link.clone()).instrument(span)));
     // This task ends if the peer is silent for too long.
-    tasks.spawn(link.clone().listen(hub.started, hub.net.idle_timeout));
+    tasks.spawn(link.clone().monitor_idle(hub.started, hub.net.idle_timeout));
 
     // The link needs all its tasks, so it ends with the first one. The drop of the set aborts the others.
     tasks.join_next().await;
@@ -69,7 +69,7 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
 fn report_close(hub: &Hub, link: &Link) {
     // The connection can still be open, for example if its peer is only silent.
     let Some(reason) = link.connection.close_reason() else { return };
-    let error = match Close::of(&reason) {
+    let error = match Close::from_peer(&reason) {
         // The peer has sent this code, so "own" means the store of the peer.
         Some(Close::OwnStoreOutdated) => Some(LinkError::OutdatedStore { name: link.name.clone() }),
         _ => Close::explain(&reason, &hub.name),
@@ -79,16 +79,16 @@ fn report_close(hub: &Hub, link: &Link) {
         // The member list then shows the peer as stopped, and not as failed.
         hub.input(|engine, now| engine.peer_stopped(link.peer, now));
     }
-    hub.report(&link.name, link.address(), error);
+    hub.report_error(&link.name, link.address(), error);
 }
 
 /// Sends the engine's frames whenever the stream accepts them, until the stream fails. An idle link sends at once, and a busy
 /// link sends batches.
 async fn send_batches(hub: Arc<Hub>, link: Arc<Link>, stream: SendStream) {
-    let mut sender = Sender::new(&link.connection, stream, Encoding::of(&link.connection));
-    let mut pace = Pace::new();
+    let mut sender = Sender::new(&link.connection, stream, Encoding::negotiated(&link.connection));
+    let mut pace = Pacer::new();
     loop {
-        let Outgoing { batch, datagram, lock_time } = take_outgoing(&hub, &link, sender.batch);
+        let Outgoing { batch, datagram, lock_time } = take_outgoing(&hub, &link, sender.batch_limit);
         if let Some(datagram) = datagram {
             // A failure needs no handling, because anti-entropy sends another digest later.
             let _ = link.connection.send_datagram(datagram.into());
@@ -100,12 +100,12 @@ async fn send_batches(hub: Arc<Hub>, link: Arc<Link>, stream: SendStream) {
             link.wake.notified().await;
             continue;
         }
-        let count_sent = hub.counter(&link.activity.sent);
-        if sender.write_all(batch, &link.waiting, count_sent).await.is_err() {
+        let count_sent = hub.progress_recorder(&link.activity.sent);
+        if sender.write_all(batch, &link.queued_bytes, count_sent).await.is_err() {
             // The frames count as sent, so the link must end. The hellos of the next link show which updates the peer lacks.
             return;
         }
-        if pace.should_pause(batch_bytes, lock_time, hub.root.visits()) {
+        if pace.should_pause(batch_bytes, lock_time, hub.root.access_count()) {
             sleep(COALESCE_WINDOW).await;
         }
     }
@@ -161,7 +161,7 @@ fn take_frames(
     locked_at: Instant,
 ) -> BatchProgress {
     // A slow link has small batches, and a larger frame would delay the urgent ones behind it.
-    let frame_budget = FRAME.min(batch_limit);
+    let frame_budget = FRAME_BYTES.min(batch_limit);
     while batch.bytes() < batch_limit {
         let Some(frame) = engine.poll_transmit(link.peer, frame_budget, now) else { break };
         batch.push(frame);
@@ -177,17 +177,17 @@ fn take_frames(
 /// Passes the peer's frames to the engine. After an error, closes the link and sends the peer the reason.
 async fn receive_frames(hub: Arc<Hub>, link: Arc<Link>, stream: RecvStream) {
     if let Err(error) = handle_frames(&hub, &link, stream).await {
-        hub.refuse_link(&link, error);
+        hub.reject_link(&link, error);
     }
 }
 
 /// Reads and handles frames in order, until one is rejected or the stream ends.
 async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
-    let encoding = Encoding::of(&link.connection);
+    let encoding = Encoding::negotiated(&link.connection);
     let mut frame = Vec::new();
     loop {
         // Each received piece counts as progress. Otherwise a long frame on a slow link would look like silence.
-        let count_received = hub.counter(&link.activity.received);
+        let count_received = hub.progress_recorder(&link.activity.received);
         encoding.next_frame(&mut stream, hub.max_frame, &mut frame, count_received).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
 
@@ -221,7 +221,7 @@ async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
             (handled, engine.pause(link.peer, now))
         });
         if let Err(error) = handled {
-            hub.refuse_link(&link, LinkError::Protocol(error));
+            hub.reject_link(&link, LinkError::Protocol(error));
             return;
         }
         // The peer exceeds its rate limit. The transport may drop its datagrams meanwhile.
@@ -233,7 +233,7 @@ async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
 
 /// Decides whether a sender pauses after a batch: to coalesce small updates, or to yield the engine's lock to the
 /// application.
-struct Pace {
+struct Pacer {
     /// The start of the current [`COALESCE_WINDOW`].
     window_start: Instant,
     /// The number of small batches in that window.
@@ -242,7 +242,7 @@ struct Pace {
     previous_calls: u64,
 }
 
-impl Pace {
+impl Pacer {
     fn new() -> Self {
         Self { window_start: env::instant(), small_batches: 0, previous_calls: 0 }
     }
@@ -273,11 +273,11 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use super::{BATCH, FEW_CALLS, LONG_LOCK_TIME, MAX_LOCK_TIME, Pace, SMALL_BATCHES};
+    use super::{BATCH, FEW_CALLS, LONG_LOCK_TIME, MAX_LOCK_TIME, Pacer, SMALL_BATCHES};
 
     #[test]
     fn a_link_with_a_backlog_pauses_for_an_occasional_user() {
-        let mut pace = Pace::new();
+        let mut pace = Pacer::new();
         assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 0), "nobody came");
         assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "somebody did");
         assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "nobody since");
@@ -288,10 +288,10 @@ mod tests {
 
     #[test]
     fn small_batches_are_gathered_once_they_follow_each_other() {
-        let mut pace = Pace::new();
+        let mut pace = Pacer::new();
         let waits: Vec<bool> =
             (0..=SMALL_BATCHES).map(|visits| pace.should_pause(100, MAX_LOCK_TIME, visits.into())).collect();
-        let at_last: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
-        assert_eq!(waits, at_last);
+        let expected: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
+        assert_eq!(waits, expected);
     }
 }

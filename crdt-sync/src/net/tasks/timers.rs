@@ -15,18 +15,18 @@ pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<
     start_timer(hub, document);
     // Conflicts in recovered data raise no events, so scan for them.
     if !document.read(|engine| engine.vector().is_empty()) {
-        document.conflicts.search();
+        document.conflicts.request_search();
     }
     spawn(hub, watch_conflicts(document.conflicts.clone(), typed));
 }
 
 /// Starts the timer of an engine.
 pub(in crate::net) fn start_timer(hub: &Arc<Hub>, document: &Arc<Loaded>) {
-    spawn(hub, keep_time(hub.clone(), Arc::downgrade(document), document.timer()));
+    spawn(hub, run_timer(hub.clone(), Arc::downgrade(document), document.timer()));
 }
 
 /// Calls the engine of a document when its timer is due, until the document leaves memory.
-async fn keep_time(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Receiver<Option<Instant>>) {
+async fn run_timer(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Receiver<Option<Instant>>) {
     loop {
         let due = *timer.borrow_and_update();
         let wait = async {
@@ -37,7 +37,7 @@ async fn keep_time(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Rece
         };
         tokio::select! {
             () = wait => match document.upgrade() {
-                Some(document) => document.timeout(&hub),
+                Some(document) => document.handle_timeout(&hub),
                 None => return,
             },
             changed = timer.changed() => if changed.is_err() { return },
@@ -48,7 +48,7 @@ async fn keep_time(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Rece
 /// Inspects new conflicts until the document is evicted.
 async fn watch_conflicts(conflicts: Arc<ConflictWatch>, document: Weak<dyn AnyDocument>) {
     loop {
-        conflicts.due().await;
+        conflicts.wait_until_due().await;
         let Some(document) = document.upgrade() else { return };
         while document.examine_conflicts() {
             tokio::task::yield_now().await;

@@ -7,7 +7,7 @@ use tokio::time::timeout_at;
 
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
-use crate::net::env::Boxed;
+use crate::net::env::BoxFuture;
 use crate::net::error::{NodeError, WaitError};
 use crate::net::hub::Hub;
 use crate::proto::Token;
@@ -15,19 +15,19 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy;
 
 /// With `few_links`, a call doubles its demand for links after each such interval without enough replicas.
-const MORE_LINKS: Duration = Duration::from_secs(2);
+const WIDEN_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting caller repeats its request that peers commit its updates.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this delay, a reader assumes that its document is queued behind others.
-const QUEUED: Duration = Duration::from_millis(250);
+const EXPEDITE_AFTER: Duration = Duration::from_millis(250);
 
 impl Hub {
     /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
     /// document.
     pub(in crate::net) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
         let mut wait = std::pin::pin!(wait);
-        if let Some(result) = within(QUEUED, &mut wait).await {
+        if let Some(result) = within(EXPEDITE_AFTER, &mut wait).await {
             return result;
         }
         if !name.is_empty() {
@@ -44,12 +44,12 @@ impl Loaded {
         hub: &'a Hub,
         token: &'a Token,
         limit: Duration,
-    ) -> Boxed<'a, Result<(), WaitError>> {
+    ) -> BoxFuture<'a, Result<(), WaitError>> {
         hub.boxed(async move {
             if hub.expedited(&self.name, self.wait(hub, limit, |engine| engine.covers(token))).await? {
                 return Ok(());
             }
-            let missing = self.ask(|engine| token.updates().difference(engine.vector()).len())?;
+            let missing = self.user_read(|engine| token.updates().difference(engine.vector()).len())?;
             Err(WaitError::Timeout { waited: limit, missing })
         })
     }
@@ -60,9 +60,9 @@ impl Loaded {
         hub: &'a Hub,
         token: &'a Token,
         limit: Duration,
-    ) -> Boxed<'a, Result<(), WaitError>> {
+    ) -> BoxFuture<'a, Result<(), WaitError>> {
         hub.boxed(async move {
-            match self.ask(|engine| engine.durable().map(|_| engine.covers_durably(token)))? {
+            match self.user_read(|engine| engine.durable().map(|_| engine.covers_durably(token)))? {
                 None => return Err(WaitError::Volatile),
                 Some(true) => return still_durable(hub, token, limit).await,
                 Some(false) => {}
@@ -71,7 +71,7 @@ impl Loaded {
             if self.wait(hub, limit, |engine| engine.covers_durably(token)).await? {
                 return Ok(());
             }
-            let missing = self.ask(|engine| {
+            let missing = self.user_read(|engine| {
                 engine.durable().map_or(0, |durable| token.updates().difference(durable).len())
             })?;
             Err(WaitError::NotDurable { waited: limit, missing, health: hub.store_health.health() })
@@ -85,52 +85,55 @@ impl Loaded {
         token: &'a Token,
         count: usize,
         limit: Duration,
-    ) -> Boxed<'a, Result<(), WaitError>> {
+    ) -> BoxFuture<'a, Result<(), WaitError>> {
         hub.boxed(async move {
-            let most = hub.read(Machine::most_replicas);
+            let most = hub.read(Machine::max_acking_peers);
             if count > most {
                 return Err(WaitError::TooManyReplicas { wanted: count, most });
             }
-            let begun = env::instant();
+            let started_at = env::instant();
             // Only connected peers send acks, so a node with `few_links` opens more links for this call.
             let mut links = count;
             loop {
-                let _demand = Demand::new(hub, links);
+                let _demand = LinkDemand::new(hub, links);
                 // A peer without a substream acknowledges its updates only in a new one.
-                hub.offer_for_copy(&self.name);
-                let left = limit.saturating_sub(begun.elapsed());
-                if self.have_copies(hub, token, count, left.min(MORE_LINKS)).await? {
+                hub.offer_for_replication(&self.name);
+                let remaining = limit.saturating_sub(started_at.elapsed());
+                if self.wait_for_replicas(hub, token, count, remaining.min(WIDEN_INTERVAL)).await? {
                     return Ok(());
                 }
-                if left <= MORE_LINKS {
+                if remaining <= WIDEN_INTERVAL {
                     break;
                 }
                 // Some members may be unresponsive, or may not have this document.
                 links = links.saturating_mul(2);
             }
-            let replicas = self.ask(|engine| engine.replicas_covering(token))?;
+            let replicas = self.user_read(|engine| engine.replicas_covering(token))?;
             let linked = hub.links().live.len();
             Err(WaitError::NotReplicated { waited: limit, wanted: count, replicas, linked })
         })
     }
 
     /// Waits until `count` other nodes have the updates, and requests that they commit them immediately.
-    async fn have_copies(
+    async fn wait_for_replicas(
         &self,
         hub: &Hub,
         token: &Token,
         count: usize,
         limit: Duration,
     ) -> Result<bool, NodeError> {
-        let have = |engine: &Machine| engine.replicas_covering(token) >= count;
-        let begun = env::instant();
-        while !self.look(have)? {
+        let has_enough = |engine: &Machine| engine.replicas_covering(token) >= count;
+        let started_at = env::instant();
+        while !self.guarded_read(has_enough)? {
             // A peer can receive the request only after its hello, so repeat it for each new peer.
-            let greeted = self.greeted.load(Ordering::Relaxed);
+            let hellos = self.hello_count.load(Ordering::Relaxed);
             self.input(hub, |engine, now| engine.ask_to_save(token, now));
-            let left = limit.saturating_sub(begun.elapsed());
-            let has_news = |engine: &Machine| have(engine) || self.greeted.load(Ordering::Relaxed) != greeted;
-            if !self.wait(hub, left.min(ASK_AGAIN), has_news).await? && left <= ASK_AGAIN {
+            let remaining = limit.saturating_sub(started_at.elapsed());
+            let should_wake =
+                |engine: &Machine| has_enough(engine) || self.hello_count.load(Ordering::Relaxed) != hellos;
+            if !self.wait(hub, remaining.min(RESEND_INTERVAL), should_wake).await?
+                && remaining <= RESEND_INTERVAL
+            {
                 return Ok(false);
             }
         }
@@ -139,13 +142,13 @@ impl Loaded {
 
     /// Waits until this node has received all data of one peer. Returns `false` on timeout.
     #[inline(never)]
-    pub(in crate::net) fn asked<'a>(
+    pub(in crate::net) fn wait_for_sync<'a>(
         &'a self,
         hub: &'a Hub,
         limit: Duration,
-    ) -> Boxed<'a, Result<bool, NodeError>> {
+    ) -> BoxFuture<'a, Result<bool, NodeError>> {
         hub.boxed(async move {
-            self.wait(hub, limit, |engine| self.was_shared() || engine.has_all_of_a_peer()).await
+            self.wait(hub, limit, |engine| self.was_shared() || engine.has_caught_up_with_any()).await
         })
     }
 
@@ -157,37 +160,37 @@ impl Loaded {
         done: impl Fn(&Machine) -> bool,
     ) -> Result<bool, NodeError> {
         let mut progress = self.progress();
-        let held = async {
+        let satisfied = async {
             loop {
                 progress.mark_unchanged();
-                if self.look(&done)? {
+                if self.guarded_read(&done)? {
                     return Ok(());
                 }
                 hub.check_running()?;
-                self.check_present()?;
+                self.check_not_deleted()?;
                 // The channel cannot close, because `self` owns the sender.
                 let _ = progress.changed().await;
             }
         };
-        within(limit, held).await.map_or(Ok(false), |held| held.map(|()| true))
+        within(limit, satisfied).await.map_or(Ok(false), |held| held.map(|()| true))
     }
 }
 
 /// Awaits `future`, or returns `None` after `limit`. A limit that overflows the clock never expires.
-pub(in crate::net) async fn within<R>(limit: Duration, result: impl Future<Output = R>) -> Option<R> {
+pub(in crate::net) async fn within<R>(limit: Duration, future: impl Future<Output = R>) -> Option<R> {
     match env::instant().checked_add(limit) {
-        Some(deadline) => timeout_at(deadline, result).await.ok(),
-        None => Some(result.await),
+        Some(deadline) => timeout_at(deadline, future).await.ok(),
+        None => Some(future.await),
     }
 }
 
 /// Registers a call's required number of links, until dropped.
-struct Demand<'a> {
+struct LinkDemand<'a> {
     hub: &'a Hub,
     links: usize,
 }
 
-impl<'a> Demand<'a> {
+impl<'a> LinkDemand<'a> {
     fn new(hub: &'a Hub, links: usize) -> Self {
         hub.links().demands.push(links);
         // Without `few_links`, the node already dials all members.
@@ -198,11 +201,11 @@ impl<'a> Demand<'a> {
     }
 }
 
-impl Drop for Demand<'_> {
+impl Drop for LinkDemand<'_> {
     fn drop(&mut self) {
         let demands = &mut self.hub.links().demands;
-        if let Some(place) = demands.iter().position(|links| *links == self.links) {
-            demands.swap_remove(place);
+        if let Some(index) = demands.iter().position(|links| *links == self.links) {
+            demands.swap_remove(index);
         }
     }
 }
@@ -215,11 +218,11 @@ pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
         document.input(hub, |engine, now| engine.flush_store(&token, now));
         waiting.push((document, token));
     }
-    let begun = env::instant();
+    let started_at = env::instant();
     for (document, token) in waiting {
         let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(&token);
-        let left = hub.net.drain_timeout.saturating_sub(begun.elapsed());
-        if document.wait(hub, left, is_stored).await == Ok(false) {
+        let remaining = hub.net.drain_timeout.saturating_sub(started_at.elapsed());
+        if document.wait(hub, remaining, is_stored).await == Ok(false) {
             return false;
         }
     }
@@ -230,7 +233,7 @@ pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
 async fn still_durable(hub: &Hub, token: &Token, limit: Duration) -> Result<(), WaitError> {
     let missing = token.updates().len();
     let store = &hub.store_health;
-    if missing == 0 || !store.has_lost_data() || within(limit, store.regained()).await.is_some() {
+    if missing == 0 || !store.has_lost_data() || within(limit, store.wait_until_restored()).await.is_some() {
         return Ok(());
     }
     Err(WaitError::NotDurable { waited: limit, missing, health: store.health() })

@@ -12,13 +12,13 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::validity::{Validity, nameable};
+use super::validity::{Validity, clamp_cert_time};
 use crate::net::env;
 
 /// The validity period of a generated certificate authority.
-const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The validity period of a generated node certificate. It can be renewed under the same name.
-const NODE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+const NODE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Certificates are backdated by this much, to tolerate clock skew on new machines.
 const SKEW: Duration = Duration::from_secs(3600);
 
@@ -102,17 +102,17 @@ impl Ca {
     /// If the name does not fit into a URI.
     #[doc(alias("self-signed", "mTLS"))]
     pub fn generate(cluster: &str) -> Result<Self, CertError> {
-        Self::with_key(cluster, KeyPair::generate().map_err(|error| signing(&error))?)
+        Self::with_key(cluster, KeyPair::generate().map_err(|error| signing_error(&error))?)
     }
 
     /// Makes a certificate for the key of an authority. All certificates for one key and cluster accept the same nodes.
     pub(super) fn with_key(cluster: &str, key: KeyPair) -> Result<Self, CertError> {
         check_name(cluster)?;
-        let mut params = params(&format!("{cluster} authority"), env::wall(), CA_LIFE);
+        let mut params = params(&format!("{cluster} authority"), env::wall(), CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         params.subject_alt_names = vec![uri(&format!("crdt://{cluster}"))?];
-        let cert = params.self_signed(&key).map_err(|error| signing(&error))?;
+        let cert = params.self_signed(&key).map_err(|error| signing_error(&error))?;
         let cert_pem = cert.pem();
         let cert = cert.der().clone();
         Ok(Self { cluster: cluster.to_owned(), cert, cert_pem, issuer: Issuer::new(params, key) })
@@ -149,7 +149,7 @@ impl Ca {
     /// # Errors
     /// If the name does not fit into a URI.
     pub fn issue(&self, name: &str) -> Result<Identity, CertError> {
-        self.issue_for(name, env::wall(), NODE_LIFE)
+        self.issue_for(name, env::wall(), NODE_LIFETIME)
     }
 
     /// Creates an identity like [`issue`](Ca::issue), valid from `from` for `life`. The year of a certificate
@@ -159,14 +159,14 @@ impl Ca {
     /// If the name does not fit into a URI.
     pub fn issue_for(&self, name: &str, from: SystemTime, life: Duration) -> Result<Identity, CertError> {
         check_name(name)?;
-        let key = KeyPair::generate().map_err(|error| signing(&error))?;
+        let key = KeyPair::generate().map_err(|error| signing_error(&error))?;
         let mut params = params(name, from, life);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.subject_alt_names = vec![uri(&format!("crdt://{}/{name}", self.cluster))?];
         params.use_authority_key_identifier_extension = true;
-        let cert = params.signed_by(&key, &self.issuer).map_err(|error| signing(&error))?;
+        let cert = params.signed_by(&key, &self.issuer).map_err(|error| signing_error(&error))?;
         Ok(Identity {
             cluster: self.cluster.clone(),
             name: name.to_owned(),
@@ -265,7 +265,7 @@ impl Identity {
     }
 
     /// Returns whether the certificate has expired or is not yet valid, but would otherwise be accepted.
-    pub(in crate::net) fn is_out_of_time(&self) -> bool {
+    pub(in crate::net) fn is_outside_validity(&self) -> bool {
         let Some(validity) = self.validity() else { return false };
         !validity.contains(env::wall()) && validity.allows(&self.chain, &self.authorities)
     }
@@ -306,15 +306,15 @@ pub(in crate::net) fn node_of(cert: &CertificateDer<'_>) -> Option<(String, Stri
     let cert = webpki::EndEntityCert::try_from(cert).ok()?;
     let mut names = cert.valid_uri_names().filter_map(|uri| uri.strip_prefix("crdt://"));
     let (cluster, name) = names.next()?.split_once('/')?;
-    let alone = names.next().is_none();
-    let valid = alone && check_name(cluster).is_ok() && check_name(name).is_ok();
+    let is_unique = names.next().is_none();
+    let valid = is_unique && check_name(cluster).is_ok() && check_name(name).is_ok();
     valid.then(|| (cluster.to_owned(), name.to_owned()))
 }
 
 pub(in crate::net) fn check_name(name: &str) -> Result<(), CertError> {
-    let fits = (1..=128).contains(&name.len());
-    let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    if fits && plain { Ok(()) } else { Err(CertError::Name { name: name.to_owned() }) }
+    let valid_len = (1..=128).contains(&name.len());
+    let valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if valid_len && valid_chars { Ok(()) } else { Err(CertError::Name { name: name.to_owned() }) }
 }
 
 fn read_cert(text: &str) -> Result<CertificateDer<'static>, CertError> {
@@ -330,16 +330,16 @@ fn params(common_name: &str, from: SystemTime, life: Duration) -> CertificatePar
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = nameable(Some(from.checked_sub(SKEW).unwrap_or(from))).into();
-    params.not_after = nameable(from.checked_add(life)).into();
+    params.not_before = clamp_cert_time(Some(from.checked_sub(SKEW).unwrap_or(from))).into();
+    params.not_after = clamp_cert_time(from.checked_add(life)).into();
     params
 }
 
 fn uri(uri: &str) -> Result<SanType, CertError> {
-    let uri = Ia5String::try_from(uri).map_err(|error| signing(&error))?;
+    let uri = Ia5String::try_from(uri).map_err(|error| signing_error(&error))?;
     Ok(SanType::URI(uri))
 }
 
-pub(super) fn signing(error: &impl ToString) -> CertError {
+pub(super) fn signing_error(error: &impl ToString) -> CertError {
     CertError::Signing { reason: error.to_string() }
 }

@@ -34,21 +34,21 @@ impl Ca {
         let dir = dir.as_ref();
         let cert_path = dir.join("ca.pem");
         let key_path = dir.join("ca.key");
-        fs::create_dir_all(dir).map_err(|error| failed("create", dir, &error))?;
-        let mut options = only_for_owner();
+        fs::create_dir_all(dir).map_err(|error| file_error("create", dir, &error))?;
+        let mut options = owner_only_options();
         let opened = options.read(true).append(true).create(!cert_path.exists()).open(&key_path);
-        let mut key_file = opened.map_err(|error| failed("open", &key_path, &error))?;
+        let mut key_file = opened.map_err(|error| file_error("open", &key_path, &error))?;
         // A second program waits here until the first one has written both files.
-        key_file.lock().map_err(|error| failed("lock", &key_path, &error))?;
+        key_file.lock().map_err(|error| file_error("lock", &key_path, &error))?;
         let mut key = String::new();
-        key_file.read_to_string(&mut key).map_err(|error| failed("read", &key_path, &error))?;
+        key_file.read_to_string(&mut key).map_err(|error| file_error("read", &key_path, &error))?;
         if !key.is_empty() {
             return Self::from_pem(cluster, &read(&cert_path)?, &key);
         }
         let ca = Self::generate(cluster)?;
         write_new(OpenOptions::new(), &cert_path, ca.cert_pem())?;
         let written = key_file.write_all(ca.key_pem().as_bytes());
-        written.map_err(|error| failed("write", &key_path, &error))?;
+        written.map_err(|error| file_error("write", &key_path, &error))?;
         Ok(ca)
     }
 }
@@ -80,23 +80,23 @@ impl Identity {
     /// If a file exists already, or cannot be written.
     pub fn save(&self, dir: impl AsRef<Path>) -> Result<(), CertError> {
         let dir = dir.as_ref();
-        write_new(only_for_owner(), &dir.join(format!("{}.key", self.name())), self.key_pem())?;
+        write_new(owner_only_options(), &dir.join(format!("{}.key", self.name())), self.key_pem())?;
         write_new(OpenOptions::new(), &dir.join(format!("{}.pem", self.name())), self.cert_pem())
     }
 }
 
 fn read(path: &Path) -> Result<String, CertError> {
-    fs::read_to_string(path).map_err(|error| failed("read", path, &error))
+    fs::read_to_string(path).map_err(|error| file_error("read", path, &error))
 }
 
 fn write_new(mut options: OpenOptions, path: &Path, text: &str) -> Result<(), CertError> {
     let written = options.write(true).create_new(true).open(path);
     let written = written.and_then(|mut file: File| file.write_all(text.as_bytes()));
-    written.map_err(|error| failed("write", path, &error))
+    written.map_err(|error| file_error("write", path, &error))
 }
 
 /// Options for a file that only its owner can read.
-fn only_for_owner() -> OpenOptions {
+fn owner_only_options() -> OpenOptions {
     #[cfg_attr(not(unix), expect(unused_mut, reason = "other systems have no mode"))]
     let mut options = OpenOptions::new();
     #[cfg(unix)]
@@ -104,6 +104,6 @@ fn only_for_owner() -> OpenOptions {
     options
 }
 
-fn failed(verb: &str, path: &Path, error: &io::Error) -> CertError {
+fn file_error(verb: &str, path: &Path, error: &io::Error) -> CertError {
     CertError::File { path: path.to_owned(), reason: format!("cannot {verb} {}: {error}", path.display()) }
 }

@@ -10,7 +10,7 @@ use x509_parser::prelude::FromDer;
 use super::provider;
 
 /// The latest time that X.509 can represent: the end of the year 9999.
-const LAST: Duration = Duration::from_secs(253_402_300_799);
+const MAX_X509_TIME: Duration = Duration::from_secs(253_402_300_799);
 
 /// The period in which all certificates of a chain are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Validity {
         let times: Vec<(i64, i64)> = times.collect::<Option<_>>()?;
         let from = times.iter().map(|(from, _)| *from).max()?;
         let until = times.iter().map(|(_, until)| *until).min()?;
-        Some(Self { from: at(from), until: at(until) })
+        Some(Self { from: from_unix_seconds(from), until: from_unix_seconds(until) })
     }
 
     pub(in crate::net) fn contains(&self, time: SystemTime) -> bool {
@@ -44,26 +44,26 @@ impl Validity {
         chain: &[CertificateDer<'_>],
         authorities: &[CertificateDer<'_>],
     ) -> bool {
-        let [node, others @ ..] = chain else { return false };
+        let [node, intermediates @ ..] = chain else { return false };
         let Ok(cert) = EndEntityCert::try_from(node) else { return false };
         let anchors: Vec<_> =
             authorities.iter().filter_map(|cert| anchor_from_trusted_cert(cert).ok()).collect();
         let time = UnixTime::since_unix_epoch(self.from.duration_since(UNIX_EPOCH).unwrap_or_default());
         let algorithms = provider().signature_verification_algorithms.all;
-        [KeyUsage::client_auth(), KeyUsage::server_auth()]
-            .into_iter()
-            .all(|usage| cert.verify_for_usage(algorithms, &anchors, others, time, usage, None, None).is_ok())
+        [KeyUsage::client_auth(), KeyUsage::server_auth()].into_iter().all(|usage| {
+            cert.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None).is_ok()
+        })
     }
 }
 
-fn at(unix: i64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_secs(u64::try_from(unix).unwrap_or(0)).min(LAST)
+fn from_unix_seconds(unix: i64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(u64::try_from(unix).unwrap_or(0)).min(MAX_X509_TIME)
 }
 
 /// Clamps a time to the range from the Unix epoch to the year 9999. `None` means overflow, and yields the maximum.
-pub(in crate::net) fn nameable(time: Option<SystemTime>) -> SystemTime {
-    let since = time.map_or(LAST, |time| time.duration_since(UNIX_EPOCH).unwrap_or_default());
-    UNIX_EPOCH + since.min(LAST)
+pub(in crate::net) fn clamp_cert_time(time: Option<SystemTime>) -> SystemTime {
+    let since = time.map_or(MAX_X509_TIME, |time| time.duration_since(UNIX_EPOCH).unwrap_or_default());
+    UNIX_EPOCH + since.min(MAX_X509_TIME)
 }
 
 #[cfg(test)]
@@ -71,12 +71,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_that_no_certificate_can_name_becomes_the_nearest_one() {
-        let last = UNIX_EPOCH + LAST;
-        assert_eq!(nameable(None), last);
-        assert_eq!(nameable(Some(last + Duration::from_secs(1))), last);
-        assert_eq!(nameable(Some(UNIX_EPOCH - Duration::from_secs(1))), UNIX_EPOCH);
+    fn out_of_range_times_are_clamped() {
+        let last = UNIX_EPOCH + MAX_X509_TIME;
+        assert_eq!(clamp_cert_time(None), last);
+        assert_eq!(clamp_cert_time(Some(last + Duration::from_secs(1))), last);
+        assert_eq!(clamp_cert_time(Some(UNIX_EPOCH - Duration::from_secs(1))), UNIX_EPOCH);
         let now = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-        assert_eq!(nameable(Some(now)), now);
+        assert_eq!(clamp_cert_time(Some(now)), now);
     }
 }

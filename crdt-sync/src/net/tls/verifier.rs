@@ -35,7 +35,7 @@ pub(in crate::net) type Revoked = Arc<RwLock<BTreeSet<String>>>;
 pub(in crate::net) struct Tls {
     pub(in crate::net) server: Arc<QuicServerConfig>,
     pub(in crate::net) client: Arc<QuicClientConfig>,
-    pub(in crate::net) check: Arc<Check>,
+    pub(in crate::net) verifier: Arc<PeerVerifier>,
 }
 
 impl Tls {
@@ -51,27 +51,29 @@ impl Tls {
         for authority in identity.authorities() {
             roots.add(authority.clone())?;
         }
-        let check = Arc::new(Check::new(identity.cluster(), Arc::new(roots), revoked, &provider)?);
+        let verifier = Arc::new(PeerVerifier::new(identity.cluster(), Arc::new(roots), revoked, &provider)?);
         let unusable = |error: &dyn fmt::Display| Error::General(error.to_string());
-        let server = QuicServerConfig::try_from(server(identity, &provider, check.clone(), compression)?);
-        let client = QuicClientConfig::try_from(client(identity, provider, check.clone(), compression)?);
+        let server =
+            QuicServerConfig::try_from(server_config(identity, &provider, verifier.clone(), compression)?);
+        let client =
+            QuicClientConfig::try_from(client_config(identity, provider, verifier.clone(), compression)?);
         Ok(Self {
             server: Arc::new(server.map_err(|error| unusable(&error))?),
             client: Arc::new(client.map_err(|error| unusable(&error))?),
-            check,
+            verifier,
         })
     }
 }
 
-fn server(
+fn server_config(
     identity: &Identity,
     provider: &Arc<CryptoProvider>,
-    check: Arc<Check>,
+    verifier: Arc<PeerVerifier>,
     compression: bool,
 ) -> Result<ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(check)
+        .with_client_cert_verifier(verifier)
         .with_single_cert(identity.chain(), identity.key())?;
     config.alpn_protocols = protocols(compression);
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -80,16 +82,16 @@ fn server(
     Ok(config)
 }
 
-fn client(
+fn client_config(
     identity: &Identity,
     provider: Arc<CryptoProvider>,
-    check: Arc<Check>,
+    verifier: Arc<PeerVerifier>,
     compression: bool,
 ) -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(check)
+        .with_custom_certificate_verifier(verifier)
         .with_client_auth_cert(identity.chain(), identity.key())?;
     config.alpn_protocols = protocols(compression);
     config.resumption = Resumption::disabled();
@@ -108,7 +110,7 @@ fn protocols(compression: bool) -> Vec<Vec<u8>> {
 /// A node is dialled by address and identified by the name in its certificate. There is no DNS name to
 /// compare. All other checks are those of any server or client.
 #[derive(Debug)]
-pub(in crate::net) struct Check {
+pub(in crate::net) struct PeerVerifier {
     cluster: String,
     revoked: Revoked,
     roots: Arc<RootCertStore>,
@@ -116,7 +118,7 @@ pub(in crate::net) struct Check {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Check {
+impl PeerVerifier {
     fn new(
         cluster: &str,
         roots: Arc<RootCertStore>,
@@ -131,15 +133,15 @@ impl Check {
 
     /// Checks that the certificate names a node of this cluster that is not revoked.
     fn check_name(&self, cert: &CertificateDer<'_>) -> Result<(), Error> {
-        let refused = |error| Err(Error::InvalidCertificate(error));
+        let reject = |error| Err(Error::InvalidCertificate(error));
         let Some((cluster, name)) = node_of(cert) else {
-            return refused(CertificateError::ApplicationVerificationFailure);
+            return reject(CertificateError::ApplicationVerificationFailure);
         };
         if cluster != self.cluster {
-            return refused(CertificateError::ApplicationVerificationFailure);
+            return reject(CertificateError::ApplicationVerificationFailure);
         }
         if self.revoked.read().contains(&name) {
-            return refused(CertificateError::Revoked);
+            return reject(CertificateError::Revoked);
         }
         Ok(())
     }
@@ -183,7 +185,7 @@ impl Check {
     }
 }
 
-impl ServerCertVerifier for Check {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -219,7 +221,7 @@ impl ServerCertVerifier for Check {
     }
 }
 
-impl ClientCertVerifier for Check {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.clients.root_hint_subjects()
     }

@@ -4,14 +4,14 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use super::admission::{Answer, HandshakeLimits};
+use super::admission::{Admission, HandshakeLimits};
 
 /// A CIDR block such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) struct Network {
     /// The network address. IPv4 is stored in its IPv4-mapped IPv6 form.
-    begin: u128,
-    bits: u32,
+    prefix: u128,
+    prefix_len: u32,
 }
 
 impl FromStr for Network {
@@ -21,31 +21,31 @@ impl FromStr for Network {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address: IpAddr = address.parse().map_err(|_| fmt::Error)?;
-        let unused = if address.is_ipv4() { 96 } else { 0 };
-        let most = u128::BITS - unused;
+        let mapped_bits = if address.is_ipv4() { 96 } else { 0 };
+        let max_bits = u128::BITS - mapped_bits;
         let bits = match bits {
-            None => most,
+            None => max_bits,
             // `parse` alone would accept a sign.
             Some(bits) if bits.bytes().all(|digit| digit.is_ascii_digit()) => {
                 bits.parse().map_err(|_| fmt::Error)?
             }
             Some(_) => return Err(fmt::Error),
         };
-        if bits > most {
+        if bits > max_bits {
             return Err(fmt::Error);
         }
-        Ok(Self { begin: number(address), bits: bits + unused })
+        Ok(Self { prefix: to_bits(address), prefix_len: bits + mapped_bits })
     }
 }
 
 impl Network {
     fn contains(&self, address: IpAddr) -> bool {
-        let different = self.begin ^ number(address);
-        different.leading_zeros() >= self.bits
+        let different = self.prefix ^ to_bits(address);
+        different.leading_zeros() >= self.prefix_len
     }
 }
 
-fn number(address: IpAddr) -> u128 {
+fn to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped(),
         IpAddr::V6(address) => address,
@@ -67,10 +67,10 @@ impl HandshakeGate {
 
     /// Decides on an incoming connection. An address outside the allowlist gets no response, as if the port were
     /// unused.
-    pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
+    pub(in crate::net) fn admit(&self, address: IpAddr, validated: bool) -> Admission {
         let is_allowed =
             self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));
-        if is_allowed { self.limits.ask(address, validated) } else { Answer::Ignore }
+        if is_allowed { self.limits.admit(address, validated) } else { Admission::Ignore }
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_like_it() {
+    fn a_network_contains_the_addresses_with_its_prefix() {
         let has = |network: &str, address: &str| {
             network.parse::<Network>().unwrap().contains(address.parse().unwrap())
         };
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_network_is_refused() {
+    fn an_invalid_network_is_rejected() {
         for text in
             ["", "10.0.0.0/33", "::/129", "10.0.0/8", "10.0.0.0/", "10.0.0.0/+8", "london", "10.0.0.0/8/8"]
         {

@@ -23,9 +23,9 @@ use crate::proto::FrameError;
 use crate::proto::wire::put_frame;
 
 /// A shorter frame fits in one packet, and is not worth the compressor's setup cost.
-const LEAST_COMPRESSED: usize = 1 << 10;
+const MIN_COMPRESS_LEN: usize = 1 << 10;
 /// The capacity that a reader keeps between frames.
-const KEPT_BUFFER: usize = 64 << 10;
+const RETAINED_CAPACITY: usize = 64 << 10;
 
 thread_local! {
     /// A compressor takes 300 kB, which is too much for each link, and slow to allocate for each frame.
@@ -41,7 +41,7 @@ pub(in crate::net) enum Encoding {
 
 impl Encoding {
     /// Returns the encoding that was negotiated through ALPN.
-    pub(in crate::net) fn of(connection: &Connection) -> Self {
+    pub(in crate::net) fn negotiated(connection: &Connection) -> Self {
         let data = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
         match data.and_then(|data| data.protocol).as_deref() {
             Some(ALPN_DEFLATE) => Self::Deflate,
@@ -74,21 +74,21 @@ impl Encoding {
         stream: &mut (impl AsyncRead + Unpin),
         max: usize,
         frame: &mut Vec<u8>,
-        count: impl Fn(usize),
+        on_read: impl Fn(usize),
     ) -> Result<(), LinkError> {
         frame.clear();
-        frame.shrink_to(KEPT_BUFFER);
+        frame.shrink_to(RETAINED_CAPACITY);
         let len = next_len(stream, max).await?;
         if len > 0 || self == Self::Plain {
-            return fill(stream, len, frame, count).await;
+            return fill(stream, len, frame, on_read).await;
         }
         let plain_len = next_len(stream, max).await?;
         let compressed_len = next_len(stream, max).await?;
         // The rate limit counts uncompressed bytes, so a small frame must not be expensive to decompress.
-        if plain_len < LEAST_COMPRESSED || compressed_len >= plain_len {
+        if plain_len < MIN_COMPRESS_LEN || compressed_len >= plain_len {
             return Err(LinkError::InvalidCompression);
         }
-        fill(stream, compressed_len, frame, count).await?;
+        fill(stream, compressed_len, frame, on_read).await?;
         *frame = inflate(frame, plain_len).ok_or(LinkError::InvalidCompression)?;
         Ok(())
     }
@@ -112,7 +112,7 @@ fn level() -> Compression {
 
 /// Compresses a frame. Returns `None` if it is short, or would shrink by less than one eighth.
 fn deflate(frame: &[u8]) -> Option<Vec<u8>> {
-    if frame.len() < LEAST_COMPRESSED {
+    if frame.len() < MIN_COMPRESS_LEN {
         return None;
     }
     let mut compressed = vec![0; frame.len() / 8 * 7];
@@ -138,13 +138,13 @@ async fn fill(
     stream: &mut (impl AsyncRead + Unpin),
     len: usize,
     buffer: &mut Vec<u8>,
-    count: impl Fn(usize),
+    on_read: impl Fn(usize),
 ) -> Result<(), LinkError> {
     let mut rest = stream.take(len as u64);
     while buffer.len() < len {
         match rest.read_buf(buffer).await {
             Ok(0) | Err(_) => return Err(LinkError::StreamEnded),
-            Ok(received) => count(received),
+            Ok(received) => on_read(received),
         }
     }
     Ok(())

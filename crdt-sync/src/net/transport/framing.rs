@@ -55,7 +55,7 @@ pub(in crate::net) struct Sender<'a> {
     stream: SendStream,
     encoding: Encoding,
     /// The target size of the next batch in bytes, at most [`BATCH`].
-    pub(in crate::net) batch: usize,
+    pub(in crate::net) batch_limit: usize,
     /// The number of lost packets, and the time until which the last one may leave a gap in the stream.
     loss: (u64, Instant),
     ramp: Option<Ramp>,
@@ -63,13 +63,13 @@ pub(in crate::net) struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     pub(in crate::net) fn new(connection: &'a Connection, stream: SendStream, encoding: Encoding) -> Self {
-        Self { connection, stream, encoding, batch: MIN_BATCH, loss: (0, env::instant()), ramp: None }
+        Self { connection, stream, encoding, batch_limit: MIN_BATCH, loss: (0, env::instant()), ramp: None }
     }
 
     /// Keeps the queue of a new stream short until the speed of the link is known.
     pub(in crate::net) fn with_ramp(self) -> Self {
         Self {
-            ramp: Some(Ramp { begun: env::instant(), round_trip: self.connection.rtt(), written: 0 }),
+            ramp: Some(Ramp { started_at: env::instant(), round_trip: self.connection.rtt(), written: 0 }),
             ..self
         }
     }
@@ -84,49 +84,49 @@ impl<'a> Sender<'a> {
     pub(in crate::net) async fn write_all(
         &mut self,
         batch: Batch,
-        waiting: &AtomicUsize,
-        count: impl Fn(usize),
+        queued_bytes: &AtomicUsize,
+        on_write: impl Fn(usize),
     ) -> Result<(), WriteError> {
         // All streams share the send window, so reserve extra capacity for a small write in case another stream has
         // filled it. Use the uncompressed size, so that compressed bulk data cannot claim the reserve.
         let reserve = if batch.bytes < MIN_BATCH { MIN_BATCH } else { 0 };
-        waiting.store(batch.bytes, Ordering::Relaxed);
+        queued_bytes.store(batch.bytes, Ordering::Relaxed);
         let encoded = batch.encode(self.encoding).await?;
         let mut bytes = &encoded[..];
         while !bytes.is_empty() {
             let path = self.connection.stats().path;
             self.connection.set_send_window((self.window(&path) + reserve as u64).min(SEND_WINDOW));
-            waiting.store(bytes.len(), Ordering::Relaxed);
+            queued_bytes.store(bytes.len(), Ordering::Relaxed);
             // Retry on a timer, because neither a loss nor a larger congestion window wakes a blocked write.
             if let Ok(written) = timeout((path.rtt / 8).max(BATCH_TIME), self.stream.write(bytes)).await {
                 let written = written?;
-                count(written);
+                on_write(written);
                 if let Some(ramp) = &mut self.ramp {
                     ramp.written += written as u64;
                 }
                 bytes = &bytes[written..];
             }
         }
-        waiting.store(0, Ordering::Relaxed);
+        queued_bytes.store(0, Ordering::Relaxed);
         Ok(())
     }
 
     /// Returns the send window for the current path, and adapts the batch size to it.
     fn window(&mut self, path: &PathStats) -> u64 {
-        self.batch =
+        self.batch_limit =
             ((path.cwnd as f64 * BATCH_TIME.div_duration_f64(path.rtt)) as usize).clamp(MIN_BATCH, BATCH);
         let now = env::instant();
         if path.lost_packets != self.loss.0 {
             self.loss = (path.lost_packets, now + path.rtt);
         }
         // Allow more after a loss, because quinn still counts acknowledged bytes behind a gap against the window.
-        let ahead = if now < self.loss.1 { path.cwnd } else { path.cwnd / 8 };
-        let window = path.cwnd.saturating_add(ahead).min(SEND_WINDOW) + self.batch as u64;
-        let Some(limit) = self.ramp.as_ref().and_then(|ramp| ramp.limit(now - ramp.begun)) else {
+        let headroom = if now < self.loss.1 { path.cwnd } else { path.cwnd / 8 };
+        let window = path.cwnd.saturating_add(headroom).min(SEND_WINDOW) + self.batch_limit as u64;
+        let Some(limit) = self.ramp.as_ref().and_then(|ramp| ramp.limit(now - ramp.started_at)) else {
             self.ramp = None;
             return window;
         };
-        self.batch = MIN_BATCH;
+        self.batch_limit = MIN_BATCH;
         window.min(limit)
     }
 }

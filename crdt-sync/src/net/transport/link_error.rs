@@ -5,7 +5,7 @@ use quinn::VarInt;
 use crate::proto::{Fault, PeerError};
 
 /// A peer's close message is truncated to this many characters.
-const WORDS: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 
 /// The reason why a connection to a peer failed or ended. Other connections are not affected, and no applied
 /// data is lost.
@@ -130,7 +130,7 @@ impl LinkError {
 
     /// Returns whether the error is the rejection of a member, which an operator should investigate. Other errors are
     /// transient, or can be triggered at will by unauthenticated peers.
-    pub(in crate::net) fn is_refusal(&self) -> bool {
+    pub(in crate::net) fn needs_attention(&self) -> bool {
         match self {
             Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
             Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => true,
@@ -143,13 +143,13 @@ impl LinkError {
 
     /// Returns whether one side has retired the other.
     pub(in crate::net) fn is_retirement(&self) -> bool {
-        matches!(self, Self::Retired { .. }) || matches!(Close::refusal(self), Close::Retired)
+        matches!(self, Self::Retired { .. }) || matches!(Close::for_rejection(self), Close::Retired)
     }
 
     /// Returns whether the peer responded, and one side rejected the other.
     pub(in crate::net) fn is_rejection(&self) -> bool {
         // Only the transport's error text distinguishes a rejected certificate from a missing response.
-        self.is_refusal()
+        self.needs_attention()
             || matches!(self, Self::Handshake { reason } if reason.contains("cryptographic handshake"))
     }
 
@@ -157,7 +157,7 @@ impl LinkError {
         let mut reason = reason.to_string();
         // The usual cause is that each node has generated its own authority. The transport reports this only in its
         // error text.
-        if ["BadSignature", "UnknownIssuer"].iter().any(|words| reason.contains(words)) {
+        if ["BadSignature", "UnknownIssuer"].iter().any(|pattern| reason.contains(pattern)) {
             reason.push_str(" (signed by an authority that this node does not trust)");
             reason.push_str("; the peer has another secret, cluster name or ca.pem");
         }
@@ -166,50 +166,50 @@ impl LinkError {
 
     /// Converts the transport's close reason. Returns `None` if this node closed the connection, or if another
     /// connection replaces it.
-    pub(in crate::net) fn of(error: &quinn::ConnectionError, own: &str) -> Option<Self> {
+    pub(in crate::net) fn from_close(error: &quinn::ConnectionError, local_name: &str) -> Option<Self> {
         let quinn::ConnectionError::ApplicationClosed(close) = error else {
-            let ours = matches!(error, quinn::ConnectionError::LocallyClosed);
-            return (!ours).then(|| Self::Lost { reason: error.to_string() });
+            let is_local = matches!(error, quinn::ConnectionError::LocallyClosed);
+            return (!is_local).then(|| Self::Lost { reason: error.to_string() });
         };
-        match Close::of(error) {
-            Some(Close::Redundant | Close::Own) => None,
-            Some(Close::Bye) => Some(Self::Stopped),
-            Some(Close::Cut) => Some(Self::Cut),
-            Some(Close::DuplicateName) => Some(Self::DuplicateName { name: own.to_owned() }),
-            Some(Close::StoreOutdated) => Some(Self::OutdatedStore { name: own.to_owned() }),
-            Some(Close::Retired) => Some(Self::Retired { reason: readable(&close.reason) }),
-            _ => Some(Self::RefusedByPeer { reason: readable(&close.reason) }),
+        match Close::from_peer(error) {
+            Some(Close::Redundant | Close::SelfDial) => None,
+            Some(Close::Shutdown) => Some(Self::Stopped),
+            Some(Close::Partitioned) => Some(Self::Cut),
+            Some(Close::DuplicateName) => Some(Self::DuplicateName { name: local_name.to_owned() }),
+            Some(Close::StoreOutdated) => Some(Self::OutdatedStore { name: local_name.to_owned() }),
+            Some(Close::Retired) => Some(Self::Retired { reason: sanitize(&close.reason) }),
+            _ => Some(Self::RefusedByPeer { reason: sanitize(&close.reason) }),
         }
     }
 }
 
 /// Escapes and truncates a peer's message, so that it cannot forge or flood log lines.
-pub(in crate::net) fn readable(words: &[u8]) -> String {
+pub(in crate::net) fn sanitize(message: &[u8]) -> String {
     let mut text = String::new();
-    for c in String::from_utf8_lossy(words).chars().take(WORDS) {
+    for c in String::from_utf8_lossy(message).chars().take(MAX_REASON_CHARS) {
         match c {
             '"' | '\'' => text.push(c),
             _ => text.extend(c.escape_debug()),
         }
     }
-    text.chars().take(WORDS).collect()
+    text.chars().take(MAX_REASON_CHARS).collect()
 }
 
 /// The reason for closing a connection, sent as its error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) enum Close {
     /// The node is shutting down.
-    Bye = 0,
+    Shutdown = 0,
     /// The peer violated the protocol.
-    Refused = 1,
+    Rejected = 1,
     /// There are two connections to this peer, and the other one stays.
     Redundant = 2,
     /// Another live process has the same name.
     DuplicateName = 3,
     /// A network partition is being simulated.
-    Cut = 4,
+    Partitioned = 4,
     /// The connection leads back to the node that dialled it.
-    Own = 5,
+    SelfDial = 5,
     /// The certificate names another node than the dialler expects.
     WrongName = 6,
     /// The peer's certificate is not accepted any more.
@@ -224,12 +224,12 @@ pub(in crate::net) enum Close {
 
 impl Close {
     const ALL: [Self; 11] = [
-        Self::Bye,
-        Self::Refused,
+        Self::Shutdown,
+        Self::Rejected,
         Self::Redundant,
         Self::DuplicateName,
-        Self::Cut,
-        Self::Own,
+        Self::Partitioned,
+        Self::SelfDial,
         Self::WrongName,
         Self::Untrusted,
         Self::Retired,
@@ -238,10 +238,10 @@ impl Close {
     ];
 
     /// Returns the close code for a peer that is rejected with `error`.
-    pub(in crate::net) fn refusal(error: &LinkError) -> Self {
+    pub(in crate::net) fn for_rejection(error: &LinkError) -> Self {
         match error {
             LinkError::Protocol(PeerError::Retired { .. } | PeerError::RetiredStore { .. }) => Self::Retired,
-            _ => Self::Refused,
+            _ => Self::Rejected,
         }
     }
 
@@ -250,7 +250,7 @@ impl Close {
     }
 
     /// Returns the reason that the peer gave for closing the connection, if any.
-    pub(in crate::net) fn of(error: &quinn::ConnectionError) -> Option<Self> {
+    pub(in crate::net) fn from_peer(error: &quinn::ConnectionError) -> Option<Self> {
         let quinn::ConnectionError::ApplicationClosed(close) = error else { return None };
         if is_dropped(error) {
             return None;
@@ -259,11 +259,11 @@ impl Close {
     }
 
     /// Returns the error to report for a closed connection, if any.
-    pub(in crate::net) fn explain(error: &quinn::ConnectionError, own: &str) -> Option<LinkError> {
+    pub(in crate::net) fn explain(error: &quinn::ConnectionError, local_name: &str) -> Option<LinkError> {
         if is_dropped(error) {
             return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
         }
-        LinkError::of(error, own)
+        LinkError::from_close(error, local_name)
     }
 }
 
@@ -271,7 +271,7 @@ impl Close {
 /// [`Close::Shutdown`], but a real shutdown always includes a reason.
 fn is_dropped(error: &quinn::ConnectionError) -> bool {
     let quinn::ConnectionError::ApplicationClosed(close) = error else { return false };
-    close.error_code == Close::Bye.code() && close.reason.is_empty()
+    close.error_code == Close::Shutdown.code() && close.reason.is_empty()
 }
 
 #[cfg(test)]
@@ -280,16 +280,18 @@ mod tests {
 
     #[test]
     fn text_from_a_peer_can_neither_forge_nor_flood_log_lines() {
-        let words = [b"no\n2026 ERROR forged \x1b[31m".as_slice(), &[b'x'; 1_000]].concat();
-        let close = quinn::ApplicationClose { error_code: Close::Refused.code(), reason: words.into() };
+        let message = [b"no\n2026 ERROR forged \x1b[31m".as_slice(), &[b'x'; 1_000]].concat();
+        let close = quinn::ApplicationClose { error_code: Close::Rejected.code(), reason: message.into() };
         let error = quinn::ConnectionError::ApplicationClosed(close);
-        let Some(LinkError::RefusedByPeer { reason }) = LinkError::of(&error, "a") else { panic!("{error}") };
+        let Some(LinkError::RefusedByPeer { reason }) = LinkError::from_close(&error, "a") else {
+            panic!("{error}")
+        };
         assert!(reason.starts_with(r"no\n2026 ERROR forged \u{1b}[31m"), "{reason}");
-        assert_eq!(reason.chars().count(), WORDS);
+        assert_eq!(reason.chars().count(), MAX_REASON_CHARS);
     }
 
     #[test]
-    fn a_certificate_of_another_authority_is_called_that() {
+    fn an_untrusted_authority_is_named_in_the_error() {
         use rustls::{CertificateError, Error};
 
         for unsigned in [CertificateError::BadSignature, CertificateError::UnknownIssuer] {
@@ -301,13 +303,13 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_knows_another_node_of_this_name_tells_of_this_name() {
+    fn a_duplicate_name_close_reports_the_local_name() {
         let close = quinn::ApplicationClose {
             error_code: Close::DuplicateName.code(),
             reason: b"not kept".to_vec().into(),
         };
-        let error = LinkError::of(&quinn::ConnectionError::ApplicationClosed(close), "a");
+        let error = LinkError::from_close(&quinn::ConnectionError::ApplicationClosed(close), "a");
         assert_eq!(error, Some(LinkError::DuplicateName { name: "a".to_owned() }));
-        assert_eq!(LinkError::of(&quinn::ConnectionError::LocallyClosed, "a"), None);
+        assert_eq!(LinkError::from_close(&quinn::ConnectionError::LocallyClosed, "a"), None);
     }
 }

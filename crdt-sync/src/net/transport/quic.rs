@@ -29,7 +29,7 @@ const INCOMING_BUFFER: u64 = 8 << 10;
 const INCOMING_BUFFER_TOTAL: u64 = 8 << 20;
 
 /// Returns the configurations of the connections that an endpoint accepts, and of those that it dials.
-pub(in crate::net) fn quic(tls: &Tls, net: &NetConfig) -> (ServerConfig, ClientConfig) {
+pub(in crate::net) fn quic_configs(tls: &Tls, net: &NetConfig) -> (ServerConfig, ClientConfig) {
     env::reseed();
     let mut server = ServerConfig::with_crypto(tls.server.clone());
     let mut accepted = transport(net);

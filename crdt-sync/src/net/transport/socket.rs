@@ -25,21 +25,21 @@ use tokio::time::{sleep, timeout};
 /// grants at most `net.core.rmem_max`.
 const RECEIVE_BUFFER: usize = 4 << 20;
 /// A socket counts as lost if it reports data this many times in a row and each read fails.
-const VAIN: u32 = 32;
+const MAX_FAILED_READS: u32 = 32;
 /// The number of attempts to rebind the same address before falling back to another port.
-const TRIES: u32 = 5;
+const REBIND_ATTEMPTS: u32 = 5;
 /// The delay between those attempts. A connection may still be using the old socket.
-const PAUSE: Duration = Duration::from_millis(50);
+const REBIND_DELAY: Duration = Duration::from_millis(50);
 /// How often a node on a fallback port tries to rebind its configured one.
-const RETURN: Duration = Duration::from_secs(10);
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens an endpoint at this address. The second value replaces its socket when that is lost.
 pub(in crate::net) fn open(
     listen: SocketAddr,
     config: EndpointConfig,
     server: ServerConfig,
-) -> io::Result<(Endpoint, Replacement)> {
-    with(bind(listen)?, listen.port() != 0, config, server)
+) -> io::Result<(Endpoint, Rebinder)> {
+    open_with_socket(bind(listen)?, listen.port() != 0, config, server)
 }
 
 /// Binds a socket. On `[::]` it enables dual-stack mode, which is off by default on Windows and some other systems.
@@ -55,29 +55,29 @@ fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
 }
 
 /// Returns whether a socket bound to `local` cannot send to `peer`.
-pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool {
-    let own = canonical(own).ip();
+pub(in crate::net) fn is_out_of_reach(local: SocketAddr, peer: SocketAddr) -> bool {
+    let local = canonical(local).ip();
     let peer = canonical(peer).ip();
-    let takes_both = own.is_ipv6() && own.is_unspecified();
-    let is_other_family = own.is_ipv4() != peer.is_ipv4() && !takes_both;
+    let is_dual_stack = local.is_ipv6() && local.is_unspecified();
+    let is_other_family = local.is_ipv4() != peer.is_ipv4() && !is_dual_stack;
     if is_other_family {
         return true;
     }
     // A loopback socket reaches only this machine's addresses. A trial bind detects whether `peer` is one of them.
-    own.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
+    local.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
 }
 
-fn with(
+fn open_with_socket(
     socket: std::net::UdpSocket,
     is_configured: bool,
     config: EndpointConfig,
     server: ServerConfig,
-) -> io::Result<(Endpoint, Replacement)> {
+) -> io::Result<(Endpoint, Rebinder)> {
     let shared = Arc::new(Shared::default());
     let socket = Socket::new(socket, &shared)?;
-    let home = socket.address;
+    let preferred = socket.address;
     let endpoint = Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))?;
-    Ok((endpoint, Replacement { home, is_configured, is_home: true, shared }))
+    Ok((endpoint, Rebinder { preferred, is_configured, is_at_preferred: true, shared }))
 }
 
 /// The state that is shared across socket replacements.
@@ -89,42 +89,42 @@ pub(in crate::net) struct Shared {
 }
 
 /// Replaces the socket of an endpoint.
-pub(in crate::net) struct Replacement {
+pub(in crate::net) struct Rebinder {
     /// The preferred address.
-    home: SocketAddr,
+    preferred: SocketAddr,
     /// Whether the port was configured. Other nodes may dial it.
     is_configured: bool,
-    is_home: bool,
+    is_at_preferred: bool,
     pub(in crate::net) shared: Arc<Shared>,
 }
 
-impl Replacement {
+impl Rebinder {
     /// Binds a new socket whenever the endpoint loses one. Calls `set_lost` with `true` on a loss, and with `false`
     /// after the replacement.
-    pub(in crate::net) async fn run(mut self, endpoint: &Endpoint, is_without: impl Fn(bool)) {
+    pub(in crate::net) async fn run(mut self, endpoint: &Endpoint, set_lost: impl Fn(bool)) {
         let mut is_lost = false;
         loop {
-            is_lost = match (is_lost, self.is_home) {
+            is_lost = match (is_lost, self.is_at_preferred) {
                 (true, _) => {
-                    sleep(RETURN).await;
+                    sleep(RECLAIM_INTERVAL).await;
                     true
                 }
                 (false, true) => {
                     self.shared.lost.notified().await;
                     true
                 }
-                (false, false) => timeout(RETURN, self.shared.lost.notified()).await.is_ok(),
+                (false, false) => timeout(RECLAIM_INTERVAL, self.shared.lost.notified()).await.is_ok(),
             };
             if is_lost {
-                is_without(true);
+                set_lost(true);
             }
-            let Some(socket) = self.next(is_lost).await else { continue };
+            let Some(socket) = self.rebind(is_lost).await else { continue };
             let address = socket.address;
             match endpoint.rebind_abstract(socket) {
                 Ok(()) => {
                     is_lost = false;
                     tracing::info!(%address, "socket replaced");
-                    is_without(false);
+                    set_lost(false);
                 }
                 Err(error) => tracing::debug!(%address, %error, "socket not replaced"),
             }
@@ -133,27 +133,27 @@ impl Replacement {
 
     /// Returns a new socket at the old address if possible. Uses another port only if there is no socket at
     /// all.
-    async fn next(&mut self, is_lost: bool) -> Option<Arc<Socket>> {
-        for _ in 0..if is_lost { TRIES } else { 1 } {
-            if let Ok(socket) = Socket::bind(self.home, &self.shared) {
-                self.is_home = true;
+    async fn rebind(&mut self, is_lost: bool) -> Option<Arc<Socket>> {
+        for _ in 0..if is_lost { REBIND_ATTEMPTS } else { 1 } {
+            if let Ok(socket) = Socket::bind(self.preferred, &self.shared) {
+                self.is_at_preferred = true;
                 return Some(socket);
             }
-            sleep(PAUSE).await;
+            sleep(REBIND_DELAY).await;
         }
         if !is_lost {
             return None;
         }
-        match Socket::bind(SocketAddr::new(self.home.ip(), 0), &self.shared) {
+        match Socket::bind(SocketAddr::new(self.preferred.ip(), 0), &self.shared) {
             Ok(socket) => {
-                self.is_home = !self.is_configured;
-                if self.is_home {
-                    self.home = socket.address;
+                self.is_at_preferred = !self.is_configured;
+                if self.is_at_preferred {
+                    self.preferred = socket.address;
                 }
                 Some(socket)
             }
             Err(error) => {
-                tracing::debug!(address = %self.home, %error, "no new socket, retrying");
+                tracing::debug!(address = %self.preferred, %error, "no new socket, retrying");
                 None
             }
         }
@@ -195,7 +195,7 @@ impl Socket {
         self.io.read().clone()
     }
 
-    fn give_up(&self, error: &io::Error) {
+    fn mark_lost(&self, error: &io::Error) {
         if self.io.write().take().is_some() {
             tracing::warn!(address = %self.address, %error, "socket lost, binding a new one");
             self.shared.lost.notify_one();
@@ -204,7 +204,7 @@ impl Socket {
 }
 
 /// Returns whether an unconnected socket reports this error only after it has been closed.
-fn is_final(error: &io::Error) -> bool {
+fn is_fatal(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::BrokenPipe)
 }
 
@@ -218,7 +218,7 @@ impl AsyncUdpSocket for Socket {
         let Some(io) = self.io() else { return Ok(()) };
         let sent = io.try_io(Interest::WRITABLE, || match self.state.try_send((&*io).into(), transmit) {
             // Try again with `send`: it logs the relevant errors and ignores all of them.
-            Err(error) if !is_final(&error) && error.kind() != ErrorKind::WouldBlock => {
+            Err(error) if !is_fatal(&error) && error.kind() != ErrorKind::WouldBlock => {
                 self.state.send((&*io).into(), transmit)
             }
             sent => sent,
@@ -227,8 +227,8 @@ impl AsyncUdpSocket for Socket {
             self.shared.bytes_sent.fetch_add(transmit.contents.len() as u64, Ordering::Relaxed);
         }
         match sent {
-            Err(error) if is_final(&error) => {
-                self.give_up(&error);
+            Err(error) if is_fatal(&error) => {
+                self.mark_lost(&error);
                 Ok(())
             }
             sent => sent,
@@ -241,7 +241,7 @@ impl AsyncUdpSocket for Socket {
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let mut in_vain = 0;
+        let mut failed_reads = 0;
         loop {
             // `rebind` wakes the task that waits here.
             let Some(io) = self.io() else { return Poll::Pending };
@@ -252,9 +252,9 @@ impl AsyncUdpSocket for Socket {
                 Err(error)
                     if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused) => {}
                 Err(error) => {
-                    in_vain += 1;
-                    if in_vain >= VAIN {
-                        self.give_up(&error);
+                    failed_reads += 1;
+                    if failed_reads >= MAX_FAILED_READS {
+                        self.mark_lost(&error);
                     }
                 }
             }
@@ -346,22 +346,24 @@ mod tests {
         };
         socket.io().unwrap().writable().await.unwrap();
         socket.try_send(&datagram(b"one")).unwrap();
-        assert!(timeout(PAUSE, shared.lost.notified()).await.is_err(), "it works");
+        assert!(timeout(REBIND_DELAY, shared.lost.notified()).await.is_err(), "it works");
         close(&other);
         drop(other);
         socket.try_send(&datagram(b"two")).unwrap();
-        timeout(RETURN, shared.lost.notified()).await.expect("it noticed");
+        timeout(RECLAIM_INTERVAL, shared.lost.notified()).await.expect("it noticed");
         assert!(socket.io().is_none());
         std::net::UdpSocket::bind(socket.address).expect("the port is free");
     }
 
     /// Returns an endpoint of a member, and the socket below it.
-    fn member(ca: &Ca, name: &str) -> (Endpoint, Trust, Replacement, std::net::UdpSocket) {
-        let net = NetConfig { idle_timeout: RETURN, keep_alive: PAUSE, ..NetConfig::default() };
+    fn member(ca: &Ca, name: &str) -> (Endpoint, Trust, Rebinder, std::net::UdpSocket) {
+        let net =
+            NetConfig { idle_timeout: RECLAIM_INTERVAL, keep_alive: REBIND_DELAY, ..NetConfig::default() };
         let identity = ca.issue(name).unwrap();
         let (trust, config, server) = Trust::new(&identity, BTreeSet::new(), net).unwrap();
         let raw = std::net::UdpSocket::bind(loopback()).unwrap();
-        let (endpoint, replacement) = with(raw.try_clone().unwrap(), true, config, server).unwrap();
+        let (endpoint, replacement) =
+            open_with_socket(raw.try_clone().unwrap(), true, config, server).unwrap();
         (endpoint, trust, replacement, raw)
     }
 
@@ -373,7 +375,7 @@ mod tests {
         let address = here.local_addr().unwrap();
         let dial = async || {
             let connecting = there.connect_with(trust.client(), address, "node.crdt").unwrap();
-            timeout(RETURN, connecting).await.expect("it is reached").unwrap()
+            timeout(RECLAIM_INTERVAL, connecting).await.expect("it is reached").unwrap()
         };
         let accepting = here.clone();
         tokio::spawn(async move {
@@ -386,21 +388,24 @@ mod tests {
         let (renewals, mut renewed) = tokio::sync::watch::channel(true);
         let endpoint = here.clone();
         tokio::spawn(async move {
-            let tell = |is_without| {
-                renewals.send_replace(is_without);
+            let set_lost = |is_lost| {
+                renewals.send_replace(is_lost);
             };
-            replacement.run(&endpoint, tell).await;
+            replacement.run(&endpoint, set_lost).await;
         });
         close(&raw);
         drop(raw);
-        timeout(RETURN, renewed.wait_for(|is_without| !is_without)).await.expect("it is replaced").unwrap();
+        timeout(RECLAIM_INTERVAL, renewed.wait_for(|is_lost| !is_lost))
+            .await
+            .expect("it is replaced")
+            .unwrap();
         assert_eq!(here.local_addr().unwrap(), address);
         dial().await;
         assert!(before.close_reason().is_none(), "the connection has survived");
     }
 
     #[tokio::test]
-    async fn a_socket_that_is_always_ready_and_has_nothing_is_given_up() {
+    async fn a_readable_socket_whose_reads_all_fail_is_lost() {
         let shared = Arc::new(Shared::default());
         let raw = std::net::UdpSocket::bind(loopback()).unwrap();
         let other = raw.try_clone().unwrap();
@@ -410,9 +415,9 @@ mod tests {
             let mut bytes = [0; 100];
             reader.poll_recv(cx, &mut [IoSliceMut::new(&mut bytes)], &mut [RecvMeta::default()])
         }));
-        assert!(timeout(PAUSE, shared.lost.notified()).await.is_err(), "it waits");
+        assert!(timeout(REBIND_DELAY, shared.lost.notified()).await.is_err(), "it waits");
         close(&other);
-        timeout(RETURN, shared.lost.notified()).await.expect("it noticed");
+        timeout(RECLAIM_INTERVAL, shared.lost.notified()).await.expect("it noticed");
         reading.abort();
     }
 
@@ -420,13 +425,14 @@ mod tests {
     async fn a_port_that_others_took_meanwhile_is_taken_back_when_it_is_free() {
         let shared = Arc::new(Shared::default());
         let taken = std::net::UdpSocket::bind(loopback()).unwrap();
-        let home = taken.local_addr().unwrap();
-        let mut configured = Replacement { home, is_configured: true, is_home: true, shared: shared.clone() };
-        let elsewhere = configured.next(true).await.expect("another port is free");
-        assert!(elsewhere.address != home && !configured.is_home);
-        assert!(configured.next(false).await.is_none(), "it stays where it is");
+        let preferred = taken.local_addr().unwrap();
+        let mut configured =
+            Rebinder { preferred, is_configured: true, is_at_preferred: true, shared: shared.clone() };
+        let elsewhere = configured.rebind(true).await.expect("another port is free");
+        assert!(elsewhere.address != preferred && !configured.is_at_preferred);
+        assert!(configured.rebind(false).await.is_none(), "it stays where it is");
         drop(taken);
-        assert_eq!(configured.next(false).await.map(|socket| socket.address), Some(home));
+        assert_eq!(configured.rebind(false).await.map(|socket| socket.address), Some(preferred));
     }
 
     #[test]

@@ -41,9 +41,9 @@ impl HmacKey for Signer {
 
 /// Generates random connection ids. The default generator would reject an earlier process's ids, so no reset would be
 /// sent.
-struct Ids;
+struct RandomCidGenerator;
 
-impl ConnectionIdGenerator for Ids {
+impl ConnectionIdGenerator for RandomCidGenerator {
     fn generate_cid(&mut self) -> ConnectionId {
         ConnectionId::new(&env::random::<8>())
     }
@@ -58,9 +58,9 @@ impl ConnectionIdGenerator for Ids {
 }
 
 /// Returns the settings of the endpoint of a node with this private key.
-pub(in crate::net) fn endpoint(private_key: &[u8]) -> EndpointConfig {
+pub(in crate::net) fn endpoint_config(private_key: &[u8]) -> EndpointConfig {
     let key = Signer(*b"crdt-sync reset!").signature(private_key);
     let mut config = EndpointConfig::new(Arc::new(Signer(key)));
-    config.cid_generator(|| Box::new(Ids));
+    config.cid_generator(|| Box::new(RandomCidGenerator));
     config
 }

@@ -8,22 +8,22 @@ use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 
-use super::quic::quic;
+use super::quic::quic_configs;
 use super::stateless_reset;
 use crate::net::config::NetConfig;
 use crate::net::tls::certs::Identity;
-use crate::net::tls::verifier::{Check, Revoked, Tls};
+use crate::net::tls::verifier::{PeerVerifier, Revoked, Tls};
 
 /// The certificate and the authorities of a node. Both can change while it runs.
 pub(in crate::net) struct Trust {
     net: NetConfig,
     revoked: Revoked,
-    current: Mutex<Current>,
+    current: Mutex<ActiveConfig>,
 }
 
-struct Current {
+struct ActiveConfig {
     client: ClientConfig,
-    check: Arc<Check>,
+    verifier: Arc<PeerVerifier>,
 }
 
 impl Trust {
@@ -35,25 +35,25 @@ impl Trust {
         let revoked = Arc::new(RwLock::new(revoked));
         // A node also starts if its certificate has expired or is not valid yet. Its user can still read and
         // write the local data.
-        let tls = if identity.is_out_of_time() {
+        let tls = if identity.is_outside_validity() {
             Tls::new(identity, revoked.clone(), net.compression)?
         } else {
-            believed(identity, &revoked, &net)?
+            verified_tls(identity, &revoked, &net)?
         };
-        let (server, client) = quic(&tls, &net);
-        let endpoint = stateless_reset::endpoint(identity.key().secret_der());
-        let current = Mutex::new(Current { client, check: tls.check });
+        let (server, client) = quic_configs(&tls, &net);
+        let endpoint = stateless_reset::endpoint_config(identity.key().secret_der());
+        let current = Mutex::new(ActiveConfig { client, verifier: tls.verifier });
         Ok((Self { net, revoked, current }, endpoint, server))
     }
 
     /// Replaces the identity.
     pub(in crate::net) fn replace(&self, identity: &Identity, endpoint: &Endpoint) -> Result<(), Error> {
-        let tls = believed(identity, &self.revoked, &self.net)?;
-        let (server, client) = quic(&tls, &self.net);
+        let tls = verified_tls(identity, &self.revoked, &self.net)?;
+        let (server, client) = quic_configs(&tls, &self.net);
         // Set both under one lock, so that two concurrent calls cannot mix their identities.
         let mut current = self.current();
         endpoint.set_server_config(Some(server));
-        *current = Current { client, check: tls.check };
+        *current = ActiveConfig { client, verifier: tls.verifier };
         Ok(())
     }
 
@@ -63,10 +63,10 @@ impl Trust {
     }
 
     /// Revalidates the peer's certificate against the current authorities and revocations.
-    pub(in crate::net) fn allows(&self, connection: &Connection) -> Result<(), Error> {
-        let check = self.current().check.clone();
+    pub(in crate::net) fn verify_peer(&self, connection: &Connection) -> Result<(), Error> {
+        let verifier = self.current().verifier.clone();
         let chain = chain_of(connection).ok_or(Error::NoCertificatesPresented)?;
-        check.check(&chain, connection.side())
+        verifier.check(&chain, connection.side())
     }
 
     pub(in crate::net) fn revoke(&self, name: &str) -> bool {
@@ -85,16 +85,16 @@ impl Trust {
         self.revoked.read().contains(name)
     }
 
-    fn current(&self) -> MutexGuard<'_, Current> {
+    fn current(&self) -> MutexGuard<'_, ActiveConfig> {
         self.current.lock()
     }
 }
 
 /// Returns the TLS configuration for this identity. Fails if peers with the same authorities would reject the
 /// identity.
-fn believed(identity: &Identity, revoked: &Revoked, net: &NetConfig) -> Result<Tls, Error> {
+fn verified_tls(identity: &Identity, revoked: &Revoked, net: &NetConfig) -> Result<Tls, Error> {
     let tls = Tls::new(identity, revoked.clone(), net.compression)?;
-    tls.check.check_both(&identity.chain())?;
+    tls.verifier.check_both(&identity.chain())?;
     Ok(tls)
 }
 

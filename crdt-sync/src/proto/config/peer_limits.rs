@@ -1,6 +1,6 @@
 //! The limits that a node announces to its peers.
 
-use super::{Config, FRAME_HEAD};
+use super::{Config, FRAME_OVERHEAD};
 use crate::proto::error::PeerError;
 
 /// The limits that a node announces in its hello. Each peer respects them when it sends to that node.
@@ -34,30 +34,30 @@ impl PeerLimits {
     }
 
     /// Fails if the limits differ, as nodes of version 0.1.0 do.
-    pub(in crate::proto) fn agree(&self, theirs: &Self) -> Result<(), PeerError> {
+    pub(in crate::proto) fn check_equal(&self, theirs: &Self) -> Result<(), PeerError> {
         let mut fields = self.fields().into_iter().zip(theirs.fields());
-        let other = fields.find(|((_, ours), (_, theirs))| ours != theirs);
-        other.map_or(Ok(()), |((limit, ours), (_, theirs))| {
+        let mismatch = fields.find(|((_, ours), (_, theirs))| ours != theirs);
+        mismatch.map_or(Ok(()), |((limit, ours), (_, theirs))| {
             Err(PeerError::LimitMismatch { limit, ours, theirs })
         })
     }
 
     /// Returns the frame size that a node with these limits always accepts. Its configuration was validated.
     pub(in crate::proto) fn frame_bytes(&self) -> usize {
-        usize::try_from(least_frame(self.update_bytes, self.replicas, self.runs)).unwrap_or(usize::MAX)
+        usize::try_from(min_frame_bytes(self.update_bytes, self.replicas, self.runs)).unwrap_or(usize::MAX)
     }
 }
 
 /// Returns the smallest valid `max_frame`. One update must fit, and so must three version vectors at their
 /// limits.
-pub(super) fn least_frame(update_bytes: u64, replicas: u64, runs: u64) -> u64 {
+pub(super) fn min_frame_bytes(update_bytes: u64, replicas: u64, runs: u64) -> u64 {
     // Each replica takes an id and two counts. Each run takes two integers of at most ten bytes.
     let vector = replicas.saturating_mul(16 + 10).saturating_add(runs.saturating_mul(20));
-    vector.saturating_mul(3).max(update_bytes).saturating_add(FRAME_HEAD)
+    vector.saturating_mul(3).max(update_bytes).saturating_add(FRAME_OVERHEAD)
 }
 
 impl Config {
-    pub(in crate::proto) fn accepts(&self) -> PeerLimits {
+    pub(in crate::proto) fn peer_limits(&self) -> PeerLimits {
         let limits = [self.update_bytes(), self.max_chunk_bytes, self.max_replicas, self.max_runs];
         PeerLimits::new(limits.map(|limit| limit as u64))
     }

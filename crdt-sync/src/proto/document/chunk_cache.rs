@@ -12,9 +12,9 @@ use crdt_core::{Delta, Doc, Json};
 use super::{Chunk, MaxChunk, TransferId};
 
 /// The maximum number of entries in a cached chunk. One change forces the node to encode this many again.
-const ENTRIES: usize = 2048;
+const MAX_ENTRIES: usize = 2048;
 /// Smaller chunks are not cached. Otherwise each client would add one with the changes since the previous client.
-const LEAST_BYTES: usize = 4 << 10;
+const MIN_BYTES: usize = 4 << 10;
 
 #[derive(Default)]
 pub(super) struct ChunkCache {
@@ -29,10 +29,11 @@ pub(super) struct ChunkCache {
 impl ChunkCache {
     /// Begins a transfer with the chunks that are still valid. Returns their dots, which the rest of the transfer must
     /// skip.
-    pub(super) fn begin(&mut self, id: TransferId, doc: &Doc<Json>, most: MaxChunk) -> CausalContext {
+    pub(super) fn begin(&mut self, id: TransferId, doc: &Doc<Json>, max_chunk: MaxChunk) -> CausalContext {
         if !self.chunks.is_empty() {
             let outdated = doc.outdated(&self.dots);
-            self.chunks.retain(|(dots, chunk)| most.fits(chunk) && dots.intersection(&outdated).is_empty());
+            self.chunks
+                .retain(|(dots, chunk)| max_chunk.fits(chunk) && dots.intersection(&outdated).is_empty());
             self.dots = CausalContext::default();
             for (dots, _) in &self.chunks {
                 self.dots.union_with(dots);
@@ -54,12 +55,12 @@ impl ChunkCache {
 
     /// Returns the largest number of entries for a new chunk of a transfer.
     pub(super) fn max_entries(&self, id: TransferId) -> usize {
-        if self.serves(id) { ENTRIES } else { usize::MAX }
+        if self.serves(id) { MAX_ENTRIES } else { usize::MAX }
     }
 
     /// Caches a new chunk, unless a concurrent transfer has added one of its entries.
     pub(super) fn add(&mut self, id: TransferId, delta: &Delta<Json>, chunk: &Chunk) {
-        if self.serves(id) && chunk.bytes.len() >= LEAST_BYTES && delta.dead().is_empty() {
+        if self.serves(id) && chunk.bytes.len() >= MIN_BYTES && delta.dead().is_empty() {
             let dots = delta.live();
             if dots.intersection(&self.dots).is_empty() {
                 self.dots.union_with(&dots);

@@ -9,7 +9,7 @@ use crdt_core::guest::{Ledger, Screened};
 use crdt_core::{Delta, Doc, Json, Objection, Replica, ReplicaId};
 
 use super::typed::{Parts, join_all};
-use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
+use crate::proto::checked::{GuestKey, Rule, ValidationPolicy, sha256};
 
 /// The maximum number of keys in an offer. A browser client has one for each page load with an edit.
 const MAX_KEYS: usize = 1024;
@@ -19,15 +19,15 @@ pub(crate) struct Offer<'a> {
     pub(in crate::proto) user: &'a str,
     pub(in crate::proto) keys: &'a [GuestKey],
     pub(in crate::proto) deltas: &'a [&'a [u8]],
-    pub(in crate::proto) terms: &'a Terms,
+    pub(in crate::proto) policy: &'a ValidationPolicy,
     pub(in crate::proto) limits: &'a Limits,
     /// The highest timestamp that the clock allows.
-    pub(in crate::proto) latest: Stamp,
+    pub(in crate::proto) max_stamp: Stamp,
     pub(in crate::proto) now: Duration,
     /// Whether the document has a part of a state transfer.
     pub(in crate::proto) is_partial: bool,
     /// If set, changes that add entries are deferred for this reason.
-    pub(in crate::proto) held_back: Option<&'a str>,
+    pub(in crate::proto) defer_reason: Option<&'a str>,
 }
 
 /// The hash of each change of an offer, and the dots that it adds.
@@ -43,28 +43,28 @@ impl Offer<'_> {
 
     /// Passes each change to `decode`, and returns the replica ids of the keys, ascending. The changes share the limits of
     /// one update.
-    fn read(&self, decode: &mut Decode<'_>) -> Result<(Vec<ReplicaId>, Sources), Objection> {
+    fn decode_changes(&self, decode: &mut Decode<'_>) -> Result<(Vec<ReplicaId>, Sources), Objection> {
         if self.keys.len() > MAX_KEYS {
             return Err(format!("a change may have {MAX_KEYS} keys").into());
         }
         let total = self.bytes().max(1) as u128;
         let mut sources = Sources::new();
-        let mut all = CausalContext::default();
+        let mut all_added = CausalContext::default();
         for bytes in self.deltas {
             let share = |limit: usize| (limit as u128 * bytes.len() as u128 / total) as usize;
             let max_bytes = share(self.limits.max_bytes);
             let max_entries = share(self.limits.max_entries);
             let added = decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
                 .map_err(|error| format!("the change cannot be read: {error}"))?;
-            if !added.intersection(&all).is_empty() {
+            if !added.intersection(&all_added).is_empty() {
                 return Err("two changes of a group add the same dot".into());
             }
-            all.union_with(&added);
+            all_added.union_with(&added);
             sources.push((sha256(&[bytes]), added));
         }
-        let mut own: Vec<ReplicaId> = self.keys.iter().map(GuestKey::id).collect();
-        own.sort_unstable();
-        Ok((own, sources))
+        let mut client_ids: Vec<ReplicaId> = self.keys.iter().map(GuestKey::id).collect();
+        client_ids.sort_unstable();
+        Ok((client_ids, sources))
     }
 }
 
@@ -72,77 +72,77 @@ impl Offer<'_> {
 pub(crate) struct Rejection {
     pub(in crate::proto) objection: Objection,
     /// Whether the application's rule raised the objection.
-    pub(in crate::proto) is_of_rule: bool,
+    pub(in crate::proto) is_from_rule: bool,
 }
 
 impl From<Objection> for Rejection {
     fn from(objection: Objection) -> Self {
-        Self { objection, is_of_rule: false }
+        Self { objection, is_from_rule: false }
     }
 }
 
 /// A document that can accept validated client changes. Browser builds omit this code.
-pub(crate) trait GuestChanges {
+pub(crate) trait ClientChanges {
     /// Validates a change, and stages its new part with receipts. Returns whether the document will have the whole
     /// change. `entries_read` receives the number of document entries that the validation has read.
     fn stage_offer(
         &mut self,
         offer: &Offer<'_>,
         host: &mut Replica,
-        read: &mut usize,
+        entries_read: &mut usize,
     ) -> Result<bool, Rejection>;
 
     /// Stages the removal of at most `limit` runs of dots that were submitted with two different contents. Returns the
     /// users who wrote them.
-    fn stage_void(&mut self, most: usize) -> Option<Vec<String>>;
+    fn stage_conflict_removal(&mut self, limit: usize) -> Option<Vec<String>>;
 
     /// Stages the garbage collection of about `limit` receipts that all members have. Returns whether there are any.
-    fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool;
+    fn stage_receipt_collection(&mut self, stable: &CausalContext, limit: usize) -> bool;
 }
 
-impl<T: Wire> GuestChanges for Parts<T> {
+impl<T: Wire> ClientChanges for Parts<T> {
     fn stage_offer(
         &mut self,
         offer: &Offer<'_>,
         host: &mut Replica,
-        read: &mut usize,
+        entries_read: &mut usize,
     ) -> Result<bool, Rejection> {
-        let Offer { user, terms, .. } = *offer;
+        let Offer { user, policy: terms, .. } = *offer;
         let mut changes = Vec::new();
-        let (mut own, mut sources) = offer.read(&mut |bytes, limits| {
+        let (mut client_ids, mut sources) = offer.decode_changes(&mut |bytes, limits| {
             changes.push(Delta::<T>::decode(bytes, limits)?);
             Ok(changes[changes.len() - 1].live())
         })?;
-        self.ledger.check_owner(&self.doc, user, &own)?;
+        self.ledger.check_owner(&self.doc, user, &client_ids)?;
         // The id of initial content or of a converted string is a hash of that content, so it needs no key.
         let mut shared = Vec::new();
-        let mut ids = Vec::new();
+        let mut content_ids = Vec::new();
         for (change, (digest, added)) in changes.iter().zip(&mut sources) {
-            let has_key = added.iter().any(|(id, _)| own.binary_search(&id).is_ok());
+            let has_key = added.iter().any(|(id, _)| client_ids.binary_search(&id).is_ok());
             if !has_key && let Some((id, bytes)) = change.as_initial() {
-                ids.push(id);
+                content_ids.push(id);
                 *digest = sha256(&[&bytes]);
                 if changes.len() > 1 {
                     shared.push(change.clone());
                 }
             }
         }
-        own.extend(ids);
-        own.sort_unstable();
+        client_ids.extend(content_ids);
+        client_ids.sort_unstable();
         let change = join_all(changes);
         let has_shared = !shared.is_empty();
         let shared_removal = if has_shared { screen_shared(join_all(shared), &change)? } else { None };
-        let mut change = self.doc.screen(change, &own, offer.latest, read)?;
+        let mut change = self.doc.screen(change, &client_ids, offer.max_stamp, entries_read)?;
         if offer.is_partial && change.has_moot() {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
         }
         let is_whole = change.is_whole();
         // A change that removes or replaces data is not deferred, because it may unblock the deferred change.
-        if let Some(reason) = offer.held_back
+        if let Some(reason) = offer.defer_reason
             && !change.overtakes()
             && !change.offered().only_removes()
         {
-            return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_of_rule: true });
+            return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_from_rule: true });
         }
         let rule = terms.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
         if let Some(rule) = rule
@@ -150,7 +150,7 @@ impl<T: Wire> GuestChanges for Parts<T> {
         {
             for part in shared_removal.iter().chain([&change]) {
                 rule(&part.offered(), &self.doc)
-                    .map_err(|objection| Rejection { objection, is_of_rule: true })?;
+                    .map_err(|objection| Rejection { objection, is_from_rule: true })?;
             }
         }
         let doc: &Doc<T> = &self.doc;
@@ -165,14 +165,14 @@ impl<T: Wire> GuestChanges for Parts<T> {
         Ok(is_whole)
     }
 
-    fn stage_void(&mut self, most: usize) -> Option<Vec<String>> {
-        let (void, users) = self.ledger.void(&self.doc, most)?;
+    fn stage_conflict_removal(&mut self, limit: usize) -> Option<Vec<String>> {
+        let (void, users) = self.ledger.void(&self.doc, limit)?;
         self.staged = void;
         Some(users)
     }
 
-    fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
-        self.staged = Ledger::spare(&self.doc, stable, most);
+    fn stage_receipt_collection(&mut self, stable: &CausalContext, limit: usize) -> bool {
+        self.staged = Ledger::spare(&self.doc, stable, limit);
         !self.staged.is_empty()
     }
 }
@@ -190,7 +190,9 @@ fn screen_shared<T: Wire>(content: Delta<T>, group: &Delta<T>) -> Result<Option<
     if removed.is_empty() {
         return Ok(None);
     }
-    let mut alone = Doc::<T>::new();
-    alone.merge(content);
-    alone.screen(group.clone().without(&all.difference(&removed)), &[], Stamp::default(), &mut 0).map(Some)
+    let mut content_doc = Doc::<T>::new();
+    content_doc.merge(content);
+    content_doc
+        .screen(group.clone().without(&all.difference(&removed)), &[], Stamp::default(), &mut 0)
+        .map(Some)
 }

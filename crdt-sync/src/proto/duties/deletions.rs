@@ -10,31 +10,31 @@ use super::effects::{HostEffects, Outcome};
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::deletion;
-use crate::proto::multidoc::mux::Report;
+use crate::proto::multidoc::mux::TombstoneReport;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::tombstones::tombstone::Tombstone;
-use crate::proto::tombstones::{HEAD, Purge};
+use crate::proto::tombstones::{HEADER_KEY, PurgePermit};
 
 /// Deletes a document if the host has it and `try_bury` [buries](HostEffects::bury) it. Returns whether it was deleted.
 pub(crate) async fn delete<H: HostEffects>(
     host: &mut H,
     lock: &H::Lock,
     name: &str,
-    verdict: impl FnOnce(&H, &H::Document) -> bool,
+    try_bury: impl FnOnce(&H, &H::Document) -> bool,
 ) -> Result<bool, H::Error> {
     if !host.has(name) {
         return Ok(false);
     }
     let document = host.load_locked(lock, name).await?;
-    if !verdict(host, &document) {
+    if !try_bury(host, &document) {
         return Ok(false);
     }
     let key = host.key_of(name);
-    let copy = host.read(&document, Machine::lineage);
+    let lineage = host.read(&document, Machine::lineage);
     let now = host.now();
-    let stamp = host.tombstones(|known| known.stamp(now));
-    host.tombstones(|known| known.update(key, |record| record.delete(&copy, stamp)));
-    settle(host, key, name, |_| true).await;
+    let stamp = host.tombstones(|table| table.next_timestamp(now));
+    host.tombstones(|table| table.update(key, |record| record.delete(&lineage, stamp)));
+    finish_deletion(host, key, name, |_| true).await;
     Ok(true)
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn delete_if_due<H: HostEffects>(
 ) -> Result<(), H::Error> {
     let key = host.key_of(name);
     let lock = host.lock().await;
-    if host.is_stopping() || !host.tombstones(|known| known.is_due(&key, time_ms)) {
+    if host.is_stopping() || !host.tombstones(|table| table.is_due(&key, time_ms)) {
         return Ok(());
     }
     let had_document = delete(host, &lock, name, |host, document| host.bury(document, |_, _| true)).await?;
@@ -55,7 +55,7 @@ pub(super) async fn delete_if_due<H: HostEffects>(
         // The document has not arrived here. Clear its deadline, which would otherwise expire the next document of this
         // name.
         let now = host.now();
-        let stamp = host.tombstones(|known| known.stamp(now));
+        let stamp = host.tombstones(|table| table.next_timestamp(now));
         apply(host, &lock, key, Some(name), |record| record.delete_unseen(stamp)).await;
     }
     host.report(Outcome::Expired((name, had_document)));
@@ -68,7 +68,7 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
     let _lock = host.lock().await;
     let key = host.key_of(name);
     let now = host.now();
-    let is_set = host.has(name) && host.tombstones(|known| known.expire(key, after, now)).is_some();
+    let is_set = host.has(name) && host.tombstones(|table| table.expire(key, after, now)).is_some();
     if is_set {
         publish(host, key, Some(name), TombstoneChange::Deadline);
     }
@@ -76,29 +76,33 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
 }
 
 /// Merges the tombstone of a peer.
-pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &Report) {
+pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &TombstoneReport) {
     let key = theirs.key;
     let lock = host.lock().await;
     let name = theirs.name.clone().or_else(|| host.link_context(link).name_of(&key));
-    let is_allowed = key != HEAD && host.may_delete(host.peer(link), name.as_deref());
+    let is_allowed = key != HEADER_KEY && host.may_delete(host.peer(link), name.as_deref());
     if is_allowed {
-        let purged_ms = host.tombstones(|known| known.purged_ms());
-        apply(host, &lock, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
+        let purged_ms = host.tombstones(|table| table.purged_ms());
+        apply(host, &lock, key, name.as_deref(), |ours| ours.merge_remote(&theirs.record, purged_ms)).await;
     }
     drop(lock);
-    deletion::received(&mut host.link_context(link), theirs, is_allowed);
+    deletion::on_received(&mut host.link_context(link), theirs, is_allowed);
 }
 
 /// Purges one batch of old tombstones that have no document. Returns the start of the next batch.
-pub(super) async fn purge(host: &mut impl HostEffects, from: Bound<Key>, right: Purge) -> Option<Bound<Key>> {
+pub(super) async fn purge(
+    host: &mut impl HostEffects,
+    from: Bound<Key>,
+    permit: PurgePermit,
+) -> Option<Bound<Key>> {
     let _lock = host.lock().await;
     // Commit first: a deleted document must be gone from the store before its tombstone is.
-    if host.tombstones(|known| known.len()) == 0 || !host.commit_tombstones().await {
+    if host.tombstones(|table| table.len()) == 0 || !host.commit_tombstones().await {
         return None;
     }
-    let (old, next) = host.tombstones(|known| known.old(from, right));
+    let (old, next) = host.tombstones(|table| table.purge_candidates(from, permit));
     for key in old {
-        if host.name_of(&key).is_none() && host.tombstones(|known| known.purge(key, right)) {
+        if host.name_of(&key).is_none() && host.tombstones(|table| table.purge(key, permit)) {
             host.save_tombstone(key, None, false);
             host.report(Outcome::Purged);
         }
@@ -116,7 +120,7 @@ async fn apply<H: HostEffects>(
 ) {
     let mut document = None;
     if let Some(name) = name.filter(|name| host.find(name).is_some() || host.has(name)) {
-        let mut record = host.tombstones(|known| known.record(&key));
+        let mut record = host.tombstones(|table| table.record(&key));
         let before = record.deletions_hash();
         edit(&mut record);
         // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
@@ -127,12 +131,14 @@ async fn apply<H: HostEffects>(
             document = Some(loaded);
         }
     }
-    let Some(change) = host.tombstones(|known| known.update(key, edit)) else { return };
+    let Some(change) = host.tombstones(|table| table.update(key, edit)) else { return };
     match name {
         Some(name) if change.has_deletion => {
             let buries = |engine: &Machine, is_open| change.buries(&engine.lineage_with_peers(), is_open);
-            settle(host, key, name, |host| document.as_ref().is_none_or(|copy| host.bury(copy, buries)))
-                .await;
+            finish_deletion(host, key, name, |host| {
+                document.as_ref().is_none_or(|copy| host.bury(copy, buries))
+            })
+            .await;
         }
         None if change.has_deletion => publish(host, key, None, TombstoneChange::Deletion),
         _ => publish(host, key, name, TombstoneChange::Deadline),
@@ -141,14 +147,19 @@ async fn apply<H: HostEffects>(
 
 /// Completes a new deletion: closes the document's substreams, drops the local copy if it is buried, and publishes the
 /// tombstone.
-async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: impl FnOnce(&H) -> bool) {
+async fn finish_deletion<H: HostEffects>(
+    host: &mut H,
+    key: Key,
+    name: &str,
+    is_buried: impl FnOnce(&H) -> bool,
+) {
     for link in &host.links() {
         deletion::interrupt(&mut host.link_context(link), name);
     }
     let is_dropped = is_buried(host) && host.remove(name);
     let now = host.now().mono;
     if is_dropped {
-        host.each_absent(|_, _, backlog| backlog.forget(&key, now));
+        host.each_disconnected(|_, _, backlog| backlog.forget(&key, now));
         publish(host, key, Some(name), TombstoneChange::DroppedCopy);
         host.forget_volatile(name).await;
     } else {
@@ -173,7 +184,7 @@ fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: To
     for link in host.links() {
         // A former replica host can still have a copy, so it gets the tombstone too, but without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));
-        deletion::spread(&mut host.link_context(&link), key, name, change != TombstoneChange::Deadline);
+        deletion::propagate(&mut host.link_context(&link), key, name, change != TombstoneChange::Deadline);
     }
-    host.each_absent(|_, _, backlog| backlog.tombstone_changed(key, None, now));
+    host.each_disconnected(|_, _, backlog| backlog.tombstone_changed(key, None, now));
 }

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use super::effects::HostEffects;
 use super::links::publish_members;
-use super::stock::{StockHandover, with_rights};
+use super::stock::{EscrowHandover, documents_with_rights};
 use crate::proto::digest::{Key, Range};
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
-use crate::proto::tombstones::twin;
+use crate::proto::tombstones::paired_key;
 
 /// The interval between requests that peers flush their stores.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A graceful shutdown. The host [hands over its escrow rights](Self::hand_over) and then [flushes its
 /// data](Self::flush).
@@ -28,20 +28,20 @@ pub(crate) struct Drain<H: HostEffects> {
     /// Whether a peer can lack any of that data.
     had_data: bool,
     /// The time limit for handing over escrow rights.
-    pub(crate) stock_limit: Duration,
-    stock: Option<StockHandover<H>>,
+    pub(crate) handover_timeout: Duration,
+    handover: Option<EscrowHandover<H>>,
     /// The number of documents whose rights were not handed over, and the number of rights known to remain here.
-    pub(crate) stock_left: (usize, u64),
+    pub(crate) rights_left: (usize, u64),
     /// `None` before the flush.
     unflushed: Option<Vec<H::Document>>,
-    ask_at: Duration,
+    retry_at: Duration,
 }
 
 /// The durability of one document, as far as the backlogs do not track it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CopyStatus {
     /// Whether the document needs no further copy: see [`is_replicated`].
-    pub(crate) is_elsewhere: bool,
+    pub(crate) is_replicated: bool,
     /// Whether this host has the document in a persistent store.
     pub(crate) is_stored: bool,
     pub(crate) tombstone: TombstoneStatus,
@@ -69,40 +69,40 @@ impl<H: HostEffects> Drain<H> {
     /// Begins a shutdown that may take up to `limit`.
     pub(crate) fn begin(host: &mut H, limit: Duration) -> Self {
         publish_members(host);
-        let has_other_members = !host.root(Machine::others).is_empty();
+        let has_other_members = !host.root(Machine::other_members).is_empty();
         let documents: BTreeSet<Key> = host.names().iter().map(|name| host.key_of(name)).collect();
-        let digests = host.tombstones(|known| known.digests(Range::ALL.keys()));
+        let digests = host.tombstones(|table| table.digests(Range::ALL.keys()));
         Self {
             has_other_members,
             had_data: !documents.is_empty() || has_other_members && !digests.is_empty(),
             documents,
-            tombstones: digests.into_iter().map(|(key, _)| twin(key)).collect(),
+            tombstones: digests.into_iter().map(|(key, _)| paired_key(key)).collect(),
             // A quarter of the time is reserved for the data.
-            stock_limit: limit - limit / 4,
-            stock: None,
-            stock_left: (0, 0),
+            handover_timeout: limit - limit / 4,
+            handover: None,
+            rights_left: (0, 0),
             unflushed: None,
-            ask_at: Duration::ZERO,
+            retry_at: Duration::ZERO,
         }
     }
 
     /// Transfers all escrow rights to the remaining hosts. Returns whether the handover has finished.
     pub(crate) async fn hand_over(&mut self, host: &mut H) -> bool {
         // A store error is ignored here, because the shutdown report shows it.
-        if self.stock.is_none()
+        if self.handover.is_none()
             && self.unflushed.is_none()
-            && !host.root(Machine::others).is_empty()
-            && let Ok(names) = with_rights(host).await
+            && !host.root(Machine::other_members).is_empty()
+            && let Ok(names) = documents_with_rights(host).await
         {
-            self.stock.insert(StockHandover::new(names)).begin(host, self.stock_limit / 3).await;
+            self.handover.insert(EscrowHandover::new(names)).begin(host, self.handover_timeout / 3).await;
         }
-        let Some(stock) = &mut self.stock else { return true };
-        stock.poll(host).await
+        let Some(handover) = &mut self.handover else { return true };
+        handover.poll(host).await
     }
 
     /// Returns whether the store and all linked peers have all documents, and each one is in the store of a peer.
     pub(crate) async fn flush(&mut self, host: &mut H) -> bool {
-        self.stock_left = self.stock.take().map_or(self.stock_left, StockHandover::end);
+        self.rights_left = self.handover.take().map_or(self.rights_left, EscrowHandover::end);
         let unflushed = self.unflushed.get_or_insert_with(|| {
             let documents = host.loaded();
             for document in &documents {
@@ -123,24 +123,24 @@ impl<H: HostEffects> Drain<H> {
             }
             unflushed.pop();
         }
-        self.note_copies(host);
-        let view = ClusterView::of(host);
+        self.record_copies(host);
+        let view = ClusterView::capture(host);
         let now = host.now().mono;
-        let waits = host.links().iter().any(|link| {
+        let is_waiting = host.links().iter().any(|link| {
             let is_old = view.links().any(|(name, linked)| !linked.may_be_host && name == host.peer(link));
             !is_old && self.waits_for(&mut host.link_context(link))
         });
-        if waits && now >= self.ask_at {
-            self.ask_at = now + ASK_AGAIN;
+        if is_waiting && now >= self.retry_at {
+            self.retry_at = now + RETRY_INTERVAL;
             for link in &host.links() {
-                self.ask(host, link);
+                self.request_flush(host, link);
             }
         }
-        !waits
+        !is_waiting
     }
 
     /// Stops tracking the data that a linked or disconnected peer has stored. Copies on retired peers do not count.
-    fn note_copies(&mut self, host: &mut H) {
+    fn record_copies(&mut self, host: &mut H) {
         for document in &host.loaded() {
             if !document.as_ref().is_empty() {
                 host.track(document);
@@ -149,10 +149,10 @@ impl<H: HostEffects> Drain<H> {
         let retired = host.retired();
         for link in host.links() {
             if !retired.contains(host.peer(&link)) {
-                self.note_link(&mut host.link_context(&link));
+                self.record_peer_copies(&mut host.link_context(&link));
             }
         }
-        host.each_absent(|host, peer, backlog| {
+        host.each_disconnected(|host, peer, backlog| {
             if !retired.contains(peer) {
                 self.tombstones.retain(|key| !backlog.has_tombstone(key));
                 self.documents.retain(|key| {
@@ -165,7 +165,7 @@ impl<H: HostEffects> Drain<H> {
     }
 
     /// Stops tracking the data that this linked peer has stored. Later changes do not count.
-    fn note_link(&mut self, link: &mut impl LinkContext) {
+    fn record_peer_copies(&mut self, link: &mut impl LinkContext) {
         link.backlog(Backlog::finish);
         self.tombstones.retain(|key| !link.backlog(|backlog| backlog.has_tombstone(key)));
         self.documents.retain(|key| {
@@ -174,7 +174,7 @@ impl<H: HostEffects> Drain<H> {
             }
             !link
                 .name_of(key)
-                .is_some_and(|name| link.may_see(&name) && link.mux(|mux| mux.peer_takes(&name)))
+                .is_some_and(|name| link.may_see(&name) && link.mux(|mux| mux.peer_accepts(&name)))
         });
     }
 
@@ -185,8 +185,8 @@ impl<H: HostEffects> Drain<H> {
     }
 
     /// Sends a peer its backlog, and requests that it store the documents that have no durable copy yet.
-    fn ask(&self, host: &mut H, link: &H::Link) {
-        policy::pursue(&mut host.link_context(link));
+    fn request_flush(&self, host: &mut H, link: &H::Link) {
+        policy::drain_backlog(&mut host.link_context(link));
         let names = self.unstored(&mut host.link_context(link));
         for name in names {
             policy::open(&mut host.link_context(link), &name);
@@ -198,22 +198,22 @@ impl<H: HostEffects> Drain<H> {
     pub(crate) fn report(
         &mut self,
         host: &mut H,
-        standing: impl Fn(&H, &Key) -> Option<CopyStatus>,
+        status_of: impl Fn(&H, &Key) -> Option<CopyStatus>,
     ) -> DrainCounts {
-        self.note_copies(host);
-        let mut left = DrainCounts::default();
+        self.record_copies(host);
+        let mut counts = DrainCounts::default();
         for key in self.documents.union(&self.tombstones) {
-            let Some(standing) = standing(host, key) else { continue };
-            let has_document = self.documents.contains(key) && !standing.is_elsewhere;
+            let Some(status) = status_of(host, key) else { continue };
+            let has_document = self.documents.contains(key) && !status.is_replicated;
             // Without its tombstone, a document can return from a member, from the store or from a backup of that store.
-            let can_return = self.has_other_members || standing.tombstone != TombstoneStatus::Volatile;
+            let can_return = self.has_other_members || status.tombstone != TombstoneStatus::Volatile;
             let has_tombstone = can_return && self.tombstones.contains(key);
-            let is_unsaved = has_document && !standing.is_stored
-                || has_tombstone && standing.tombstone != TombstoneStatus::Stored;
-            left.only_here += usize::from(has_document || has_tombstone);
-            left.unsaved += usize::from(is_unsaved);
+            let is_unsaved = has_document && !status.is_stored
+                || has_tombstone && status.tombstone != TombstoneStatus::Stored;
+            counts.only_here += usize::from(has_document || has_tombstone);
+            counts.unsaved += usize::from(is_unsaved);
         }
-        left
+        counts
     }
 
     /// Returns the documents without a stored copy that this peer may have in memory.
@@ -227,22 +227,24 @@ impl<H: HostEffects> Drain<H> {
 /// Returns whether the engine has left, and no linked peer and no store lacks data. Sent data is not enough: the peer's
 /// process may not have read it when the connection closes, or may need a state transfer first.
 pub(crate) fn is_flushed(engine: &Machine) -> bool {
-    engine.has_stored_owed() && engine.escrow().has_left() && engine.is_received_by_all(&engine.owed())
+    engine.is_drained_to_store()
+        && engine.escrow().has_left()
+        && engine.is_received_by_all(&engine.updates_to_drain())
 }
 
 /// Returns whether a persistent store has all updates that this node is responsible for.
 pub(crate) fn is_stored(engine: &Machine) -> bool {
-    engine.durable().is_some() && engine.has_stored_owed()
+    engine.durable().is_some() && engine.is_drained_to_store()
 }
 
 /// Returns whether a connected peer has stored all updates that this node is responsible for, if there are any.
-pub(crate) fn is_elsewhere(engine: &Machine) -> bool {
-    let applied = engine.owed_and_applied();
+pub(crate) fn is_replicated(engine: &Machine) -> bool {
+    let applied = engine.applied_to_drain();
     is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
 }
 
 /// Returns whether a connected peer has received all updates that this node is responsible for, if there are any.
 pub(crate) fn is_received(engine: &Machine) -> bool {
-    let owed = engine.owed();
-    owed.updates().is_empty() || engine.is_received(&owed)
+    let required = engine.updates_to_drain();
+    required.updates().is_empty() || engine.is_received(&required)
 }

@@ -48,9 +48,9 @@ pub(crate) trait HostEffects: HostContext {
     fn peer<'a>(&'a self, link: &'a Self::Link) -> &'a String;
     fn link_context<'a>(&'a mut self, link: &'a Self::Link) -> impl LinkContext;
     /// Calls `visit` with the name and the backlog of each disconnected peer.
-    fn each_absent(&mut self, each: impl FnMut(&Self, &String, &mut Backlog));
+    fn each_disconnected(&mut self, visit: impl FnMut(&Self, &String, &mut Backlog));
     /// Returns the linked peers that do not respond. A link outlives a crashed host by some seconds.
-    async fn silent_peers(&self, _limit: Duration) -> Vec<String> {
+    async fn unresponsive_peers(&self, _limit: Duration) -> Vec<String> {
         Vec::new()
     }
 
@@ -65,7 +65,7 @@ pub(crate) trait HostEffects: HostContext {
     /// Like `find_or_load`, for a caller that holds the lock. Ignores the memory limit.
     async fn load_locked(&mut self, lock: &Self::Lock, name: &str) -> Result<Self::Document, Self::Error>;
     /// Returns `false` if the predicate is known to fail for the type of an evicted document.
-    fn may_fit(&self, _name: &str, _fits: fn(&Machine) -> bool) -> bool {
+    fn may_match(&self, _name: &str, _predicate: fn(&Machine) -> bool) -> bool {
         true
     }
     /// Check this before any other use of a document from an earlier poll.
@@ -75,7 +75,7 @@ pub(crate) trait HostEffects: HostContext {
     /// Adds the new updates of a named document to all backlogs.
     fn track(&mut self, document: &Self::Document);
     /// Returns how often the application has opened a document, or `None` while it is open.
-    fn opened(&self, document: &Self::Document) -> Option<u64>;
+    fn open_count(&self, document: &Self::Document) -> Option<u64>;
 
     /// Blocks new substreams of a document until [`bury`](Self::bury) is called.
     fn suspend(&self, _document: &Self::Document) {}

@@ -7,30 +7,30 @@ use std::time::Duration;
 use super::deletions::{delete_if_due, purge};
 use super::effects::{HostEffects, Outcome};
 use crate::proto::digest::Key;
-use crate::proto::keepers::barrier::{self, Acks, POLL, SyncBarrier};
+use crate::proto::keepers::barrier::{self, Acks, POLL_INTERVAL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::{ClusterView, Silent};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::tombstones::clocks::Clocks;
-use crate::proto::tombstones::{MemberFlags, Purge, Times};
+use crate::proto::tombstones::{MemberFlags, PurgePermit, Times};
 
 /// The interval between checks for expired documents.
 const TICK: Duration = Duration::from_secs(1);
 /// How long a round waits for the acks of all replica hosts.
-pub(crate) const ANSWERS: Duration = Duration::from_secs(10);
+pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between two purges.
-const PURGE: Duration = Duration::from_secs(3600);
+const MAX_PURGE_INTERVAL: Duration = Duration::from_secs(3600);
 /// A host delays an expiry by this time for each replica host with a lower name, so that usually only one of them
 /// deletes the document.
-const TURN_MS: u64 = 1_000;
+const STAGGER_MS: u64 = 1_000;
 
 /// The periodic task that deletes expired documents and purges old tombstones.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryTask {
     round: Option<Round>,
     /// The position of a purge that is under way.
-    purge: Option<(Bound<Key>, Purge)>,
+    purge: Option<(Bound<Key>, PurgePermit)>,
     /// The times of the next purge, and of the next [contact](crate::proto::tombstones::Tombstones::record_contact).
     purge_at: Duration,
     contact_at: Duration,
@@ -39,11 +39,11 @@ pub(crate) struct ExpiryTask {
 /// One sync barrier, with the cluster time that was agreed at its start.
 #[derive(Debug)]
 struct Round {
-    question: SyncBarrier,
+    barrier: SyncBarrier,
     times: Times,
     /// The time that deadlines and tombstones are compared with.
     time_ms: u64,
-    until: Duration,
+    timeout_at: Duration,
 }
 
 /// Delays an application's attempt to open an expired document until the expiry is decided.
@@ -56,35 +56,35 @@ pub(crate) struct ExpiredNameWait<H: HostEffects> {
 impl ExpiryTask {
     /// Returns the time until the next call.
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Duration {
-        let pause = if self.purge.is_none() { self.ask(host).await } else { TICK };
-        if let Some((from, right)) = self.purge {
-            self.purge = purge(host, from, right).await.map(|next| (next, right));
+        let delay = if self.purge.is_none() { self.poll_round(host).await } else { TICK };
+        if let Some((from, permit)) = self.purge {
+            self.purge = purge(host, from, permit).await.map(|next| (next, permit));
         }
-        if self.purge.is_some() { Duration::ZERO } else { pause }
+        if self.purge.is_some() { Duration::ZERO } else { delay }
     }
 
     /// Starts or advances a round, and acts on its acks. Returns the time until the next poll.
-    async fn ask(&mut self, host: &mut impl HostEffects) -> Duration {
+    async fn poll_round(&mut self, host: &mut impl HostEffects) -> Duration {
         let now = host.now();
         if self.round.is_none() {
             self.begin(host);
         }
         let Some(round) = &mut self.round else { return TICK };
-        let answers = round.question.poll(host);
-        if answers.are_pending() && now.mono < round.until {
-            return POLL;
+        let acks = round.barrier.poll(host);
+        if acks.are_pending() && now.mono < round.timeout_at {
+            return POLL_INTERVAL;
         }
         let times = round.times;
         let time_ms = round.time_ms;
         self.round = None;
-        let expired: Vec<String> = due(host, &answers, time_ms).collect();
-        if now.mono >= self.purge_at && answers.check_members().is_ok() {
-            let is_alone = answers.view.members.is_empty();
-            let is_sure = host.completeness(|ours| ours.is_sure());
-            host.tombstones(|known| {
-                self.purge_at = now.mono + interval(known.keep());
-                self.purge = if is_sure {
-                    Some((Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)))
+        let expired: Vec<String> = due_documents(host, &acks, time_ms).collect();
+        if now.mono >= self.purge_at && acks.check_members().is_ok() {
+            let is_alone = acks.view.members.is_empty();
+            let is_complete = host.completeness(|ours| ours.is_complete());
+            host.tombstones(|table| {
+                self.purge_at = now.mono + purge_interval(table.retention());
+                self.purge = if is_complete {
+                    Some((Bound::Unbounded, table.begin_purge(times, time_ms, is_alone)))
                 } else {
                     None
                 };
@@ -101,22 +101,22 @@ impl ExpiryTask {
     /// Starts a round if an expiry or a purge is due, and if the required members are linked.
     fn begin(&mut self, host: &mut impl HostContext) {
         let now = host.now();
-        let (is_enabled, has_tombstones, keep) =
-            host.tombstones(|known| (known.is_enabled(), known.len() > 0, known.keep()));
+        let (is_enabled, has_tombstones, retention) =
+            host.tombstones(|table| (table.is_enabled(), table.len() > 0, table.retention()));
         let is_needed = has_tombstones || host.document_count() > 0;
-        let has_deadline = host.tombstones(|known| known.due(known.early(now)).next().is_some());
+        let has_deadline = host.tombstones(|table| table.due(table.earliest_now(now)).next().is_some());
         let is_time = now.mono >= self.purge_at.min(self.contact_at);
         if !is_enabled || !(has_deadline || is_time) {
             return;
         }
-        let best = Acks::at_best(ClusterView::of(host));
-        if now.mono >= self.contact_at && note_contact(host, &best.view) {
-            self.contact_at = now.mono + interval(keep);
+        let best_case = Acks::best_case(ClusterView::capture(host));
+        if now.mono >= self.contact_at && record_contact(host, &best_case.view) {
+            self.contact_at = now.mono + purge_interval(retention);
         }
-        let purges = is_needed && now.mono >= self.purge_at && best.check_members().is_ok();
-        let early = host.tombstones(|known| known.early(now));
-        if purges || due(host, &best, early).next().is_some() {
-            self.round = Round::new(host, &best.view);
+        let can_purge = is_needed && now.mono >= self.purge_at && best_case.check_members().is_ok();
+        let early = host.tombstones(|table| table.earliest_now(now));
+        if can_purge || due_documents(host, &best_case, early).next().is_some() {
+            self.round = Round::new(host, &best_case.view);
         }
     }
 }
@@ -138,7 +138,7 @@ impl<H: HostEffects> ExpiredNameWait<H> {
         if self.document.is_none() && host.has(name) {
             self.document = Some(host.find_or_load(name).await);
         }
-        match self.ask(host, name) {
+        match self.poll_round(host, name) {
             Ok(time_ms) => delete_if_due(host, name, time_ms).await?,
             Err(silent) => return Ok(Some(silent)),
         }
@@ -147,30 +147,26 @@ impl<H: HostEffects> ExpiredNameWait<H> {
     }
 
     /// Returns the time to compare the deadline with, once all replica hosts have acknowledged the round.
-    fn ask(&mut self, host: &mut H, name: &str) -> Result<u64, Silent> {
+    fn poll_round(&mut self, host: &mut H, name: &str) -> Result<u64, Silent> {
         if self.round.is_none() {
-            let view = ClusterView::of(host);
+            let view = ClusterView::capture(host);
             self.round = Round::new(host, &view);
             if self.round.is_none() {
                 Silent::check(view.members.keys())?;
             }
         }
         let Some(round) = &mut self.round else { return Err(Silent::default()) };
-        let answers = round.question.poll(host);
+        let acks = round.barrier.poll(host);
         let time_ms = round.time_ms;
-        let exchanged = host.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
-        answers.check_deadline(host, name, Some(&exchanged))?;
+        let exchanged =
+            host.input(name, |engine: &mut Machine, _| engine.other_members()).unwrap_or_default();
+        acks.check_deadline(host, name, Some(&exchanged))?;
         self.round = None;
         let key = host.key_of(name);
-        if is_expired(host, name) && !host.tombstones(|known| known.is_due(&key, time_ms)) {
+        if is_expired(host, name) && !host.tombstones(|table| table.is_due(&key, time_ms)) {
             // The clocks of the linked members have not reached the deadline. The others would outvote them.
             Silent::check(
-                answers
-                    .view
-                    .members
-                    .iter()
-                    .filter(|(_, member)| member.link.is_none())
-                    .map(|(other, _)| other),
+                acks.view.members.iter().filter(|(_, member)| member.link.is_none()).map(|(other, _)| other),
             )?;
         }
         Ok(time_ms)
@@ -183,21 +179,26 @@ impl Round {
         let now = host.now();
         let mut clocks = Clocks::default();
         for (name, link) in view.links() {
-            if let Some((_, clock)) = &link.standing {
-                clocks.note(name, *clock);
+            if let Some((_, clock)) = &link.status {
+                clocks.record(name, *clock);
             }
         }
-        let could_tell = view.members.values().any(|member| {
-            member.flags.has(MemberFlags::PROMISES)
+        let has_missing_clock = view.members.values().any(|member| {
+            member.flags.has(MemberFlags::GUARANTEES)
                 && !member.is_device()
                 && member.link.as_ref().is_none_or(|link| !link.is_compared)
         });
-        if clocks.is_empty() && could_tell {
+        if clocks.is_empty() && has_missing_clock {
             return None;
         }
-        let is_sure = host.completeness(|ours| ours.is_sure());
-        let (times, time_ms) = host.tombstones(|known| known.agree(&clocks, is_sure, now));
-        Some(Self { question: SyncBarrier::with_times(times), times, time_ms, until: now.mono + ANSWERS })
+        let is_complete = host.completeness(|ours| ours.is_complete());
+        let (times, time_ms) = host.tombstones(|table| table.agree_on_time(&clocks, is_complete, now));
+        Some(Self {
+            barrier: SyncBarrier::with_times(times),
+            times,
+            time_ms,
+            timeout_at: now.mono + ACK_TIMEOUT,
+        })
     }
 }
 
@@ -205,56 +206,59 @@ impl Round {
 pub(crate) fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
     let key = host.key_of(name);
     let now = host.now();
-    host.tombstones(|known| known.is_due(&key, known.early(now)))
+    host.tombstones(|table| table.is_due(&key, table.earliest_now(now)))
 }
 
 /// Acknowledges a *sync* once all tombstones are durable, because the peer may purge its own after the ack.
-pub(crate) async fn answer_sync(host: &mut impl HostEffects, link_id: u64, number: u64) {
+pub(crate) async fn ack_sync(host: &mut impl HostEffects, link_id: u64, number: u64) {
     // Record a time in the store first. A backup without one would be mistaken for a new store.
-    let view = ClusterView::of(host);
+    let view = ClusterView::capture(host);
     let now = host.now();
-    note_contact(host, &view);
+    record_contact(host, &view);
     if host.document_count() > 0 {
-        host.tombstones(|known| known.cover_backup(now));
+        host.tombstones(|table| table.ensure_covered_time(now));
     }
     if host.commit_tombstones().await {
-        barrier::answer(host, link_id, number);
+        barrier::send_ack(host, link_id, number);
     }
 }
 
 /// Treats one link as contact with the whole cluster if some members never send acks: those of version 0.1.2, and those
 /// without a direct link. Returns whether this interval needs no further attempt.
-fn note_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
-    if view.all_keep_promises() && view.unreached.is_empty() && !view.is_sparse {
+fn record_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
+    if view.all_support_guarantees() && view.unreached.is_empty() && !view.is_sparse {
         return true;
     }
     let now = host.now();
     let has_contact =
-        view.links().any(|(_, link)| link.shares_deletions) && host.completeness(|ours| ours.is_sure());
+        view.links().any(|(_, link)| link.shares_deletions) && host.completeness(|ours| ours.is_complete());
     if has_contact {
-        host.tombstones(|known| known.note_contact(now));
+        host.tombstones(|table| table.record_contact(now));
     }
     has_contact
 }
 
 /// Returns the documents that have expired by `time_ms`, and whose replica hosts have all sent an ack.
-fn due<'a, H: HostContext>(
+fn due_documents<'a, H: HostContext>(
     host: &'a mut H,
-    answers: &'a Acks,
+    acks: &'a Acks,
     time_ms: u64,
 ) -> impl Iterator<Item = String> + 'a {
-    let expired: Vec<_> = host.tombstones(|known| known.due(time_ms).collect());
+    let expired: Vec<_> = host.tombstones(|table| table.due(time_ms).collect());
     let host: &H = host;
-    let view = &answers.view;
+    let view = &acks.view;
     expired.into_iter().filter_map(move |(deadline, key)| {
         let name = host.name_of(&key)?;
-        let before =
-            view.keepers(host, &name, Some(&[])).filter(|(other, _)| **other < view.own).take(3).count();
-        let has_turn = deadline + before as u64 * TURN_MS <= time_ms;
-        (has_turn && answers.check_deadline(host, &name, None).is_ok()).then_some(name)
+        let rank = view
+            .replica_hosts(host, &name, Some(&[]))
+            .filter(|(other, _)| **other < view.local_name)
+            .take(3)
+            .count();
+        let has_turn = deadline + rank as u64 * STAGGER_MS <= time_ms;
+        (has_turn && acks.check_deadline(host, &name, None).is_ok()).then_some(name)
     })
 }
 
-fn interval(keep: Duration) -> Duration {
-    PURGE.min(keep / 4)
+fn purge_interval(retention: Duration) -> Duration {
+    MAX_PURGE_INTERVAL.min(retention / 4)
 }

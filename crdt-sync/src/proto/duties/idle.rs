@@ -8,10 +8,10 @@ use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
 
 /// Passes a named document's engine the members that its stability rounds need, and lets it take its escrow shares.
-pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {
+pub(crate) fn update_replica_hosts<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {
     if !document.as_ref().is_empty() {
-        let needs = host.read(document, |engine| engine.needs(&view.departed));
-        view.instruct(host, document.as_ref(), needs);
+        let needs = host.read(document, |engine| engine.stability_needs(&view.departed));
+        view.configure_stability(host, document.as_ref(), needs);
         if host.read(document, |engine| engine.escrow().has_open_deliveries()) {
             shares::take(host, document.as_ref());
         }
@@ -33,18 +33,18 @@ pub(crate) fn sweep<H: HostEffects>(
     }
     host.track(document);
     let usage = measure(host);
-    let mut compared = None;
+    let mut closing_hash = None;
     let is_used = |host: &mut H, link: &H::Link| host.link_context(link).mux(|mux| mux.is_used(name));
     // An active bounded counter keeps all substreams open: the next decrement can reach any host, and need the rights
     // of any other.
-    let is_on_sale = !usage.is_full
+    let has_active_escrow = !usage.is_full
         && host.read(document, |engine| engine.escrow().moves_rights())
         && host.links().iter().any(|link| is_used(host, link));
     for link in host.links() {
-        if usage.closes(is_on_sale || is_used(host, &link)) {
+        if usage.closes(has_active_escrow || is_used(host, &link)) {
             let state = host.read(document, Machine::state_hash);
             if policy::close_idle(&mut host.link_context(&link), name, state) {
-                compared = Some(state);
+                closing_hash = Some(state);
             }
         }
     }
@@ -52,5 +52,5 @@ pub(crate) fn sweep<H: HostEffects>(
         // The status shows this last count while the document is evicted.
         host.drive(document, |engine, now| engine.escrow_mut().count_stranded(now));
     }
-    (usage, compared)
+    (usage, closing_hash)
 }

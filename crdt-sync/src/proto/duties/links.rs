@@ -7,9 +7,9 @@ use super::effects::HostEffects;
 use crate::proto::error::PeerError;
 use crate::proto::keepers::bootstrap::Certainty;
 use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::review::{Review, note_horizon, review};
+use crate::proto::keepers::review::{Review, record_horizon, review};
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::policy::News;
+use crate::proto::multidoc::policy::Metadata;
 use crate::proto::tombstones::HostRecord;
 
 /// The longest interval between reviews.
@@ -22,7 +22,7 @@ pub(crate) const FEW_PEERS: usize = 9;
 pub(crate) struct ReviewTask {
     /// Whether the data that made the host complete is durable.
     pub(crate) is_confirmed: bool,
-    published: Duration,
+    published_at: Duration,
 }
 
 impl ReviewTask {
@@ -32,14 +32,14 @@ impl ReviewTask {
         let now = host.now().mono;
         // A large cluster batches membership changes into one message per tick.
         let is_small = review.view.links().count() < FEW_PEERS && !review.view.few_links;
-        if now >= self.published + TICK || is_small {
+        if now >= self.published_at + TICK || is_small {
             publish_members(host);
-            self.published = now;
+            self.published_at = now;
         }
         record_end_of_join(host).await;
-        if !self.is_confirmed && host.completeness(|ours| ours.is_sure()) && confirm(host).await {
+        if !self.is_confirmed && host.completeness(|ours| ours.is_complete()) && confirm(host).await {
             self.is_confirmed = true;
-            host.record(HostRecord::note_sure);
+            host.record(HostRecord::mark_complete);
         }
         let admitted = host.completeness(|ours| ours.admitted());
         if admitted != host.record(|record| record.admitted()) && are_documents_stored(host).await {
@@ -59,20 +59,20 @@ pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
 }
 
 /// Applies metadata received from a peer. After an error, the caller must close the link.
-pub(crate) async fn learn<H: HostEffects>(
+pub(crate) async fn apply_metadata<H: HostEffects>(
     host: &mut H,
     link: &H::Link,
-    news: &News,
+    news: &Metadata,
 ) -> Result<(), PeerError> {
     match news {
-        News::Horizon(theirs) => note_horizon(host, &host.peer(link).clone(), *theirs)?,
-        News::Members(entries) => host.record(|record| record.add_members(entries.clone())),
-        News::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
-        News::Note(times) if host.tombstones(|known| known.has_times(*times)) => {}
-        News::Note(times) => {
+        Metadata::Horizon(theirs) => record_horizon(host, &host.peer(link).clone(), *theirs)?,
+        Metadata::Members(entries) => host.record(|record| record.add_members(entries.clone())),
+        Metadata::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
+        Metadata::Note(times) if host.tombstones(|table| table.has_times(*times)) => {}
+        Metadata::Note(times) => {
             // The lock ensures that any deadline set earlier is already on its way to that peer.
             let _lock = host.lock().await;
-            host.tombstones(|known| known.adopt(*times));
+            host.tombstones(|table| table.adopt(*times));
         }
     }
     Ok(())
@@ -82,9 +82,9 @@ pub(crate) async fn learn<H: HostEffects>(
 pub(super) fn publish_members(host: &mut impl HostContext) {
     let has_documents = host.completeness(|ours| ours.keeps_all)
         || host.document_count() > 0
-        || host.tombstones(|known| known.len() > 0);
+        || host.tombstones(|table| table.len() > 0);
     if has_documents && let Some(entries) = host.record(HostRecord::take_new_members) {
-        host.each_link(|link| link.mux.tell_members(entries.clone()));
+        host.each_link(|link| link.mux.send_members(entries.clone()));
     }
 }
 

@@ -23,7 +23,7 @@ impl<T: Wire> Engine<T> {
     /// for causal stability, which needs a membership list.
     #[doc(alias = "validated client")]
     pub fn connected_checked(&mut self, peer: PeerId, user: &str, checks: Checks<T>, now: Now) {
-        self.machine.any_mut().connected_checked(peer, user, checks.terms, now);
+        self.machine.erased_mut().connected_checked(peer, user, checks.policy, now);
     }
 
     /// Marks this member as possibly incomplete, because it started from an empty or copied store. Call it before the
@@ -31,14 +31,14 @@ impl<T: Wire> Engine<T> {
     /// true.
     #[doc(hidden)]
     pub fn lose_certainty(&mut self) {
-        self.machine.any_mut().set_sure(false);
+        self.machine.erased_mut().set_complete(false);
     }
 
     /// Returns whether this member is known to be complete. That requires all data of one complete member, or of all
     /// members. After a restart, call [`lose_certainty`](Self::lose_certainty) again unless the store had that data.
     #[doc(hidden)]
     pub fn check_sure(&mut self) -> bool {
-        self.machine.any_mut().check_sure()
+        self.machine.erased_mut().check_sure()
     }
 }
 
@@ -51,26 +51,26 @@ impl<T: Wire> Engine<T> {
     /// lack that change. A later call can alter this setting.
     #[doc(hidden)]
     pub fn use_keys(&mut self, makes_changes: bool) {
-        self.machine.any_mut().use_keys(makes_changes);
+        self.machine.erased_mut().use_keys(makes_changes);
     }
 
     /// Returns the key under which the last write was made.
     #[must_use]
     #[doc(hidden)]
     pub fn key(&self) -> Option<GuestKey> {
-        self.machine.any().key()
+        self.machine.erased().key()
     }
 
     /// Makes the next write generate a new key. A host accepts each key from one user only.
     #[doc(hidden)]
     pub fn renew_key(&mut self) {
-        self.machine.any_mut().renew_key();
+        self.machine.erased_mut().renew_key();
     }
 
     /// Returns the bytes of the next change that a write has made.
     #[doc(hidden)]
     pub fn poll_change(&mut self) -> Option<Vec<u8>> {
-        self.machine.any_mut().poll_change()
+        self.machine.erased_mut().poll_change()
     }
 
     /// Merges a change from an earlier incarnation.
@@ -79,7 +79,7 @@ impl<T: Wire> Engine<T> {
     /// If the bytes are not a delta of this type.
     #[doc(hidden)]
     pub fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
-        self.machine.any_mut().merge_change(change, now)
+        self.machine.erased_mut().merge_change(change, now)
     }
 
     /// Writes a change as an update, for a host that does not validate. `makes_changes` must be off.
@@ -88,14 +88,14 @@ impl<T: Wire> Engine<T> {
     /// If the bytes are not a delta of this type.
     #[doc(hidden)]
     pub fn publish(&mut self, change: &[u8], now: Now) -> Result<(), UpdateError> {
-        self.machine.any_mut().publish(change, now)
+        self.machine.erased_mut().publish(change, now)
     }
 
     /// Returns whether the peer validates this client, and therefore accepts changes instead of updates.
     #[must_use]
     #[doc(hidden)]
     pub fn is_checked_at(&self, peer: PeerId) -> bool {
-        self.machine.any().is_checked_at(peer)
+        self.machine.erased().is_checked_at(peer)
     }
 
     /// Sends a change with the keys of its entries. [Initial content](crdt_core::Delta::initial) has no key.
@@ -111,14 +111,14 @@ impl<T: Wire> Engine<T> {
     /// group.
     #[doc(hidden)]
     pub fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], changes: &[&[u8]]) {
-        self.machine.any_mut().offer_group(peer, keys, changes);
+        self.machine.erased_mut().offer_group(peer, keys, changes);
     }
 
     /// Returns the capacity of one group, or `None` if the host accepts only single changes.
     #[must_use]
     #[doc(hidden)]
     pub fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
-        self.machine.any().group_room(peer)
+        self.machine.erased().group_room(peer)
     }
 
     /// Fills a new engine with the updates and the document of another one, except for some dots.
@@ -133,26 +133,26 @@ impl<T: Wire> Engine<T> {
     /// Requests a state transfer, even if the version vectors are equal.
     #[doc(hidden)]
     pub fn fetch_state(&mut self, peer: PeerId, now: Now) {
-        self.machine.any_mut().fetch_state(peer, now);
+        self.machine.erased_mut().fetch_state(peer, now);
     }
 
     /// Returns the host's next response.
     #[doc(hidden)]
     pub fn poll_answer(&mut self) -> Option<Answer> {
-        self.machine.any_mut().poll_answer()
+        self.machine.erased_mut().poll_answer()
     }
 
     /// Sets whether the document has changes that the host has not accepted. If so, the engine compares no
     /// fingerprints.
     #[doc(hidden)]
     pub fn set_ahead(&mut self, is_ahead: bool) {
-        self.machine.any_mut().set_ahead(is_ahead);
+        self.machine.erased_mut().set_ahead(is_ahead);
     }
 
     /// Returns the seed for another engine.
     #[doc(hidden)]
     pub fn draw_seed(&mut self) -> [u8; 32] {
-        self.machine.any_mut().draw_seed()
+        self.machine.erased_mut().draw_seed()
     }
 }
 

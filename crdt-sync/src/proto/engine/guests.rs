@@ -49,28 +49,28 @@ impl<T: Wire> Engine<T> {
     /// ```
     #[doc(alias = "client replica")]
     pub fn connected_guest(&mut self, peer: PeerId, name: &str, may_write: bool, now: Now) {
-        self.machine.any_mut().connected_guest(peer, name, may_write, now);
+        self.machine.erased_mut().connected_guest(peer, name, may_write, now);
     }
 
     /// Returns whether the node at the other end accepts updates from this engine. Returns `None` before its
     /// hello.
     #[must_use]
     pub fn may_write_at(&self, peer: PeerId) -> Option<bool> {
-        self.machine.any().may_write_at(peer)
+        self.machine.erased().may_write_at(peer)
     }
 
     /// Announces on later links that this client calls [`ask_to_save`](Self::ask_to_save) before it waits for
     /// durability. The nodes then batch its updates into one commit, and acknowledge them after that commit. Otherwise
     /// they store each update immediately.
     pub fn will_ask_to_save(&mut self) {
-        self.machine.any_mut().will_ask_to_save();
+        self.machine.erased_mut().will_ask_to_save();
     }
 
     /// Requests that the connected nodes flush these updates to their stores. A node gets no request before its hello
     /// has arrived.
     #[doc(alias = "flush")]
     pub fn ask_to_save(&mut self, token: &Token, now: Now) {
-        self.machine.any_mut().ask_to_save(token, now);
+        self.machine.erased_mut().ask_to_save(token, now);
     }
 
     /// Processes a message from [`poll_message`](Self::poll_message). Use this for a transport with one ordered
@@ -80,12 +80,12 @@ impl<T: Wire> Engine<T> {
     ///
     /// As [`handle_frame`](Self::handle_frame).
     pub fn handle_message(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<(), PeerError> {
-        self.machine.any_mut().handle_message(peer, bytes, now)
+        self.machine.erased_mut().handle_message(peer, bytes, now)
     }
 
     /// Returns the next frame or datagram for `peer`, or `None`. The rules of
     /// [`poll_transmit`](Self::poll_transmit) apply.
     pub fn poll_message(&mut self, peer: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
-        self.machine.any_mut().poll_message(peer, budget, now)
+        self.machine.erased_mut().poll_message(peer, budget, now)
     }
 }

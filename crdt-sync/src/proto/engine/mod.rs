@@ -168,7 +168,7 @@ impl<T: Wire> Engine<T> {
     /// ```
     pub fn recover(config: Config, seed: [u8; 32], now: Now, stored: &Stored) -> Result<Self, RecoverError> {
         let mut machine = Machine::new(config, seed, now)?;
-        machine.any_mut().recover(now, stored)?;
+        machine.erased_mut().recover(now, stored)?;
         Ok(Self { machine })
     }
 }
@@ -180,27 +180,27 @@ impl<T: Wire> Engine<T> {
     /// If there are already [`Config::max_peers`](crate::proto::Config::max_peers) connections,
     /// [`poll_refused`](Self::poll_refused) returns this one.
     pub fn connected(&mut self, peer: PeerId, name: &str, now: Now) {
-        self.machine.any_mut().connected(peer, name, now);
+        self.machine.erased_mut().connected(peer, name, now);
     }
 
     /// Reports that the link to `peer` is gone. Data in transit is lost. The engine forgets its assumptions
     /// about the peer.
     pub fn disconnected(&mut self, peer: PeerId, now: Now) {
-        self.machine.any_mut().disconnected(peer, now);
+        self.machine.erased_mut().disconnected(peer, now);
     }
 
     /// Sets the addresses at which other members can reach this node, each as `host:port`. The driver calls
     /// this for sockets that listen at one address. For other sockets, the peers report the address.
     /// [`Config::advertise`] has precedence.
     pub fn set_addresses(&mut self, addresses: Vec<String>, now: Now) {
-        self.machine.any_mut().set_addresses(addresses, now);
+        self.machine.erased_mut().set_addresses(addresses, now);
     }
 
     /// Reports the observed address of `peer`. If the peer listens and dials with one socket, other members can dial
     /// this address, and the engine announces it to them.
     #[doc(hidden)]
     pub fn saw(&mut self, peer: PeerId, address: String, now: Now) {
-        self.machine.any_mut().saw(peer, address, now);
+        self.machine.erased_mut().observe_address(peer, address, now);
     }
 
     /// Processes a whole frame from the ordered stream of `peer`.
@@ -210,7 +210,7 @@ impl<T: Wire> Engine<T> {
     /// If the frame is rejected. The error describes the cause. The driver closes this connection and no other. Updates
     /// before the rejected one stay applied.
     pub fn handle_frame(&mut self, peer: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
-        self.machine.any_mut().handle_frame(peer, frame, now)
+        self.machine.erased_mut().handle_frame(peer, frame, now)
     }
 
     /// Processes a datagram from `peer`.
@@ -219,13 +219,13 @@ impl<T: Wire> Engine<T> {
     ///
     /// As [`handle_frame`](Self::handle_frame).
     pub fn handle_datagram(&mut self, peer: PeerId, datagram: &[u8], now: Now) -> Result<(), PeerError> {
-        self.machine.any_mut().handle_datagram(peer, datagram, now)
+        self.machine.erased_mut().handle_datagram(peer, datagram, now)
     }
 
     /// Runs the timers that are due. Call it at the time that [`poll_timeout`](Self::poll_timeout) returned.
     /// An early or late call does no harm.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.machine.any_mut().handle_timeout(now);
+        self.machine.erased_mut().handle_timeout(now);
     }
 
     /// Edits the document and creates an update for all nodes.
@@ -327,14 +327,14 @@ impl<T: Wire> Engine<T> {
     /// # Ok::<(), crdt_sync::proto::ConfigError>(())
     /// ```
     pub fn freeze(&mut self, now: Now) {
-        self.machine.any_mut().freeze(now);
+        self.machine.erased_mut().freeze(now);
     }
 
     /// Applies some of the deferred updates in the order of their arrival. One call applies about
     /// [`Config::batch_bytes`](crate::proto::Config::batch_bytes), so that readers do not wait for all of
     /// them. Returns whether more are left. The node stays frozen until none is left.
     pub fn thaw(&mut self, now: Now) -> bool {
-        self.machine.any_mut().thaw(now)
+        self.machine.erased_mut().thaw(now)
     }
 
     /// Prepares the node for a graceful shutdown. Hands over all its escrow rights to a peer that stays, including
@@ -368,26 +368,26 @@ impl<T: Wire> Engine<T> {
     /// ```
     #[doc(alias = "graceful shutdown")]
     pub fn leave(&mut self, now: Now) {
-        self.machine.any_mut().leave(now);
+        self.machine.erased_mut().leave(now);
     }
 
     /// Declares that the store does not survive the process. The engine still writes to the store, but does not count
     /// its content as durable. Call this before the first connection, because the hello announces the setting.
     pub fn assume_volatile(&mut self) {
-        self.machine.any_mut().assume_volatile();
+        self.machine.erased_mut().assume_volatile();
     }
 
     /// Reports that the batch is durable in the store. Its updates then count for
     /// [`covers_durably`](Self::covers_durably), and the engine acknowledges them to peers.
     pub fn persisted(&mut self, now: Now) {
-        self.machine.any_mut().persisted(now);
+        self.machine.erased_mut().persisted(now);
     }
 
     /// Reports that the write of the batch failed. The batch may be in the store or not. It does not count as
     /// durable, and the next one includes its content again. The engine keeps no other data for the store, so
     /// a long failure costs no memory.
     pub fn persist_failed(&mut self, now: Now) {
-        self.machine.any_mut().persist_failed(now);
+        self.machine.erased_mut().persist_failed(now);
     }
 }
 
@@ -399,31 +399,31 @@ impl<T: Wire> Engine<T> {
     /// budget, but never [`Config::max_frame`](crate::proto::Config::max_frame). Control frames come first, then
     /// updates, then state transfers.
     pub fn poll_transmit(&mut self, peer: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
-        self.machine.any_mut().poll_transmit(peer, budget, now)
+        self.machine.erased_mut().poll_transmit(peer, budget, now)
     }
 
     /// Returns the connections that may have a frame or datagram to send. The driver does not need to poll
     /// the others after this input.
     pub fn ready(&mut self, now: Now) -> Vec<PeerId> {
-        self.machine.any_mut().ready(now)
+        self.machine.erased_mut().ready(now)
     }
 
     /// Returns the next datagram for `peer`, or `None`.
     pub fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
-        self.machine.any_mut().poll_datagram(peer, now)
+        self.machine.erased_mut().poll_datagram(peer, now)
     }
 
     /// Returns the next event, or `None`.
     #[must_use]
     pub fn poll_event(&mut self) -> Option<Event> {
-        self.machine.any_mut().poll_event()
+        self.machine.erased_mut().poll_event()
     }
 
     /// Returns a rejected connection that the driver must close. These are the errors that no input could return, such
     /// as a handshake timeout.
     #[must_use]
     pub fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
-        self.machine.any_mut().poll_refused()
+        self.machine.erased_mut().poll_refused()
     }
 
     /// Returns the time for the next call of [`handle_timeout`](Self::handle_timeout), in the driver's
@@ -432,7 +432,7 @@ impl<T: Wire> Engine<T> {
     /// Every input can change it. Returns `None` if no timer is set, for example before the first connection.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.machine.any().poll_timeout()
+        self.machine.erased().poll_timeout()
     }
 
     /// Returns the next batch for the store, which must be written atomically. Returns `None` while a batch
@@ -445,7 +445,7 @@ impl<T: Wire> Engine<T> {
     /// between them.
     #[must_use]
     pub fn poll_persist(&mut self) -> Option<Batch> {
-        self.machine.any_mut().poll_persist()
+        self.machine.erased_mut().poll_persist()
     }
 
     /// Adds about [`Config::batch_bytes`] of a snapshot to the last polled batch. Returns whether there is
@@ -454,7 +454,7 @@ impl<T: Wire> Engine<T> {
     /// This call is optional, because the next batch also continues the snapshot. Full batches save disk
     /// syncs. Release the lock on the engine between two calls, so that other threads can use it.
     pub fn extend_persist(&mut self, batch: &mut Batch) -> bool {
-        self.machine.any_mut().extend_persist(batch)
+        self.machine.erased_mut().extend_persist(batch)
     }
 }
 
@@ -469,7 +469,7 @@ impl<T: Wire> Engine<T> {
     /// Returns the version vector: the ids of all updates applied here.
     #[must_use]
     pub fn vector(&self) -> &CausalContext {
-        self.machine.any().vector()
+        self.machine.erased().vector()
     }
 
     /// Returns the entries that an update added and the dots that it removed. Returns `None` if the log has
@@ -483,20 +483,20 @@ impl<T: Wire> Engine<T> {
     /// [frozen](Self::freeze).
     #[must_use]
     pub fn held(&self) -> &CausalContext {
-        self.machine.any().held()
+        self.machine.erased().held()
     }
 
     /// Returns a hash of the state. It is equal for equal states of one cluster.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
-        self.machine.any().fingerprint()
+        self.machine.erased().fingerprint()
     }
 
     /// Returns whether the document may include parts of updates that are not in the version vector. Such a fragment
     /// comes from a store or a peer of version 0.1.4 or earlier. The fingerprint is then not comparable.
     #[must_use]
     pub fn is_partial(&self) -> bool {
-        self.machine.any().has_old_fragment()
+        self.machine.erased().has_old_fragment()
     }
 
     /// Returns how long the driver should stop reading from this connection, as backpressure on a peer that exceeded
@@ -505,38 +505,38 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     #[doc(alias = "backpressure")]
     pub fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
-        self.machine.any().pause(peer, now)
+        self.machine.erased().pause(peer, now)
     }
 
     /// Returns a session token for all updates applied here so far.
     #[must_use]
     pub fn token(&self) -> Token {
-        self.machine.any().token()
+        self.machine.erased().token()
     }
 
     /// Returns whether everything in the token is applied here.
     #[must_use]
     pub fn covers(&self, token: &Token) -> bool {
-        self.machine.any().covers(token)
+        self.machine.erased().covers(token)
     }
 
     /// Returns the ids of all updates in this node's store. Returns `None` without a store, or if the store
     /// does not survive the process.
     #[must_use]
     pub fn durable(&self) -> Option<&CausalContext> {
-        self.machine.any().durable()
+        self.machine.erased().durable()
     }
 
     /// Returns whether the store has everything that this node has. Also true without a store.
     #[must_use]
     pub fn is_stored(&self) -> bool {
-        self.machine.any().is_stored()
+        self.machine.erased().is_stored()
     }
 
     /// Returns whether everything in the token is in this node's store. False without a store.
     #[must_use]
     pub fn covers_durably(&self, token: &Token) -> bool {
-        self.machine.any().covers_durably(token)
+        self.machine.erased().covers_durably(token)
     }
 
     /// Returns how many *other* nodes have acknowledged all updates in the token. A node acknowledges the content of
@@ -545,46 +545,46 @@ impl<T: Wire> Engine<T> {
     /// Only live connections count, and each name counts once. A disconnected node may have lost its data.
     #[must_use]
     pub fn replicas_covering(&self, token: &Token) -> usize {
-        self.machine.any().replicas_covering(token)
+        self.machine.erased().replicas_covering(token)
     }
 
     /// Returns the configuration.
     #[must_use]
     pub fn config(&self) -> &Config {
-        self.machine.any().config()
+        self.machine.erased().config()
     }
 
     /// Returns the status of the engine. The cost grows with the number of unacknowledged updates.
     #[must_use]
     pub fn status(&self) -> Status {
-        self.machine.any().status()
+        self.machine.erased().status()
     }
 
     /// Returns the known members of the cluster, except this node. Without a name in its configuration, a
     /// node learns of no members.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        self.machine.any().members()
+        self.machine.erased().members()
     }
 
     /// Returns whether the node can stop after [`leave`](Self::leave): it has no rights left, or no connected
     /// peer accepts them.
     #[must_use]
     pub fn has_left(&self) -> bool {
-        self.machine.any().escrow().has_left()
+        self.machine.erased().escrow().has_left()
     }
 
     /// Returns whether peers have taken the replica ids of this node after [`leave`](Self::leave), or none can. See
     /// [`Config::reuse_replica_ids`]. Limit the wait, because an earlier stop only costs a new id.
     #[must_use]
     pub fn has_handed_off_ids(&self) -> bool {
-        self.machine.any().has_handed_off_ids()
+        self.machine.erased().has_handed_off_ids()
     }
 
     /// Announces that this node shuts down and keeps no data. Returns whether the connected members know that.
     #[doc(hidden)]
     pub fn depart(&mut self) -> bool {
-        self.machine.any_mut().depart()
+        self.machine.erased_mut().depart()
     }
 }
 

@@ -59,7 +59,7 @@ impl<T: Wire> Engine<T> {
     ///
     /// If the member is linked to this node or unknown, or is this node itself. Nothing has changed.
     pub fn retire(&mut self, name: &str, _: GoneForGood, now: Now) -> Result<(), RetireError> {
-        self.machine.any_mut().retire(name, now)
+        self.machine.erased_mut().retire(name, now)
     }
 
     /// Retires all nodes that no member knows. Only clusters with data from version 0.1.0 need this call, once, after
@@ -69,13 +69,13 @@ impl<T: Wire> Engine<T> {
     ///
     /// An unlisted node is not rejected if it rejoins, but its old writes can then resurrect removed keys.
     pub fn retire_unlisted(&mut self, _: GoneForGood, now: Now) {
-        self.machine.any_mut().retire_unlisted(now);
+        self.machine.erased_mut().retire_unlisted(now);
     }
 
     /// Returns the state machine, which does not know the type of the document.
     #[cfg(feature = "sim")]
     pub(crate) fn machine(&mut self) -> &mut crate::proto::machine::Machine {
-        self.machine.any_mut()
+        self.machine.erased_mut()
     }
 
     /// Restores the membership list from the store: the last [`Batch::members`](crate::proto::Batch::members). Call
@@ -86,6 +86,6 @@ impl<T: Wire> Engine<T> {
     /// If the list is damaged.
     #[doc(alias = "restore members")]
     pub fn recall(&mut self, members: &[u8]) -> Result<(), RecoverError> {
-        self.machine.any_mut().recall_roster(members)
+        self.machine.erased_mut().restore_roster(members)
     }
 }

@@ -9,7 +9,7 @@ use rand::rngs::ChaCha12Rng;
 
 use super::{Escrow, EscrowState};
 use crate::proto::config::Config;
-use crate::proto::document::{Document, Drawn};
+use crate::proto::document::{Document, RightsDemand};
 use crate::proto::error::UpdateError;
 use crate::proto::membership::list::Members;
 use crate::proto::membership::roster::Roster;
@@ -30,11 +30,11 @@ pub(crate) trait Context {
     fn set_time(&mut self, now: Now);
 
     /// Ensures that this incarnation has a replica id.
-    fn ready_writer(&mut self, now: Now);
+    fn ensure_writer(&mut self, now: Now);
     /// Prepares a write. Fails if the node is frozen.
     fn begin_write(&mut self, now: Now) -> Result<(), UpdateError>;
     /// Commits the staged delta. Returns its update id, or `None` if it is empty.
-    fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError>;
+    fn finish_write(&mut self, drawn: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError>;
     /// Returns whether the node can write without a request from the application.
     fn may_repair(&self) -> bool;
     /// Returns a value that changes whenever the document does.
@@ -48,7 +48,7 @@ pub(crate) trait Context {
     fn is_stored(&self) -> bool;
 
     /// Returns the names of the other members, sorted.
-    fn others(&self) -> Vec<String>;
+    fn other_members(&self) -> Vec<String>;
     /// Schedules the next step of the stability round no later than `delay` from now.
     fn check_stability_within(&mut self, delay: Duration, now: Now);
 }

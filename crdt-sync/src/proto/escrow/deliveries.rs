@@ -8,7 +8,7 @@ use crdt_core::json::Taker;
 use crdt_core::{Delta, Doc, Json};
 
 use super::{Context, Escrow};
-use crate::proto::membership::stability::RETRY;
+use crate::proto::membership::stability::POLL_INTERVAL;
 use crate::proto::time::Now;
 
 /// The estimated size of one share in an update, in bytes.
@@ -17,17 +17,17 @@ const SHARE_BYTES: usize = 512;
 impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Records this node's share of each new delivery in the document `name`. The share is empty unless this node is
     /// one of the replica `hosts`. A device passes `None`.
-    pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
-        self.state_mut().is_device = keepers.is_none();
+    pub(crate) fn take_shares(&mut self, name: &str, hosts: Option<&[String]>, now: Now) {
+        self.state_mut().is_device = hosts.is_none();
         // A clone, or the next incarnation without a store, would take the share again.
         let may_take = self.view().disk.is_some() && !self.is_contested();
-        let keepers = if may_take { keepers.unwrap_or_default() } else { &[] };
-        let Some(taker) = self.taker(keepers, now) else { return };
+        let hosts = if may_take { hosts.unwrap_or_default() } else { &[] };
+        let Some(taker) = self.prepare_taker(hosts, now) else { return };
         while self.has_share_for(&taker) {
-            if !self.draw(now, &|json, most| json.take_shares(&taker, name, most)) {
+            if !self.write_shares(now, &|json, limit| json.take_shares(&taker, name, limit)) {
                 break;
             }
-            self.node.check_stability_within(RETRY, now);
+            self.node.check_stability_within(POLL_INTERVAL, now);
         }
     }
 
@@ -36,15 +36,15 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         if !self.has_open_deliveries() || self.is_contested() {
             return false;
         }
-        let mut members = self.node.others();
+        let mut members = self.node.other_members();
         if !self.state().is_device {
-            members.push(self.view().roster.own().to_owned());
+            members.push(self.view().roster.local_name().to_owned());
         }
-        let Some(taker) = self.taker(&members, now) else { return false };
-        self.draw(now, &|json, most| json.close_deliveries(&taker, stable, most))
+        let Some(taker) = self.prepare_taker(&members, now) else { return false };
+        self.write_shares(now, &|json, limit| json.close_deliveries(&taker, stable, limit))
     }
 
-    fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
+    fn prepare_taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
         // A partial state can contain a delivery without its shares.
         let is_ready =
             !self.view().state.has_old_fragment() && self.node.may_repair() && !self.needs_listing();
@@ -52,19 +52,19 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             return None;
         }
         self.node.begin_write(now).ok()?;
-        Some(Taker::new(self.replica()?, self.view().roster.own(), members))
+        Some(Taker::new(self.replica()?, self.view().roster.local_name(), members))
     }
 
     /// Writes one update, and withholds it from peers until it is durable. Returns whether there was a change.
-    fn draw(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
-        let mut most = self.view().config.max_update_bytes.div_ceil(SHARE_BYTES);
-        while most > 0 && self.node.view_mut().state.doc_mut().stage_json(&|json| change(json, most)) {
+    fn write_shares(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
+        let mut limit = self.view().config.max_update_bytes.div_ceil(SHARE_BYTES);
+        while limit > 0 && self.node.view_mut().state.doc_mut().stage_json(&|json| change(json, limit)) {
             if matches!(self.node.finish_write(Vec::new(), now), Ok(Some(_))) {
                 self.node.store_before_sending();
                 return true;
             }
             // Long paths can make the update exceed its size limit. Retry with fewer shares.
-            most /= 4;
+            limit /= 4;
         }
         false
     }

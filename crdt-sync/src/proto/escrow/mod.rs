@@ -29,7 +29,7 @@ use std::ops::{Deref, DerefMut};
 pub(crate) use self::context::{Context, View, ViewMut};
 use self::rights::TRANSFER;
 pub(super) use self::state::{EscrowState, InheritedRights};
-use crate::proto::document::Drawn;
+use crate::proto::document::RightsDemand;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
@@ -48,7 +48,7 @@ impl<N> Escrow<N> {
 impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(super) fn after_hello(&mut self, peer: PeerId, features: u64, now: Now) {
         self.accepted_by(peer, now);
-        self.agree_on_rights(peer, features, now);
+        self.negotiate(peer, features, now);
     }
 
     /// The roster of a peer can show that another incarnation runs from a clone of this store.
@@ -59,46 +59,46 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
     /// Any update can bring rights. This hook writes nothing, because a write can be in progress.
     pub(super) fn after_change(&mut self, now: Now) {
-        self.state_mut().grown = true;
-        self.gain_rights(now);
+        self.state_mut().has_changed = true;
+        self.detect_first_rights(now);
     }
 
     /// Runs after a frame or a thaw, when the machine may write again.
     pub(super) fn after_input(&mut self, now: Now) {
-        self.hand_on_rights(now);
+        self.move_new_rights(now);
     }
 
     /// `drawn` has the rights that the edit has used or lacked.
-    pub(super) fn after_write(&mut self, drawn: Vec<Drawn>, is_committed: bool, now: Now) {
+    pub(super) fn after_write(&mut self, drawn: Vec<RightsDemand>, is_committed: bool, now: Now) {
         if is_committed && self.needs_listing() {
             // No peer may see rights under an id that the next incarnation would not know.
-            self.await_durable();
+            self.withhold_until_durable();
         }
-        self.drew(drawn, now);
+        self.handle_usage(drawn, now);
     }
 
     /// Runs the timers of handovers, requests and grants.
     pub(super) fn handle_timeout(&mut self, now: Now) {
-        self.hand_on_rights(now);
-        self.ask_for_rights(now);
-        self.give_rights(now);
+        self.move_new_rights(now);
+        self.request_rights(now);
+        self.grant_rights(now);
     }
 
     /// Finds the rights whose takeover needs a stability round.
-    pub(super) fn before_agreement(&mut self, now: Now) {
+    pub(super) fn before_stability_round(&mut self, now: Now) {
         self.close_retirements();
         self.count_stranded(now);
     }
 
     /// This node now has each sale that any member has, so the rights of ended incarnations can move.
-    pub(super) fn after_agreement(&mut self, now: Now) {
+    pub(super) fn after_stability_round(&mut self, now: Now) {
         self.take_over_all_retired(now);
         self.take_over_stranded(now);
     }
 
     /// Restores the result of [`EscrowState::park`] when an evicted document is loaded again.
-    pub(super) fn after_rest(&mut self, inherited: Option<Box<InheritedRights>>) {
-        self.state_mut().lists_later = inherited.is_none() && self.doc().gains_rights();
+    pub(super) fn after_reload(&mut self, inherited: Option<Box<InheritedRights>>) {
+        self.state_mut().defers_listing = inherited.is_none() && self.doc().gains_rights();
         self.state_mut().inherited = inherited;
     }
 }
@@ -106,21 +106,21 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 /// Queries.
 impl<N: Deref<Target: Context>> Escrow<N> {
     /// Returns the units that an edit lacks, if this node can request them from peers.
-    pub(super) fn units_elsewhere(&self, drawn: &[Drawn]) -> Option<u64> {
+    pub(super) fn units_elsewhere(&self, drawn: &[RightsDemand]) -> Option<u64> {
         let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
         let units = lacking.max()?;
         (units > 0 && self.moves_rights()).then_some(units)
     }
 
     /// Returns whether evicting the document would lose rights or abort their takeover.
-    pub(super) fn needs_memory(&self) -> bool {
+    pub(super) fn blocks_eviction(&self) -> bool {
         let is_unlisted = self.moves_rights() && self.state().inherited.is_none();
         is_unlisted || !self.state().retirements.is_empty() || self.state().is_reclaiming()
     }
 
     /// Returns whether another process may run from a copy of this store.
     pub(super) fn is_store_cloned(&self) -> bool {
-        self.has_running_clone() || self.state().is_double
+        self.has_running_clone() || self.state().is_duplicate
     }
 }
 
@@ -131,19 +131,19 @@ impl EscrowState {
     }
 
     /// Notes that a peer may soon deliver transfers to earlier incarnations.
-    pub(super) fn expect_late(&mut self, now: Now) {
+    pub(super) fn expect_late_transfers(&mut self, now: Now) {
         if let Some(inherited) = &mut self.inherited {
-            inherited.expect_late(now.mono);
+            inherited.expect_late_transfers(now.mono);
         }
     }
 
     /// Returns whether stranded rights wait for a stability round.
     pub(super) fn is_reclaiming(&self) -> bool {
-        self.stranded.is_moving()
+        self.stranded.is_pending()
     }
 
-    pub(super) fn may_be_uneven(&self) -> bool {
-        self.may_be_uneven
+    pub(super) fn needs_rebalance(&self) -> bool {
+        self.needs_rebalance
     }
 
     pub(super) fn stranded_rights(&self) -> u64 {

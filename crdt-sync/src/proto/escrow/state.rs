@@ -11,10 +11,10 @@ use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, clamped, transfer_byt
 
 /// The largest number of counters that wait for a check. Further ones are skipped until their next
 /// subtraction.
-const MAX_DRAWN: usize = 1024;
+const MAX_QUEUED_CHECKS: usize = 1024;
 
 /// Requested rights count as in flight for this many request intervals.
-const LACKING_PAUSES: u32 = 16;
+const IN_FLIGHT_INTERVALS: u32 = 16;
 
 /// The pending requests, grants and takeovers of one document.
 ///
@@ -23,30 +23,30 @@ const LACKING_PAUSES: u32 = 16;
 #[derive(Debug, Default)]
 pub(in crate::proto) struct EscrowState {
     /// The counters from which this node has subtracted. They wait for a check.
-    drawn: BTreeMap<CounterPath, Drawn>,
+    queued_checks: BTreeMap<CounterPath, QueuedCheck>,
     /// The number of counters ever added to `queued_checks`, which defines their order.
-    turn: u64,
-    ask_at: Duration,
+    sequence: u64,
+    next_request_at: Duration,
     /// The counters at which a local subtraction was rejected, and which still lack rights.
-    lacking: BTreeMap<CounterPath, Lack>,
+    deficits: BTreeMap<CounterPath, Deficit>,
     /// The requests of peers that are not answered yet.
     requests: BTreeMap<PeerId, VecDeque<(Levels, CounterPath)>>,
     /// The peer that was served last.
-    served: Option<PeerId>,
-    give_at: Duration,
+    last_served: Option<PeerId>,
+    next_grant_at: Duration,
     /// Set if this node hands over all its rights, including those that still arrive.
     pub(super) leaving: Option<Leaving>,
     /// Whether the rights may be unevenly distributed among the members.
-    pub(super) may_be_uneven: bool,
-    pub(super) share_at: Duration,
+    pub(super) needs_rebalance: bool,
+    pub(super) next_rebalance_at: Duration,
     /// Whether the document has changed since the last handover.
-    pub(super) grown: bool,
+    pub(super) has_changed: bool,
     /// Set if the store lists the incarnations of this node.
     pub(super) inherited: Option<Box<InheritedRights>>,
     /// Whether the store lists this incarnation only when the document has got rights.
-    pub(super) lists_later: bool,
+    pub(super) defers_listing: bool,
     /// Whether a document that began without rights has announced a replica id for them.
-    pub(super) has_gained: bool,
+    pub(super) has_announced_id: bool,
     /// Whether a write lacked rights while no peer could give any.
     pub(super) lacks_peers: bool,
     /// Whether this node replicates only the documents that it opens, and so may disconnect with a delivery's unclaimed
@@ -54,7 +54,7 @@ pub(in crate::proto) struct EscrowState {
     pub(super) is_device: bool,
     pub(super) shortage: Option<Box<Shortage>>,
     /// Whether members reject this node, because another process has its name.
-    pub(super) is_double: bool,
+    pub(super) is_duplicate: bool,
     /// The rights of retired members that this node is taking over, by name.
     pub(super) retirements: BTreeMap<String, RetiredRights>,
     pub(super) stranded: StrandedRights,
@@ -68,7 +68,7 @@ pub(super) struct Shortage {
     /// The progress of the document at that time.
     pub(super) mark: (u64, u64),
     /// The counters, and the missing rights.
-    pub(super) places: Vec<CounterPath>,
+    pub(super) paths: Vec<CounterPath>,
     pub(super) lacking: u64,
 }
 
@@ -76,9 +76,9 @@ pub(super) struct Shortage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leaving {
     /// The rights would end with this incarnation.
-    ToAnybody,
+    ToAnyPeer,
     /// Only to peers that take shares. Otherwise the next incarnation has the rights.
-    ToTakers,
+    ToEligiblePeers,
 }
 
 /// The rights of incarnations that no store lists.
@@ -86,11 +86,11 @@ pub(super) enum Leaving {
 pub(super) struct StrandedRights {
     /// Their sum over all counters at the last count, and the earliest time of the next count.
     pub(super) rights: u64,
-    pub(super) count_at: Duration,
+    pub(super) next_count_at: Duration,
     /// Whether an operator has confirmed that these incarnations have ended.
-    pub(super) is_reclaimed: bool,
+    pub(super) is_confirmed: bool,
     /// The writers that move the rights after the next stability round, by the name of the member that had them.
-    pub(super) transfer_ids: BTreeMap<String, Replica>,
+    pub(super) transfer_writers: BTreeMap<String, Replica>,
     /// Whether the next stability round ends the incarnations that look like clones of this store.
     pub(super) ends_clones: bool,
     /// The rights reclaimed since `reclaim_stock` last returned a total.
@@ -99,17 +99,17 @@ pub(super) struct StrandedRights {
 
 impl StrandedRights {
     /// Returns whether a takeover waits for a stability round.
-    pub(super) fn is_moving(&self) -> bool {
-        !self.transfer_ids.is_empty() || self.ends_clones
+    pub(super) fn is_pending(&self) -> bool {
+        !self.transfer_writers.is_empty() || self.ends_clones
     }
 }
 
 /// The rights of a retired member. `transfer_writer` moves them, as in [`InheritedRights`].
 #[derive(Debug)]
 pub(super) struct RetiredRights {
-    pub(super) transfer_id: Replica,
+    pub(super) transfer_writer: Replica,
     /// The updates that moved the rights, when that is done.
-    pub(super) moved: Option<CausalContext>,
+    pub(super) transfer_updates: Option<CausalContext>,
 }
 
 /// The rights of earlier incarnations from the same store. This incarnation takes them over.
@@ -119,95 +119,99 @@ pub(super) struct RetiredRights {
 #[derive(Debug)]
 pub(in crate::proto) struct InheritedRights {
     /// The ids of earlier incarnations, and all transfer ids, including this one. Sorted.
-    pub(super) of: Vec<ReplicaId>,
-    pub(super) transfer_id: Replica,
+    pub(super) predecessor_ids: Vec<ReplicaId>,
+    pub(super) transfer_writer: Replica,
     /// Whether an operator has confirmed that no other copy of the store runs.
-    pub(super) is_sole: bool,
+    pub(super) is_only_copy: bool,
     /// Whether earlier incarnations may have units that give rights only after a stability round.
     pub(super) awaits_release: bool,
     /// The time until which peers may bring transfers to earlier incarnations, and the time of the next search for
     /// them.
-    late: (Duration, Duration),
+    late_scan: (Duration, Duration),
 }
 
 /// The time after a new connection in which the node looks for transfers to earlier incarnations.
-const LATE: Duration = Duration::from_secs(10);
+const LATE_SCAN_WINDOW: Duration = Duration::from_secs(10);
 /// The interval between scans for late transfers.
-pub(super) const LATE_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const LATE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl InheritedRights {
-    pub(super) fn new(mut of: Vec<ReplicaId>, transfer_id: ReplicaId, is_sole: bool) -> Self {
-        of.push(transfer_id);
-        of.sort_unstable();
-        of.dedup();
+    pub(super) fn new(
+        mut predecessor_ids: Vec<ReplicaId>,
+        transfer_id: ReplicaId,
+        is_only_copy: bool,
+    ) -> Self {
+        predecessor_ids.push(transfer_id);
+        predecessor_ids.sort_unstable();
+        predecessor_ids.dedup();
         Self {
-            of,
-            transfer_id: Replica::new(transfer_id),
-            is_sole,
+            predecessor_ids,
+            transfer_writer: Replica::new(transfer_id),
+            is_only_copy,
             awaits_release: false,
-            late: Default::default(),
+            late_scan: Default::default(),
         }
     }
 
     /// Adds the ids of other incarnations.
     pub(super) fn add(&mut self, ids: impl IntoIterator<Item = ReplicaId>) {
-        self.of.extend(ids);
-        self.of.sort_unstable();
-        self.of.dedup();
+        self.predecessor_ids.extend(ids);
+        self.predecessor_ids.sort_unstable();
+        self.predecessor_ids.dedup();
     }
 
     /// Returns whether the store lists earlier incarnations.
-    pub(super) fn has_earlier(&self) -> bool {
+    pub(super) fn has_predecessors(&self) -> bool {
         // The list always contains this incarnation's transfer id.
-        self.of.len() > 1
+        self.predecessor_ids.len() > 1
     }
 
     /// Notes that a peer has connected. It may have sent rights to an earlier incarnation.
-    pub(super) fn expect_late(&mut self, now: Duration) {
-        self.late.0 = now.saturating_add(LATE);
+    pub(super) fn expect_late_transfers(&mut self, now: Duration) {
+        self.late_scan.0 = now.saturating_add(LATE_SCAN_WINDOW);
     }
 
     /// Returns when to look for late transfers again.
-    fn late_due(&self) -> Option<Duration> {
-        (self.late.1 < self.late.0).then_some(self.late.1)
+    fn next_late_scan(&self) -> Option<Duration> {
+        (self.late_scan.1 < self.late_scan.0).then_some(self.late_scan.1)
     }
 
     /// Returns whether to scan for late transfers now. This happens at most once per `interval`.
-    pub(super) fn looks_for_late(&mut self, now: Duration, pause: Duration) -> bool {
-        if now >= self.late.0 {
-            self.late = Default::default();
+    pub(super) fn poll_late_scan(&mut self, now: Duration, interval: Duration) -> bool {
+        if now >= self.late_scan.0 {
+            self.late_scan = Default::default();
         }
-        let looks = now < self.late.0 && now >= self.late.1;
-        if looks {
-            self.late.1 = now.saturating_add(pause);
+        let is_due = now < self.late_scan.0 && now >= self.late_scan.1;
+        if is_due {
+            self.late_scan.1 = now.saturating_add(interval);
         }
-        looks
+        is_due
     }
 }
 
 #[derive(Debug)]
-struct Drawn {
+struct QueuedCheck {
     lacking: u64,
-    turn: u64,
+    sequence: u64,
 }
 
 #[derive(Debug)]
-struct Lack {
+struct Deficit {
     /// The balance that the node needs to avoid another rejection, as of the last check.
     needed: u128,
     /// Until this time, requested rights may be on their way.
-    until: Duration,
+    in_flight_until: Duration,
 }
 
 /// A counter to check.
 #[derive(Debug)]
-pub(super) struct Looked {
-    pub(super) place: CounterPath,
+pub(super) struct BalanceCheck {
+    pub(super) path: CounterPath,
     lacking: u64,
     needed: u128,
 }
 
-impl Looked {
+impl BalanceCheck {
     /// Returns how many rights the node lacks at this counter if it has `held`.
     pub(super) fn lacking(&self, held: u128) -> u64 {
         self.lacking.max(clamped(self.needed.saturating_sub(held)))
@@ -221,167 +225,179 @@ impl EscrowState {
 
     /// Returns how many of its `held` rights this node reserves for the retry of a rejected subtraction. It reserves
     /// none if too few have arrived in time.
-    pub(super) fn reserved(&self, place: &[u8], held: u128, now: Duration) -> u128 {
-        if self.drawn.get(place).is_some_and(|drawn| drawn.lacking > 0) {
+    pub(super) fn reserved(&self, path: &[u8], held: u128, now: Duration) -> u128 {
+        if self.queued_checks.get(path).is_some_and(|check| check.lacking > 0) {
             return held;
         }
-        let lack = self.lacking.get(place).filter(|lack| lack.needed <= held || lack.until > now);
-        lack.map_or(0, |lack| lack.needed)
+        let deficit =
+            self.deficits.get(path).filter(|lack| lack.needed <= held || lack.in_flight_until > now);
+        deficit.map_or(0, |deficit| deficit.needed)
     }
 
     /// Queues a check of a counter after a subtraction, which was short of `lacking` rights (0 on success).
-    pub(super) fn drew(&mut self, place: CounterPath, lacking: u64) {
+    pub(super) fn record_usage(&mut self, path: CounterPath, lacking: u64) {
         if lacking == 0 {
-            self.lacking.remove(&place);
-        } else if let Some(lack) = self.lacking.get_mut(&place) {
+            self.deficits.remove(&path);
+        } else if let Some(deficit) = self.deficits.get_mut(&path) {
             // An older rejection may have been for a larger amount.
-            lack.needed = 0;
+            deficit.needed = 0;
         }
-        if let Some(drawn) = self.drawn.get_mut(&place) {
-            drawn.lacking = lacking;
+        if let Some(check) = self.queued_checks.get_mut(&path) {
+            check.lacking = lacking;
         } else {
-            self.queue(place, lacking);
+            self.queue(path, lacking);
         }
     }
 
     /// Checks all counters with missing rights again, because a new peer may have some. The application does
     /// not have to retry for this.
-    pub(super) fn look_again(&mut self) {
-        let waiting = self.lacking.keys().filter(|place| !self.drawn.contains_key(*place));
+    pub(super) fn recheck_deficits(&mut self) {
+        let waiting = self.deficits.keys().filter(|path| !self.queued_checks.contains_key(*path));
         let waiting: Vec<CounterPath> = waiting.cloned().collect();
-        for place in waiting {
-            self.queue(place, 0);
+        for path in waiting {
+            self.queue(path, 0);
         }
     }
 
-    fn queue(&mut self, place: CounterPath, lacking: u64) {
-        if self.drawn.len() < MAX_DRAWN {
-            self.turn += 1;
-            self.drawn.insert(place, Drawn { lacking, turn: self.turn });
+    fn queue(&mut self, path: CounterPath, lacking: u64) {
+        if self.queued_checks.len() < MAX_QUEUED_CHECKS {
+            self.sequence += 1;
+            self.queued_checks.insert(path, QueuedCheck { lacking, sequence: self.sequence });
         }
     }
 
     /// Dequeues up to `limit` counters to check now. Those with missing rights come first, then the others in FIFO
     /// order.
-    pub(super) fn look(&mut self, most: usize, now: Duration, pause: Duration) -> Vec<Looked> {
-        if now < self.ask_at || self.drawn.is_empty() {
+    pub(super) fn take_due_checks(
+        &mut self,
+        limit: usize,
+        now: Duration,
+        interval: Duration,
+    ) -> Vec<BalanceCheck> {
+        if now < self.next_request_at || self.queued_checks.is_empty() {
             return Vec::new();
         }
-        self.ask_at = now.saturating_add(pause);
-        let turns = self.drawn.iter().map(|(place, drawn)| ((drawn.lacking == 0, drawn.turn), place));
+        self.next_request_at = now.saturating_add(interval);
+        let turns =
+            self.queued_checks.iter().map(|(path, check)| ((check.lacking == 0, check.sequence), path));
         let mut turns: Vec<_> = turns.collect();
         turns.sort_unstable();
-        let chosen: Vec<CounterPath> = turns.into_iter().take(most).map(|(_, place)| place.clone()).collect();
-        let mut looked = Vec::new();
-        for place in chosen {
-            let Some(Drawn { lacking, .. }) = self.drawn.remove(&place) else { continue };
-            let needed = self.lacking.get(&place).map_or(0, |lack| lack.needed);
-            looked.push(Looked { place, lacking, needed });
+        let chosen: Vec<CounterPath> = turns.into_iter().take(limit).map(|(_, path)| path.clone()).collect();
+        let mut checks = Vec::new();
+        for path in chosen {
+            let Some(QueuedCheck { lacking, .. }) = self.queued_checks.remove(&path) else { continue };
+            let needed = self.deficits.get(&path).map_or(0, |deficit| deficit.needed);
+            checks.push(BalanceCheck { path, lacking, needed });
         }
-        looked
+        checks
     }
 
     /// Notes that this node lacks rights at a counter until it has `needed`. If the table is full, it drops
     /// the counters for which no rights can be on their way any more.
-    pub(super) fn lacks(&mut self, place: &[u8], needed: u128, now: Duration) {
-        if let Some(lack) = self.lacking.get_mut(place) {
-            lack.needed = needed;
+    pub(super) fn record_deficit(&mut self, path: &[u8], needed: u128, now: Duration) {
+        if let Some(deficit) = self.deficits.get_mut(path) {
+            deficit.needed = needed;
             return;
         }
-        if self.lacking.len() >= MAX_DRAWN {
-            self.lacking.retain(|_, lack| lack.until > now);
+        if self.deficits.len() >= MAX_QUEUED_CHECKS {
+            self.deficits.retain(|_, deficit| deficit.in_flight_until > now);
         }
-        if self.lacking.len() < MAX_DRAWN {
-            self.lacking.insert(place.to_vec(), Lack { needed, until: now });
+        if self.deficits.len() < MAX_QUEUED_CHECKS {
+            self.deficits.insert(path.to_vec(), Deficit { needed, in_flight_until: now });
         }
     }
 
     /// Notes that this node has requested the missing rights of a counter.
-    pub(super) fn asked(&mut self, place: &[u8], now: Duration, pause: Duration) {
-        if let Some(lack) = self.lacking.get_mut(place) {
-            lack.until = now.saturating_add(pause * LACKING_PAUSES);
+    pub(super) fn mark_requested(&mut self, path: &[u8], now: Duration, interval: Duration) {
+        if let Some(deficit) = self.deficits.get_mut(path) {
+            deficit.in_flight_until = now.saturating_add(interval * IN_FLIGHT_INTERVALS);
         }
     }
 
     /// Notes that this node has enough rights at a counter.
-    pub(super) fn suffices(&mut self, place: &[u8]) {
-        self.lacking.remove(place);
+    pub(super) fn clear_deficit(&mut self, path: &[u8]) {
+        self.deficits.remove(path);
     }
 
     /// Returns whether the missing rights of a counter may be on their way.
-    pub(super) fn is_lacking(&self, place: &[u8], now: Duration) -> bool {
-        self.lacking.get(place).is_some_and(|lack| lack.until > now)
+    pub(super) fn has_rights_in_flight(&self, path: &[u8], now: Duration) -> bool {
+        self.deficits.get(path).is_some_and(|deficit| deficit.in_flight_until > now)
     }
 
     /// Stores the requests of a peer. They replace its older requests for the same counters. Requests beyond
     /// `max_bytes` or [`MAX_WANTS`] counters are dropped.
-    pub(super) fn requested(&mut self, peer: PeerId, wants: Vec<(Levels, CounterPath)>, room: usize) {
+    pub(super) fn enqueue_requests(
+        &mut self,
+        peer: PeerId,
+        wants: Vec<(Levels, CounterPath)>,
+        max_bytes: usize,
+    ) {
         let queue = self.requests.entry(peer).or_default();
-        for (levels, place) in wants {
-            queue.retain(|(_, old)| *old != place);
-            let taken: usize = queue.iter().map(|(_, old)| old.len()).sum();
-            if queue.len() < MAX_WANTS && taken + place.len() <= room {
-                queue.push_back((levels, place));
+        for (levels, path) in wants {
+            queue.retain(|(_, old)| *old != path);
+            let queued_bytes: usize = queue.iter().map(|(_, old)| old.len()).sum();
+            if queue.len() < MAX_WANTS && queued_bytes + path.len() <= max_bytes {
+                queue.push_back((levels, path));
             }
         }
         self.requests.retain(|_, queue| !queue.is_empty());
     }
 
     /// Drops the requests of a disconnected peer.
-    pub(in crate::proto) fn forget(&mut self, peer: PeerId) {
+    pub(in crate::proto) fn remove_peer(&mut self, peer: PeerId) {
         self.requests.remove(&peer);
     }
 
     /// Dequeues up to `limit` requests to grant now. Peers take turns, starting after the one that was served last. The
     /// transfers fit into `max_bytes`, except that the first may exceed it.
-    pub(super) fn serve(
+    pub(super) fn take_due_requests(
         &mut self,
-        (most, room): (usize, usize),
+        (limit, max_bytes): (usize, usize),
         now: Duration,
-        pause: Duration,
+        interval: Duration,
     ) -> Vec<(PeerId, Levels, CounterPath)> {
         let mut served = Vec::new();
-        if now < self.give_at || self.requests.is_empty() {
+        if now < self.next_grant_at || self.requests.is_empty() {
             return served;
         }
-        self.give_at = now.saturating_add(pause);
-        let mut left = room;
-        while let Some(peer) = self.next_served() {
+        self.next_grant_at = now.saturating_add(interval);
+        let mut bytes_left = max_bytes;
+        while let Some(peer) = self.next_peer() {
             let Some(requests) = self.requests.get_mut(&peer) else { break };
-            let size = requests.front().map_or(0, |(_, place)| transfer_bytes(place.len()));
-            let has_room = size <= left || served.is_empty();
-            if served.len() >= most || !has_room {
+            let size = requests.front().map_or(0, |(_, path)| transfer_bytes(path.len()));
+            let fits = size <= bytes_left || served.is_empty();
+            if served.len() >= limit || !fits {
                 break;
             }
-            left = left.saturating_sub(size);
-            if let Some((levels, place)) = requests.pop_front() {
-                served.push((peer, levels, place));
+            bytes_left = bytes_left.saturating_sub(size);
+            if let Some((levels, path)) = requests.pop_front() {
+                served.push((peer, levels, path));
             }
             if requests.is_empty() {
                 self.requests.remove(&peer);
             }
-            self.served = Some(peer);
+            self.last_served = Some(peer);
         }
         served
     }
 
     /// Returns the next peer to serve. Each turn is a single counter, so a long request does not delay a
     /// short one.
-    fn next_served(&self) -> Option<PeerId> {
-        let after_last = self.served.and_then(|last| self.requests.keys().find(|peer| **peer > last));
+    fn next_peer(&self) -> Option<PeerId> {
+        let after_last = self.last_served.and_then(|last| self.requests.keys().find(|peer| **peer > last));
         after_last.or_else(|| self.requests.keys().next()).copied()
     }
 
     /// Returns the time of the next request, grant, scan for late transfers or rebalancing.
-    pub(in crate::proto) fn due(&self) -> Option<Duration> {
-        let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
-        let give = (!self.requests.is_empty()).then_some(self.give_at);
+    pub(in crate::proto) fn next_timeout(&self) -> Option<Duration> {
+        let request = (!self.queued_checks.is_empty()).then_some(self.next_request_at);
+        let grant = (!self.requests.is_empty()).then_some(self.next_grant_at);
         let late = match &self.inherited {
-            Some(inherited) if self.grown => inherited.late_due(),
+            Some(inherited) if self.has_changed => inherited.next_late_scan(),
             _ => None,
         };
-        let share = self.may_be_uneven.then_some(self.share_at);
-        ask.into_iter().chain(give).chain(late).chain(share).min()
+        let rebalance = self.needs_rebalance.then_some(self.next_rebalance_at);
+        request.into_iter().chain(grant).chain(late).chain(rebalance).min()
     }
 }
 
@@ -390,90 +406,90 @@ mod tests {
     use super::*;
 
     fn levels(needed: u64, wished: u64) -> Levels {
-        Levels { needed, wished }
+        Levels { needed, desired: wished }
     }
 
     #[test]
     fn requests_of_a_peer_are_limited_and_the_last_one_counts() {
-        let mut rights = EscrowState::default();
-        let wants = |level| (0..4).map(|name| (levels(level, level), place(name))).collect::<Vec<_>>();
-        rights.requested(PeerId(1), wants(1), 3);
-        rights.requested(PeerId(1), wants(2), 3);
-        let served = rights.serve((9, usize::MAX), Duration::ZERO, PAUSE);
-        let served: Vec<_> = served.iter().map(|(_, levels, place)| (levels.needed, place[0])).collect();
+        let mut escrow = EscrowState::default();
+        let wants = |level| (0..4).map(|name| (levels(level, level), path(name))).collect::<Vec<_>>();
+        escrow.enqueue_requests(PeerId(1), wants(1), 3);
+        escrow.enqueue_requests(PeerId(1), wants(2), 3);
+        let served = escrow.take_due_requests((9, usize::MAX), Duration::ZERO, PAUSE);
+        let served: Vec<_> = served.iter().map(|(_, levels, path)| (levels.needed, path[0])).collect();
         assert_eq!(served, [(2, 0), (2, 1), (2, 2)]);
-        rights.requested(PeerId(1), wants(1), 0);
-        assert_eq!(rights.due(), None);
+        escrow.enqueue_requests(PeerId(1), wants(1), 0);
+        assert_eq!(escrow.next_timeout(), None);
         let many = (0..=MAX_WANTS).map(|name| (levels(1, 1), name.to_le_bytes().into()));
-        rights.requested(PeerId(1), many.collect(), usize::MAX);
-        assert_eq!(rights.serve((usize::MAX, usize::MAX), PAUSE, PAUSE).len(), MAX_WANTS);
+        escrow.enqueue_requests(PeerId(1), many.collect(), usize::MAX);
+        assert_eq!(escrow.take_due_requests((usize::MAX, usize::MAX), PAUSE, PAUSE).len(), MAX_WANTS);
     }
 
-    fn place(name: u8) -> CounterPath {
+    fn path(name: u8) -> CounterPath {
         vec![name]
     }
 
-    fn names(looked: &[Looked]) -> Vec<u8> {
-        looked.iter().map(|looked| looked.place[0]).collect()
+    fn names(checks: &[BalanceCheck]) -> Vec<u8> {
+        checks.iter().map(|check| check.path[0]).collect()
     }
 
     const PAUSE: Duration = Duration::from_millis(100);
 
     #[test]
-    fn places_that_lack_rights_go_first_and_the_others_in_turn() {
-        let mut rights = EscrowState::default();
+    fn counters_that_lack_rights_go_first_and_the_others_in_turn() {
+        let mut escrow = EscrowState::default();
         for (name, lacking) in [(5, 0), (4, 0), (3, 7), (5, 0), (2, 1)] {
-            rights.drew(place(name), lacking);
+            escrow.record_usage(path(name), lacking);
         }
-        assert_eq!(names(&rights.look(3, Duration::ZERO, PAUSE)), [3, 2, 5]);
-        assert_eq!(rights.due(), Some(PAUSE));
-        assert_eq!(names(&rights.look(3, PAUSE / 2, PAUSE)), [0u8; 0], "a pause is a pause");
-        rights.drew(place(5), 0);
-        assert_eq!(names(&rights.look(3, PAUSE, PAUSE)), [4, 5]);
-        assert_eq!(rights.due(), None);
+        assert_eq!(names(&escrow.take_due_checks(3, Duration::ZERO, PAUSE)), [3, 2, 5]);
+        assert_eq!(escrow.next_timeout(), Some(PAUSE));
+        assert_eq!(names(&escrow.take_due_checks(3, PAUSE / 2, PAUSE)), [0u8; 0], "a pause is a pause");
+        escrow.record_usage(path(5), 0);
+        assert_eq!(names(&escrow.take_due_checks(3, PAUSE, PAUSE)), [4, 5]);
+        assert_eq!(escrow.next_timeout(), None);
     }
 
     #[test]
     fn the_number_of_waiting_counters_is_limited() {
-        let mut rights = EscrowState::default();
-        for name in 0..2 * MAX_DRAWN {
-            rights.drew(name.to_le_bytes().to_vec(), 1);
+        let mut escrow = EscrowState::default();
+        for name in 0..2 * MAX_QUEUED_CHECKS {
+            escrow.record_usage(name.to_le_bytes().to_vec(), 1);
         }
-        assert_eq!(rights.look(usize::MAX, Duration::ZERO, PAUSE).len(), MAX_DRAWN);
+        assert_eq!(escrow.take_due_checks(usize::MAX, Duration::ZERO, PAUSE).len(), MAX_QUEUED_CHECKS);
     }
 
     #[test]
     fn refused_sales_wait_for_new_peers_and_the_newest_are_kept() {
-        let mut rights = EscrowState::default();
+        let mut escrow = EscrowState::default();
         let name = |name: usize| name.to_le_bytes().to_vec();
-        (0..MAX_DRAWN).for_each(|at| rights.lacks(&name(at), 9, Duration::ZERO));
-        rights.asked(&name(7), Duration::ZERO, PAUSE);
-        rights.lacks(&name(MAX_DRAWN), 9, Duration::ZERO);
-        rights.look_again();
-        let looked = rights.look(usize::MAX, Duration::ZERO, PAUSE);
-        let mut places: Vec<&CounterPath> = looked.iter().map(|looked| &looked.place).collect();
-        places.sort_unstable();
-        assert_eq!(places, [&name(MAX_DRAWN), &name(7)]);
-        assert_eq!((looked[0].lacking(4), looked[0].lacking(10)), (5, 0));
-        [7, MAX_DRAWN].iter().for_each(|at| rights.suffices(&name(*at)));
-        rights.look_again();
-        assert_eq!(rights.due(), None);
+        (0..MAX_QUEUED_CHECKS).for_each(|index| escrow.record_deficit(&name(index), 9, Duration::ZERO));
+        escrow.mark_requested(&name(7), Duration::ZERO, PAUSE);
+        escrow.record_deficit(&name(MAX_QUEUED_CHECKS), 9, Duration::ZERO);
+        escrow.recheck_deficits();
+        let checks = escrow.take_due_checks(usize::MAX, Duration::ZERO, PAUSE);
+        let mut paths: Vec<&CounterPath> = checks.iter().map(|check| &check.path).collect();
+        paths.sort_unstable();
+        assert_eq!(paths, [&name(MAX_QUEUED_CHECKS), &name(7)]);
+        assert_eq!((checks[0].lacking(4), checks[0].lacking(10)), (5, 0));
+        [7, MAX_QUEUED_CHECKS].iter().for_each(|index| escrow.clear_deficit(&name(*index)));
+        escrow.recheck_deficits();
+        assert_eq!(escrow.next_timeout(), None);
     }
 
     #[test]
     fn all_requests_for_rights_are_served_in_turn_within_the_limit() {
-        let mut rights = EscrowState::default();
-        let wants = |names: &[u8]| names.iter().map(|name| (levels(1, 1), place(*name))).collect();
-        rights.requested(PeerId(1), wants(&[1, 2, 3]), 3);
-        rights.requested(PeerId(2), wants(&[9]), 3);
-        let mut serve = |room, now| {
-            let served = rights.serve((2, room), now, PAUSE);
-            served.into_iter().map(|(peer, _, place)| (peer.0, place[0])).collect::<Vec<_>>()
+        let mut escrow = EscrowState::default();
+        let wants = |names: &[u8]| names.iter().map(|name| (levels(1, 1), path(*name))).collect();
+        escrow.enqueue_requests(PeerId(1), wants(&[1, 2, 3]), 3);
+        escrow.enqueue_requests(PeerId(2), wants(&[9]), 3);
+        let mut serve = |max_bytes, now| {
+            let served = escrow.take_due_requests((2, max_bytes), now, PAUSE);
+            served.into_iter().map(|(peer, _, path)| (peer.0, path[0])).collect::<Vec<_>>()
         };
         assert_eq!(serve(usize::MAX, Duration::ZERO), [(1, 1), (2, 9)]);
         assert_eq!(serve(usize::MAX, PAUSE / 2), [], "a pause is a pause");
         assert_eq!(serve(0, PAUSE), [(1, 2)], "one at least");
         assert_eq!(serve(usize::MAX, 2 * PAUSE), [(1, 3)]);
-        assert_eq!(rights.due(), None);
+        assert_eq!(escrow.next_timeout(), None);
     }
 }

@@ -70,13 +70,13 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Returns the replica id and the transfer id of this incarnation, or `None` if the document has no rights.
     ///
     /// The store must list both before they are used, or the next incarnation would compute a wrong sum.
-    pub(crate) fn starting_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
-        self.state_mut().lists_later = !self.doc().has_rights() && self.doc().gains_rights();
+    pub(crate) fn incarnation_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
+        self.state_mut().defers_listing = !self.doc().has_rights() && self.doc().gains_rights();
         if !self.doc().has_rights() {
             return None;
         }
-        self.gain_rights(now);
-        self.node.ready_writer(now);
+        self.detect_first_rights(now);
+        self.node.ensure_writer(now);
         Some([self.replica()?, self.new_transfer_id()])
     }
 
@@ -92,24 +92,24 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// copy of the store runs.
     pub(crate) fn inherit(
         &mut self,
-        mut earlier: Vec<ReplicaId>,
+        mut predecessor_ids: Vec<ReplicaId>,
         transfer_id: ReplicaId,
-        is_sole: bool,
+        is_only_copy: bool,
         now: Now,
     ) {
         self.node.set_time(now);
         let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
-        if roster.is_disowned() {
+        if roster.is_store_retired() {
             // This node was retired. Its successor takes these rights, so a takeover here would duplicate them.
-            earlier.clear();
-        } else if !earlier.is_empty() {
-            roster.succeed(config);
+            predecessor_ids.clear();
+        } else if !predecessor_ids.is_empty() {
+            roster.adopt_former_ids(config);
         }
-        escrow.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
+        escrow.inherited = Some(Box::new(InheritedRights::new(predecessor_ids, transfer_id, is_only_copy)));
         self.list_ids();
         self.inherit_all(now);
         if self.has_clones() {
-            self.share_with_clones(now);
+            self.reconcile_clones(now);
         }
     }
 
@@ -119,9 +119,9 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(in crate::proto) fn inherit_all(&mut self, now: Now) {
         let Some(inherited) = &mut self.state_mut().inherited else { return };
         inherited.awaits_release = false;
-        let ids = inherited.of.clone();
-        let counter_paths = self.places_of(&ids);
-        for batch in self.in_updates(&counter_paths) {
+        let ids = inherited.predecessor_ids.clone();
+        let counter_paths = self.counter_paths_of(&ids);
+        for batch in self.split_into_batches(&counter_paths) {
             self.inherit_at(batch.iter().map(|path| &path[..]).collect(), now);
         }
     }
@@ -131,20 +131,19 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         // A node that was rejected as a duplicate has returned its rights to the transfer id, and must leave them there.
         // `begin_write` fails only on a frozen node. The rights then stay with the predecessors.
         let must_skip =
-            counter_paths.is_empty() || self.state().inherited.is_none() || self.state().is_double;
+            counter_paths.is_empty() || self.state().inherited.is_none() || self.state().is_duplicate;
         if must_skip || self.node.begin_write(now).is_err() {
             return;
         }
-        let Some(own_id) = self.replica() else { return };
+        let Some(local_id) = self.replica() else { return };
         let ViewMut { escrow, state, roster, config, .. } = self.node.view_mut();
         let Some(inherited) = &mut escrow.inherited else { return };
-        let (doc, _) = state.writing();
-        let InheritedRights { of: predecessor_ids, transfer_id: transfer_writer, awaits_release, .. } =
-            &mut **inherited;
+        let (doc, _) = state.doc_and_replica();
+        let InheritedRights { predecessor_ids, transfer_writer, awaits_release, .. } = &mut **inherited;
         // A store restored from a backup lacks the ids of later incarnations, which may have taken over the same rights.
         // The roster can still have these ids.
         let mut known_ids: Vec<ReplicaId> =
-            roster.own_ids().filter(|id| *id != own_id).chain(predecessor_ids.clone()).collect();
+            roster.local_ids().filter(|id| *id != local_id).chain(predecessor_ids.clone()).collect();
         known_ids.sort_unstable();
         known_ids.dedup();
         let drawn =
@@ -155,16 +154,22 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
                     && rights.together(&known_ids) < rights.together(predecessor_ids);
                 // Held units can become rights of a predecessor later, so the takeover must run again.
                 *awaits_release |= rights.held_back() > 0;
-                rights.inherit(if was_used_later { &known_ids } else { predecessor_ids }, own_id);
+                rights.inherit(if was_used_later { &known_ids } else { predecessor_ids }, local_id);
             });
         // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
         // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
         if let Ok(Some(_)) = self.node.finish_write(drawn, now) {
-            self.await_durable();
+            self.withhold_until_durable();
         }
         self.write_marks(now, |ViewMut { escrow, state, config, .. }| {
             let Some(inherited) = &mut escrow.inherited else { return false };
-            stage_marks(state, config, &inherited.of, &mut inherited.transfer_id, &counter_paths)
+            stage_marks(
+                state,
+                config,
+                &inherited.predecessor_ids,
+                &mut inherited.transfer_writer,
+                &counter_paths,
+            )
         });
     }
 
@@ -185,11 +190,12 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Lists the ids of this node and its predecessors on the roster. If the node is retired, its successor has no other
     /// source for them.
     pub(in crate::proto) fn list_ids(&mut self) {
-        if self.doc().has_rights() && self.view().roster.is_kept() {
-            let earlier = self.state().inherited.iter().flat_map(|inherited| &inherited.of).copied();
-            let ids: Vec<ReplicaId> = earlier.chain(self.replica()).collect();
+        if self.doc().has_rights() && self.view().roster.is_enabled() {
+            let predecessors =
+                self.state().inherited.iter().flat_map(|inherited| &inherited.predecessor_ids).copied();
+            let ids: Vec<ReplicaId> = predecessors.chain(self.replica()).collect();
             let ViewMut { roster, config, .. } = self.node.view_mut();
-            roster.list(&ids, config);
+            roster.register_ids(&ids, config);
         }
     }
 }
@@ -208,15 +214,17 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         }
         for (name, ids) in self.view().roster.retirements() {
             if let Some(mut retired_rights) = self.state_mut().retirements.remove(&name) {
-                if retired_rights.moved.is_none() {
-                    retired_rights.moved = self.take_over_retired(&ids, &mut retired_rights.transfer_id, now);
+                if retired_rights.transfer_updates.is_none() {
+                    retired_rights.transfer_updates =
+                        self.take_over_retired(&ids, &mut retired_rights.transfer_writer, now);
                 }
                 self.state_mut().retirements.insert(name, retired_rights);
             } else {
                 let transfer_id = self.new_transfer_id();
                 let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
                 roster.add_transfer_id(&name, transfer_id, config);
-                let retired_rights = RetiredRights { transfer_id: Replica::new(transfer_id), moved: None };
+                let retired_rights =
+                    RetiredRights { transfer_writer: Replica::new(transfer_id), transfer_updates: None };
                 escrow.retirements.insert(name, retired_rights);
             }
         }
@@ -237,19 +245,19 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         counter_paths.sort_unstable();
         counter_paths.dedup();
         let mut moved = CausalContext::default();
-        for batch in self.in_updates(&counter_paths) {
+        for batch in self.split_into_batches(&counter_paths) {
             self.node.begin_write(now).ok()?;
-            let own_id = self.replica()?;
+            let local_id = self.replica()?;
             let ViewMut { state, config, .. } = self.node.view_mut();
-            let (doc, _) = state.writing();
+            let (doc, _) = state.doc_and_replica();
             let batch: Vec<&[u8]> = batch.iter().map(|path| &path[..]).collect();
             let drawn =
                 doc.edit_rights(transfer_writer, &batch, &config.update_limits(), &mut |_, rights| {
-                    rights.inherit(ids, own_id);
+                    rights.inherit(ids, local_id);
                 });
             if let Some(update) = self.node.finish_write(drawn, now).ok()? {
                 moved.insert(update);
-                self.await_durable();
+                self.withhold_until_durable();
             }
             self.write_marks(now, |view| stage_marks(view.state, view.config, ids, transfer_writer, &batch));
         }
@@ -262,8 +270,11 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(super) fn close_retirements(&mut self) {
         let has_rights = self.doc().has_rights();
         for (name, _) in self.view().roster.retirements() {
-            let moved =
-                self.state().retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
+            let moved = self
+                .state()
+                .retirements
+                .get(&name)
+                .and_then(|retired_rights| retired_rights.transfer_updates.as_ref());
             if !has_rights || moved.is_some_and(|moved| self.has_stored_takeover(moved)) {
                 let ViewMut { escrow, roster, config, .. } = self.node.view_mut();
                 escrow.retirements.remove(&name);

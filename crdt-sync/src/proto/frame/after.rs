@@ -17,46 +17,50 @@ use crate::proto::error::PeerError;
 use crate::proto::wire::{Reader, vector};
 
 /// A full mesh has at most about this many writers.
-pub(crate) const MAX_NAMES: usize = 128;
+pub(crate) const MAX_DEPENDENCIES: usize = 128;
 
 /// Encodes the header that precedes the inner frame. `can_shorten` returns whether a short id is unambiguous for the
 /// receiver.
-pub(crate) fn head(names: &[Dot], is_told: impl Fn(ReplicaId) -> bool) -> Vec<u8> {
-    debug_assert!((1..=MAX_NAMES).contains(&names.len()));
-    let mut to = start(Kind::After);
-    to.count(names.len());
-    for name in names {
-        let is_short = is_told(name.replica);
-        to.number(name.seq << 1 | u64::from(is_short));
+pub(crate) fn encode_header(dependencies: &[Dot], can_shorten: impl Fn(ReplicaId) -> bool) -> Vec<u8> {
+    debug_assert!((1..=MAX_DEPENDENCIES).contains(&dependencies.len()));
+    let mut writer = start(Kind::After);
+    writer.count(dependencies.len());
+    for dot in dependencies {
+        let is_short = can_shorten(dot.replica);
+        writer.number(dot.seq << 1 | u64::from(is_short));
         if is_short {
-            to.raw(&short(name.replica));
+            writer.raw(&short(dot.replica));
         } else {
-            to.id(name.replica);
+            writer.id(dot.replica);
         }
     }
-    to.finish()
+    writer.finish()
 }
 
 /// Reads the dependencies. Returns `None` if a short id matches none of the known `ids`, or several.
-pub(crate) fn names(from: &mut Reader<'_>, ids: &CausalContext) -> Result<Option<Vec<Dot>>, PeerError> {
-    let count = vector::limited(from.number()?, "the number of overtaken writers", MAX_NAMES as u64)?;
+pub(crate) fn read_dependencies(
+    reader: &mut Reader<'_>,
+    ids: &CausalContext,
+) -> Result<Option<Vec<Dot>>, PeerError> {
+    let count =
+        vector::check_limit(reader.number()?, "the number of overtaken writers", MAX_DEPENDENCIES as u64)?;
     if count == 0 {
         return Err(FrameError::Order.into());
     }
-    let mut names: Vec<Dot> = Vec::new();
+    let mut dependencies: Vec<Dot> = Vec::new();
     for _ in 0..count {
-        let head = from.number()?;
-        let seq = head >> 1;
+        let tagged_seq = reader.number()?;
+        let seq = tagged_seq >> 1;
         if !(1..=Dot::MAX_SEQ).contains(&seq) {
             return Err(FrameError::Number.into());
         }
-        let writer = if head & 1 == 1 { resolve(from.array()?, ids) } else { Some(from.id()?) };
+        let writer = if tagged_seq & 1 == 1 { resolve(reader.array()?, ids) } else { Some(reader.id()?) };
         // Keep reading after an unresolved id, so that the reader ends at the inner frame.
         let Some(writer) = writer else { continue };
-        if names.last().is_some_and(|last| last.replica >= writer) {
+        if dependencies.last().is_some_and(|last| last.replica >= writer) {
             return Err(FrameError::Order.into());
         }
-        names.push(Dot::new(writer, seq));
+        dependencies.push(Dot::new(writer, seq));
     }
-    Ok((names.len() as u64 == count).then_some(names))
+    Ok((dependencies.len() as u64 == count).then_some(dependencies))
 }

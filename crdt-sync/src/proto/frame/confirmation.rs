@@ -12,17 +12,17 @@ use crate::proto::wire::{Reader, Writer, vector};
 
 /// Identifies one incarnation of a member. A name is not enough, because the next incarnation can lack the updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::proto) struct Tag(u64);
+pub(in crate::proto) struct IncarnationTag(u64);
 
-impl Tag {
+impl IncarnationTag {
     /// Returns the tag for the nonce of a hello.
-    pub(in crate::proto) fn of(nonce: [u8; 16]) -> Self {
+    pub(in crate::proto) fn from_nonce(nonce: [u8; 16]) -> Self {
         Self(u128::from_le_bytes(nonce) as u64)
     }
 }
 
 /// The members that have acknowledged a set of updates.
-pub(in crate::proto) type Reporters = BTreeSet<Tag>;
+pub(in crate::proto) type Reporters = BTreeSet<IncarnationTag>;
 
 /// Tags are random, so their sum identifies a set.
 pub(in crate::proto) fn checksum(reporters: &Reporters) -> u64 {
@@ -31,7 +31,7 @@ pub(in crate::proto) fn checksum(reporters: &Reporters) -> u64 {
 
 /// The durability that an ack guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proto) enum Level {
+pub(in crate::proto) enum AckLevel {
     Applied,
     /// The update is in the member's store, or applied if the member has no store.
     Stored,
@@ -39,7 +39,7 @@ pub(in crate::proto) enum Level {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::proto) struct Confirmation {
-    pub(in crate::proto) level: Level,
+    pub(in crate::proto) level: AckLevel,
     /// The checksum of the full reporter set, so that the receiver detects a lost frame.
     pub(in crate::proto) checksum: u64,
     /// The reporters that were added or removed since the previous confirmation.
@@ -48,27 +48,27 @@ pub(in crate::proto) struct Confirmation {
 }
 
 impl Confirmation {
-    pub(super) fn encode(&self, to: &mut Writer) {
-        to.flag(self.level == Level::Stored);
-        to.raw(&self.checksum.to_le_bytes());
-        to.count(self.changes.len());
+    pub(super) fn encode(&self, writer: &mut Writer) {
+        writer.flag(self.level == AckLevel::Stored);
+        writer.raw(&self.checksum.to_le_bytes());
+        writer.count(self.changes.len());
         for tag in &self.changes {
-            to.raw(&tag.0.to_le_bytes());
+            writer.raw(&tag.0.to_le_bytes());
         }
-        vector::encode(&self.updates, to);
+        vector::encode(&self.updates, writer);
     }
 
-    pub(super) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        let level = if from.flag()? { Level::Stored } else { Level::Applied };
-        let checksum = u64::from_le_bytes(from.array()?);
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        let level = if reader.flag()? { AckLevel::Stored } else { AckLevel::Applied };
+        let checksum = u64::from_le_bytes(reader.array()?);
         let mut changes = Reporters::new();
-        for _ in 0..from.number()? {
-            let tag = Tag(u64::from_le_bytes(from.array()?));
+        for _ in 0..reader.number()? {
+            let tag = IncarnationTag(u64::from_le_bytes(reader.array()?));
             if changes.last() >= Some(&tag) {
                 return Err(FrameError::Order);
             }
             changes.insert(tag);
         }
-        Ok(Self { level, checksum, changes, updates: vector::read(from)? })
+        Ok(Self { level, checksum, changes, updates: vector::read(reader)? })
     }
 }

@@ -11,7 +11,7 @@ use crate::proto::error::PeerError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Digest {
     /// Whether this digest responds to another one. A response triggers no further response.
-    pub(crate) answer: bool,
+    pub(crate) is_response: bool,
     /// Whether the state may include parts of updates that are not in the version vector.
     pub(crate) partial: bool,
     /// Whether all updates in the version vector are durable.
@@ -24,27 +24,27 @@ pub(crate) struct Digest {
 
 impl Digest {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = start(Kind::Digest);
-        to.u8(u8::from(self.answer) | u8::from(self.partial) << 1 | u8::from(self.durable) << 2);
-        to.raw(&self.vector.to_le_bytes());
-        to.raw(&self.fingerprint.to_le_bytes());
-        to.finish()
+        let mut writer = start(Kind::Digest);
+        writer.u8(u8::from(self.is_response) | u8::from(self.partial) << 1 | u8::from(self.durable) << 2);
+        writer.raw(&self.vector.to_le_bytes());
+        writer.raw(&self.fingerprint.to_le_bytes());
+        writer.finish()
     }
 
     pub(crate) fn decode(bytes: &[u8], config: &Config) -> Result<Self, PeerError> {
-        let (kind, mut from) = open(bytes, config)?;
+        let (kind, mut reader) = open(bytes, config)?;
         if kind != Kind::Digest {
             return Err(PeerError::Unexpected { frame: kind.name() });
         }
-        let flags = from.u8()?;
+        let flags = reader.u8()?;
         if flags > 7 {
             return Err(FrameError::Value.into());
         }
-        let vector = from.array()?;
-        let fingerprint = from.array()?;
-        from.finish()?;
+        let vector = reader.array()?;
+        let fingerprint = reader.array()?;
+        reader.finish()?;
         Ok(Self {
-            answer: flags & 1 != 0,
+            is_response: flags & 1 != 0,
             partial: flags & 2 != 0,
             durable: flags & 4 != 0,
             vector: u64::from_le_bytes(vector),

@@ -9,41 +9,41 @@ use crate::proto::error::PeerError;
 #[derive(Debug, Default)]
 pub(crate) struct Parts {
     /// The outgoing frame, and how many bytes of it were sent.
-    out: Vec<u8>,
-    done: usize,
+    outgoing: Vec<u8>,
+    sent_bytes: usize,
     /// The received bytes of the incoming frame.
-    come: Vec<u8>,
+    incoming: Vec<u8>,
 }
 
 /// The minimum size of a part. Without it, a small budget would make thousands of parts.
 const MIN_PART: usize = 16 << 10;
 /// The header of a part: version, kind and the `last` flag.
-const HEAD: usize = 3;
+const HEADER_LEN: usize = 3;
 
 impl Parts {
     /// Starts to send a frame in parts. No other frame may be sent before the last part.
     pub(crate) fn begin(&mut self, frame: Vec<u8>) {
-        self.out = frame;
-        self.done = 0;
+        self.outgoing = frame;
+        self.sent_bytes = 0;
     }
 
     /// Returns the next part, of about `budget` bytes and at most `max_len`. Returns `None` if there is no outgoing
     /// frame.
-    pub(crate) fn next(&mut self, budget: usize, room: usize) -> Option<Vec<u8>> {
-        let left = self.out.get(self.done..).filter(|left| !left.is_empty())?;
-        let len = budget.max(MIN_PART).min(room).saturating_sub(HEAD).max(1).min(left.len());
+    pub(crate) fn next(&mut self, budget: usize, max_len: usize) -> Option<Vec<u8>> {
+        let left = self.outgoing.get(self.sent_bytes..).filter(|left| !left.is_empty())?;
+        let len = budget.max(MIN_PART).min(max_len).saturating_sub(HEADER_LEN).max(1).min(left.len());
         let last = len == left.len();
         let part = Frame::Part { last, bytes: &left[..len] }.encode();
-        self.done += len;
+        self.sent_bytes += len;
         if last {
-            *self = Self { come: std::mem::take(&mut self.come), ..Self::default() };
+            *self = Self { incoming: std::mem::take(&mut self.incoming), ..Self::default() };
         }
         Some(part)
     }
 
     /// Returns whether there is an outgoing frame.
     pub(crate) fn is_sending(&self) -> bool {
-        self.done < self.out.len()
+        self.sent_bytes < self.outgoing.len()
     }
 
     /// Adds a part of the incoming frame, which may have up to `max_len` bytes in total. Returns the frame after the
@@ -52,18 +52,18 @@ impl Parts {
         &mut self,
         last: bool,
         bytes: &[u8],
-        most: usize,
+        max_len: usize,
     ) -> Result<Option<Vec<u8>>, PeerError> {
-        let found = (self.come.len() + bytes.len()) as u64;
-        let allowed = most as u64;
+        let found = (self.incoming.len() + bytes.len()) as u64;
+        let allowed = max_len as u64;
         if found > allowed {
             return Err(PeerError::LimitExceeded { limit: "max_frame", found, allowed });
         }
         if bytes.is_empty() {
             return Err(FrameError::Value.into());
         }
-        self.come.extend_from_slice(bytes);
-        Ok(last.then(|| std::mem::take(&mut self.come)))
+        self.incoming.extend_from_slice(bytes);
+        Ok(last.then(|| std::mem::take(&mut self.incoming)))
     }
 }
 

@@ -12,34 +12,37 @@ use crate::proto::wire::vector;
 use crate::proto::wire::{Reader, Writer};
 
 /// The maximum number of updates in a group. It is the same as in a frame of updates.
-pub(crate) const MAX_NUMBERS: u64 = 256;
+pub(crate) const MAX_UPDATES: u64 = 256;
 
 /// Returns the frame of a group.
-pub(crate) fn encode(numbers: &CausalContext, bytes: &[u8]) -> Vec<u8> {
-    let mut to = start(Kind::Group);
-    write(numbers, bytes, &mut to);
-    to.finish()
+pub(crate) fn encode(update_ids: &CausalContext, delta: &[u8]) -> Vec<u8> {
+    let mut writer = start(Kind::Group);
+    write(update_ids, delta, &mut writer);
+    writer.finish()
 }
 
-pub(crate) fn write(numbers: &CausalContext, bytes: &[u8], to: &mut Writer) {
-    vector::encode(numbers, to);
-    to.raw(bytes);
+pub(crate) fn write(update_ids: &CausalContext, delta: &[u8], writer: &mut Writer) {
+    vector::encode(update_ids, writer);
+    writer.raw(delta);
 }
 
 /// Decodes the frame of a group. `reader` starts after the kind.
-pub(crate) fn decode<'a>(from: Reader<'a>, config: &Config) -> Result<(CausalContext, &'a [u8]), PeerError> {
-    vector::limited(from.len() as u64, "max_update_bytes", config.max_update_bytes as u64)?;
-    read(from)
+pub(crate) fn decode<'a>(
+    reader: Reader<'a>,
+    config: &Config,
+) -> Result<(CausalContext, &'a [u8]), PeerError> {
+    vector::check_limit(reader.len() as u64, "max_update_bytes", config.max_update_bytes as u64)?;
+    read(reader)
 }
 
 /// Reads the update ids and the bytes of the delta.
-pub(crate) fn read(mut from: Reader<'_>) -> Result<(CausalContext, &[u8]), PeerError> {
-    let numbers = vector::read(&mut from)?;
-    if numbers.is_empty() {
+pub(crate) fn read(mut reader: Reader<'_>) -> Result<(CausalContext, &[u8]), PeerError> {
+    let update_ids = vector::read(&mut reader)?;
+    if update_ids.is_empty() {
         return Err(FrameError::Value.into());
     }
-    vector::limited(numbers.len(), "numbers of a group", MAX_NUMBERS)?;
-    Ok((numbers, from.rest()))
+    vector::check_limit(update_ids.len(), "numbers of a group", MAX_UPDATES)?;
+    Ok((update_ids, reader.rest()))
 }
 
 #[cfg(test)]

@@ -56,49 +56,51 @@ impl SpareId {
 }
 
 impl Handoff {
-    pub(super) fn encode(&self, to: &mut Writer) {
+    pub(super) fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Offer(offer) => {
-                to.u8(0);
-                to.u8(offer.rank);
-                to.flag(offer.is_stopping);
+                writer.u8(0);
+                writer.u8(offer.rank);
+                writer.flag(offer.is_stopping);
             }
             Self::Request { nonce } => {
-                to.u8(1);
-                to.number(*nonce);
+                writer.u8(1);
+                writer.number(*nonce);
             }
             Self::Grant { nonce, after, ids } => {
-                to.u8(2);
-                to.number(*nonce);
-                vector::encode(after, to);
-                to.count(ids.len());
+                writer.u8(2);
+                writer.number(*nonce);
+                vector::encode(after, writer);
+                writer.count(ids.len());
                 for spare in ids {
-                    to.id(spare.id);
-                    to.number(spare.last_update);
-                    to.number(spare.last_dot);
+                    writer.id(spare.id);
+                    writer.number(spare.last_update);
+                    writer.number(spare.last_dot);
                 }
             }
-            Self::Ack => to.u8(3),
+            Self::Ack => writer.u8(3),
         }
     }
 
-    pub(super) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        Ok(match from.u8()? {
-            0 => Self::Offer(IdOffer { rank: from.u8()?, is_stopping: from.flag()? }),
-            1 => Self::Request { nonce: from.number()? },
-            2 => Self::Grant { nonce: from.number()?, after: vector::read(from)?, ids: read_ids(from)? },
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        Ok(match reader.u8()? {
+            0 => Self::Offer(IdOffer { rank: reader.u8()?, is_stopping: reader.flag()? }),
+            1 => Self::Request { nonce: reader.number()? },
+            2 => {
+                Self::Grant { nonce: reader.number()?, after: vector::read(reader)?, ids: read_ids(reader)? }
+            }
             3 => Self::Ack,
             _ => return Err(FrameError::Value),
         })
     }
 }
 
-fn read_ids(from: &mut Reader<'_>) -> Result<Vec<SpareId>, FrameError> {
-    let count = from.number()?;
+fn read_ids(reader: &mut Reader<'_>) -> Result<Vec<SpareId>, FrameError> {
+    let count = reader.number()?;
     if count > MAX_SPARE_IDS as u64 {
         return Err(FrameError::Value);
     }
     (0..count)
-        .map(|_| Ok(SpareId { id: from.id()?, last_update: from.number()?, last_dot: from.number()? }))
+        .map(|_| Ok(SpareId { id: reader.id()?, last_update: reader.number()?, last_dot: reader.number()? }))
         .collect()
 }

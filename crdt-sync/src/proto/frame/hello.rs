@@ -47,13 +47,13 @@ use crate::proto::wire::{Reader, Writer};
 /// The node moves rights of bounded counters.
 pub(crate) const MOVES_RIGHTS: u64 = 1;
 /// The node accepts groups of merged updates.
-pub(crate) const TAKES_GROUPS: u64 = 2;
+pub(crate) const ACCEPTS_GROUPS: u64 = 2;
 /// The node keeps a member list.
 pub(crate) const KEEPS_MEMBERS: u64 = 8;
 /// The node exchanges long version vectors by their differences.
-pub(crate) const TAKES_BUCKETS: u64 = 16;
+pub(crate) const ACCEPTS_BUCKETS: u64 = 16;
 /// The node has separate limits for each link, and accepts long frames in parts.
-pub(crate) const LIMITS_EACH_LINK: u64 = 32;
+pub(crate) const PER_LINK_LIMITS: u64 = 32;
 /// The version vector in the hello is incomplete, and the full one follows.
 pub(crate) const VECTOR_FOLLOWS: u64 = 64;
 /// The node keeps a roster of members.
@@ -63,7 +63,7 @@ pub(crate) const READ_ONLY: u64 = 1024;
 /// The node links only to its neighbours, instead of forming a full mesh.
 pub(crate) const FEW_LINKS: u64 = 2048;
 /// The node sends the frame *save* before it waits for the store of a peer, and accepts this frame.
-pub(crate) const ASKS_TO_SAVE: u64 = 4096;
+pub(crate) const REQUESTS_SAVE: u64 = 4096;
 /// The node keeps the document without its type.
 pub(crate) const IS_UNTYPED: u64 = 8192;
 /// The node only keeps the member list.
@@ -71,11 +71,11 @@ pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
 /// The node is a client replica that can submit changes for validation.
 pub(crate) const OFFERS_CHANGES: u64 = 65536;
 /// The receiver of the hello may offer changes.
-pub(crate) const CHECKS_CHANGES: u64 = 131_072;
+pub(crate) const VALIDATES_CHANGES: u64 = 131_072;
 /// The node may have lost data, or still joins its cluster.
-pub(crate) const IS_UNSURE: u64 = 262_144;
+pub(crate) const MAYBE_INCOMPLETE: u64 = 262_144;
 /// The receiver of the hello may submit several changes to be validated together.
-pub(crate) const CHECKS_GROUPS: u64 = 524_288;
+pub(crate) const VALIDATES_GROUPS: u64 = 524_288;
 /// The node has frozen this document. Up to version 0.1.5, a node announces this only for named documents.
 pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
@@ -91,41 +91,41 @@ pub(crate) const PULLS: u64 = 33_554_432;
 pub(crate) const REUSES_IDS: u64 = 67_108_864;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
-const TAKES_V6: u64 = 32768;
+const ACCEPTS_V6: u64 = 32768;
 /// The node compares its type with that of a peer with another [`TYPE_HASH`].
 const CHECKS_SHAPE: u64 = 2_097_152;
 const TYPE_HASH: u64 = u64::MAX << 32;
 
 /// All features that this version knows.
-const KNOWN: u64 = MOVES_RIGHTS
-    | TAKES_GROUPS
+const KNOWN_FEATURES: u64 = MOVES_RIGHTS
+    | ACCEPTS_GROUPS
     | KEEPS_MEMBERS
-    | TAKES_BUCKETS
-    | LIMITS_EACH_LINK
+    | ACCEPTS_BUCKETS
+    | PER_LINK_LIMITS
     | VECTOR_FOLLOWS
     | KEEPS_ROSTER
     | READ_ONLY
     | FEW_LINKS
-    | ASKS_TO_SAVE
+    | REQUESTS_SAVE
     | IS_UNTYPED
     | HAS_NO_DOCUMENT
     | OFFERS_CHANGES
-    | CHECKS_CHANGES
-    | IS_UNSURE
-    | CHECKS_GROUPS
+    | VALIDATES_CHANGES
+    | MAYBE_INCOMPLETE
+    | VALIDATES_GROUPS
     | IS_FROZEN
     | CONFIRMS
     | PARKS
     | REWINDS
     | PULLS
     | REUSES_IDS
-    | TAKES_V6
+    | ACCEPTS_V6
     | CHECKS_SHAPE
     | TYPE_HASH;
 
 /// Returns the features of a node that accepts version 6 for this type.
 pub(crate) fn v6_features(shape: &Shape) -> u64 {
-    TAKES_V6 | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
+    ACCEPTS_V6 | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
 }
 
 /// Returns the features of a node that compares this type with those of its peers.
@@ -145,7 +145,7 @@ pub(crate) fn needs_shapes(ours: u64, theirs: u64) -> bool {
 
 /// Returns whether a node with the features `ours` reads the updates in the log of a node with `theirs`.
 pub(crate) fn reads_format(ours: u64, theirs: u64) -> bool {
-    theirs & TAKES_V6 == 0 || (ours ^ theirs) & (TAKES_V6 | TYPE_HASH) == 0
+    theirs & ACCEPTS_V6 == 0 || (ours ^ theirs) & (ACCEPTS_V6 | TYPE_HASH) == 0
 }
 
 /// The content of a compatible peer's hello.
@@ -156,7 +156,7 @@ pub(crate) struct Hello {
     /// Random for each incarnation.
     pub(crate) nonce: [u8; 16],
     /// The limits that the peer announces.
-    pub(crate) accepts: PeerLimits,
+    pub(crate) limits: PeerLimits,
     /// Whether the peer has no durable store. It then loses its data at a restart.
     pub(crate) volatile: bool,
     /// Whether the peer's state may include parts of updates that are not in its version vector.
@@ -169,26 +169,26 @@ pub(crate) struct Hello {
 
 impl Hello {
     /// Returns whether the peer accepts version 6 for this type.
-    pub(crate) fn takes_v6(&self, shape: &Shape) -> bool {
-        self.features & (TAKES_V6 | TYPE_HASH) == v6_features(shape)
+    pub(crate) fn accepts_v6(&self, shape: &Shape) -> bool {
+        self.features & (ACCEPTS_V6 | TYPE_HASH) == v6_features(shape)
     }
 
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.u8(OLDEST_VERSION);
-        to.u8(Kind::Hello as u8);
-        to.u8(VERSION);
-        to.number(self.features);
-        to.bytes(config.cluster.as_bytes());
-        to.raw(&self.nonce);
-        to.bytes(config.name.as_bytes());
-        for (_, limit) in self.accepts.fields() {
-            to.number(limit);
+        let mut writer = Writer::default();
+        writer.u8(OLDEST_VERSION);
+        writer.u8(Kind::Hello as u8);
+        writer.u8(VERSION);
+        writer.number(self.features);
+        writer.bytes(config.cluster.as_bytes());
+        writer.raw(&self.nonce);
+        writer.bytes(config.name.as_bytes());
+        for (_, limit) in self.limits.fields() {
+            writer.number(limit);
         }
-        to.u8(u8::from(self.volatile) | u8::from(self.partial) << 1);
-        to.raw(&self.fingerprint.to_le_bytes());
-        vector::encode(&self.updates, &mut to);
-        to.finish()
+        writer.u8(u8::from(self.volatile) | u8::from(self.partial) << 1);
+        writer.raw(&self.fingerprint.to_le_bytes());
+        vector::encode(&self.updates, &mut writer);
+        writer.finish()
     }
 
     /// Decodes the hello of a peer that the link has authenticated as `name`. `announced` has the limits that this node
@@ -196,52 +196,52 @@ impl Hello {
     pub(crate) fn decode(
         bytes: &[u8],
         name: &str,
-        told: &PeerLimits,
+        announced: &PeerLimits,
         config: &Config,
     ) -> Result<Self, PeerError> {
-        let (mut from, features, nonce, accepts) = head(bytes, name, config)?;
-        if features & LIMITS_EACH_LINK == 0 {
-            told.agree(&accepts)?;
+        let (mut reader, features, nonce, limits) = read_header(bytes, name, config)?;
+        if features & PER_LINK_LIMITS == 0 {
+            announced.check_equal(&limits)?;
         }
-        let flags = from.u8()?;
+        let flags = reader.u8()?;
         if flags > 3 {
             return Err(FrameError::Value.into());
         }
-        let fingerprint = u128::from_le_bytes(from.array()?);
-        let updates = vector::read(&mut from)?;
-        from.finish()?;
+        let fingerprint = u128::from_le_bytes(reader.array()?);
+        let updates = vector::read(&mut reader)?;
+        reader.finish()?;
         let volatile = flags & 1 != 0;
         let partial = flags & 2 != 0;
-        Ok(Self { features, nonce, accepts, volatile, partial, fingerprint, updates })
+        Ok(Self { features, nonce, limits, volatile, partial, fingerprint, updates })
     }
 
     /// Returns the limits of a peer that accepts only limits equal to its own.
     pub(crate) fn strict_limits(bytes: &[u8], name: &str, config: &Config) -> Option<PeerLimits> {
-        let (_, features, _, accepts) = head(bytes, name, config).ok()?;
-        (features & LIMITS_EACH_LINK == 0).then_some(accepts)
+        let (_, features, _, limits) = read_header(bytes, name, config).ok()?;
+        (features & PER_LINK_LIMITS == 0).then_some(limits)
     }
 }
 
 /// Reads the hello up to its limits. Returns these fields and the reader for the rest.
-fn head<'a>(
+fn read_header<'a>(
     bytes: &'a [u8],
     name: &str,
     config: &Config,
 ) -> Result<(Reader<'a>, u64, [u8; 16], PeerLimits), PeerError> {
-    let mut from = Reader::new(bytes);
-    agree_on_version(&mut from)?;
-    let features = from.number()? & KNOWN;
-    agree_on_cluster(&mut from, config)?;
-    let nonce = from.array()?;
-    agree_on_name(&mut from, name)?;
-    let limits = [from.number()?, from.number()?, from.number()?, from.number()?];
-    Ok((from, features, nonce, PeerLimits::new(limits)))
+    let mut reader = Reader::new(bytes);
+    check_version(&mut reader)?;
+    let features = reader.number()? & KNOWN_FEATURES;
+    check_cluster(&mut reader, config)?;
+    let nonce = reader.array()?;
+    check_name(&mut reader, name)?;
+    let limits = [reader.number()?, reader.number()?, reader.number()?, reader.number()?];
+    Ok((reader, features, nonce, PeerLimits::new(limits)))
 }
 
-fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {
-    let oldest = from.u8()?;
-    let _kind = from.u8()?;
-    let newest = from.u8()?;
+fn check_version(reader: &mut Reader<'_>) -> Result<(), PeerError> {
+    let oldest = reader.u8()?;
+    let _kind = reader.u8()?;
+    let newest = reader.u8()?;
     if oldest > newest {
         return Err(FrameError::Value.into());
     }
@@ -251,13 +251,13 @@ fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {
     Ok(())
 }
 
-fn agree_on_cluster(from: &mut Reader<'_>, config: &Config) -> Result<(), PeerError> {
-    let theirs = short_name(from, "cluster")?;
+fn check_cluster(reader: &mut Reader<'_>, config: &Config) -> Result<(), PeerError> {
+    let theirs = read_name(reader, "cluster")?;
     if theirs == config.cluster { Ok(()) } else { Err(PeerError::Cluster { theirs: theirs.to_owned() }) }
 }
 
-fn agree_on_name(from: &mut Reader<'_>, authenticated: &str) -> Result<(), PeerError> {
-    let announced = short_name(from, "name")?;
+fn check_name(reader: &mut Reader<'_>, authenticated: &str) -> Result<(), PeerError> {
+    let announced = read_name(reader, "name")?;
     if announced.is_empty() || announced == authenticated {
         return Ok(());
     }
@@ -266,8 +266,8 @@ fn agree_on_name(from: &mut Reader<'_>, authenticated: &str) -> Result<(), PeerE
     Err(PeerError::Name { authenticated, announced })
 }
 
-fn short_name<'a>(from: &mut Reader<'a>, limit: &'static str) -> Result<&'a str, PeerError> {
-    let name = from.str()?;
+fn read_name<'a>(reader: &mut Reader<'a>, limit: &'static str) -> Result<&'a str, PeerError> {
+    let name = reader.str()?;
     if name.len() > 255 {
         return Err(PeerError::LimitExceeded { limit, found: name.len() as u64, allowed: 255 });
     }

@@ -83,19 +83,19 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Shape;
 use crdt_core::{ReplicaId, Span};
 
-pub(super) use self::confirmation::{Confirmation, Level, Reporters, Tag, checksum};
+pub(super) use self::confirmation::{AckLevel, Confirmation, IncarnationTag, Reporters, checksum};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::handoff::{Handoff, IdOffer, MAX_SPARE_IDS, SpareId};
 pub(super) use self::hello::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
-    IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
-    PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
-    compares_types, needs_shapes, reads_format, shape_features, v6_features,
+    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNTYPED,
+    KEEPS_MEMBERS, KEEPS_ROSTER, MAYBE_INCOMPLETE, MOVES_RIGHTS, OFFERS_CHANGES, PARKS, PER_LINK_LIMITS,
+    PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS, REWINDS, VALIDATES_CHANGES, VALIDATES_GROUPS,
+    VECTOR_FOLLOWS, compares_types, needs_shapes, reads_format, shape_features, v6_features,
 };
 pub(super) use self::kind::Kind;
 pub(super) use self::packed::Packed;
-pub(super) use self::short_ids::is_told_by_short;
+pub(super) use self::short_ids::can_use_short_id;
 pub(super) use self::spans::max_spans;
 pub(super) use self::stems::Stems;
 pub(super) use self::updates::{Updates, UpdatesWriter};
@@ -217,12 +217,12 @@ pub(super) enum AbortReason {
 /// Checks the size and the version of a received frame. Returns its kind, and a reader of its fields.
 pub(super) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<(Kind, Reader<'a>), PeerError> {
     // The size comes first, because it limits the work and the memory of each decoder (I16).
-    vector::limited(bytes.len() as u64, "max_frame", config.max_frame as u64)?;
-    open_joined(bytes)
+    vector::check_limit(bytes.len() as u64, "max_frame", config.max_frame as u64)?;
+    open_reassembled(bytes)
 }
 
 /// Like [`open`], but without the check of the size. A frame that arrived in parts may exceed `max_frame`.
-pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError> {
+pub(super) fn open_reassembled(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError> {
     let mut reader = Reader::new(bytes);
     // The other bits of this byte are already data, so the reader must not skip it.
     if bytes.first().is_some_and(|first| first & UPDATES != 0) {
@@ -248,14 +248,14 @@ pub(super) fn is_datagram(bytes: &[u8]) -> bool {
 /// Returns whether these bytes are the confirmation of a mesh.
 #[cfg(feature = "sim")]
 pub(super) fn is_confirmation(bytes: &[u8]) -> bool {
-    open_joined(bytes).is_ok_and(|(kind, _)| kind == Kind::Confirm)
+    open_reassembled(bytes).is_ok_and(|(kind, _)| kind == Kind::Confirm)
 }
 
 /// Returns the frame *shape*, which describes the type of the sender's document.
 pub(super) fn shape(shape: &Shape) -> Vec<u8> {
-    let mut to = start(Kind::Shape);
-    to.raw(&shape.to_bytes());
-    to.finish()
+    let mut writer = start(Kind::Shape);
+    writer.raw(&shape.to_bytes());
+    writer.finish()
 }
 
 /// Returns a writer that has the version and the kind, and is ready for the fields.
@@ -270,81 +270,81 @@ fn start(kind: Kind) -> Writer {
 impl<'a> Frame<'a> {
     /// Returns the bytes of the frame. The caller divides them into parts if they exceed the peer's limit.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut to = start(self.kind());
+        let mut writer = start(self.kind());
         match self {
             Self::Applied(updates) | Self::Durable(updates) | Self::Save(updates) | Self::Offer(updates) => {
-                vector::encode(updates, &mut to);
+                vector::encode(updates, &mut writer);
             }
-            Self::Ask { id } | Self::All { id } | Self::Rewound { id } => to.number(*id),
+            Self::Ask { id } | Self::All { id } | Self::Rewound { id } => writer.number(*id),
             Self::News { id, hash, updates } => {
-                to.number(*id);
+                writer.number(*id);
                 // A hash uses all its bits, so a fixed width is shorter than base 128.
-                to.raw(&hash.to_le_bytes());
-                vector::encode(updates, &mut to);
+                writer.raw(&hash.to_le_bytes());
+                vector::encode(updates, &mut writer);
             }
             Self::Vector { id: number, updates }
             | Self::Rewind { id: number, updates }
             | Self::Pull { span_ms: number, updates } => {
-                to.number(*number);
-                vector::encode(updates, &mut to);
+                writer.number(*number);
+                vector::encode(updates, &mut writer);
             }
-            Self::Buckets(buckets) => buckets.encode(&mut to),
-            Self::Rest(rest) => rest.encode(&mut to),
+            Self::Buckets(buckets) => buckets.encode(&mut writer),
+            Self::Rest(rest) => rest.encode(&mut writer),
 
-            Self::Prune(writers) => encode_writers(writers, &mut to),
+            Self::Prune(writers) => encode_writers(writers, &mut writer),
             Self::Mesh { is_inside, needs_reporters } => {
-                to.flag(*is_inside);
-                to.flag(*needs_reporters);
+                writer.flag(*is_inside);
+                writer.flag(*needs_reporters);
             }
-            Self::Confirm(confirmation) => confirmation.encode(&mut to),
+            Self::Confirm(confirmation) => confirmation.encode(&mut writer),
             Self::Pulled => {}
 
             Self::Request { id, context } => {
-                to.number(*id);
-                vector::encode(context, &mut to);
+                writer.number(*id);
+                vector::encode(context, &mut writer);
             }
             Self::Begin { id, updates, parts, unseen } => {
-                to.number(*id);
-                vector::encode(updates, &mut to);
-                vector::encode(parts, &mut to);
-                vector::encode(unseen, &mut to);
+                writer.number(*id);
+                vector::encode(updates, &mut writer);
+                vector::encode(parts, &mut writer);
+                vector::encode(unseen, &mut writer);
             }
             Self::Compare { id, index, spans } | Self::Compared { id, index, spans } => {
-                to.number(*id);
-                to.number(*index);
-                spans::encode(spans, &mut to);
+                writer.number(*id);
+                writer.number(*index);
+                spans::encode(spans, &mut writer);
             }
             Self::Chunk { id, index, last, bytes } => {
-                to.number(*id);
-                to.number(*index);
-                to.flag(*last);
+                writer.number(*id);
+                writer.number(*index);
+                writer.flag(*last);
                 // These bytes reach to the end of the frame, so they need no length and must come last.
-                to.raw(bytes);
+                writer.raw(bytes);
             }
             Self::End { id, chunks } => {
-                to.number(*id);
-                to.number(*chunks);
+                writer.number(*id);
+                writer.number(*chunks);
             }
             Self::Abort { id, reason } => {
-                to.number(*id);
-                to.u8(*reason as u8);
+                writer.number(*id);
+                writer.u8(*reason as u8);
             }
 
             Self::Writer { id, leaving } => {
-                to.id(*id);
-                to.flag(*leaving);
+                writer.id(*id);
+                writer.flag(*leaving);
             }
-            Self::Want(wants) => encode_wants(wants, &mut to),
+            Self::Want(wants) => encode_wants(wants, &mut writer),
 
             Self::Part { last, bytes } => {
-                to.flag(*last);
-                to.raw(bytes);
+                writer.flag(*last);
+                writer.raw(bytes);
             }
-            Self::Limits(limits) => encode_limits(limits, &mut to),
-            Self::Members(body) | Self::Roster(body) => to.raw(body),
-            Self::Handoff(message) => message.encode(&mut to),
+            Self::Limits(limits) => encode_limits(limits, &mut writer),
+            Self::Members(body) | Self::Roster(body) => writer.raw(body),
+            Self::Handoff(message) => message.encode(&mut writer),
         }
-        to.finish()
+        writer.finish()
     }
 
     /// Decodes the fields of a frame, with the kind and the reader from [`open`].
@@ -475,19 +475,19 @@ impl AbortReason {
     }
 }
 
-fn encode_writers(writers: &BTreeSet<ReplicaId>, to: &mut Writer) {
-    to.count(writers.len());
+fn encode_writers(writers: &BTreeSet<ReplicaId>, writer: &mut Writer) {
+    writer.count(writers.len());
     for id in writers {
-        to.id(*id);
+        writer.id(*id);
     }
 }
 
-fn decode_writers(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
+fn decode_writers(reader: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
     // The count needs no limit: nothing is preallocated, and a false count fails at the end of the input.
-    let count = from.number()?;
+    let count = reader.number()?;
     let mut writers = BTreeSet::new();
     for _ in 0..count {
-        let id = from.id()?;
+        let id = reader.id()?;
         // Another order or a repeated id would give the same set a second encoding.
         if writers.last().is_some_and(|previous| *previous >= id) {
             return Err(FrameError::Order.into());
@@ -497,39 +497,39 @@ fn decode_writers(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerErro
     Ok(writers)
 }
 
-fn encode_wants(wants: &[(Levels, &[u8])], to: &mut Writer) {
-    to.count(wants.len());
+fn encode_wants(wants: &[(Levels, &[u8])], writer: &mut Writer) {
+    writer.count(wants.len());
     for (levels, counter_path) in wants {
-        to.number(levels.needed);
-        to.number(levels.wished);
-        to.bytes(counter_path);
+        writer.number(levels.needed);
+        writer.number(levels.desired);
+        writer.bytes(counter_path);
     }
 }
 
-fn decode_wants<'a>(from: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
+fn decode_wants<'a>(reader: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
     // The receiver decodes and keeps each path, so their number has a limit (I16).
-    let count = vector::limited(from.number()?, "wants", MAX_WANTS as u64)?;
+    let count = vector::check_limit(reader.number()?, "wants", MAX_WANTS as u64)?;
     if count == 0 {
         return Err(FrameError::Value.into());
     }
     let mut wants = Vec::new();
     for _ in 0..count {
-        let levels = Levels { needed: from.number()?, wished: from.number()? };
-        let counter_path = from.bytes()?;
+        let levels = Levels { needed: reader.number()?, desired: reader.number()? };
+        let counter_path = reader.bytes()?;
         wants.push((levels, counter_path));
     }
     Ok(wants)
 }
 
-fn encode_limits(limits: &PeerLimits, to: &mut Writer) {
+fn encode_limits(limits: &PeerLimits, writer: &mut Writer) {
     for (_name, limit) in limits.fields() {
-        to.number(limit);
+        writer.number(limit);
     }
 }
 
 /// Reads the limits in the order of [`PeerLimits::fields`].
-fn decode_limits(from: &mut Reader<'_>) -> Result<PeerLimits, FrameError> {
-    Ok(PeerLimits::new([from.number()?, from.number()?, from.number()?, from.number()?]))
+fn decode_limits(reader: &mut Reader<'_>) -> Result<PeerLimits, FrameError> {
+    Ok(PeerLimits::new([reader.number()?, reader.number()?, reader.number()?, reader.number()?]))
 }
 
 #[cfg(test)]

@@ -12,16 +12,16 @@ use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
 
 /// The first bytes of a replica id.
-pub(super) type Short = [u8; 2];
+pub(super) type ShortId = [u8; 2];
 
-pub(super) fn short(id: ReplicaId) -> Short {
+pub(super) fn short(id: ReplicaId) -> ShortId {
     let [first, second, ..] = *id.as_bytes();
     [first, second]
 }
 
 /// Returns the id with these first bytes, if there is exactly one.
-pub(super) fn resolve(short: Short, ids: &CausalContext) -> Option<ReplicaId> {
-    let mut matches = like(short, ids);
+pub(super) fn resolve(short: ShortId, ids: &CausalContext) -> Option<ReplicaId> {
+    let mut matches = with_prefix(short, ids);
     let id = matches.next()?;
     let is_unique = matches.next().is_none();
     is_unique.then_some(id)
@@ -29,18 +29,19 @@ pub(super) fn resolve(short: Short, ids: &CausalContext) -> Option<ReplicaId> {
 
 /// Returns whether a peer can resolve the short form of `id`, judging by its acknowledged updates `theirs` and the
 /// local version vector `ours`.
-pub(crate) fn is_told_by_short(id: ReplicaId, theirs: &CausalContext, ours: &CausalContext) -> bool {
-    theirs.get(id).is_some() && like(short(id), ours).chain(like(short(id), theirs)).all(|like| like == id)
+pub(crate) fn can_use_short_id(id: ReplicaId, theirs: &CausalContext, ours: &CausalContext) -> bool {
+    theirs.get(id).is_some()
+        && with_prefix(short(id), ours).chain(with_prefix(short(id), theirs)).all(|like| like == id)
 }
 
 /// Returns the ids with these first bytes.
-fn like(short: Short, ids: &CausalContext) -> impl Iterator<Item = ReplicaId> {
+fn with_prefix(short: ShortId, ids: &CausalContext) -> impl Iterator<Item = ReplicaId> {
     let (from, to) = bounds(short);
     ids.range(from..=to).map(|(id, _)| id)
 }
 
 /// Returns the lowest and the highest possible id with these first bytes.
-fn bounds(short: Short) -> (ReplicaId, ReplicaId) {
+fn bounds(short: ShortId) -> (ReplicaId, ReplicaId) {
     let bound = |fill| {
         let mut bytes = [fill; 16];
         bytes[..short.len()].copy_from_slice(&short);

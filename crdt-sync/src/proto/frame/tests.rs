@@ -23,7 +23,7 @@ fn span(first: u64, blocks: u64, hash: u64) -> Span {
 }
 
 fn levels(needed: u64, wished: u64) -> Levels {
-    Levels { needed, wished }
+    Levels { needed, desired: wished }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -67,9 +67,9 @@ fn golden() -> Vec<(Frame<'static>, String)> {
         (Frame::Mesh { is_inside: true, needs_reporters: false }, "01210100".into()),
         (
             Frame::Confirm(Confirmation {
-                level: Level::Stored,
+                level: AckLevel::Stored,
                 checksum: 7,
-                changes: [Tag::of([5; 16])].into(),
+                changes: [IncarnationTag::from_nonce([5; 16])].into(),
                 updates: vector(&[(2, 4, 4)]),
             }),
             format!("012201070000000000000001050505050505050501{ID_2}010300"),
@@ -103,7 +103,7 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             format!("011507020100000000000001{ID_1}010000"),
         ),
         (Frame::All { id: 300 }, "0116ac02".into()),
-        (Frame::Limits(config().accepts()), format!("0117{LIMITS}")),
+        (Frame::Limits(config().peer_limits()), format!("0117{LIMITS}")),
         (Frame::Writer { id: ReplicaId::from_u128(2), leaving: false }, format!("0111{ID_2}00")),
         (Frame::Want(vec![(levels(1, 300), b"ab"), (levels(0, 9), b"")]), "01120201ac02026162000900".into()),
     ]
@@ -120,7 +120,7 @@ fn hello() -> Hello {
     Hello {
         features: 0,
         nonce,
-        accepts: config().accepts(),
+        limits: config().peer_limits(),
         volatile: true,
         partial: false,
         fingerprint,
@@ -129,7 +129,7 @@ fn hello() -> Hello {
 }
 
 #[test]
-fn the_bytes_of_frames_stay_as_they_are() {
+fn frame_encoding_is_stable() {
     for (frame, bytes) in golden() {
         assert_eq!(hex(&frame.encode()), bytes, "{frame:?}");
         assert_eq!(decode(&frame.encode()), Ok(frame));
@@ -137,29 +137,29 @@ fn the_bytes_of_frames_stay_as_they_are() {
 }
 
 #[test]
-fn the_bytes_of_a_hello_stay_as_they_are() {
+fn hello_encoding_is_stable() {
     let nonce = "09".repeat(16);
     let fingerprint = "05000000000000000000000000000000";
     let expected =
         format!("01010100{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001", "0473686f70", "05746f6b796f");
     assert_eq!(hex(&hello().encode(&config())), expected);
     assert_eq!(
-        Hello::decode(&hello().encode(&config()), "tokyo", &config().accepts(), &config()),
+        Hello::decode(&hello().encode(&config()), "tokyo", &config().peer_limits(), &config()),
         Ok(hello())
     );
 }
 
 /// A future version may have more features. Both nodes can still communicate.
 #[test]
-fn features_that_are_not_known_here_are_no_obstacle() {
+fn unknown_features_are_ignored() {
     let mut bytes = hello().encode(&config());
     assert_eq!(bytes[3], 0, "the features");
     bytes[3] = 0x04;
-    assert_eq!(Hello::decode(&bytes, "tokyo", &config().accepts(), &config()), Ok(hello()));
+    assert_eq!(Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
     let both = Hello { features: 0xffff_ffff_07ff_fcfb, ..hello() };
     assert_eq!(
-        Hello::decode(&bytes, "tokyo", &config().accepts(), &config()),
+        Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()),
         Ok(both.clone()),
         "all bits at once"
     );
@@ -167,8 +167,9 @@ fn features_that_are_not_known_here_are_no_obstacle() {
 }
 
 #[test]
-fn the_bytes_of_a_digest_stay_as_they_are() {
-    let digest = Digest { answer: true, partial: false, durable: false, vector: 0x0102, fingerprint: 0x0304 };
+fn digest_encoding_is_stable() {
+    let digest =
+        Digest { is_response: true, partial: false, durable: false, vector: 0x0102, fingerprint: 0x0304 };
     let expected = "011001".to_owned() + "0201000000000000" + "04030000000000000000000000000000";
     assert_eq!(hex(&digest.encode()), expected);
     assert_eq!(Digest::decode(&digest.encode(), &config()), Ok(digest));
@@ -177,7 +178,7 @@ fn the_bytes_of_a_digest_stay_as_they_are() {
 }
 
 #[test]
-fn every_cut_and_every_addition_is_refused() {
+fn truncation_and_trailing_bytes_are_rejected() {
     let frames =
         golden().into_iter().filter(|(frame, _)| !matches!(frame, Frame::Chunk { .. } | Frame::Part { .. }));
     for (frame, _) in frames {
@@ -189,14 +190,17 @@ fn every_cut_and_every_addition_is_refused() {
     }
     let (bytes, config) = (hello().encode(&config()), config());
     for cut in 0..bytes.len() {
-        assert!(Hello::decode(&bytes[..cut], "tokyo", &config.accepts(), &config).is_err());
+        assert!(Hello::decode(&bytes[..cut], "tokyo", &config.peer_limits(), &config).is_err());
     }
     let longer = [&bytes[..], &[0]].concat();
-    assert_eq!(Hello::decode(&longer, "tokyo", &config.accepts(), &config), Err(FrameError::Trailing.into()));
+    assert_eq!(
+        Hello::decode(&longer, "tokyo", &config.peer_limits(), &config),
+        Err(FrameError::Trailing.into())
+    );
 }
 
 #[test]
-fn no_single_changed_byte_makes_a_reader_panic_or_gives_a_second_form() {
+fn corrupted_frames_are_rejected_or_canonical() {
     let frames = golden().into_iter().map(|(frame, _)| frame.encode());
     for bytes in frames {
         for at in 0..bytes.len() {
@@ -212,17 +216,17 @@ fn no_single_changed_byte_makes_a_reader_panic_or_gives_a_second_form() {
 }
 
 #[test]
-fn a_request_for_rights_names_some_places_and_not_too_many() {
+fn rights_request_has_a_bounded_counter_count() {
     assert_eq!(decode(&[1, 18, 0]), Err(FrameError::Value.into()));
     let wants = |count| Frame::Want(vec![(levels(1, 1), &b""[..]); count]).encode();
     assert!(decode(&wants(MAX_WANTS)).is_ok());
     let (found, allowed) = (MAX_WANTS as u64 + 1, MAX_WANTS as u64);
-    let refused = PeerError::LimitExceeded { limit: "wants", found, allowed };
-    assert_eq!(decode(&wants(MAX_WANTS + 1)), Err(refused));
+    let error = PeerError::LimitExceeded { limit: "wants", found, allowed };
+    assert_eq!(decode(&wants(MAX_WANTS + 1)), Err(error));
 }
 
 #[test]
-fn strange_versions_and_kinds_are_named() {
+fn errors_name_unknown_versions_and_kinds() {
     let version = |byte| decode(&[byte, 4, 0]).expect_err("no such version");
     assert_eq!(version(0), FrameError::Version(0).into());
     assert_eq!(version(2), FrameError::Version(2).into());
@@ -231,49 +235,52 @@ fn strange_versions_and_kinds_are_named() {
 }
 
 #[test]
-fn a_frame_over_the_limit_is_refused_unread() {
+fn oversized_frame_is_rejected_before_decoding() {
     let mut config = config();
     config.max_frame = 10;
-    let refused = open(&[1; 11], &config).err();
-    assert_eq!(refused, Some(PeerError::LimitExceeded { limit: "max_frame", found: 11, allowed: 10 }));
+    let error = open(&[1; 11], &config).err();
+    assert_eq!(error, Some(PeerError::LimitExceeded { limit: "max_frame", found: 11, allowed: 10 }));
 }
 
 /// Decodes our hello with a configuration that `change` has modified.
-fn greeted(change: impl FnOnce(&mut Config)) -> Result<Hello, PeerError> {
+fn decode_hello_with(change: impl FnOnce(&mut Config)) -> Result<Hello, PeerError> {
     let mut theirs = config();
     change(&mut theirs);
-    Hello::decode(&hello().encode(&config()), "tokyo", &theirs.accepts(), &theirs)
+    Hello::decode(&hello().encode(&config()), "tokyo", &theirs.peer_limits(), &theirs)
 }
 
 #[test]
-fn a_hello_of_another_cluster_or_with_other_limits_is_refused() {
-    assert_eq!(greeted(|c| c.cluster = "bank".into()), Err(PeerError::Cluster { theirs: "shop".into() }));
-    let refused = |change: fn(&mut Config)| match greeted(change) {
+fn hello_with_wrong_cluster_or_limits_is_rejected() {
+    assert_eq!(
+        decode_hello_with(|c| c.cluster = "bank".into()),
+        Err(PeerError::Cluster { theirs: "shop".into() })
+    );
+    let mismatched_limit = |change: fn(&mut Config)| match decode_hello_with(change) {
         Err(PeerError::LimitMismatch { limit, .. }) => limit,
         other => panic!("{other:?}"),
     };
-    assert_eq!(refused(|c| c.max_update_bytes += 1), "max_update_bytes");
-    assert_eq!(refused(|c| c.max_chunk_bytes += 1), "max_chunk_bytes");
-    assert_eq!(refused(|c| c.max_replicas += 1), "max_replicas");
-    assert_eq!(refused(|c| c.max_runs += 1), "max_runs");
-    assert!(greeted(|c| c.log_bytes += 1).is_ok(), "not a limit to agree on");
+    assert_eq!(mismatched_limit(|c| c.max_update_bytes += 1), "max_update_bytes");
+    assert_eq!(mismatched_limit(|c| c.max_chunk_bytes += 1), "max_chunk_bytes");
+    assert_eq!(mismatched_limit(|c| c.max_replicas += 1), "max_replicas");
+    assert_eq!(mismatched_limit(|c| c.max_runs += 1), "max_runs");
+    assert!(decode_hello_with(|c| c.log_bytes += 1).is_ok(), "not a limit to agree on");
 }
 
 #[test]
-fn a_hello_under_another_name_than_the_link_authenticated_is_refused() {
+fn hello_with_unauthenticated_name_is_rejected() {
     let (authenticated, announced) = ("london".to_owned(), "tokyo".to_owned());
-    let refused = Hello::decode(&hello().encode(&config()), "london", &config().accepts(), &config());
-    assert_eq!(refused, Err(PeerError::Name { authenticated, announced }));
+    let result = Hello::decode(&hello().encode(&config()), "london", &config().peer_limits(), &config());
+    assert_eq!(result, Err(PeerError::Name { authenticated, announced }));
     let unnamed = hello().encode(&Config::new("shop"));
-    assert!(Hello::decode(&unnamed, "london", &config().accepts(), &config()).is_ok());
+    assert!(Hello::decode(&unnamed, "london", &config().peer_limits(), &config()).is_ok());
 }
 
 #[test]
-fn a_hello_of_another_version_is_refused_before_the_rest_is_read() {
-    let refused = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().accepts(), &config());
-    assert_eq!(refused(&[2, 1, 3]), Err(PeerError::Version { ours: (1, 1), theirs: (2, 3) }));
-    assert_eq!(refused(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 1), theirs: (0, 0) }));
-    assert_eq!(refused(&[3, 1, 2]), Err(FrameError::Value.into()));
+fn hello_version_is_checked_first() {
+    let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().peer_limits(), &config());
+    assert_eq!(decode_hello(&[2, 1, 3]), Err(PeerError::Version { ours: (1, 1), theirs: (2, 3) }));
+    assert_eq!(decode_hello(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 1), theirs: (0, 0) }));
+    assert_eq!(decode_hello(&[3, 1, 2]), Err(FrameError::Value.into()));
     let newer = { [&[1, 1, 9][..], &hello().encode(&config())[3..]].concat() };
-    assert_eq!(refused(&newer), Ok(hello()), "a newer peer that still speaks our version");
+    assert_eq!(decode_hello(&newer), Ok(hello()), "a newer peer that still speaks our version");
 }

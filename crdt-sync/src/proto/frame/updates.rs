@@ -35,7 +35,7 @@ use std::ops::Range;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId};
 
-use super::packed::{Form, Packed};
+use super::packed::{Packed, Prefix};
 use super::short_ids::{resolve, short};
 use super::{FrameError, UPDATES};
 use crate::proto::config::Config;
@@ -52,49 +52,49 @@ const MAX_ORIGINS: usize = 256;
 const LAST: u8 = 2;
 
 /// Codes for the omitted prefix in an odd header.
-const WHOLE: u64 = 0;
-const OWN: u64 = 1;
-const EXPECTED: u64 = 2;
-const ADDITION: u64 = 3;
+const NO_PREFIX: u64 = 0;
+const SINGLE_WRITER: u64 = 1;
+const EXPECTED_ADDITION: u64 = 2;
+const OTHER_ADDITION: u64 = 3;
 
 /// Codes for the writer in an odd header.
-const NEW: u64 = 0;
-const SHORT: u64 = 1;
-const SAME: u64 = 2;
-const FIRST: u64 = 3;
+const FULL_ID: u64 = 0;
+const SHORT_ID: u64 = 1;
+const SAME_WRITER: u64 = 2;
+const FIRST_INDEX: u64 = 3;
 
 /// A writer in the frame, with the values that both ends predict for its next update.
 #[derive(Clone, Copy)]
 struct Origin {
     id: ReplicaId,
     /// The expected sequence number of the next update.
-    next: u64,
+    next_seq: u64,
     /// The expected `prev_seq` of the next addition, see [`Prefix::Addition`]. `None` before the first one.
-    before: Option<u64>,
+    prev_seq: Option<u64>,
 }
 
 impl Origin {
     fn new(id: ReplicaId) -> Self {
-        Self { id, next: 1, before: None }
+        Self { id, next_seq: 1, prev_seq: None }
     }
 
     /// Returns the expected `prev_seq` of an addition in the update with this sequence number.
     fn expected(&self, seq: u64) -> u64 {
-        self.before.unwrap_or(seq - 1)
+        self.prev_seq.unwrap_or(seq - 1)
     }
 
     /// Records an update, and derives the next expected values from it.
-    fn pass(&mut self, seq: u64, form: Form) {
-        self.next = seq + 1;
-        if let Form::Addition { before } = form {
-            self.before = Some(before.wrapping_add(1));
+    fn advance(&mut self, seq: u64, prefix: Prefix) {
+        self.next_seq = seq + 1;
+        if let Prefix::Addition { prev_seq: before } = prefix {
+            self.prev_seq = Some(before.wrapping_add(1));
         }
     }
 }
 
 /// A frame of updates under construction.
 pub(crate) struct UpdatesWriter {
-    to: Writer,
+    writer: Writer,
     origins: Vec<Origin>,
     /// The index of the last update's writer in `origins`.
     current: Option<usize>,
@@ -105,7 +105,7 @@ pub(crate) struct UpdatesWriter {
 
 impl UpdatesWriter {
     pub(crate) fn new() -> Self {
-        Self { to: Writer::default(), origins: Vec::new(), current: None, last: None, count: 0 }
+        Self { writer: Writer::default(), origins: Vec::new(), current: None, last: None, count: 0 }
     }
 
     /// Adds an update, unless the frame would exceed `budget`. Always accepts the first one. `can_shorten` returns
@@ -114,75 +114,75 @@ impl UpdatesWriter {
         &mut self,
         update: &Update<'_>,
         budget: usize,
-        is_told: impl FnOnce(ReplicaId) -> bool,
+        can_shorten: impl FnOnce(ReplicaId) -> bool,
     ) -> bool {
-        let Dot { replica, seq } = update.number;
-        let place = self.origins.iter().position(|origin| origin.id == replica);
-        if place.is_none() && self.origins.len() == MAX_ORIGINS || self.count == MAX_UPDATES {
+        let Dot { replica, seq } = update.id;
+        let index = self.origins.iter().position(|origin| origin.id == replica);
+        if index.is_none() && self.origins.len() == MAX_ORIGINS || self.count == MAX_UPDATES {
             return false;
         }
-        let mut origin = place.map_or(Origin::new(replica), |place| self.origins[place]);
+        let mut origin = index.map_or(Origin::new(replica), |index| self.origins[index]);
         let packed = Packed::new(update.bytes, replica);
-        let at = self.to.len();
-        let length = self.head(place, &origin, seq, &packed, is_told);
-        if self.count > 0 && self.to.len() + packed.rest.len() > budget {
-            self.to.truncate(at);
+        let offset = self.writer.len();
+        let length = self.write_header(index, &origin, seq, &packed, can_shorten);
+        if self.count > 0 && self.writer.len() + packed.rest.len() > budget {
+            self.writer.truncate(offset);
             return false;
         }
-        self.to.raw(packed.rest);
-        origin.pass(seq, packed.form);
-        match place {
-            Some(place) => self.origins[place] = origin,
+        self.writer.raw(packed.rest);
+        origin.advance(seq, packed.prefix);
+        match index {
+            Some(index) => self.origins[index] = origin,
             None => self.origins.push(origin),
         }
-        self.current = place.or(Some(self.origins.len() - 1));
-        self.last = length.map(|length| (at, length));
+        self.current = index.or(Some(self.origins.len() - 1));
+        self.last = length.map(|length| (offset, length));
         self.count += 1;
         true
     }
 
     /// Writes everything before the bytes of the update. Returns the range of the length field if the header is odd.
-    fn head(
+    fn write_header(
         &mut self,
-        place: Option<usize>,
+        index: Option<usize>,
         origin: &Origin,
         seq: u64,
         packed: &Packed<'_>,
-        is_told: impl FnOnce(ReplicaId) -> bool,
+        can_shorten: impl FnOnce(ReplicaId) -> bool,
     ) -> Option<Range<usize>> {
         let len = packed.rest.len() as u64;
-        let step = zigzag(seq, origin.next);
-        let (form, skipped) = match packed.form {
-            Form::Whole => (WHOLE, 0),
-            Form::Own => (OWN, 0),
-            Form::Addition { before } => match zigzag(before, origin.expected(seq)) {
-                0 => (EXPECTED, 0),
-                skipped => (ADDITION, skipped),
+        let seq_delta = zigzag(seq, origin.next_seq);
+        let (prefix_code, dot_delta) = match packed.prefix {
+            Prefix::Empty => (NO_PREFIX, 0),
+            Prefix::SingleWriter => (SINGLE_WRITER, 0),
+            Prefix::Addition { prev_seq: before } => match zigzag(before, origin.expected(seq)) {
+                0 => (EXPECTED_ADDITION, 0),
+                skipped => (OTHER_ADDITION, skipped),
             },
         };
-        let name = match place {
-            None if is_told(origin.id) => SHORT,
-            None => NEW,
-            Some(_) if place == self.current => SAME,
-            Some(place) => FIRST + place as u64,
+        let writer_code = match index {
+            None if can_shorten(origin.id) => SHORT_ID,
+            None => FULL_ID,
+            Some(_) if index == self.current => SAME_WRITER,
+            Some(index) => FIRST_INDEX + index as u64,
         };
-        if (name, step, form) == (SAME, 0, EXPECTED) {
-            self.to.number(len << 1);
+        if (writer_code, seq_delta, prefix_code) == (SAME_WRITER, 0, EXPECTED_ADDITION) {
+            self.writer.number(len << 1);
             return None;
         }
-        self.to.number(1 | form << 2 | name << 4);
-        match name {
-            NEW => self.to.id(origin.id),
-            SHORT => self.to.raw(&short(origin.id)),
+        self.writer.number(1 | prefix_code << 2 | writer_code << 4);
+        match writer_code {
+            FULL_ID => self.writer.id(origin.id),
+            SHORT_ID => self.writer.raw(&short(origin.id)),
             _ => {}
         }
-        self.to.number(step);
-        if form == ADDITION {
-            self.to.number(skipped);
+        self.writer.number(seq_delta);
+        if prefix_code == OTHER_ADDITION {
+            self.writer.number(dot_delta);
         }
-        let begin = self.to.len();
-        self.to.number(len);
-        Some(begin..self.to.len())
+        let begin = self.writer.len();
+        self.writer.number(len);
+        Some(begin..self.writer.len())
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -190,10 +190,10 @@ impl UpdatesWriter {
     }
 
     pub(crate) fn finish(self) -> Vec<u8> {
-        let mut bytes = self.to.finish();
+        let mut bytes = self.writer.finish();
         // The last update extends to the end of the frame, so it needs no length.
-        if let Some((head, length)) = self.last {
-            bytes[head] |= LAST;
+        if let Some((header, length)) = self.last {
+            bytes[header] |= LAST;
             bytes.drain(length);
         }
         if let Some(first) = bytes.first_mut() {
@@ -211,13 +211,13 @@ fn zigzag(number: u64, expected: u64) -> u64 {
 }
 
 /// Returns the number with this difference from the expected one.
-fn unzigzag(step: u64, expected: u64) -> u64 {
-    expected.wrapping_add(step >> 1 ^ (step & 1).wrapping_neg())
+fn unzigzag(delta: u64, expected: u64) -> u64 {
+    expected.wrapping_add(delta >> 1 ^ (delta & 1).wrapping_neg())
 }
 
 /// A reader for the updates of a frame.
 pub(crate) struct Updates<'a> {
-    from: Reader<'a>,
+    reader: Reader<'a>,
     origins: Vec<Origin>,
     current: Option<usize>,
     max_update_bytes: usize,
@@ -226,15 +226,15 @@ pub(crate) struct Updates<'a> {
 
 impl<'a> Updates<'a> {
     /// Creates a decoder. `reader` must be at the beginning of the frame.
-    pub(crate) fn new(from: Reader<'a>, config: &Config) -> Self {
+    pub(crate) fn new(reader: Reader<'a>, config: &Config) -> Self {
         let max_update_bytes = config.max_update_bytes;
-        Self { from, origins: Vec::new(), current: None, max_update_bytes, unresolved: false }
+        Self { reader, origins: Vec::new(), current: None, max_update_bytes, unresolved: false }
     }
 
     /// Returns the next update, or `None` at the end. `ids` are the ids that this node knows.
     pub(crate) fn next(&mut self, ids: &CausalContext) -> Option<Result<(Dot, Packed<'a>), PeerError>> {
-        let over = self.unresolved || self.from.is_empty();
-        if over { None } else { self.read(ids).transpose() }
+        let is_done = self.unresolved || self.reader.is_empty();
+        if is_done { None } else { self.read(ids).transpose() }
     }
 
     /// Returns whether a short id matched no known id, or several. The rest of the frame is then lost.
@@ -243,62 +243,69 @@ impl<'a> Updates<'a> {
     }
 
     fn read(&mut self, ids: &CausalContext) -> Result<Option<(Dot, Packed<'a>)>, PeerError> {
-        let head = match self.current {
-            None => u64::from(self.from.u8()? & !UPDATES),
-            Some(_) => self.from.number()?,
+        let header = match self.current {
+            None => u64::from(self.reader.u8()? & !UPDATES),
+            Some(_) => self.reader.number()?,
         };
-        if head & 1 == 0 {
-            let place = self.current.ok_or(FrameError::Number)?;
-            let next = self.origins[place].next;
-            let rest = self.from.take(head >> 1)?;
-            let before = self.origins[place].expected(next);
-            return self.passed(place, next, Form::Addition { before }, rest).map(Some);
+        if header & 1 == 0 {
+            let index = self.current.ok_or(FrameError::Number)?;
+            let next = self.origins[index].next_seq;
+            let rest = self.reader.take(header >> 1)?;
+            let prev_seq = self.origins[index].expected(next);
+            return self.finish_update(index, next, Prefix::Addition { prev_seq }, rest).map(Some);
         }
-        let last = head & u64::from(LAST) != 0;
-        let form = head >> 2 & 3;
-        let name = head >> 4;
-        let Some(place) = self.place(name, ids)? else { return Ok(None) };
-        let (seq, form) = self.number(place, name, form)?;
-        let rest = if last { self.from.rest() } else { self.from.bytes()? };
-        if !last && self.from.is_empty() {
+        let last = header & u64::from(LAST) != 0;
+        let prefix_code = header >> 2 & 3;
+        let writer_code = header >> 4;
+        let Some(index) = self.read_origin(writer_code, ids)? else { return Ok(None) };
+        let (seq, prefix) = self.read_seq_and_prefix(index, writer_code, prefix_code)?;
+        let rest = if last { self.reader.rest() } else { self.reader.bytes()? };
+        if !last && self.reader.is_empty() {
             return Err(FrameError::Value.into());
         }
-        self.passed(place, seq, form, rest).map(Some)
+        self.finish_update(index, seq, prefix, rest).map(Some)
     }
 
     /// Reads the sequence number and the prefix of an update with an odd header.
-    fn number(&mut self, place: usize, name: u64, form: u64) -> Result<(u64, Form), PeerError> {
-        let origin = self.origins[place];
-        let step = self.from.number()?;
-        let seq = unzigzag(step, origin.next);
+    fn read_seq_and_prefix(
+        &mut self,
+        index: usize,
+        writer_code: u64,
+        prefix_code: u64,
+    ) -> Result<(u64, Prefix), PeerError> {
+        let origin = self.origins[index];
+        let seq_delta = self.reader.number()?;
+        let seq = unzigzag(seq_delta, origin.next_seq);
         if seq == 0 {
             return Err(FrameError::Number.into());
         }
         let expected = origin.expected(seq);
-        let form = match form {
-            WHOLE => Form::Whole,
-            OWN => Form::Own,
+        let prefix = match prefix_code {
+            NO_PREFIX => Prefix::Empty,
+            SINGLE_WRITER => Prefix::SingleWriter,
             // Not canonical: the encoder uses an even header for this case.
-            EXPECTED if (name, step) == (SAME, 0) => return Err(FrameError::Value.into()),
-            EXPECTED => Form::Addition { before: expected },
-            _ => match self.from.number()? {
+            EXPECTED_ADDITION if (writer_code, seq_delta) == (SAME_WRITER, 0) => {
+                return Err(FrameError::Value.into());
+            }
+            EXPECTED_ADDITION => Prefix::Addition { prev_seq: expected },
+            _ => match self.reader.number()? {
                 0 => return Err(FrameError::Value.into()),
-                skipped => Form::Addition { before: unzigzag(skipped, expected) },
+                skipped => Prefix::Addition { prev_seq: unzigzag(skipped, expected) },
             },
         };
-        Ok((seq, form))
+        Ok((seq, prefix))
     }
 
     /// Validates an update, advances its writer's expected values, and returns the update.
-    fn passed(
+    fn finish_update(
         &mut self,
-        place: usize,
+        index: usize,
         seq: u64,
-        form: Form,
+        prefix: Prefix,
         rest: &'a [u8],
     ) -> Result<(Dot, Packed<'a>), PeerError> {
-        let id = self.origins[place].id;
-        let packed = Packed { origin: id, form, rest };
+        let id = self.origins[index].id;
+        let packed = Packed { origin: id, prefix, rest };
         if packed.len() > self.max_update_bytes {
             let found = packed.len() as u64;
             let allowed = self.max_update_bytes as u64;
@@ -310,35 +317,35 @@ impl<'a> Updates<'a> {
         if !packed.is_shortest() {
             return Err(FrameError::Value.into());
         }
-        self.origins[place].pass(seq, form);
-        self.current = Some(place);
+        self.origins[index].advance(seq, prefix);
+        self.current = Some(index);
         Ok((Dot::new(id, seq), packed))
     }
 
     /// Returns the index of the writer in `origins`, or `None` if its short id is not unique or unknown.
-    fn place(&mut self, name: u64, ids: &CausalContext) -> Result<Option<usize>, PeerError> {
-        let id = match name {
-            NEW => Some(self.from.id()?),
-            SHORT => resolve(self.from.array()?, ids),
-            _ => return self.named_before(name).map(Some),
+    fn read_origin(&mut self, writer_code: u64, ids: &CausalContext) -> Result<Option<usize>, PeerError> {
+        let id = match writer_code {
+            FULL_ID => Some(self.reader.id()?),
+            SHORT_ID => resolve(self.reader.array()?, ids),
+            _ => return self.known_origin(writer_code).map(Some),
         };
         self.unresolved = id.is_none();
         id.map(|id| self.new_origin(id)).transpose()
     }
 
-    fn named_before(&self, name: u64) -> Result<usize, PeerError> {
+    fn known_origin(&self, writer_code: u64) -> Result<usize, PeerError> {
         let current = self.current.ok_or(FrameError::Number)?;
-        if name == SAME {
+        if writer_code == SAME_WRITER {
             return Ok(current);
         }
-        let place = usize::try_from(name - FIRST).map_err(|_| FrameError::Number)?;
-        if place >= self.origins.len() {
+        let index = usize::try_from(writer_code - FIRST_INDEX).map_err(|_| FrameError::Number)?;
+        if index >= self.origins.len() {
             return Err(FrameError::Number.into());
         }
-        if place == current {
+        if index == current {
             return Err(FrameError::Value.into());
         }
-        Ok(place)
+        Ok(index)
     }
 
     fn new_origin(&mut self, id: ReplicaId) -> Result<usize, PeerError> {

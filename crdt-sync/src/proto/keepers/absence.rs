@@ -62,7 +62,7 @@ impl AbsenceCheck {
     /// Begins the check for a name, or for a prefix.
     #[must_use]
     pub fn new(name: &str, need: Need) -> Self {
-        Self { name: name.to_owned(), need, barrier: SyncBarrier::about(name), refusals: None }
+        Self { name: name.to_owned(), need, barrier: SyncBarrier::for_document(name), refusals: None }
     }
 
     /// Prepares an attempt to spend escrow rights. Call this before each attempt, because other edits can run between
@@ -71,7 +71,7 @@ impl AbsenceCheck {
         if host.input(&self.name, |engine, _| engine.escrow().has_open_deliveries()) == Some(true) {
             shares::take(host, &self.name);
         }
-        self.refusals = host.input(&self.name, |engine, _| engine.escrow().refusals());
+        self.refusals = host.input(&self.name, |engine, _| engine.escrow().shortage_count());
     }
 
     /// Checks that the wait can still succeed. Call this repeatedly during the wait.
@@ -80,37 +80,37 @@ impl AbsenceCheck {
     /// Returns the unreachable members if the reachable ones have no more data to send. Their last data may have just
     /// arrived, so test the awaited condition once more.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
-        let view = ClusterView::of(host);
-        let away = view.away(host);
-        if away.is_empty() {
+        let view = ClusterView::capture(host);
+        let unreachable = view.unreachable(host);
+        if unreachable.is_empty() {
             return Ok(());
         }
         let (absent, others): (Vec<_>, Vec<_>) =
-            self.needed(host, &view).into_iter().partition(|member| away.contains(member));
+            self.required_members(host, &view).into_iter().partition(|member| unreachable.contains(member));
         if absent.is_empty() {
             return Ok(());
         }
         let has_link = |name: &String| view.members.get(name).is_some_and(|member| member.link.is_some());
-        let is_hopeless = match self.need {
+        let is_blocked = match self.need {
             Need::All | Need::AllBelow | Need::SoleHolder => true,
             Need::Certainty => others.is_empty(),
-            Need::Session => others.iter().all(has_link) && self.has_heard(host, has_link),
+            Need::Session => others.iter().all(has_link) && self.is_synced(host, has_link),
             // A linked replica host can have a later deadline, or the deletion.
-            Need::ExpiredName => self.has_heard(host, has_link),
-            Need::Rights => self.has_heard(host, has_link) && self.lacks_supply(host, &others),
+            Need::ExpiredName => self.is_synced(host, has_link),
+            Need::Rights => self.is_synced(host, has_link) && self.lacks_rights(host, &others),
         };
-        if is_hopeless { Silent::check(&absent) } else { Ok(()) }
+        if is_blocked { Silent::check(&absent) } else { Ok(()) }
     }
 
     /// Returns the members that can end the wait, alone or together.
-    fn needed(&self, host: &mut impl HostContext, view: &ClusterView) -> Vec<String> {
+    fn required_members(&self, host: &mut impl HostContext, view: &ClusterView) -> Vec<String> {
         let name = self.name.as_str();
-        let exchanged = host.input(name, |engine, _| engine.others()).unwrap_or_default();
+        let exchanged = host.input(name, |engine, _| engine.other_members()).unwrap_or_default();
         let members: Vec<_> = match self.need {
-            Need::Certainty => return review(host).check_sure_of(name).err().unwrap_or_default().names,
+            Need::Certainty => return review(host).check_complete_for(name).err().unwrap_or_default().names,
             Need::SoleHolder => {
                 let review = review(host);
-                if review.check_sure_of(name).is_err() {
+                if review.check_complete_for(name).is_err() {
                     return Vec::new();
                 }
                 return review.is_sole_holder(host, name).err().unwrap_or_default().names;
@@ -121,36 +121,36 @@ impl AbsenceCheck {
                 let clocks = view
                     .members
                     .iter()
-                    .filter(|(_, member)| member.flags.has(MemberFlags::PROMISES) && !member.is_device());
-                let away = view.away(host);
-                let has_none = clocks.clone().all(|(other, _)| away.contains(other));
-                let keepers = view.keepers(host, name, Some(&exchanged));
-                if has_none { keepers.chain(clocks).collect() } else { keepers.collect() }
+                    .filter(|(_, member)| member.flags.has(MemberFlags::GUARANTEES) && !member.is_device());
+                let unreachable = view.unreachable(host);
+                let lacks_clock = clocks.clone().all(|(other, _)| unreachable.contains(other));
+                let keepers = view.replica_hosts(host, name, Some(&exchanged));
+                if lacks_clock { keepers.chain(clocks).collect() } else { keepers.collect() }
             }
-            Need::ExpiredName | Need::Rights => view.keepers(host, name, Some(&exchanged)).collect(),
-            Need::All | Need::Session => view.keepers(host, name, None).collect(),
-            Need::AllBelow => view.hosts_below(name).collect(),
+            Need::ExpiredName | Need::Rights => view.replica_hosts(host, name, Some(&exchanged)).collect(),
+            Need::All | Need::Session => view.replica_hosts(host, name, None).collect(),
+            Need::AllBelow => view.hosts_for_prefix(name).collect(),
         };
         members.into_iter().map(|(member, _)| member).chain(&view.unreached).cloned().collect()
     }
 
     /// Returns whether this host has the data of all linked replica hosts.
-    fn has_heard(&mut self, host: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
+    fn is_synced(&mut self, host: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
         !self.barrier.catch_up(host).is_err_and(|silent| silent.names.iter().any(has_link))
     }
 
     /// Returns whether these members have too few rights for the rejected decrement.
-    fn lacks_supply(&mut self, host: &mut impl HostContext, members: &[String]) -> bool {
+    fn lacks_rights(&mut self, host: &mut impl HostContext, members: &[String]) -> bool {
         host.input(&self.name, |engine, now| engine.escrow_mut().lacks_supply(members, self.refusals, now))
             == Some(true)
     }
 }
 
 /// Returns whether all these members are unreachable.
-pub(crate) fn are_away(host: &mut impl HostContext, silent: &Silent) -> bool {
-    let view = ClusterView::of(host);
-    let away = view.away(host);
-    silent.names.iter().all(|name| away.contains(name))
+pub(crate) fn are_unreachable(host: &mut impl HostContext, silent: &Silent) -> bool {
+    let view = ClusterView::capture(host);
+    let unreachable = view.unreachable(host);
+    silent.names.iter().all(|name| unreachable.contains(name))
 }
 
 /// Returns whether a document's other replica hosts should serve its requests, because this host is starting,
@@ -159,7 +159,7 @@ pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
     if is_settled(host) {
         return false;
     }
-    let keepers = review_keepers(host, name);
+    let keepers = review_replica_hosts(host, name);
     host.completeness(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
 }
 
@@ -173,20 +173,21 @@ pub(crate) fn check_copies(
     name: &str,
     count: usize,
 ) -> Result<(), (usize, Silent)> {
-    let view = ClusterView::of(host);
-    let away = view.away(host);
+    let view = ClusterView::capture(host);
+    let unreachable = view.unreachable(host);
     let mut holders: BTreeSet<_> =
         view.members.keys().filter(|other| view.placement.holds(other, name)).collect();
     if holders.len() < count {
         holders.extend(&view.dialling.unreached);
     }
-    let (absent, others): (Vec<_>, Vec<_>) = holders.into_iter().partition(|other| away.contains(*other));
+    let (absent, others): (Vec<_>, Vec<_>) =
+        holders.into_iter().partition(|other| unreachable.contains(*other));
     if others.len() >= count { Ok(()) } else { Silent::check(absent).map_err(|away| (others.len(), away)) }
 }
 
 /// Returns whether the host knows of no other host: it has no member, and no configured peer.
-pub(crate) fn is_single(host: &mut impl HostContext) -> bool {
-    let view = ClusterView::of(host);
+pub(crate) fn is_standalone(host: &mut impl HostContext) -> bool {
+    let view = ClusterView::capture(host);
     view.members.is_empty() && view.dialling.unreached.is_empty()
 }
 
@@ -202,8 +203,8 @@ pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
 
 /// Returns whether the host may report a document that it lacks as not found. Until then a call waits, with
 /// [`Need::Certainty`].
-pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
-    let mut unknown = if is_settled(host) { None } else { Some(review_keepers(host, name)) };
+pub(crate) fn may_report_not_found(host: &mut impl HostContext, name: &str) -> bool {
+    let mut unknown = if is_settled(host) { None } else { Some(review_replica_hosts(host, name)) };
     let key = host.key_of(name);
     let resumed = host.completeness(|ours| ours.bootstrap.resumed());
     let mut is_expected = false;
@@ -228,9 +229,13 @@ pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
 }
 
 /// Updates the host's bootstrap state, and returns the other replica hosts of a document.
-pub(super) fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
+pub(super) fn review_replica_hosts(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
     let view = review(host).view;
-    view.keepers(host, name, Some(&[])).map(|(other, _)| other).chain(&view.unreached).cloned().collect()
+    view.replica_hosts(host, name, Some(&[]))
+        .map(|(other, _)| other)
+        .chain(&view.unreached)
+        .cloned()
+        .collect()
 }
 
 /// Returns the members that block some calls now, and the configured peers that count as members.
@@ -249,7 +254,7 @@ fn obstacle_of(member: &Member) -> Option<Obstacle> {
         None if member.flags == MemberFlags::default() => Some(Obstacle::Unknown),
         None => Some(Obstacle::Unlinked),
         Some(link) if link.may_be_host && !link.is_compared => None,
-        Some(link) if link.flags()?.has(MemberFlags::PROMISES) && link.takes_shares() => None,
+        Some(link) if link.flags()?.has(MemberFlags::GUARANTEES) && link.takes_shares() => None,
         Some(_) => Some(Obstacle::Outdated),
     }
 }
@@ -257,5 +262,5 @@ fn obstacle_of(member: &Member) -> Option<Obstacle> {
 fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
     let key = host.key_of(name);
     let now = host.now();
-    host.tombstones(|known| known.is_due(&key, known.early(now)))
+    host.tombstones(|table| table.is_due(&key, table.earliest_now(now)))
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::context::{HostContext, LinkParts};
-use super::review::standing;
+use super::review::local_status;
 use super::view::{ClusterView, Member, Silent};
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
@@ -19,19 +19,19 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::tombstones::Times;
 
 /// The interval in which a host calls [`SyncBarrier::poll`].
-pub(crate) const POLL: Duration = Duration::from_millis(5);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The delay before a request is repeated if its ack was not sufficient.
-const AGAIN: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of sync rounds in a barrier for all documents. After a deletion, a peer opens the substream of a
 /// re-created document only when this host has closed the old one. That can happen after the peer's first ack.
-const LOOKS: u8 = 2;
+const SCAN_ROUNDS: u8 = 2;
 /// How long a best-effort caller waits for a link that makes no progress.
-const SILENCE: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a best-effort caller waits for the ack of a *sync*, which overtakes all document traffic. The peer's store
 /// may have failed.
-const SYNC: Duration = Duration::from_secs(5);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// If a barrier waits for at most this many documents, it probes them. The peer then sends them first.
-const EXPEDITED: usize = 16;
+const MAX_EXPEDITED: usize = 16;
 
 /// One sync request to all linked peers, including those that connect while it is pending.
 #[derive(Debug, Default)]
@@ -44,13 +44,13 @@ pub(crate) struct SyncBarrier {
     prefix: String,
     times: Times,
     /// The state of the request on each link, by link id.
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, LinkRequest>,
     /// The version vector requests that the documents' engines have sent.
     vectors: BTreeMap<PeerId, u64>,
 }
 
 #[derive(Debug, Default)]
-struct Asked {
+struct LinkRequest {
     /// The numbers of the first and the last *sync*, and their times.
     first: u64,
     last: u64,
@@ -70,7 +70,7 @@ struct Asked {
 }
 
 /// A peer that has acknowledged the first *sync*.
-struct Answered {
+struct PeerAck {
     link_id: u64,
     peer: String,
     /// The probe response, once it has arrived: the state hash of the peer's copy, if it has one.
@@ -84,22 +84,22 @@ pub(crate) struct Acks {
     /// The peers that have stored the tombstones of this host.
     pub(crate) stored: Vec<String>,
     /// The peers whose ack is valid, and whose data has arrived.
-    heard: BTreeSet<String>,
+    synced: BTreeSet<String>,
 }
 
 impl SyncBarrier {
     /// Creates a barrier for all changes of one document, including its creation and deletion.
-    pub(crate) fn about(name: &str) -> Self {
+    pub(crate) fn for_document(name: &str) -> Self {
         Self { document: Some(name.to_owned()), ..Self::default() }
     }
 
     /// Creates a barrier for all changes of all documents.
-    pub(crate) fn about_all() -> Self {
-        Self::below("")
+    pub(crate) fn for_all() -> Self {
+        Self::for_prefix("")
     }
 
     /// Creates a barrier for all changes of the documents with this name prefix.
-    pub(crate) fn below(prefix: &str) -> Self {
+    pub(crate) fn for_prefix(prefix: &str) -> Self {
         Self { is_about_all: true, prefix: prefix.to_owned(), ..Self::default() }
     }
 
@@ -109,11 +109,11 @@ impl SyncBarrier {
 
     /// Checks that this host has all changes of the document that its replica hosts had at the first call.
     pub(crate) fn catch_up(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
-        let answers = self.poll(host);
-        let keepers = answers.view.keepers(host, self.document.as_deref().unwrap_or_default(), None);
-        let result = answers.check(keepers, false);
+        let acks = self.poll(host);
+        let keepers = acks.view.replica_hosts(host, self.document.as_deref().unwrap_or_default(), None);
+        let result = acks.check(keepers, false);
         if let Err(silent) = &result
-            && answers.view.few_links
+            && acks.view.few_links
         {
             host.root_input(|engine, now| engine.seek_members(&silent.names, now));
         }
@@ -123,101 +123,102 @@ impl SyncBarrier {
     /// Sends the requests that are due, and collects the acks.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Acks {
         self.skip_outbound(host);
-        let view = ClusterView::of(host);
+        let view = ClusterView::capture(host);
         let now = host.now();
-        let ours = standing(host, &view, self.times);
+        let ours = local_status(host, &view, self.times);
         let key = self.document.as_deref().map(|name| host.key_of(name));
         let keepers: Option<BTreeSet<String>> = self
             .document
             .as_deref()
-            .map(|name| view.keepers(host, name, None).map(|(keeper, _)| keeper.clone()).collect());
-        let few = self.asked.iter().filter(|(_, asked)| asked.exchanged.len() <= EXPEDITED);
-        let awaited: BTreeMap<u64, Vec<_>> = few
-            .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| host.key_of(name)).collect()))
+            .map(|name| view.replica_hosts(host, name, None).map(|(keeper, _)| keeper.clone()).collect());
+        let expedited = self.asked.iter().filter(|(_, asked)| asked.exchanged.len() <= MAX_EXPEDITED);
+        let awaited: BTreeMap<u64, Vec<_>> = expedited
+            .map(|(id, request)| (*id, request.exchanged.iter().map(|name| host.key_of(name)).collect()))
             .collect();
         let caught_up = self.caught_up(host);
-        let mut answered = Vec::new();
+        let mut acks = Vec::new();
         host.each_link(|link| {
             let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
             // The comparison brings the tombstones from before the link.
-            let is_compared =
-                caught_up.contains(&link.id) && link.backlog.is_compared() && !link.mux.owes_tombstones();
+            let is_compared = caught_up.contains(&link.id)
+                && link.backlog.is_compared()
+                && !link.mux.has_queued_tombstones();
             let mut is_due = true;
-            if let Some(asked) = self.asked.get_mut(&link.id) {
-                if link.mux.is_synced(asked.first) {
-                    let probed = key.and_then(|key| link.mux.probed(&key));
-                    answered.push(Answered { link_id: link.id, peer: link.name.to_owned(), probed });
+            if let Some(request) = self.asked.get_mut(&link.id) {
+                if link.mux.is_synced(request.first) {
+                    let probed = key.and_then(|key| link.mux.probe_result(&key));
+                    acks.push(PeerAck { link_id: link.id, peer: link.name.to_owned(), probed });
                 }
-                is_due = !asked.is_heard && link.mux.is_synced(asked.last);
-                if is_due && asked.looks > 0 && asked.looked < asked.last {
+                is_due = !request.is_heard && link.mux.is_synced(request.last);
+                if is_due && request.looks > 0 && request.looked < request.last {
                     let below = pending(&link).filter(|name| name.starts_with(&self.prefix));
-                    asked.exchanged.extend(below.cloned());
-                    asked.looks -= 1;
-                    asked.looked = asked.last;
+                    request.exchanged.extend(below.cloned());
+                    request.looks -= 1;
+                    request.looked = request.last;
                 }
-                is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
+                is_due &= request.looks > 0 || now.mono >= request.at + RETRY_INTERVAL;
             }
             if is_due && is_needed && is_compared && link.mux.shares_deletions() {
                 let mut probes: Vec<&Key> =
                     key.iter().chain(awaited.get(&link.id).into_iter().flatten()).collect();
-                if let Some(asked) =
-                    self.asked.get(&link.id).filter(|asked| asked.exchanged.len() > EXPEDITED)
+                if let Some(request) =
+                    self.asked.get(&link.id).filter(|asked| asked.exchanged.len() > MAX_EXPEDITED)
                 {
                     // The peer may have dropped a deferred document, and only a probe shows that.
                     let deferred =
-                        link.backlog.deferred().iter().filter(|(_, name)| asked.exchanged.contains(*name));
-                    probes.extend(deferred.map(|(key, _)| key).take(EXPEDITED));
+                        link.backlog.deferred().iter().filter(|(_, name)| request.exchanged.contains(*name));
+                    probes.extend(deferred.map(|(key, _)| key).take(MAX_EXPEDITED));
                 }
                 for key in probes {
                     link.mux.probe([key], now.mono);
                 }
-                link.mux.tell_standing(&ours, now);
+                link.mux.send_status(&ours, now);
                 let last = link.mux.sync().unwrap_or_default();
-                let looks = if self.is_about_all { LOOKS } else { 0 };
-                let asked = self.asked.entry(link.id).or_insert(Asked {
+                let looks = if self.is_about_all { SCAN_ROUNDS } else { 0 };
+                let request = self.asked.entry(link.id).or_insert(LinkRequest {
                     first: last,
                     begun: now.mono,
                     looks,
-                    ..Asked::default()
+                    ..LinkRequest::default()
                 });
-                asked.last = last;
-                asked.at = now.mono;
+                request.last = last;
+                request.at = now.mono;
             }
         });
-        self.collect_answers(host, view, answered)
+        self.collect_acks(host, view, acks)
     }
 
     /// Stops waiting for documents that a peer lacks altogether. They only travel to that peer, and thousands of them can be
     /// queued without a substream. A short wait sends no such probes.
     fn skip_outbound(&mut self, host: &mut impl HostContext) {
         let now = host.now().mono;
-        for (id, asked) in &mut self.asked {
-            if asked.looks > 0 || asked.exchanged.is_empty() || now < asked.begun + AGAIN {
+        for (id, request) in &mut self.asked {
+            if request.looks > 0 || request.exchanged.is_empty() || now < request.begun + RETRY_INTERVAL {
                 continue;
             }
-            let is_first = asked.probed.is_none();
-            let keyed = asked.exchanged.iter().map(|name| (host.key_of(name), name.clone()));
-            let probed = asked.probed.get_or_insert_with(|| keyed.collect());
+            let is_first = request.probed.is_none();
+            let keyed = request.exchanged.iter().map(|name| (host.key_of(name), name.clone()));
+            let probed = request.probed.get_or_insert_with(|| keyed.collect());
             host.each_link(|link| {
                 if link.id != *id || probed.is_empty() {
                     return;
                 }
                 // The *sync* is not overdue while the probes before it are being answered.
                 if link.mux.pending_probes() > 0 {
-                    asked.at = asked.at.max(link.mux.activity.received.progressed());
+                    request.at = request.at.max(link.mux.activity.received.last_progress());
                 }
                 if is_first {
                     probed.retain(|(key, _)| link.backlog.lacks(key));
                     link.mux.probe(probed.iter().map(|(key, _)| key), now);
-                    asked.last = link.mux.sync().unwrap_or_default();
-                } else if link.mux.is_synced(asked.last) {
+                    request.last = link.mux.sync().unwrap_or_default();
+                } else if link.mux.is_synced(request.last) {
                     for (key, name) in probed.drain(..) {
                         if link
                             .mux
-                            .probed(&key)
+                            .probe_result(&key)
                             .is_some_and(|theirs| theirs.is_none_or(Machine::is_empty_digest))
                         {
-                            asked.exchanged.remove(&name);
+                            request.exchanged.remove(&name);
                         }
                     }
                 }
@@ -226,27 +227,27 @@ impl SyncBarrier {
     }
 
     /// Validates the received acks, and checks that each peer's data has arrived.
-    fn collect_answers(
+    fn collect_acks(
         &mut self,
         host: &mut impl HostContext,
         view: ClusterView,
-        answered: Vec<Answered>,
+        received: Vec<PeerAck>,
     ) -> Acks {
-        let mut answers = Acks { view, stored: Vec::new(), heard: BTreeSet::new() };
-        for Answered { link_id, peer, probed } in answered {
-            let was_heard = self.asked.get(&link_id).is_some_and(|asked| asked.is_heard);
-            let is_heard = answers.counts(&peer)
-                && (was_heard
+        let mut acks = Acks { view, stored: Vec::new(), synced: BTreeSet::new() };
+        for PeerAck { link_id, peer, probed } in received {
+            let was_acked = self.asked.get(&link_id).is_some_and(|asked| asked.is_heard);
+            let is_acked = acks.accepts_ack(&peer)
+                && (was_acked
                     || self.has_document_of(host, &peer, probed) && self.has_all_of(host, link_id, &peer));
-            if let Some(asked) = self.asked.get_mut(&link_id) {
-                asked.is_heard = is_heard;
+            if let Some(request) = self.asked.get_mut(&link_id) {
+                request.is_heard = is_acked;
             }
-            if is_heard {
-                answers.heard.insert(peer.clone());
+            if is_acked {
+                acks.synced.insert(peer.clone());
             }
-            answers.stored.push(peer);
+            acks.stored.push(peer);
         }
-        answers
+        acks
     }
 
     /// Checks that no linked host is still sending its ack, or the data before it. A link that has made no progress for
@@ -254,37 +255,41 @@ impl SyncBarrier {
     pub(crate) fn check_links(
         &self,
         host: &mut impl HostContext,
-        answers: &Acks,
+        acks: &Acks,
         since: Duration,
     ) -> Result<(), Silent> {
         let now = host.now().mono;
         let mut busy = Vec::new();
         let mut late = Vec::new();
         host.each_link(|link| {
-            if !link.mux.shares_deletions() || answers.heard.contains(link.name) {
+            if !link.mux.shares_deletions() || acks.synced.contains(link.name) {
                 return;
             }
             let activity = &link.mux.activity;
-            let asked = self.asked.get(&link.id);
-            let is_within = |begin: Duration, limit| now < begin + limit + activity.allowance();
-            let can_answer = link.mux.peer_keeps_all() == Some(true)
-                && answers.counts(link.name)
-                && asked.is_none_or(|asked| link.mux.is_synced(asked.last) || is_within(asked.at, SYNC));
+            let request = self.asked.get(&link.id);
+            let is_within = |begin: Duration, limit| now < begin + limit + activity.timeout_margin();
+            let can_ack = link.mux.peer_keeps_all() == Some(true)
+                && acks.accepts_ack(link.name)
+                && request.is_none_or(|request| {
+                    link.mux.is_synced(request.last) || is_within(request.at, SYNC_TIMEOUT)
+                });
             // A peer that only receives sends little, but it answers each *sync*.
-            let is_receiving = is_within(activity.sent.progressed(), SILENCE)
-                && asked.map_or(!link.backlog.is_compared(), |asked| is_within(asked.at, SILENCE));
-            if is_within(since, SILENCE) {
+            let is_receiving = is_within(activity.sent.last_progress(), STALL_TIMEOUT)
+                && request
+                    .map_or(!link.backlog.is_compared(), |request| is_within(request.at, STALL_TIMEOUT));
+            if is_within(since, STALL_TIMEOUT) {
                 busy.push(link.name.to_owned());
-            } else if can_answer && (is_receiving || is_within(activity.received.progressed(), SILENCE)) {
+            } else if can_ack && (is_receiving || is_within(activity.received.last_progress(), STALL_TIMEOUT))
+            {
                 late.push((
                     link.name.to_owned(),
-                    asked,
+                    request,
                     link.backlog.missing_keys().take(MAX_COMPARED).collect::<Vec<_>>(),
                 ));
             }
         });
-        for (peer, asked, mut keys) in late {
-            keys.extend(asked.iter().flat_map(|asked| &asked.exchanged).map(|name| host.key_of(name)));
+        for (peer, request, mut keys) in late {
+            keys.extend(request.iter().flat_map(|asked| &asked.exchanged).map(|name| host.key_of(name)));
             if keys.is_empty() || keys.iter().any(|key| !is_stuck(host, key)) {
                 busy.push(peer);
             }
@@ -296,11 +301,11 @@ impl SyncBarrier {
     fn caught_up(&self, host: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
         // A new host tolerates no missing document, because callers also treat an ack as the end of its join.
-        let most =
-            if prefix.is_empty() || !host.completeness(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
+        let max_missing =
+            if prefix.is_empty() || !host.completeness(|ours| ours.is_complete()) { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
         host.each_link(|link| {
-            if link.backlog.is_compared() && link.backlog.missing() <= most {
+            if link.backlog.is_compared() && link.backlog.missing() <= max_missing {
                 links.push((link.id, link.backlog.missing_keys().collect()));
             }
         });
@@ -326,18 +331,18 @@ impl SyncBarrier {
         if !self.is_about_all {
             return true;
         }
-        let Some(asked) = self.asked.get_mut(&link_id) else { return true };
+        let Some(request) = self.asked.get_mut(&link_id) else { return true };
         let mut open = BTreeSet::new();
         host.each_link(|link| {
             if link.id == link_id {
                 open.extend(pending(&link).cloned());
             }
         });
-        asked.exchanged.retain(|name| {
+        request.exchanged.retain(|name| {
             open.contains(name)
                 && host.input(name, |engine, _| engine.catch_up(Some(peer), &mut self.vectors)) != Some(true)
         });
-        asked.looks == 0 && asked.exchanged.is_empty()
+        request.looks == 0 && request.exchanged.is_empty()
     }
 
     /// Returns whether this host has the peer's copy of the document. `probed` is the peer's probe response.
@@ -376,12 +381,12 @@ impl Acks {
 
     /// Checks that each server that can store a document with this prefix has sent an ack.
     pub(crate) fn check_hosts_below(&self, prefix: &str) -> Result<(), Silent> {
-        self.check(self.view.hosts_below(prefix), false)
+        self.check(self.view.hosts_for_prefix(prefix), false)
     }
 
     /// Returns the servers for this prefix that have sent no ack, and that no other member relays.
-    pub(crate) fn silent_below(&self, prefix: &str) -> Silent {
-        self.check(self.view.hosts_below(prefix), true).err().unwrap_or_default()
+    pub(crate) fn unacked_for_prefix(&self, prefix: &str) -> Silent {
+        self.check(self.view.hosts_for_prefix(prefix), true).err().unwrap_or_default()
     }
 
     /// Checks that no replica host has a later deadline for a document than this host. `exchanged` is as for
@@ -392,27 +397,27 @@ impl Acks {
         name: &str,
         exchanged: Option<&[String]>,
     ) -> Result<(), Silent> {
-        self.check(self.view.keepers(host, name, exchanged), true)
+        self.check(self.view.replica_hosts(host, name, exchanged), true)
     }
 
     /// Returns whether more acks can arrive on the current links.
     pub(crate) fn are_pending(&self) -> bool {
-        self.view.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
+        self.view.links().any(|(name, link)| link.shares_deletions && !self.synced.contains(name))
     }
 
     /// Returns the result that a barrier would have if every linked peer sent an ack.
-    pub(crate) fn at_best(view: ClusterView) -> Self {
-        let heard =
+    pub(crate) fn best_case(view: ClusterView) -> Self {
+        let synced =
             view.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
-        Self { view, stored: Vec::new(), heard }
+        Self { view, stored: Vec::new(), synced }
     }
 
     /// Returns whether an ack from this peer counts: both have the same roster and, if both are servers, the same
     /// placement.
-    fn counts(&self, name: &str) -> bool {
+    fn accepts_ack(&self, name: &str) -> bool {
         self.view.members.get(name).and_then(|member| member.link.as_ref()).is_some_and(|link| {
             let has_same_roster =
-                link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == self.view.roster);
+                link.status.as_ref().is_none_or(|(theirs, _)| theirs.roster == self.view.roster);
             has_same_roster
                 && (link.has_same_placement || link.keeps_all == Some(false) || !self.view.keeps_all)
         })
@@ -423,10 +428,10 @@ impl Acks {
     fn check<'a>(
         &'a self,
         members: impl Iterator<Item = (&'a String, &'a Member)>,
-        takes_relayed: bool,
+        allow_relayed: bool,
     ) -> Result<(), Silent> {
         let silent = members
-            .filter(|(name, member)| !(self.heard.contains(*name) || takes_relayed && member.is_relayed));
+            .filter(|(name, member)| !(self.synced.contains(*name) || allow_relayed && member.is_relayed));
         Silent::check(silent.map(|(name, _)| name).chain(&self.view.unreached))
     }
 }
@@ -443,16 +448,16 @@ fn is_stuck(host: &mut impl HostContext, key: &Key) -> bool {
 }
 
 /// Acknowledges a peer's *sync*. Call this once the store has all tombstones and the header record as of that *sync*.
-pub(crate) fn answer(host: &mut impl HostContext, link_id: u64, number: u64) {
-    let view = ClusterView::of(host);
+pub(crate) fn send_ack(host: &mut impl HostContext, link_id: u64, number: u64) {
+    let view = ClusterView::capture(host);
     let now = host.now();
-    let ours = standing(host, &view, Times::default());
+    let ours = local_status(host, &view, Times::default());
     host.each_link(|link| {
         if link.id == link_id {
-            if link.mux.notes.standing.is_some() {
-                link.mux.tell_standing(&ours, now);
+            if link.mux.notes.status.is_some() {
+                link.mux.send_status(&ours, now);
             }
-            link.mux.answer_sync(number);
+            link.mux.ack_sync(number);
         }
     });
 }

@@ -77,16 +77,16 @@ use std::time::Duration;
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
 /// restart.
-pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
+pub(super) const UNREACHABLE_AFTER: Duration = Duration::from_secs(10);
 /// With the default keep-alive and idle timeout, a peer can end its link after a pause of this length.
 const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 /// How long a new link may delay a call (C4). This is below the request timeouts, so the call still gets a response.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
 /// The time that a starting host needs to link to its running peers.
-const FIRST_LINK: Duration = Duration::from_secs(1);
+const FIRST_LINK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a host waits for a comparison that makes no progress (C5). This is above the default idle timeout, so a
 /// dead link closes first.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Whether a host that keeps all documents may serve requests from its local data. Displays as the variant's name in
 /// `snake_case`.
@@ -133,9 +133,9 @@ pub(crate) struct Bootstrap {
     /// `None` after the end of the join, and on a device.
     join: Option<Join>,
     /// Whether configured peers can be members that the roster lacks, because the store was empty.
-    doubts_peers: bool,
+    roster_in_doubt: bool,
     /// The other hosts, by name.
-    contacts: BTreeMap<String, Contact>,
+    peers: BTreeMap<String, PeerState>,
     /// The time of the last event.
     now: Duration,
     /// The end of the last process pause (C2).
@@ -147,11 +147,11 @@ pub(crate) struct Bootstrap {
 pub(crate) enum Certainty {
     /// The store was empty or restored.
     #[default]
-    Unsure,
+    Unknown,
     /// For each placement rule, the host has received the data of one complete replica host, or of all hosts.
     Joined,
     /// The host also has the data of all devices, directly or from a complete host. An intact store starts here.
-    Sure,
+    Complete,
 }
 
 /// The evidence that a host is not the first of its cluster. The level never decreases.
@@ -174,7 +174,7 @@ struct Join {
 
 /// This host's sync state with another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Contact {
+enum PeerState {
     /// The host has caught up on this link. Later writes do not change that.
     Current {
         link: u64,
@@ -186,44 +186,44 @@ enum Contact {
         stage: Stage,
     },
     /// The peer has an empty or restored store, and no document that the host lacks (C6).
-    Unsure {
+    Incomplete {
         link: u64,
     },
     /// The peer is reachable, and the host expects no documents from it.
     Passive,
     Unlinked,
-    Away,
+    Unreachable,
 }
 
-impl Contact {
+impl PeerState {
     fn is_current(&self) -> bool {
         matches!(self, Self::Current { .. })
     }
 
     /// Returns whether the peer can have changes for this host, now or after it rejoins.
     fn is_donor(&self) -> bool {
-        !matches!(self, Self::Passive | Self::Unsure { .. })
+        !matches!(self, Self::Passive | Self::Incomplete { .. })
     }
 }
 
 /// The condition of a host's store at startup.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Origin {
+pub(crate) struct StoreOrigin {
     pub(crate) is_empty: bool,
     /// Whether the store is marked as complete, and is not a restored copy.
     pub(crate) is_confirmed: bool,
     /// Whether the store, or its original, was ever confirmed.
-    pub(crate) was_sure: bool,
+    pub(crate) was_confirmed: bool,
     /// Whether the store has only a part of the documents of a join.
     pub(crate) is_joining: bool,
     /// Whether the operator has declared that a new store belongs to an existing cluster.
     pub(crate) must_join: bool,
 }
 
-impl Origin {
+impl StoreOrigin {
     /// Returns whether the store is neither intact nor restored.
     pub(super) fn is_new(self) -> bool {
-        self.is_empty || !self.is_confirmed && !self.was_sure
+        self.is_empty || !self.is_confirmed && !self.was_confirmed
     }
 }
 
@@ -262,19 +262,19 @@ pub(super) struct LinkSummary {
 pub(super) enum Reachability {
     Linked {
         comparison: Comparison,
-        is_unsure: bool,
+        is_incomplete: bool,
     },
     /// Other members relay it, or one side of the link is not known to keep all documents.
     Passive,
     Unlinked,
-    Away,
+    Unreachable,
 }
 
 /// The last comparison of all documents on a link.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Comparison {
     pub(super) link: u64,
-    pub(super) begun: Option<Duration>,
+    pub(super) started_at: Option<Duration>,
     /// When the comparison last found a difference, or a document or a chunk of a new one arrived.
     pub(super) progressed: Duration,
     pub(super) stage: Stage,
@@ -299,14 +299,14 @@ pub(super) struct Proof {
 }
 
 impl Bootstrap {
-    pub(super) fn new(origin: Origin, keeps_all: bool) -> Self {
+    pub(super) fn new(origin: StoreOrigin, keeps_all: bool) -> Self {
         let resumes_join = origin.is_new() && origin.is_joining; // J7
         let (certainty, evidence) = match origin.is_new() {
-            true if resumes_join => (Certainty::Unsure, Evidence::Documents),
-            true if origin.must_join => (Certainty::Unsure, Evidence::Cluster),
-            true => (Certainty::Unsure, Evidence::None),
-            false if origin.is_confirmed => (Certainty::Sure, Evidence::None),
-            false => (Certainty::Unsure, Evidence::Cluster),
+            true if resumes_join => (Certainty::Unknown, Evidence::Documents),
+            true if origin.must_join => (Certainty::Unknown, Evidence::Cluster),
+            true => (Certainty::Unknown, Evidence::None),
+            false if origin.is_confirmed => (Certainty::Complete, Evidence::None),
+            false => (Certainty::Unknown, Evidence::Cluster),
         };
         Self {
             state: if keeps_all { HostState::Joining } else { HostState::Complete },
@@ -315,7 +315,7 @@ impl Bootstrap {
             join: keeps_all
                 .then_some(Join { started_empty: origin.is_empty || resumes_join, was_alone: false }),
             // A store without documents can still have the whole roster.
-            doubts_peers: origin.is_new() && !origin.was_sure,
+            roster_in_doubt: origin.is_new() && !origin.was_confirmed,
             ..Self::default()
         }
     }
@@ -328,23 +328,23 @@ impl Bootstrap {
                 return;
             }
             (state, Event::Tick { now }) => {
-                self.pass_time(now);
+                self.advance_clock(now);
                 state == HostState::Joining
             }
             (_, Event::Reviewed { now, links, proof, hosts }) => {
-                self.pass_time(now);
+                self.advance_clock(now);
                 self.certainty = self.certainty.max(proof.certainty);
-                self.doubts_peers &= !proof.knows_members;
-                self.contacts = self.next_contacts(hosts);
+                self.roster_in_doubt &= !proof.knows_members;
+                self.peers = self.next_peer_states(hosts);
                 self.continue_join(links)
             }
         };
-        let side = self.side(|_| true);
+        let summary = self.summarise_peers(|_| true);
         self.state = if is_joining {
             HostState::Joining
-        } else if side.awaited.is_some() || side.is_outnumbered {
+        } else if summary.awaited.is_some() || summary.is_outnumbered {
             HostState::CatchingUp
-        } else if side.is_cut_off {
+        } else if summary.is_partitioned {
             HostState::Isolated
         } else {
             HostState::Complete
@@ -360,8 +360,8 @@ impl Bootstrap {
         self.certainty
     }
 
-    pub(super) fn doubts_peers(&self) -> bool {
-        self.doubts_peers
+    pub(super) fn roster_in_doubt(&self) -> bool {
+        self.roster_in_doubt
     }
 
     /// Returns whether the host is in a join that began with an empty store.
@@ -372,7 +372,7 @@ impl Bootstrap {
     /// Returns whether the host assumes that it is the first of a new cluster. It then waits only for documents that
     /// have moved.
     pub(super) fn is_first(&self) -> bool {
-        self.state.is_ready() && self.certainty == Certainty::Unsure && self.evidence == Evidence::None
+        self.state.is_ready() && self.certainty == Certainty::Unknown && self.evidence == Evidence::None
     }
 
     /// Returns whether more members can respond soon, so that the data of all known members proves nothing (J8).
@@ -382,7 +382,7 @@ impl Bootstrap {
 
     /// Returns whether the host has received only some of its peers' documents. The store must record that (J7).
     pub(super) fn is_half_joined(&self) -> bool {
-        self.certainty == Certainty::Unsure && self.evidence == Evidence::Documents
+        self.certainty == Certainty::Unknown && self.evidence == Evidence::Documents
     }
 
     /// Returns the end of the last pause of the process. Earlier comparisons must be repeated (C2).
@@ -393,49 +393,49 @@ impl Bootstrap {
     /// Returns whether the host is complete for each name, so that a request needs no review.
     pub(super) fn is_settled(&self, now: Duration, has_placement: bool) -> bool {
         // Without a placement, any one peer replicates all documents.
-        let has_keeper = !has_placement && self.contacts.values().any(Contact::is_current);
+        let has_current_peer = !has_placement && self.peers.values().any(PeerState::is_current);
         self.state == HostState::Complete
             && !self.was_paused(now)
-            && (has_keeper || self.contacts.values().all(Contact::is_current))
+            && (has_current_peer || self.peers.values().all(PeerState::is_current))
     }
 
     /// Returns whether a document's other replica hosts should serve its requests.
-    pub(super) fn is_isolated(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
-        let is_starting = !self.state.is_ready() && self.contacts.keys().any(|name| is_keeper(name));
-        let side = self.side(is_keeper);
-        is_starting || side.is_cut_off || side.is_outnumbered
+    pub(super) fn is_isolated(&self, is_replica: impl Fn(&str) -> bool) -> bool {
+        let is_starting = !self.state.is_ready() && self.peers.keys().any(|name| is_replica(name));
+        let summary = self.summarise_peers(is_replica);
+        is_starting || summary.is_partitioned || summary.is_outnumbered
     }
 
     /// Returns whether a request for a document of these replica hosts may run without waiting for their document
     /// lists.
-    pub(super) fn knows_names(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
-        self.has_data() && self.side(is_keeper).awaited != Some(Stage::Comparing)
+    pub(super) fn knows_names(&self, is_replica: impl Fn(&str) -> bool) -> bool {
+        self.has_data() && self.summarise_peers(is_replica).awaited != Some(Stage::Comparing)
     }
 
     /// Returns whether one of these hosts is about to link, because this host has just started or resumed (C3).
-    pub(super) fn expects_link(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
-        let is_dialling = self.state == HostState::Joining && self.now < FIRST_LINK;
-        is_dialling || self.side(is_keeper).awaited.is_some()
+    pub(super) fn expects_link(&self, is_replica: impl Fn(&str) -> bool) -> bool {
+        let is_dialling = self.state == HostState::Joining && self.now < FIRST_LINK_TIMEOUT;
+        is_dialling || self.summarise_peers(is_replica).awaited.is_some()
     }
 
     /// Returns whether a list or a query should wait for a new link.
     pub(super) fn awaits_documents(&self) -> bool {
-        let side = self.side(|_| true);
+        let summary = self.summarise_peers(|_| true);
         // If documents only differ, the larger side more likely has the changes.
-        side.awaited.is_some_and(|stage| stage <= Stage::Lacking || side.is_outnumbered)
+        summary.awaited.is_some_and(|stage| stage <= Stage::Lacking || summary.is_outnumbered)
     }
 
     /// Returns whether a linked host can have documents that no comparison has found yet.
     pub(super) fn is_comparing(&self) -> bool {
-        self.contacts
+        self.peers
             .values()
-            .any(|contact| matches!(contact, Contact::Behind { stage: Stage::Comparing, .. }))
+            .any(|contact| matches!(contact, PeerState::Behind { stage: Stage::Comparing, .. }))
     }
 
     /// Returns whether the host may serve requests from its local data.
     pub(super) fn has_data(&self) -> bool {
         match self.state {
-            HostState::Refused => self.certainty != Certainty::Unsure,
+            HostState::Refused => self.certainty != Certainty::Unknown,
             state => state.is_ready(),
         }
     }
@@ -448,19 +448,19 @@ impl Bootstrap {
         } else if links.is_rejected {
             self.evidence = self.evidence.max(Evidence::Cluster);
         }
-        let is_unsure = self.certainty == Certainty::Unsure;
+        let is_incomplete = self.certainty == Certainty::Unknown;
         let has_lacked = self.evidence == Evidence::Documents;
 
         let awaits_peers = links.awaits_peers && (join.started_empty || links.hosts == 0); // J1
         let awaits_documents = links.comparing > 0 || links.missing > 0; // J2
-        let awaits_donor = is_unsure && self.evidence != Evidence::None; // J3
+        let awaits_donor = is_incomplete && self.evidence != Evidence::None; // J3
         let awaits_retry = join.started_empty && links.has_failed; // J4
         if awaits_peers || awaits_documents || awaits_donor || awaits_retry {
             let keeps_serving = join.was_alone && !has_lacked && !links.is_empty; // J5
             return !keeps_serving;
         }
         join.was_alone |= links.hosts == 0;
-        if !is_unsure && (links.hosts > 0 || !join.started_empty) {
+        if !is_incomplete && (links.hosts > 0 || !join.started_empty) {
             self.join = None; // J6
         }
         false
@@ -471,14 +471,15 @@ impl Bootstrap {
     }
 
     /// Advances the clock. After a process pause, marks the host as behind on all links (C2).
-    fn pass_time(&mut self, now: Duration) {
+    fn advance_clock(&mut self, now: Duration) {
         if self.was_paused(now) {
             self.resumed = Some(now);
-            for contact in self.contacts.values_mut() {
-                if let Contact::Current { link } | Contact::Unsure { link } | Contact::Behind { link, .. } =
-                    *contact
+            for peer in self.peers.values_mut() {
+                if let PeerState::Current { link }
+                | PeerState::Incomplete { link }
+                | PeerState::Behind { link, .. } = *peer
                 {
-                    *contact = Contact::Behind { link, since: now, progressed: now, stage: Stage::Comparing };
+                    *peer = PeerState::Behind { link, since: now, progressed: now, stage: Stage::Comparing };
                 }
             }
         }
@@ -486,59 +487,63 @@ impl Bootstrap {
         self.now = self.now.max(now);
     }
 
-    fn next_contacts(&self, hosts: Vec<(String, Reachability)>) -> BTreeMap<String, Contact> {
+    fn next_peer_states(&self, hosts: Vec<(String, Reachability)>) -> BTreeMap<String, PeerState> {
         let contacts = hosts.into_iter().map(|(name, reachability)| {
-            let contact = self.next_contact(self.contacts.get(&name).copied(), reachability);
+            let contact = self.next_peer_state(self.peers.get(&name).copied(), reachability);
             (name, contact)
         });
         contacts.collect()
     }
 
-    fn next_contact(&self, last: Option<Contact>, reachability: Reachability) -> Contact {
-        let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + AWAY_AFTER);
+    fn next_peer_state(&self, last: Option<PeerState>, reachability: Reachability) -> PeerState {
+        let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + UNREACHABLE_AFTER);
         match (last, reachability) {
             // The peer can have become complete during the pause.
-            (_, Reachability::Linked { comparison, is_unsure }) => {
-                self.linked_contact(last, comparison, is_unsure && !has_just_resumed)
+            (_, Reachability::Linked { comparison, is_incomplete: is_unsure }) => {
+                self.linked_peer_state(last, comparison, is_unsure && !has_just_resumed)
             }
-            (_, Reachability::Passive) => Contact::Passive,
+            (_, Reachability::Passive) => PeerState::Passive,
             // C3. The next link begins another comparison.
-            (Some(Contact::Behind { link, since, progressed, .. }), _) if has_just_resumed => {
-                Contact::Behind { link, since, progressed, stage: Stage::Comparing }
+            (Some(PeerState::Behind { link, since, progressed, .. }), _) if has_just_resumed => {
+                PeerState::Behind { link, since, progressed, stage: Stage::Comparing }
             }
-            (None | Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reachability::Away) => {
-                Contact::Away
-            }
-            (_, Reachability::Unlinked) => Contact::Unlinked,
+            (None | Some(PeerState::Behind { .. } | PeerState::Unreachable), _)
+            | (_, Reachability::Unreachable) => PeerState::Unreachable,
+            (_, Reachability::Unlinked) => PeerState::Unlinked,
         }
     }
 
-    fn linked_contact(&self, last: Option<Contact>, comparison: Comparison, is_unsure: bool) -> Contact {
+    fn linked_peer_state(
+        &self,
+        last: Option<PeerState>,
+        comparison: Comparison,
+        is_incomplete: bool,
+    ) -> PeerState {
         let link = comparison.link;
         let (since, progressed) = match last {
-            Some(Contact::Current { link: known }) if known == link => return Contact::Current { link },
-            Some(Contact::Behind { link: known, since, progressed, .. }) if known == link => {
+            Some(PeerState::Current { link: known }) if known == link => return PeerState::Current { link },
+            Some(PeerState::Behind { link: known, since, progressed, .. }) if known == link => {
                 (since, progressed.max(comparison.progressed))
             }
             _ => (self.start_of_grace(), self.now),
         };
-        let is_outdated = comparison.begun < self.resumed; // C2
+        let is_outdated = comparison.started_at < self.resumed; // C2
         let stage = if is_outdated { Stage::Comparing } else { comparison.stage };
-        let is_stalled = self.now >= progressed + PATIENCE; // C5
+        let is_stalled = self.now >= progressed + STALL_TIMEOUT; // C5
         if stage == Stage::Arrived || is_stalled {
-            Contact::Current { link }
-        } else if is_unsure && stage != Stage::Lacking {
-            Contact::Unsure { link } // C6
+            PeerState::Current { link }
+        } else if is_incomplete && stage != Stage::Lacking {
+            PeerState::Incomplete { link } // C6
         } else {
-            Contact::Behind { link, since, progressed, stage } // C1
+            PeerState::Behind { link, since, progressed, stage } // C1
         }
     }
 
     /// Returns the start of the grace period for a new link. The link shares a running period, because a call would
     /// otherwise wait for one rejoining peer after the other (C4).
     fn start_of_grace(&self) -> Duration {
-        let running = self.contacts.values().filter_map(|contact| match contact {
-            Contact::Behind { since, .. } if self.is_in_grace(*since) => Some(*since),
+        let running = self.peers.values().filter_map(|contact| match contact {
+            PeerState::Behind { since, .. } if self.is_in_grace(*since) => Some(*since),
             _ => None,
         });
         running.min().unwrap_or(self.now)
@@ -548,18 +553,19 @@ impl Bootstrap {
         self.now < since + GRACE
     }
 
-    fn side(&self, counts: impl Fn(&str) -> bool) -> Side {
-        let contacts = || self.contacts.iter().filter(|(name, _)| counts(name)).map(|(_, contact)| *contact);
-        let current = contacts().filter(Contact::is_current).count();
-        let others = contacts().filter(Contact::is_donor).count() - current;
-        let is_behind = contacts().any(|contact| matches!(contact, Contact::Behind { .. }));
+    fn summarise_peers(&self, includes: impl Fn(&str) -> bool) -> PeerSummary {
+        let contacts = || self.peers.iter().filter(|(name, _)| includes(name)).map(|(_, contact)| *contact);
+        let current = contacts().filter(PeerState::is_current).count();
+        let others = contacts().filter(PeerState::is_donor).count() - current;
+        let is_behind = contacts().any(|contact| matches!(contact, PeerState::Behind { .. }));
         let awaited = contacts().filter_map(|contact| match contact {
-            Contact::Behind { since, stage, .. } if self.is_in_grace(since) => Some(stage),
+            PeerState::Behind { since, stage, .. } if self.is_in_grace(since) => Some(stage),
             _ => None,
         });
-        Side {
-            is_cut_off: contacts().all(|contact| matches!(contact, Contact::Unlinked | Contact::Away))
-                && contacts().any(|contact| contact == Contact::Away),
+        PeerSummary {
+            is_partitioned: contacts()
+                .all(|contact| matches!(contact, PeerState::Unlinked | PeerState::Unreachable))
+                && contacts().any(|contact| contact == PeerState::Unreachable),
             is_outnumbered: is_behind && current < others,
             awaited: awaited.min(),
         }
@@ -567,8 +573,8 @@ impl Bootstrap {
 }
 
 /// A host's sync state relative to all other hosts, or to the replica hosts of one document.
-struct Side {
-    is_cut_off: bool,
+struct PeerSummary {
+    is_partitioned: bool,
     /// Whether the host is behind a link, and is outnumbered.
     is_outnumbered: bool,
     /// The earliest stage of the links that may still delay a call (C4).

@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::bootstrap::{Bootstrap, Certainty, Event, HostState, Origin};
+use super::bootstrap::{Bootstrap, Certainty, Event, HostState, StoreOrigin};
 use crate::proto::digest::Key;
-use crate::proto::multidoc::mux::notes::{Notes, Trust, line_hash};
+use crate::proto::multidoc::mux::notes::{Notes, Trust, prefix_hash};
 use crate::proto::placement::Placement;
 
 /// The key under which the store's tombstone table has the placement history.
-pub(crate) const HISTORY: Key = *b"placement record";
+pub(crate) const HISTORY_KEY: Key = *b"placement record";
 /// A longer history is replaced with one in which the host held nothing.
 const MAX_HISTORY: usize = 16;
 
 /// A host's configuration and the state of its store at startup.
 #[derive(Debug, Default)]
-pub(crate) struct Start<'a> {
+pub(crate) struct Startup<'a> {
     pub(crate) name: &'a str,
     pub(crate) keeps_all: bool,
     pub(crate) few_links: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Start<'a> {
     pub(crate) placement: Placement,
     /// The row at [`HISTORY_KEY`]. `None` if the store cannot keep it.
     pub(crate) history: Option<&'a [u8]>,
-    pub(crate) origin: Origin,
+    pub(crate) origin: StoreOrigin,
 }
 
 /// A host's placement, and how complete its data is known to be.
@@ -45,19 +45,19 @@ pub(crate) struct Completeness {
     /// The earlier placements, oldest first. Cleared when all members have the same placement and nothing to hand over.
     earlier: Vec<Placement>,
     /// The prefixes of this host's placement rules whose documents it may lack.
-    pub(super) unsure: BTreeSet<String>,
+    pub(super) incomplete: BTreeSet<String>,
     /// The members that had another placement on their last link. They can have written any document since.
     pub(super) differing: BTreeSet<String>,
     pub(crate) bootstrap: Bootstrap,
-    pub(super) admission: StockAdmission,
+    pub(super) admission: EscrowAdmission,
     /// For each member and each unreached peer, the time of the last review at which it was linked, or else of the
     /// first review that knew it.
-    pub(super) contacts: BTreeMap<String, Duration>,
+    pub(super) last_seen: BTreeMap<String, Duration>,
 }
 
 /// A host's permission to take [shares](super::shares) of new escrow rights.
 #[derive(Debug, Default)]
-pub(super) struct StockAdmission {
+pub(super) struct EscrowAdmission {
     pub(super) epoch: Option<u64>,
     /// Whether the first review may take the epoch from the store.
     pub(super) is_stored: bool,
@@ -68,11 +68,11 @@ pub(super) struct StockAdmission {
 }
 
 impl Completeness {
-    pub(crate) fn new(start: Start<'_>) -> Self {
+    pub(crate) fn new(start: Startup<'_>) -> Self {
         // A store with documents and without a history had no placement, if it can keep one.
         let is_unknown = start.history.is_none_or(|history| history.is_empty() && start.origin.is_empty);
         let mut earlier: Vec<_> = match start.history.unwrap_or_default() {
-            _ if is_unknown && !start.placement.is_empty() => vec![Placement::nobody()],
+            _ if is_unknown && !start.placement.is_empty() => vec![Placement::unassigned()],
             history => history.split(|byte| *byte == 0).map(Placement::from_bytes).collect(),
         };
         let mut this = Self {
@@ -83,27 +83,29 @@ impl Completeness {
             must_join: start.origin.must_join && start.origin.is_new(),
             current: Arc::new(earlier.pop().unwrap_or_default()),
             earlier,
-            unsure: BTreeSet::new(),
+            incomplete: BTreeSet::new(),
             differing: BTreeSet::new(),
-            admission: StockAdmission { is_stored: start.origin.is_confirmed, ..StockAdmission::default() },
-            contacts: BTreeMap::new(),
+            admission: EscrowAdmission { is_stored: start.origin.is_confirmed, ..EscrowAdmission::default() },
+            last_seen: BTreeMap::new(),
             bootstrap: Bootstrap::new(start.origin, start.keeps_all),
         };
-        this.unsure = this.current.gains(&this.name, &this.earlier, |name| this.has_always_had(name));
-        this.place(start.placement);
+        this.incomplete =
+            this.current.gained_prefixes(&this.name, &this.earlier, |name| this.was_always_complete(name));
+        this.set_placement(start.placement);
         this
     }
 
     /// Replaces the placement. Returns whether it has changed, in which case the host closes its links.
-    pub(crate) fn place(&mut self, placement: Placement) -> bool {
+    pub(crate) fn set_placement(&mut self, placement: Placement) -> bool {
         if *self.current == placement {
             return false;
         }
         let old = Placement::clone(&self.current);
-        self.unsure = placement.gains(&self.name, std::slice::from_ref(&old), |name| self.is_sure_of(name));
+        self.incomplete = placement
+            .gained_prefixes(&self.name, std::slice::from_ref(&old), |name| self.is_complete_for(name));
         self.current = Arc::new(placement);
         if self.earlier.len() >= MAX_HISTORY {
-            self.earlier = vec![Placement::nobody()];
+            self.earlier = vec![Placement::unassigned()];
         } else if !self.earlier.contains(&old) {
             self.earlier.push(old);
         }
@@ -111,12 +113,12 @@ impl Completeness {
     }
 
     /// Records that a peer has found the store older than the tombstones of the cluster.
-    pub(crate) fn refuse(&mut self) {
+    pub(crate) fn mark_refused(&mut self) {
         self.bootstrap.advance(Event::Refused);
     }
 
     /// Forgets the earlier placements. Call this once each document is only on its replica hosts.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn clear_history(&mut self) {
         self.earlier.clear();
     }
 
@@ -134,27 +136,28 @@ impl Completeness {
 
     /// Returns whether the placement allows a substream with a peer. A former replica host can open one for its
     /// handover.
-    pub(crate) fn exchanges(&self, peer: &str, notes: &Notes, name: &str, has_document: bool) -> bool {
+    pub(crate) fn allows_substream(&self, peer: &str, notes: &Notes, name: &str, has_document: bool) -> bool {
         match self.current.holds(peer, name) {
             true => self.holds(name) || has_document,
             // A peer with another placement may have created the document, and would get all of it.
-            false => self.holds(name) && notes.share(&self.current),
+            false => self.holds(name) && notes.has_same_placement(&self.current),
         }
     }
 
     /// Returns whether a node that must join has yet to get the data of the cluster.
     pub(crate) fn awaits_cluster(&self) -> bool {
-        self.must_join && self.bootstrap.certainty() == Certainty::Unsure
+        self.must_join && self.bootstrap.certainty() == Certainty::Unknown
     }
 
     /// Returns whether the host knows that it has lost no data.
-    pub(crate) fn is_sure(&self) -> bool {
-        self.bootstrap.certainty() == Certainty::Sure
+    pub(crate) fn is_complete(&self) -> bool {
+        self.bootstrap.certainty() == Certainty::Complete
     }
 
     /// Returns whether the host has received all data of a document that the cluster still has.
-    pub(crate) fn is_sure_of(&self, name: &str) -> bool {
-        self.holds(name) && (self.unsure.is_empty() || !self.unsure.contains(self.current.line(name)))
+    pub(crate) fn is_complete_for(&self, name: &str) -> bool {
+        self.holds(name)
+            && (self.incomplete.is_empty() || !self.incomplete.contains(self.current.matching_prefix(name)))
     }
 
     /// Returns the epoch in which the host may take shares.
@@ -172,7 +175,7 @@ impl Completeness {
 
     /// Returns whether documents can be on members other than their replica hosts.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        !self.earlier.is_empty() || !self.unsure.is_empty()
+        !self.earlier.is_empty() || !self.incomplete.is_empty()
     }
 
     /// Returns whether every placement in the history assigns a document to this host.
@@ -181,8 +184,8 @@ impl Completeness {
     }
 
     /// Returns whether a document was always placed on this host, and the host has lost no data.
-    fn has_always_had(&self, name: &str) -> bool {
-        self.is_sure() && self.has_always_held(name)
+    fn was_always_complete(&self, name: &str) -> bool {
+        self.is_complete() && self.has_always_held(name)
     }
 
     /// Returns whether every placement in the history assigns a document to this host only.
@@ -193,11 +196,11 @@ impl Completeness {
 
     /// Returns the placements under which other hosts can have received documents. A new host knows only the current
     /// one.
-    pub(crate) fn former(&self) -> Vec<Placement> {
+    pub(crate) fn former_placements(&self) -> Vec<Placement> {
         let settings = self
             .earlier
             .iter()
-            .map(|former| if *former == Placement::nobody() { &*self.current } else { former });
+            .map(|former| if *former == Placement::unassigned() { &*self.current } else { former });
         settings.cloned().collect()
     }
 
@@ -211,12 +214,12 @@ impl Completeness {
     /// Returns the completeness summary that this host announces to its peers.
     pub(super) fn trust(&self) -> Trust {
         Trust {
-            is_sure: self.is_sure(),
+            is_complete: self.is_complete(),
             is_in_doubt: self.is_in_doubt(),
-            doubts_peers: self.bootstrap.doubts_peers(),
+            roster_in_doubt: self.bootstrap.roster_in_doubt(),
             has_fixed_peers: self.has_fixed_peers,
             retired: self.admission.retired,
-            unsure: self.unsure.iter().map(|prefix| line_hash(prefix)).collect(),
+            incomplete: self.incomplete.iter().map(|prefix| prefix_hash(prefix)).collect(),
         }
     }
 }
@@ -228,21 +231,21 @@ mod tests {
     fn intact(rules: &str, history: &[u8]) -> Completeness {
         let placement = rules.parse().unwrap();
         let history = Some(history);
-        let origin = Origin { is_confirmed: true, ..Origin::default() };
-        Completeness::new(Start { name: "a", placement, history, origin, ..Start::default() })
+        let origin = StoreOrigin { is_confirmed: true, ..StoreOrigin::default() };
+        Completeness::new(Startup { name: "a", placement, history, origin, ..Startup::default() })
     }
 
     #[test]
-    fn a_name_that_was_away_counts_as_gained_also_after_a_restart() {
+    fn a_reassigned_name_stays_incomplete_after_a_restart() {
         let mut host = intact("eu/ = a", b"eu/ = a\n");
-        assert!(host.is_sure_of("eu/1") && !host.is_in_doubt());
+        assert!(host.is_complete_for("eu/1") && !host.is_in_doubt());
         for rules in ["eu/ = a\neu/no/ = b", "eu/ = a"] {
-            host.place(rules.parse().unwrap());
+            host.set_placement(rules.parse().unwrap());
         }
         for host in [&host, &intact("eu/ = a", &host.history())] {
-            assert!(!host.is_sure_of("eu/no/1") && host.is_sure_of("us/1") && host.is_in_doubt());
+            assert!(!host.is_complete_for("eu/no/1") && host.is_complete_for("us/1") && host.is_in_doubt());
         }
-        host.settle();
+        host.clear_history();
         assert_eq!(host.history(), b"eu/ = a\n");
     }
 }

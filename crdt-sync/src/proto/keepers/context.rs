@@ -37,7 +37,7 @@ pub(crate) trait HostContext {
     fn each_lost_link(&mut self, each: impl FnMut(&str, &mut Backlog));
     /// Opens substreams for a document with all peers that may see it.
     fn offer(&mut self, name: &str);
-    fn dialling(&self) -> Dialling;
+    fn dialling(&self) -> DialStatus;
     /// Returns the time since the last packet of a member whose link has ended, if the transport knows it.
     fn silence(&self, _member: &str) -> Option<Duration> {
         None
@@ -65,7 +65,7 @@ pub(crate) struct LinkParts<'a, P> {
 
 /// A host's progress in connecting to its configured peers.
 #[derive(Debug, Default)]
-pub(crate) struct Dialling {
+pub(crate) struct DialStatus {
     /// The addresses that have had no link since startup.
     pub(crate) unreached: Vec<String>,
     /// The names of the configured peers that had a link, but have none now.

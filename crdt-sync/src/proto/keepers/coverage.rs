@@ -10,7 +10,7 @@ use super::context::HostContext;
 use super::review::review;
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
-use crate::proto::tombstones::twin;
+use crate::proto::tombstones::paired_key;
 
 /// How completely a host has the documents of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
             // incomplete.
             is_receiving |= link.backlog.is_receiving();
             failed.extend(link.backlog.failed_keys());
-            last_arrival = last_arrival.max(link.backlog.progressed());
+            last_arrival = last_arrival.max(link.backlog.last_progress());
         }
     });
     let has_failed = failed.iter().any(|key| host.name_of(key).is_none_or(|name| name.starts_with(prefix)));
@@ -79,19 +79,19 @@ pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
 
 /// Returns whether a link has ended before its new documents arrived, and no other peer has brought them since.
 fn lacks_documents_of_lost_links(host: &mut impl HostContext) -> bool {
-    let mut firsts = Vec::new();
+    let mut candidates = Vec::new();
     loop {
         host.each_lost_link(|peer, backlog| {
-            firsts.extend(backlog.first_new().map(|key| (peer.to_owned(), key)))
+            candidates.extend(backlog.first_new().map(|key| (peer.to_owned(), key)))
         });
-        if !firsts.is_empty() {
+        if !candidates.is_empty() {
             let retired = host.root(Machine::retired);
-            firsts.retain(|(peer, _)| !retired.contains(peer));
+            candidates.retain(|(peer, _)| !retired.contains(peer));
         }
-        if firsts.is_empty() {
+        if candidates.is_empty() {
             return false;
         }
-        for (_, key) in firsts.drain(..) {
+        for (_, key) in candidates.drain(..) {
             if !has_arrived(host, &key) {
                 return true;
             }
@@ -107,5 +107,6 @@ fn has_arrived(host: &mut impl HostContext, key: &Key) -> bool {
     // An interrupted first transfer leaves an empty document.
     let has_document = state.is_some_and(|state| state != Machine::empty_state_hash());
     has_document
-        || host.tombstones(|known| known.contains(&twin(*key)) || known.record(key).deletions_hash() != 0)
+        || host
+            .tombstones(|table| table.contains(&paired_key(*key)) || table.record(key).deletions_hash() != 0)
 }

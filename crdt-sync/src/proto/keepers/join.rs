@@ -37,7 +37,7 @@ use crate::proto::peer_id::PeerId;
 
 /// How long a join waits for the remaining members (N5). This is above the default idle timeout, so a dead link closes
 /// first.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The state of a join. [`Join::advance`] makes all transitions.
 #[derive(Debug, Default)]
@@ -58,11 +58,11 @@ pub(crate) struct Wait {
     /// For each linked member with data, its updates that this node lacked when it first saw them.
     awaited: BTreeMap<PeerId, CausalContext>,
     /// The awaited updates of members whose links have closed.
-    lost: CausalContext,
+    from_lost_links: CausalContext,
     /// When the first complete peer had delivered its data.
-    served: Option<Duration>,
+    delivered_at: Option<Duration>,
     /// When the node last lacked data of a linked member.
-    lacked: Duration,
+    last_behind_at: Duration,
 }
 
 /// A node's progress in connecting to its configured peers.
@@ -95,7 +95,7 @@ impl Join {
         if !has_peers || has_data && unfinished.is_none() {
             return Self::Ended;
         }
-        Self::Waiting(Wait { lost: unfinished.cloned().unwrap_or_default(), ..Wait::default() }) // N8
+        Self::Waiting(Wait { from_lost_links: unfinished.cloned().unwrap_or_default(), ..Wait::default() }) // N8
     }
 
     /// Passes the state to the engine, for its hellos and its store.
@@ -103,7 +103,7 @@ impl Join {
         engine.set_joining(self.is_waiting());
         match self {
             Self::Waiting(wait) => {
-                let mut awaited = wait.lost.clone();
+                let mut awaited = wait.from_lost_links.clone();
                 for updates in wait.awaited.values() {
                     awaited.union_with(updates);
                 }
@@ -139,8 +139,8 @@ impl Join {
                 }
             }
             Self::Waiting(wait) => {
-                let is_shut_out = is_empty && !has_link && dials.is_rejected; // N4
-                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) || is_shut_out {
+                let is_rejected = is_empty && !has_link && dials.is_rejected; // N4
+                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) || is_rejected {
                     return true;
                 }
             }
@@ -160,10 +160,10 @@ impl Wait {
     fn lacks_data(&mut self, engine: &Machine, now: Duration) -> bool {
         let held = engine.held();
         let mut earlier = std::mem::take(&mut self.awaited);
-        let mut lacks = false;
+        let mut is_behind = false;
         for source in engine.sources() {
             let Some(updates) = source.updates else {
-                lacks = true;
+                is_behind = true;
                 continue;
             };
             if updates.is_empty() {
@@ -171,21 +171,23 @@ impl Wait {
             }
             let awaited = earlier.remove(&source.id).unwrap_or_else(|| updates.difference(held));
             if !held.is_superset(&awaited) {
-                lacks = true;
-            } else if source.is_sure {
-                self.served.get_or_insert(now);
+                is_behind = true;
+            } else if source.is_complete {
+                self.delivered_at.get_or_insert(now);
             }
             self.awaited.insert(source.id, awaited);
         }
         for lost in earlier.values() {
-            self.lost.union_with(lost);
+            self.from_lost_links.union_with(lost);
         }
-        lacks |= self.served.is_none() && !held.is_superset(&self.lost) && !engine.is_linked_to_all();
-        if lacks {
-            self.lacked = now;
+        is_behind |= self.delivered_at.is_none()
+            && !held.is_superset(&self.from_lost_links)
+            && !engine.is_linked_to_all();
+        if is_behind {
+            self.last_behind_at = now;
         }
-        let has_patience = self.served.is_none_or(|served| now < served + PATIENCE);
-        lacks && has_patience || engine.awaits_state()
+        let within_timeout = self.delivered_at.is_none_or(|served| now < served + STRAGGLER_TIMEOUT);
+        is_behind && within_timeout || engine.awaits_state()
     }
 
     /// Returns whether the node must still wait for links (N1, N3).
@@ -197,11 +199,13 @@ impl Wait {
         let is_connecting = dials.untried == Untried::Dialling || peers.len() < dials.links;
         if !dials.is_starting {
             // The link to the only donor can have ended.
-            return is_connecting && self.served.is_none() && now < self.lacked + PATIENCE;
+            return is_connecting
+                && self.delivered_at.is_none()
+                && now < self.last_behind_at + STRAGGLER_TIMEOUT;
         }
         // Two new nodes that have met only each other both claim to be complete, so that claim does not end N1.
         let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;
-        is_connecting || is_postponed || !peers.iter().any(|peer| peer.is_sure)
+        is_connecting || is_postponed || !peers.iter().any(|peer| peer.is_complete)
     }
 }
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::absence::{is_settled, review_keepers};
+use super::absence::{is_settled, review_replica_hosts};
 use super::bootstrap::GRACE;
 use super::context::{HostContext, LinkParts};
 use super::review::tick;
@@ -19,10 +19,10 @@ use crate::proto::digest::Key;
 use crate::proto::multidoc::backlog::Freshness;
 
 /// A peer with which the host has caught up counts as partitioned after this time without a response.
-const SILENCE: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits the probes in flight for reads, which could otherwise saturate a slow link, and the documents [loaded beyond
 /// the memory limit](is_awaited).
-const FEW: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 /// How a request depends on the current state of its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Lookup<'a> {
 }
 
 /// The freshness that a lookup requires from each link.
-struct Demand {
+struct Requirement {
     key: Key,
     /// The end of the last pause of the process. It counts as the beginning of a link (C2).
     resumed: Option<Duration>,
@@ -79,43 +79,49 @@ impl<'a> Lookup<'a> {
             return Ok(());
         }
         let since = (self.dependence == Dependence::Absence).then_some(begun);
-        let demand = Demand { key: host.key_of(name), resumed: tick(host), since };
+        let required = Requirement { key: host.key_of(name), resumed: tick(host), since };
         let mut is_behind = host.completeness(|ours| ours.bootstrap.expects_link(|_| true));
-        host.each_link(|link| is_behind |= demand.freshness(&link) != Freshness::Current);
+        host.each_link(|link| is_behind |= required.freshness(&link) != Freshness::Current);
         if !is_behind {
             return Ok(());
         }
 
-        let keepers = review_keepers(host, name);
+        let replicas = review_replica_hosts(host, name);
         // Hashes do not show which side is behind. One rejoining host must not slow down the reads of the majority.
-        let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| keepers.contains(it)));
+        let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| replicas.contains(it)));
         if self.dependence.accepts_stale_data() && !is_outnumbered {
             return Ok(());
         }
-        Silent::check(&self.ask(host, &demand, keepers))
+        Silent::check(&self.send_probes(host, &required, replicas))
     }
 
     /// Sends the probes that are due, and returns the replica hosts to wait for.
-    fn ask(&self, host: &mut impl HostContext, demand: &Demand, keepers: BTreeSet<String>) -> Vec<String> {
+    fn send_probes(
+        &self,
+        host: &mut impl HostContext,
+        required: &Requirement,
+        replicas: BTreeSet<String>,
+    ) -> Vec<String> {
         let now = host.now().mono;
         let has_document = host.has(self.name);
-        let resumed = demand.resumed.unwrap_or_default();
-        let since = demand.since.unwrap_or_default().max(resumed);
+        let resumed = required.resumed.unwrap_or_default();
+        let since = required.since.unwrap_or_default().max(resumed);
         // No connected peer can complete such a document, and it must stay possible to delete it.
         let is_stuck = host.input(self.name, |engine, _| engine.is_stuck()) == Some(true);
-        let mut unlinked = keepers;
+        let mut unlinked = replicas;
         let mut awaited = Vec::new();
         host.each_link(|link| {
-            let freshness = demand.freshness(&link);
+            let freshness = required.freshness(&link);
             let has_more =
                 freshness != Freshness::Current && !(is_stuck && link.mux.engine(self.name).is_some());
             if !unlinked.remove(link.name) || !has_more {
                 return;
             }
             let has_caught_up =
-                link.backlog.freshness(&demand.key, demand.resumed, None) == Freshness::Current;
-            let patience = if has_caught_up { SILENCE } else { GRACE } + link.mux.activity.allowance();
-            if link.mux.silent_since(&demand.key, now).is_some_and(|at| now >= at.max(resumed) + patience) {
+                link.backlog.freshness(&required.key, required.resumed, None) == Freshness::Current;
+            let timeout =
+                if has_caught_up { RESPONSE_TIMEOUT } else { GRACE } + link.mux.activity.timeout_margin();
+            if link.mux.silent_since(&required.key, now).is_some_and(|at| now >= at.max(resumed) + timeout) {
                 // The host serves as in a partition, unless it knows that the write would be wrong.
                 if freshness == Freshness::Stale && !self.dependence.accepts_stale_data() {
                     awaited.push(link.name.to_owned());
@@ -124,10 +130,10 @@ impl<'a> Lookup<'a> {
             }
             awaited.push(link.name.to_owned());
             // A peer leaves its tombstones out of a response until it has the first notes of this host.
-            let may_ask = link.mux.notes.ours.is_some()
-                && (!self.dependence.accepts_stale_data() || link.mux.pending_probes() < FEW);
-            if may_ask && link.mux.needs_fetch(self.name, &demand.key, since, now) {
-                link.mux.fetch(self.name, demand.key, has_document, now);
+            let may_probe = link.mux.notes.ours.is_some()
+                && (!self.dependence.accepts_stale_data() || link.mux.pending_probes() < MAX_IN_FLIGHT);
+            if may_probe && link.mux.needs_fetch(self.name, &required.key, since, now) {
+                link.mux.fetch(self.name, required.key, has_document, now);
             }
         });
         host.completeness(|ours| {
@@ -145,7 +151,7 @@ impl Dependence {
     }
 }
 
-impl Demand {
+impl Requirement {
     fn freshness<P: Clone>(&self, link: &LinkParts<'_, P>) -> Freshness {
         if !link.mux.keeps_all() || link.mux.peer_keeps_all() == Some(false) {
             return Freshness::Current;
@@ -158,7 +164,9 @@ impl Demand {
 pub(crate) fn is_awaited(host: &mut impl HostContext, name: &str) -> bool {
     let mut is_awaited = false;
     host.each_link(|LinkParts { mux, .. }| {
-        is_awaited |= mux.peer_keeps_all() == Some(true) && mux.is_expedited(name) && mux.expedited() <= FEW;
+        is_awaited |= mux.peer_keeps_all() == Some(true)
+            && mux.is_expedited(name)
+            && mux.expedited_count() <= MAX_IN_FLIGHT;
     });
     is_awaited
 }

@@ -7,10 +7,10 @@ use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reachabi
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
-use super::view::{ClusterView, Linked, MANY_FORMER, Member, Silent};
+use super::view::{ClusterView, LinkState, MAX_LISTED_DEPARTED, Member, Silent};
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
-use crate::proto::multidoc::mux::notes::{Standing, line_hash};
+use crate::proto::multidoc::mux::notes::{StatusNote, prefix_hash};
 use crate::proto::placement::Placement;
 use crate::proto::time::Now;
 use crate::proto::tombstones::{Horizon, HostRecord, MemberFlags, Times};
@@ -24,59 +24,61 @@ pub(crate) struct Review {
     pub(crate) missing: usize,
     /// The prefixes of the placement rules for which the host may be incomplete. While it assumes that it is the first
     /// host, these are only the [moved ones](moved_prefixes).
-    pub(crate) unsure: BTreeSet<String>,
+    pub(crate) incomplete: BTreeSet<String>,
     /// The members whose data would make the host complete.
-    pub(crate) silent: Silent,
+    pub(crate) awaited: Silent,
 }
 
 impl Review {
     /// Checks that the host may rely on its local copy of a document, for example to recognise a retried request.
-    pub(crate) fn check_sure_of(&self, name: &str) -> Result<(), Silent> {
-        let is_unsure =
-            self.state == HostState::Refused || self.unsure.contains(self.view.placement.line(name));
-        if is_unsure { Err(self.silent.clone()) } else { Ok(()) }
+    pub(crate) fn check_complete_for(&self, name: &str) -> Result<(), Silent> {
+        let is_incomplete = self.state == HostState::Refused
+            || self.incomplete.contains(self.view.placement.matching_prefix(name));
+        if is_incomplete { Err(self.awaited.clone()) } else { Ok(()) }
     }
 
     /// Returns whether the host is complete for all its placement rules.
     pub(crate) fn is_complete(&self) -> bool {
-        self.state != HostState::Refused && self.unsure.is_empty()
+        self.state != HostState::Refused && self.incomplete.is_empty()
     }
 }
 
 /// Updates the host's completeness from its links, and announces the result to the peers. Call this before a new link
 /// reads its first frame, after a peer's status message, about once a second, and before each use of the result.
 pub(crate) fn review(host: &mut impl HostContext) -> Review {
-    let view = ClusterView::of(host);
+    let view = ClusterView::capture(host);
     let now = host.now();
     let donors = host.root(Machine::donors);
     let retired = host.root(Machine::retired);
     let has_retired = !retired.is_empty();
     // Each handshake carries the record, so it must not grow with the history of a fleet.
     for former in [&view.departed, &retired] {
-        if !view.keeps_all && former.len() > MANY_FORMER {
+        if !view.keeps_all && former.len() > MAX_LISTED_DEPARTED {
             host.record(|record| record.forget_among_devices(former));
         }
     }
     let links = summarise(&view, host.document_count() == 0);
-    let hosts = reachabilities(&view, &view.away(host));
-    let (review, has_become_sure) = host.completeness(|ours| {
-        let was_sure = ours.is_sure();
-        note_contacts(ours, &view, now.mono);
+    let hosts = reachabilities(&view, &view.unreachable(host));
+    let (review, became_complete) = host.completeness(|ours| {
+        let was_complete = ours.is_complete();
+        update_last_seen(ours, &view, now.mono);
         ours.differing = view.last_differing();
-        let (proof, silent) = resolve(ours, &view, &donors, links, has_retired);
+        let (proof, awaited) = resolve(ours, &view, &donors, links, has_retired);
         ours.bootstrap.advance(Event::Reviewed { now: now.mono, links, proof, hosts });
-        let unsure = if ours.bootstrap.is_first() { moved_lines(ours, &view) } else { ours.unsure.clone() };
-        let review = Review { view, state: ours.bootstrap.state(), missing: links.missing, unsure, silent };
-        (review, ours.is_sure() && !was_sure)
+        let incomplete =
+            if ours.bootstrap.is_first() { moved_prefixes(ours, &view) } else { ours.incomplete.clone() };
+        let review =
+            Review { view, state: ours.bootstrap.state(), missing: links.missing, incomplete, awaited };
+        (review, ours.is_complete() && !was_complete)
     });
-    if has_become_sure {
-        host.root_input(|engine, _| engine.set_sure(true));
+    if became_complete {
+        host.root_input(|engine, _| engine.set_complete(true));
     }
     if host.completeness(|ours| ours.bootstrap.is_half_joined()) {
         host.record(HostRecord::begin_join);
     }
     shares::review(host, &review.view, &donors, review.is_complete());
-    exchange_standings(host, &review.view, links.is_empty, now);
+    exchange_status(host, &review.view, links.is_empty, now);
     review
 }
 
@@ -91,32 +93,32 @@ pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
 }
 
 /// Records the flags and clocks of the linked members, and sends them this host's status if it has changed.
-fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty: bool, now: Now) {
-    let ours = standing(host, view, Times::default());
-    let has_deadlines = host.tombstones(|known| {
+fn exchange_status(host: &mut impl HostContext, view: &ClusterView, is_empty: bool, now: Now) {
+    let ours = local_status(host, view, Times::default());
+    let has_deadlines = host.tombstones(|table| {
         for (name, link) in view.links() {
             if let Some(flags) = link.flags() {
-                known.host_record_mut().add_member(name, flags);
+                table.host_record_mut().add_member(name, flags);
             }
         }
-        let clocks = view.links().filter_map(|(name, link)| Some((name, link.standing.as_ref()?.1)));
-        known.note_clocks(clocks, |name| view.members.contains_key(name), view.keeps_all, now);
-        if ours.trust.is_sure && view.links().any(|(_, link)| link.shares_deletions) {
-            known.begin_to_cover(now);
+        let clocks = view.links().filter_map(|(name, link)| Some((name, link.status.as_ref()?.1)));
+        table.record_clocks(clocks, |name| view.members.contains_key(name), view.keeps_all, now);
+        if ours.trust.is_complete && view.links().any(|(_, link)| link.shares_deletions) {
+            table.start_coverage(now);
         }
-        known.len() > 0
+        table.len() > 0
     });
     let needs_clock = has_deadlines || view.keeps_all || !is_empty;
-    let horizon = host.tombstones(|known| known.is_enabled().then(|| known.horizon()));
+    let horizon = host.tombstones(|table| table.is_enabled().then(|| table.horizon()));
     host.each_link(|link| {
         // A peer lists this host as a member at once. If the link closed before this frame, the peer would assume that
         // this host runs an old version.
         if let Some(horizon) = horizon {
             link.mux.announce_deletions(horizon);
         }
-        link.mux.tell_setting(&view.placement);
-        if link.mux.notes.lacks(&ours, needs_clock, now) {
-            link.mux.tell_standing(&ours, now);
+        link.mux.send_placement(&view.placement);
+        if link.mux.notes.needs_status(&ours, needs_clock, now) {
+            link.mux.send_status(&ours, now);
         }
     });
 }
@@ -128,26 +130,26 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
 ///
 /// # Errors
 /// If one of the two stores has missed purged tombstones. The link must end.
-pub(crate) fn note_horizon(
+pub(crate) fn record_horizon(
     host: &mut impl HostContext,
     peer: &str,
     theirs: Horizon,
 ) -> Result<(), PeerError> {
-    if let Some(ours) = host.tombstones(|known| known.note_horizon(peer, theirs))? {
-        host.each_link(|link| link.mux.announce_again(ours));
+    if let Some(ours) = host.tombstones(|table| table.record_horizon(peer, theirs))? {
+        host.each_link(|link| link.mux.update_horizon(ours));
     }
     Ok(())
 }
 
 /// Returns the status message that this host sends to its peers.
-pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: Times) -> Standing {
+pub(crate) fn local_status(host: &mut impl HostContext, view: &ClusterView, times: Times) -> StatusNote {
     let trust = host.completeness(|ours| ours.trust());
-    Standing {
+    StatusNote {
         wall_ms: host.now().wall_ms,
         times,
         roster: view.roster,
         trust,
-        takes_early_data: true,
+        accepts_early_data: true,
         takes_shares: true,
     }
 }
@@ -156,27 +158,27 @@ pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: T
 ///
 /// Other members withhold such documents, so they can exist although the comparison was empty. Stability rounds have
 /// also excluded this host. They may have dropped the receipt of a request, and a retry here would count twice.
-fn moved_lines(ours: &Completeness, view: &ClusterView) -> BTreeSet<String> {
+fn moved_prefixes(ours: &Completeness, view: &ClusterView) -> BTreeSet<String> {
     if !view.keeps_all || view.members.is_empty() {
         return BTreeSet::new();
     }
-    let mut others = ours.former();
+    let mut others = ours.former_placements();
     for (_, link) in view.links() {
         if link.keeps_all == Some(true) && !link.has_same_placement {
             others.push(Placement::clone(&link.placement));
         }
     }
-    let is_held_in_all = |name: &str| others.iter().all(|other| other.holds(&view.own, name));
-    &view.placement.gains(&view.own, &others, is_held_in_all) & &ours.unsure
+    let is_held_in_all = |name: &str| others.iter().all(|other| other.holds(&view.local_name, name));
+    &view.placement.gained_prefixes(&view.local_name, &others, is_held_in_all) & &ours.incomplete
 }
 
-fn note_contacts(ours: &mut Completeness, view: &ClusterView, at: Duration) {
+fn update_last_seen(ours: &mut Completeness, view: &ClusterView, at: Duration) {
     let unreached = &view.dialling.unreached;
-    ours.contacts.retain(|name, _| view.members.contains_key(name) || unreached.contains(name));
+    ours.last_seen.retain(|name, _| view.members.contains_key(name) || unreached.contains(name));
     for name in view.members.keys().chain(unreached) {
         let member = view.members.get(name);
-        if member.is_some_and(|member| member.link.is_some()) || !ours.contacts.contains_key(name) {
-            ours.contacts.insert(name.clone(), at);
+        if member.is_some_and(|member| member.link.is_some()) || !ours.last_seen.contains_key(name) {
+            ours.last_seen.insert(name.clone(), at);
         }
     }
 }
@@ -198,74 +200,74 @@ fn resolve(
         let Some(donor) = delivered_donor(view, donors, name, member) else { continue };
         let Some(link) = &member.link else { continue };
         if donor.has_root && (link.keeps_all == Some(true) || !view.keeps_all) {
-            learn_from(ours, view, (name, link), donor, &mut proof);
+            inherit_certainty(ours, view, (name, link), donor, &mut proof);
         }
     }
-    let is_missed = |name: &str, member: &Member| {
+    let is_awaited = |name: &str, member: &Member| {
         !member.is_relayed && delivered_donor(view, donors, name, member).is_none()
     };
     let hosts = view.members.iter().filter(|(_, member)| view.keeps_all && !member.is_device());
     let awaited_hosts = hosts
-        .filter(|&(name, member)| is_missed(name, member) || has_unclear_link(view, member))
+        .filter(|&(name, member)| is_awaited(name, member) || may_have_misplaced(view, member))
         .map(|(name, _)| name);
     // A host that has met no member assumes that it is the first one only if it expects no peers.
     let expects_peers =
-        ours.must_join || ours.bootstrap.doubts_peers() && !view.dialling.unreached.is_empty();
+        ours.must_join || ours.bootstrap.roster_in_doubt() && !view.dialling.unreached.is_empty();
     let is_outside =
-        proof.certainty == Certainty::Unsure && expects_peers && view.members.is_empty() && !has_retired;
+        proof.certainty == Certainty::Unknown && expects_peers && view.members.is_empty() && !has_retired;
     let awaited_peers: &[String] = if ours.must_join || is_outside { &view.unreached } else { &[] };
-    let silent = Silent::check(awaited_hosts.chain(awaited_peers)).err();
+    let awaited = Silent::check(awaited_hosts.chain(awaited_peers)).err();
     // A departed node has no data, and a fleet has many of them.
-    let is_spared = |name: &String| !view.keeps_all && view.departed.contains(name);
-    let has_heard_all =
-        !view.members.iter().any(|(name, member)| is_missed(name, member) && !is_spared(name));
+    let is_exempt = |name: &String| !view.keeps_all && view.departed.contains(name);
+    let all_delivered =
+        !view.members.iter().any(|(name, member)| is_awaited(name, member) && !is_exempt(name));
     let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
-    if silent.is_none() && knows_peers && (view.keeps_all || has_heard_all) {
-        ours.unsure.clear();
-        if has_heard_all {
-            proof.certainty = Certainty::Sure;
+    if awaited.is_none() && knows_peers && (view.keeps_all || all_delivered) {
+        ours.incomplete.clear();
+        if all_delivered {
+            proof.certainty = Certainty::Complete;
         }
         if !view.links().any(|(_, link)| link.has_failed) {
-            ours.settle();
+            ours.clear_history();
         }
     }
-    if ours.unsure.is_empty() {
+    if ours.incomplete.is_empty() {
         proof.certainty = proof.certainty.max(Certainty::Joined);
     }
     // Each configured peer has had a link, so none of them is an unknown member.
     proof.knows_members |= proof.certainty >= Certainty::Joined && view.dialling.unreached.is_empty();
-    (proof, silent.unwrap_or_default())
+    (proof, awaited.unwrap_or_default())
 }
 
 /// Inherits the certainty of a peer that has delivered its data, and that keeps all documents that this host does.
-fn learn_from(
+fn inherit_certainty(
     ours: &mut Completeness,
     view: &ClusterView,
-    (name, link): (&str, &Linked),
+    (name, link): (&str, &LinkState),
     donor: &Donor,
     proof: &mut Proof,
 ) {
-    ours.unsure.retain(|prefix| {
-        let is_peer_sure = match &link.compared {
+    ours.incomplete.retain(|prefix| {
+        let is_peer_complete = match &link.compared {
             _ if !view.placement.holds(name, prefix) => false,
-            Some(theirs) => !theirs.unsure.contains(&line_hash(prefix)),
+            Some(theirs) => !theirs.incomplete.contains(&prefix_hash(prefix)),
             // Version 0.1.2 does not announce its newly assigned rules.
-            None => donor.is_sure && view.placement.is_empty(),
+            None => donor.is_complete && view.placement.is_empty(),
         };
-        !is_peer_sure
+        !is_peer_complete
     });
-    let is_sure = link.compared.as_ref().map_or(donor.is_sure, |theirs| theirs.is_sure);
-    if is_sure && ours.unsure.is_empty() {
-        proof.certainty = Certainty::Sure;
+    let is_complete = link.compared.as_ref().map_or(donor.is_complete, |theirs| theirs.is_complete);
+    if is_complete && ours.incomplete.is_empty() {
+        proof.certainty = Certainty::Complete;
     }
-    let knows_all = is_sure && link.trust().is_none_or(|theirs| !theirs.doubts_peers);
-    let has_same_roster = link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == view.roster);
+    let knows_all = is_complete && link.trust().is_none_or(|theirs| !theirs.roster_in_doubt);
+    let has_same_roster = link.status.as_ref().is_none_or(|(theirs, _)| theirs.roster == view.roster);
     proof.knows_members |= knows_all && (has_same_roster || donor.has_same_roster);
 }
 
 /// Returns whether a member is linked, and has not yet shown that it stores only the documents placed on it.
-fn has_unclear_link(view: &ClusterView, member: &Member) -> bool {
-    member.link.as_ref().is_some_and(|link| !view.is_clear(link))
+fn may_have_misplaced(view: &ClusterView, member: &Member) -> bool {
+    member.link.as_ref().is_some_and(|link| !view.has_handed_over(link))
 }
 
 /// Returns a member as a donor, if it is linked and [has delivered](has_delivered) its documents.
@@ -281,28 +283,29 @@ fn delivered_donor<'a>(
 }
 
 /// Returns whether this host has all named documents that the peer had at the start of their comparison.
-fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
+fn has_delivered(view: &ClusterView, link: &LinkState) -> bool {
     // A host with another placement can withhold documents.
     let may_withhold = view.keeps_all && link.keeps_all == Some(true) && !link.has_same_placement;
     !link.may_be_host || link.has_arrived() && !may_withhold
 }
 
 /// Returns the connectivity to each other host, and to each configured peer that counts as one.
-fn reachabilities(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reachability)> {
+fn reachabilities(view: &ClusterView, unreachable: &BTreeSet<String>) -> Vec<(String, Reachability)> {
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
-    hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(view, away, name))).collect()
+    hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(view, unreachable, name))).collect()
 }
 
-fn reachability(view: &ClusterView, away: &BTreeSet<String>, name: &str) -> Reachability {
+fn reachability(view: &ClusterView, unreachable: &BTreeSet<String>, name: &str) -> Reachability {
     match view.members.get(name) {
         Some(Member { link: Some(link), flags, .. })
             if view.keeps_all && link.keeps_all.unwrap_or(flags.has(MemberFlags::KEEPS_ALL)) =>
         {
-            let is_unsure = link.trust().is_some_and(|theirs| !theirs.is_sure && !theirs.unsure.is_empty());
-            Reachability::Linked { comparison: link.comparison, is_unsure }
+            let is_incomplete =
+                link.trust().is_some_and(|theirs| !theirs.is_complete && !theirs.incomplete.is_empty());
+            Reachability::Linked { comparison: link.comparison, is_incomplete }
         }
         Some(member) if member.link.is_some() || member.is_relayed => Reachability::Passive,
-        _ if away.contains(name) => Reachability::Away,
+        _ if unreachable.contains(name) => Reachability::Unreachable,
         _ => Reachability::Unlinked,
     }
 }

@@ -10,7 +10,7 @@
 //! in that epoch. It has then seen all such shares, and the others list it.
 
 use super::context::HostContext;
-use super::view::{ClusterView, Linked, Member};
+use super::view::{ClusterView, LinkState, Member};
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::membership::name_set::hash;
 use crate::proto::tombstones::MemberFlags;
@@ -30,7 +30,7 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
         }
         // A peer sends its member names before the comparison. Its roster can take longer.
         let knows_all = record.member_names().all(|name| {
-            *name == view.own
+            *name == view.local_name
                 || view.members.contains_key(name)
                 || view.departed.contains(name)
                 || former.contains(name)
@@ -64,23 +64,25 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
 /// Lets a document's engine take its shares of new deliveries.
 pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
-    let view = ClusterView::of(host);
+    let view = ClusterView::capture(host);
     let (epoch, _) = epoch(host, &view);
     let is_admitted = host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The list ignores the access rule, because that can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
-    let mut keepers: Vec<String> = Vec::new();
+    let mut replicas: Vec<String> = Vec::new();
     if is_admitted {
-        keepers.extend(hosts.chain([&view.own]).filter(|member| view.placement.holds(member, name)).cloned());
+        replicas.extend(
+            hosts.chain([&view.local_name]).filter(|member| view.placement.holds(member, name)).cloned(),
+        );
     }
     host.input(name, |engine, now| {
-        engine.escrow_mut().take_shares(name, view.keeps_all.then_some(&keepers), now)
+        engine.escrow_mut().take_shares(name, view.keeps_all.then_some(&replicas), now)
     });
 }
 
 /// Returns whether a comparison has completed in which the peer had the same placement and the same hash of retired
 /// hosts.
-fn has_delivered_in_epoch(link: &Linked, retired: u32) -> bool {
+fn has_delivered_in_epoch(link: &LinkState, retired: u32) -> bool {
     let is_in_epoch =
         link.has_same_placement && link.compared.as_ref().is_some_and(|trust| trust.retired == retired);
     is_in_epoch && link.has_arrived() && !link.has_failed
@@ -93,5 +95,5 @@ fn epoch(host: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
         let devices = record.devices().filter(|name| retired.contains(*name));
         devices.map(|name| hash(name)).fold(retired.sum(), u64::wrapping_sub) as u32
     });
-    (hash(&format!("{retired} {} {}", view.own, view.placement)), retired)
+    (hash(&format!("{retired} {} {}", view.local_name, view.placement)), retired)
 }

@@ -31,8 +31,8 @@ impl Review {
         }
 
         // Otherwise a host with an empty or restored store would grant a name twice.
-        self.check_sure_of(name)?;
-        check_no_rival(view, name)?;
+        self.check_complete_for(name)?;
+        check_no_conflict(view, name)?;
 
         if !host.completeness(|completeness| completeness.has_always_held_alone(name)) {
             // A configured peer that has never responded is on no member list, but can be a former replica host.
@@ -47,19 +47,19 @@ impl Review {
 /// Returns whether the local placement assigns a name to this host only.
 fn is_placed_only_here(view: &ClusterView, name: &str) -> bool {
     match view.placement.holders(name) {
-        Some(holders) => holders == std::slice::from_ref(&view.own),
+        Some(holders) => holders == std::slice::from_ref(&view.local_name),
         // A name that matches no placement rule is replicated on all hosts.
         None => view.members.is_empty() && view.unreached.is_empty(),
     }
 }
 
 /// Checks that no linked host's own placement assigns the name to it. Both hosts could otherwise grant the name.
-fn check_no_rival(view: &ClusterView, name: &str) -> Result<(), Silent> {
-    let rivals = view.links().filter(|(peer, link)| {
+fn check_no_conflict(view: &ClusterView, name: &str) -> Result<(), Silent> {
+    let conflicts = view.links().filter(|(peer, link)| {
         // An empty placement gives all names to all hosts. A device, which keeps only the documents that it opens, has no
         // other one. A host sends its placement before the comparison of documents, so until then it can seem empty too.
-        let has_told_placement = link.is_compared && link.keeps_all == Some(true);
-        has_told_placement && link.placement.holds(peer, name)
+        let knows_placement = link.is_compared && link.keeps_all == Some(true);
+        knows_placement && link.placement.holds(peer, name)
     });
-    Silent::check(rivals.map(|(peer, _)| peer))
+    Silent::check(conflicts.map(|(peer, _)| peer))
 }

@@ -17,21 +17,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::bootstrap::{AWAY_AFTER, Comparison, Stage};
-use super::context::{Dialling, HostContext, LinkParts};
+use super::bootstrap::{Comparison, Stage, UNREACHABLE_AFTER};
+use super::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Needs;
+use crate::proto::machine::handover::StabilityNeeds;
 use crate::proto::membership::list::MemberState;
 use crate::proto::membership::name_set::{NameSet, hash};
-use crate::proto::multidoc::mux::notes::{Standing, Trust};
+use crate::proto::multidoc::mux::notes::{StatusNote, Trust};
 use crate::proto::peer_id::PeerId;
 use crate::proto::placement::{Placement, Progress};
 use crate::proto::tombstones::MemberFlags;
 
 /// The maximum number of names in the message of [`Silent`].
-const SHOWN: usize = 8;
+const MAX_NAMES_SHOWN: usize = 8;
 /// Above this many departed members, a view lists only those with known flags. They have no data, and a fleet leaves thousands.
-pub(super) const MANY_FORMER: usize = 128;
+pub(super) const MAX_LISTED_DEPARTED: usize = 128;
 
 /// The members that have not responded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct Silent {
 /// The members of the cluster at one moment, as one host sees them.
 #[derive(Debug)]
 pub(crate) struct ClusterView {
-    pub(crate) own: String,
+    pub(crate) local_name: String,
     pub(crate) keeps_all: bool,
     pub(crate) few_links: bool,
     pub(crate) placement: Arc<Placement>,
@@ -55,7 +55,7 @@ pub(crate) struct ClusterView {
     pub(crate) unreached: Vec<String>,
     /// The members without a store that have shut down gracefully. Stability rounds do not wait for them.
     pub(crate) departed: Arc<NameSet>,
-    pub(super) dialling: Dialling,
+    pub(super) dialling: DialStatus,
     /// A hash of the names on the roster.
     pub(super) roster: u64,
     /// Whether this host does not link to all members.
@@ -73,12 +73,12 @@ pub(crate) struct Member {
     /// Whether the member's flags have not arrived yet, in a cluster of version 0.1.4. If a host fell back to older
     /// rules meanwhile, a retried request would count twice.
     is_newcomer: bool,
-    pub(crate) link: Option<Linked>,
+    pub(crate) link: Option<LinkState>,
 }
 
 /// The state of the link to a member.
 #[derive(Debug)]
-pub(crate) struct Linked {
+pub(crate) struct LinkState {
     pub(crate) may_be_host: bool,
     pub(crate) keeps_all: Option<bool>,
     pub(crate) shares_deletions: bool,
@@ -92,15 +92,15 @@ pub(crate) struct Linked {
     pub(crate) placement: Arc<Placement>,
     pub(super) progress: Progress,
     /// The peer's last status message, and the offset of its clock.
-    pub(crate) standing: Option<(Standing, i64)>,
+    pub(crate) status: Option<(StatusNote, i64)>,
     /// The completeness that the peer had announced at the start of the comparison.
     pub(super) compared: Option<Trust>,
 }
 
 impl ClusterView {
-    pub(crate) fn of(host: &mut impl HostContext) -> Self {
+    pub(crate) fn capture(host: &mut impl HostContext) -> Self {
         let mut dialling = host.dialling();
-        let (mut names, departed) = host.root(|engine| (engine.present(), engine.departed()));
+        let (mut names, departed) = host.root(|engine| (engine.present_members(), engine.departed()));
         if !dialling.unlinked.is_empty() {
             // A link can end before the roster has the peer.
             let retired = host.root(Machine::retired);
@@ -110,17 +110,17 @@ impl ClusterView {
                 .filter(|name| !names.contains(name) && !departed.contains(name) && !retired.contains(name));
             dialling.unreached.extend(unlisted);
         }
-        let (mut view, doubts_peers) = host.completeness(|ours| {
+        let (mut view, roster_in_doubt) = host.completeness(|ours| {
             let roster = names
                 .iter()
                 .chain([&ours.name])
                 .map(|name| hash(name))
                 .fold(departed.sum(), u64::wrapping_add);
-            if departed.len() <= MANY_FORMER {
+            if departed.len() <= MAX_LISTED_DEPARTED {
                 names.extend(departed.iter().cloned());
             }
             let view = Self {
-                own: ours.name.clone(),
+                local_name: ours.name.clone(),
                 keeps_all: ours.keeps_all,
                 few_links: ours.few_links,
                 placement: ours.placement().clone(),
@@ -133,14 +133,14 @@ impl ClusterView {
                 is_in_doubt: ours.is_in_doubt(),
                 differed: ours.differing.clone(),
             };
-            (view, ours.bootstrap.doubts_peers() && !ours.few_links)
+            (view, ours.bootstrap.roster_in_doubt() && !ours.few_links)
         });
-        if doubts_peers {
+        if roster_in_doubt {
             view.unreached.clone_from(&view.dialling.unreached);
         }
         let first_release = host.root(Machine::first_release_peers);
         host.each_link(|link| {
-            let linked = Linked::of(&link, &view.placement, &first_release);
+            let linked = LinkState::new(&link, &view.placement, &first_release);
             view.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
             view.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
@@ -171,7 +171,7 @@ impl ClusterView {
 
     /// Returns the other replica hosts of a document. `exchanged` has the members on the document's roster, if that is
     /// known.
-    pub(crate) fn keepers<'a>(
+    pub(crate) fn replica_hosts<'a>(
         &'a self,
         host: &'a impl HostContext,
         name: &'a str,
@@ -185,7 +185,7 @@ impl ClusterView {
 
     /// Returns a cache key that changes whenever [`configure_stability`](Self::configure_stability) can give other
     /// results under the same access rule.
-    pub(crate) fn basis(&self) -> impl PartialEq + Send + use<> {
+    pub(crate) fn cache_key(&self) -> impl PartialEq + Send + use<> {
         let mut members = Vec::with_capacity(self.members.len());
         for (name, member) in &self.members {
             members.push((name.clone(), member.link.is_some(), member.is_device(), member.is_relayed));
@@ -201,7 +201,7 @@ impl ClusterView {
     }
 
     /// Returns the other members, except devices, that can be replica hosts of a document with this name prefix.
-    pub(super) fn hosts_below<'a>(
+    pub(super) fn hosts_for_prefix<'a>(
         &'a self,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a String, &'a Member)> {
@@ -212,59 +212,59 @@ impl ClusterView {
     }
 
     /// Sets which members a document's stability rounds must include, and which members on its roster they may skip.
-    pub(crate) fn instruct(&self, host: &mut impl HostContext, name: &str, needs: Needs) {
-        let mut away: Vec<String> = Vec::new();
+    pub(crate) fn configure_stability(&self, host: &mut impl HostContext, name: &str, needs: StabilityNeeds) {
+        let mut skipped: Vec<String> = Vec::new();
         if !self.placement.is_empty() {
             let excused = self.members.iter().filter(|(other, member)| self.is_excused(other, member, name));
-            away.extend(excused.map(|(other, _)| other.clone()));
+            skipped.extend(excused.map(|(other, _)| other.clone()));
         }
         // Hosts from a restored backup that never joined this cluster cannot respond. Their escrow rights are stranded.
         let knows_all = !self.is_in_doubt && self.unreached.is_empty();
         if knows_all {
-            away.extend(needs.restored.into_iter().filter(|other| !self.members.contains_key(other)));
+            skipped.extend(needs.restored.into_iter().filter(|other| !self.members.contains_key(other)));
         }
         for other in needs.departed {
-            if !away.contains(&other) {
-                away.push(other);
+            if !skipped.contains(&other) {
+                skipped.push(other);
             }
         }
-        if away != needs.excused {
-            host.input(name, |engine, now| engine.excuse(away, now));
+        if skipped != needs.excused {
+            host.input(name, |engine, now| engine.exempt_members(skipped, now));
         }
         if !needs.keepers {
             return;
         }
         // A device can accept client replicas for a document that it has not exchanged yet.
-        let with_devices = host.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
-        let keepers = self
-            .keepers(host, name, (!with_devices).then_some(&[]))
+        let with_devices = host.input(name, |engine, _| engine.has_client_receipts()) == Some(true);
+        let participants = self
+            .replica_hosts(host, name, (!with_devices).then_some(&[]))
             .filter(|(_, member)| member.link.is_none() || !member.is_device())
             .map(|(other, _)| other)
             .filter(|other| !self.departed.contains(*other))
             .chain(&self.unreached)
             .cloned()
             .collect();
-        host.input(name, |engine, now| engine.set_keepers(keepers, now));
+        host.input(name, |engine, now| engine.set_keepers(participants, now));
     }
 
     /// Returns whether each member supports the guarantees of version 0.1.3, and can be linked for a stability round.
-    pub(crate) fn all_keep_promises(&self) -> bool {
+    pub(crate) fn all_support_guarantees(&self) -> bool {
         // A configured peer that never starts must not disable the guarantees. On version 0.1.3 it does, and all hosts
         // must decide alike.
         let knows_enough = self.unreached.is_empty() || self.members.values().all(Member::takes_shares);
         (self.few_links || !self.is_sparse)
             && knows_enough
-            && self.members.values().all(Member::keeps_promises)
+            && self.members.values().all(Member::supports_guarantees)
     }
 
     /// Returns whether each member also has the rules of version 0.1.4 for keys and deliveries.
     pub(crate) fn all_take_shares(&self) -> bool {
-        self.all_keep_promises() && self.members.values().all(Member::takes_shares)
+        self.all_support_guarantees() && self.members.values().all(Member::takes_shares)
     }
 
     /// Returns the linked hosts that have the same placement, and whose handover has reached `min`.
-    pub(crate) fn placed(&self, least: Progress) -> Vec<String> {
-        let placed = self.links().filter(|(_, link)| link.has_same_placement && link.progress >= least);
+    pub(crate) fn hosts_with_progress(&self, min: Progress) -> Vec<String> {
+        let placed = self.links().filter(|(_, link)| link.has_same_placement && link.progress >= min);
         placed.map(|(name, _)| name.clone()).collect()
     }
 
@@ -278,11 +278,11 @@ impl ClusterView {
 
     /// Returns the hosts that have another placement now, or had one on their last link.
     pub(super) fn last_differing(&self) -> BTreeSet<String> {
-        let unheard = self
+        let unverified = self
             .differed
             .iter()
             .filter(|name| self.members.get(*name).is_some_and(|member| !member.is_compared()));
-        unheard.cloned().chain(self.differing()).collect()
+        unverified.cloned().chain(self.differing()).collect()
     }
 
     /// Checks that each member outside a document's placement has handed it over. Only then can a host count the escrow
@@ -291,39 +291,41 @@ impl ClusterView {
         let pending = self.members.iter().filter(|(other, member)| {
             !member.is_device()
                 && !self.placement.holds(other, name)
-                && !self.has_only_own_lines(other, member)
+                && !self.follows_placement(other, member)
         });
         Silent::check(pending.map(|(other, _)| other))
     }
 
     /// Returns the members and the configured peers that are unreachable.
-    pub(super) fn away(&self, host: &mut impl HostContext) -> BTreeSet<String> {
+    pub(super) fn unreachable(&self, host: &mut impl HostContext) -> BTreeSet<String> {
         let now = host.now().mono;
-        let mut away = BTreeSet::new();
+        let mut unreachable = BTreeSet::new();
         let unlinked = self
             .members
             .iter()
             .filter(|(_, member)| member.link.is_none() && !member.is_relayed)
             .map(|(name, _)| name);
         for name in unlinked.chain(&self.dialling.unreached) {
-            let Some(contact) = host.completeness(|ours| ours.contacts.get(name).copied()) else { continue };
+            let Some(last_seen) = host.completeness(|ours| ours.last_seen.get(name).copied()) else {
+                continue;
+            };
             // A link outlasts the last packet of a crashed peer.
-            if host.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
-                away.insert(name.clone());
+            if host.silence(name).unwrap_or(now.saturating_sub(last_seen)) >= UNREACHABLE_AFTER {
+                unreachable.insert(name.clone());
             } else if self.is_sparse && self.links().next().is_none() {
                 // This member may reconnect, and relay the others.
                 return BTreeSet::new();
             }
         }
-        away
+        unreachable
     }
 
-    pub(crate) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = (&String, &LinkState)> {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
 
     /// Returns whether a peer has shown that it stores only the documents placed on it.
-    pub(super) fn is_clear(&self, link: &Linked) -> bool {
+    pub(super) fn has_handed_over(&self, link: &LinkState) -> bool {
         let has_handed_over = self.placement.is_empty() || link.progress == Progress::Clear;
         // The comparison brings the deadlines of the documents that the peer has dropped.
         link.has_same_placement && has_handed_over && link.has_arrived()
@@ -331,12 +333,12 @@ impl ClusterView {
 
     /// Returns whether a member cannot have the document, so that no wait needs it.
     fn is_excused(&self, other: &str, member: &Member, name: &str) -> bool {
-        !self.placement.holds(other, name) && self.has_only_own_lines(other, member)
+        !self.placement.holds(other, name) && self.follows_placement(other, member)
     }
 
-    fn has_only_own_lines(&self, other: &str, member: &Member) -> bool {
+    fn follows_placement(&self, other: &str, member: &Member) -> bool {
         let is_trusted = !self.is_in_doubt && !self.differed.contains(other);
-        member.link.as_ref().map_or(is_trusted, |link| self.is_clear(link))
+        member.link.as_ref().map_or(is_trusted, |link| self.has_handed_over(link))
     }
 
     /// Returns the members that are known to store only the documents placed on them.
@@ -346,7 +348,7 @@ impl ClusterView {
         }
         self.members
             .iter()
-            .filter(|(name, member)| self.has_only_own_lines(name, member))
+            .filter(|(name, member)| self.follows_placement(name, member))
             .map(|(name, _)| name.clone())
             .collect()
     }
@@ -354,35 +356,36 @@ impl ClusterView {
 
 impl Member {
     /// Returns the flags that determine which version of the request rules the member uses.
-    fn version(&self) -> MemberFlags {
-        let latest = self.is_newcomer.then(|| MemberFlags::PROMISES.with(MemberFlags::SHARES));
-        self.link.as_ref().and_then(Linked::flags).or(latest).unwrap_or(self.flags)
+    fn effective_flags(&self) -> MemberFlags {
+        let latest = self.is_newcomer.then(|| MemberFlags::GUARANTEES.with(MemberFlags::SHARES));
+        self.link.as_ref().and_then(LinkState::flags).or(latest).unwrap_or(self.flags)
     }
 
     fn is_compared(&self) -> bool {
         self.link.as_ref().is_some_and(|link| link.is_compared)
     }
 
-    fn keeps_promises(&self) -> bool {
-        let flags = self.version();
-        flags.has(MemberFlags::PROMISES) && !flags.has(MemberFlags::FIXED_PEERS)
+    fn supports_guarantees(&self) -> bool {
+        let flags = self.effective_flags();
+        flags.has(MemberFlags::GUARANTEES) && !flags.has(MemberFlags::FIXED_PEERS)
     }
 
     pub(super) fn takes_shares(&self) -> bool {
-        self.version().has(MemberFlags::SHARES) || self.link.as_ref().is_some_and(Linked::takes_shares)
+        self.effective_flags().has(MemberFlags::SHARES)
+            || self.link.as_ref().is_some_and(LinkState::takes_shares)
     }
 
     pub(crate) fn is_device(&self) -> bool {
         match &self.link {
             Some(link) if !link.may_be_host => true,
-            Some(Linked { keeps_all: Some(keeps_all), .. }) => !keeps_all,
+            Some(LinkState { keeps_all: Some(keeps_all), .. }) => !keeps_all,
             _ => self.flags.is_device(),
         }
     }
 }
 
-impl Linked {
-    fn of<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>, first_release: &[PeerId]) -> Self {
+impl LinkState {
+    fn new<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>, first_release: &[PeerId]) -> Self {
         let notes = &link.mux.notes;
         let stage = if !link.backlog.is_compared() {
             Stage::Comparing
@@ -401,26 +404,26 @@ impl Linked {
             missing: link.backlog.missing(),
             comparison: Comparison {
                 link: link.id,
-                begun: link.backlog.begun(),
-                progressed: link.backlog.progressed(),
+                started_at: link.backlog.started_at(),
+                progressed: link.backlog.last_progress(),
                 stage,
             },
             found_new: link.backlog.found_new(),
             has_failed: link.backlog.has_failed(),
-            has_same_placement: notes.share(placement),
+            has_same_placement: notes.has_same_placement(placement),
             placement: notes.theirs.clone(),
             progress: notes.progress,
-            standing: notes.standing.clone(),
+            status: notes.status.clone(),
             compared: notes.compared.clone(),
         }
     }
 
     pub(super) fn takes_shares(&self) -> bool {
-        self.standing.as_ref().is_some_and(|(theirs, _)| theirs.takes_shares)
+        self.status.as_ref().is_some_and(|(theirs, _)| theirs.takes_shares)
     }
 
     pub(super) fn trust(&self) -> Option<&Trust> {
-        self.standing.as_ref().map(|(theirs, _)| &theirs.trust)
+        self.status.as_ref().map(|(theirs, _)| &theirs.trust)
     }
 
     /// Returns whether this host has all documents and tombstones that the peer had at the start of the comparison.
@@ -430,9 +433,9 @@ impl Linked {
 
     /// Returns the peer's capability flags, or `None` until all of them are known.
     pub(crate) fn flags(&self) -> Option<MemberFlags> {
-        let keeps_promises = self.shares_deletions && self.standing.is_some();
+        let has_guarantees = self.shares_deletions && self.status.is_some();
         // A new peer looks like version 0.1.2 until its status message arrives.
-        if self.may_be_host && !self.is_compared && !keeps_promises {
+        if self.may_be_host && !self.is_compared && !has_guarantees {
             return None;
         }
         let mut flags =
@@ -440,8 +443,8 @@ impl Linked {
         if self.shares_deletions {
             flags = flags.with(MemberFlags::DELETES);
         }
-        if keeps_promises {
-            flags = flags.with(MemberFlags::PROMISES);
+        if has_guarantees {
+            flags = flags.with(MemberFlags::GUARANTEES);
         }
         if self.trust().is_some_and(|theirs| theirs.has_fixed_peers) {
             flags = flags.with(MemberFlags::FIXED_PEERS);
@@ -460,7 +463,7 @@ impl Silent {
 
 impl fmt::Display for Silent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shown, others) = self.names.split_at(self.names.len().min(SHOWN));
+        let (shown, others) = self.names.split_at(self.names.len().min(MAX_NAMES_SHOWN));
         match (shown, others.len()) {
             ([], _) => f.write_str("the other members have not answered"),
             ([name], _) => write!(f, "the member {name} has not answered"),

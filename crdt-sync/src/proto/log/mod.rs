@@ -4,7 +4,7 @@
 //! instead of a queue. A reader that needs a dropped update gets the whole state instead.
 //!
 //! ```text
-//! start()              start_as_came()                  end()
+//! start()              unmerged_start()                 end()
 //!    | groups of merged updates | updates as they came   |
 //! ```
 //!
@@ -30,15 +30,15 @@ use self::groups::Groups;
 /// The cost of an update in addition to its bytes. Without it, empty updates could grow the log without limit.
 const OVERHEAD: usize = 64;
 /// The cost of the update ids of one writer in a group, in bytes.
-const ORIGIN: usize = 64;
+const WRITER_OVERHEAD: usize = 64;
 /// Bytes of a segment in a long log. A segment for a larger update has more.
-const SEGMENT: usize = 64 << 10;
+const SEGMENT_BYTES: usize = 64 << 10;
 /// Bytes of the first segment.
-const FIRST_SEGMENT: usize = 512;
+const FIRST_SEGMENT_BYTES: usize = 512;
 /// The entry queue is not shrunk at or below this capacity, so that a short log does not reallocate all the time.
-const KEPT_ENTRIES: usize = 256;
+const SHRINK_THRESHOLD: usize = 256;
 /// [`Log::lag`] reads this many updates, and estimates the rest.
-const READ_FOR_LAG: usize = 64;
+const LAG_SCAN_LIMIT: usize = 64;
 
 /// A position in the log: the number of updates applied before it. It counts from the start of the engine, or
 /// from the creation of its store. A group that came from a peer takes one position.
@@ -73,10 +73,10 @@ pub(super) struct Log {
 /// An update and the location of its bytes. [`Update`] explains the first four fields.
 #[derive(Debug)]
 struct Entry {
-    number: Dot,
+    id: Dot,
     group: Option<Box<CausalContext>>,
-    at: Duration,
-    own: bool,
+    applied_at: Duration,
+    is_local: bool,
     /// The number of its segment. It counts the dropped segments too, so it never changes.
     segment: u64,
     /// The offset of its bytes in that segment.
@@ -92,20 +92,20 @@ struct Entry {
 pub(super) struct Update<'a> {
     /// The update id: the writer's replica id and a sequence number. For a group, the id of one of its
     /// updates.
-    pub(super) number: Dot,
+    pub(super) id: Dot,
     /// All update ids of a group. `None` for a single update.
     pub(super) group: Option<&'a CausalContext>,
     /// The encoded delta.
     pub(super) bytes: &'a [u8],
     /// When it was applied here. For a group, the time of the first update.
-    pub(super) at: Duration,
+    pub(super) applied_at: Duration,
     /// Whether this node wrote it since the engine started.
-    pub(super) own: bool,
+    pub(super) is_local: bool,
 }
 
 /// The replication lag of a peer: the updates in the log that it lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lacking {
+pub(super) struct LogLag {
     pub(super) bytes: u64,
     /// When the oldest one was applied here.
     pub(super) since: Option<Duration>,
@@ -121,17 +121,17 @@ impl Log {
     /// Appends a copy of the update, at the position [`end`](Self::end).
     pub(super) fn push(&mut self, update: Update<'_>) {
         let len = update.bytes.len();
-        let last_segment = self.segment_with_room(len);
+        let last_segment = self.segment_with_capacity(len);
         let offset = last_segment.len();
         last_segment.extend_from_slice(update.bytes);
 
         self.cost += update.cost();
         self.update_count += update.count();
         self.entries.push_back(Entry {
-            number: update.number,
+            id: update.id,
             group: update.group.cloned().map(Box::new),
-            at: update.at,
-            own: update.own,
+            applied_at: update.applied_at,
+            is_local: update.is_local,
             segment: self.dropped_segments + self.segments.len() as u64 - 1,
             offset,
             len,
@@ -142,15 +142,15 @@ impl Log {
 
     /// Drops the oldest update or group if the log costs more than `limit` bytes, and returns how many update ids it
     /// has. These ids are added to `not_in_log`, so that the node knows which peers need a state transfer.
-    pub(super) fn trim(&mut self, limit: usize, lost: &mut CausalContext) -> Option<u64> {
+    pub(super) fn trim(&mut self, limit: usize, not_in_log: &mut CausalContext) -> Option<u64> {
         if self.cost <= limit {
             return None;
         }
 
         // All groups are older than all entries. If an entry went first, the log would have a gap.
-        let Some(group) = self.groups.pop() else { return self.drop_entry(lost) };
-        lost.union_with(&group.numbers);
-        let count = group.numbers.len();
+        let Some(group) = self.groups.pop() else { return self.drop_entry(not_in_log) };
+        not_in_log.union_with(&group.ids);
+        let count = group.ids.len();
         self.cost -= group.as_update().cost();
         self.update_count -= count;
         Some(count)
@@ -166,7 +166,7 @@ impl Log {
         for _ in 0..members {
             self.drop_entry(&mut member_ids);
         }
-        debug_assert_eq!(member_ids, group.numbers, "a group stands for exactly its members");
+        debug_assert_eq!(member_ids, group.ids, "a group stands for exactly its members");
 
         self.cost += group.as_update().cost();
         self.update_count += group.as_update().count();
@@ -175,12 +175,12 @@ impl Log {
     }
 
     /// Returns the last segment. Adds one if the last has less than `len` bytes left.
-    fn segment_with_room(&mut self, len: usize) -> &mut Vec<u8> {
+    fn segment_with_capacity(&mut self, len: usize) -> &mut Vec<u8> {
         // A segment never grows, because that would copy all its updates.
-        let has_room = self.segments.back().is_some_and(|last| last.capacity() - last.len() >= len);
-        if !has_room {
+        let has_capacity = self.segments.back().is_some_and(|last| last.capacity() - last.len() >= len);
+        if !has_capacity {
             // A new segment is about as large as the log, so that a node with few updates uses little memory.
-            let usual_size = self.cost.clamp(FIRST_SEGMENT, SEGMENT);
+            let usual_size = self.cost.clamp(FIRST_SEGMENT_BYTES, SEGMENT_BYTES);
             let mut segment = mem::take(&mut self.spare_segment);
             debug_assert!(segment.is_empty(), "the spare segment has no old bytes");
             segment.reserve_exact(len.max(usual_size));
@@ -208,7 +208,7 @@ impl Log {
 
         // A slow peer can have made the log many times as long as it usually is. A quarter stays as a reserve, so
         // that the next updates do not grow the queue again.
-        if self.entries.capacity() > KEPT_ENTRIES.max(2 * self.entries.len()) {
+        if self.entries.capacity() > SHRINK_THRESHOLD.max(2 * self.entries.len()) {
             self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
         }
 
@@ -223,7 +223,7 @@ impl Log {
             self.spare_segment = self.segments.pop_front().unwrap_or_default();
             self.spare_segment.clear();
             // Otherwise the memory of one very large update would be used again forever.
-            self.spare_segment.shrink_to(SEGMENT);
+            self.spare_segment.shrink_to(SEGMENT_BYTES);
             self.dropped_segments += 1;
         }
         debug_assert!(!self.segments.is_empty(), "the last segment is never dropped");
@@ -248,10 +248,9 @@ impl Log {
     }
 
     /// Returns the update with this id, if it is not in a group. The search starts with the newest update.
-    pub(super) fn find(&self, number: Dot) -> Option<Update<'_>> {
+    pub(super) fn find(&self, id: Dot) -> Option<Update<'_>> {
         // A group uses one member's id as its `id`, but its bytes contain more than that update.
-        let entry =
-            self.entries.iter().rev().find(|entry| entry.group.is_none() && entry.number == number)?;
+        let entry = self.entries.iter().rev().find(|entry| entry.group.is_none() && entry.id == id)?;
         Some(self.read(entry))
     }
 
@@ -261,7 +260,7 @@ impl Log {
     }
 
     /// Returns the position from which the log holds each update unmerged, at a position of its own.
-    pub(super) fn start_as_came(&self) -> Position {
+    pub(super) fn unmerged_start(&self) -> Position {
         self.entries_start
     }
 
@@ -272,7 +271,7 @@ impl Log {
 
     /// Returns the position after the updates up to this time. All groups count as older.
     pub(super) fn end_at(&self, time: Duration) -> Position {
-        self.entries_start + self.entries.partition_point(|entry| entry.at <= time) as u64
+        self.entries_start + self.entries.partition_point(|entry| entry.applied_at <= time) as u64
     }
 
     /// Returns the number of updates in the log. Each member of a group counts.
@@ -291,7 +290,7 @@ impl Log {
     }
 
     /// Returns the cost of the updates from [`unmerged_start`](Self::unmerged_start) on.
-    pub(super) fn bytes_as_came(&self) -> usize {
+    pub(super) fn unmerged_bytes(&self) -> usize {
         self.cost - self.groups.bytes
     }
 
@@ -306,29 +305,29 @@ impl Log {
     /// Measures the `missing` updates that `vector` lacks. The vector has all updates before the position `from`.
     ///
     /// A status query holds the document's lock, so only the first updates are read. The others are estimated.
-    pub(super) fn lacking(&self, vector: &CausalContext, from: Position, mut missing: u64) -> Lacking {
-        let mut lacking = Lacking::default();
+    pub(super) fn lag(&self, vector: &CausalContext, from: Position, mut missing: u64) -> LogLag {
+        let mut lag = LogLag::default();
         let mut position = from.max(self.start());
         let mut examined = 0;
         while missing > 0
             && let Some((update, next_position)) = self.get(position)
         {
-            if examined == READ_FOR_LAG {
-                lacking.bytes += self.estimate_bytes(position, missing);
+            if examined == LAG_SCAN_LIMIT {
+                lag.bytes += self.estimate_bytes(position, missing);
                 // No missing update that is still unread can be older than this one.
-                lacking.since.get_or_insert(update.at);
+                lag.since.get_or_insert(update.applied_at);
                 break;
             }
             if !update.is_in(vector) {
-                lacking.bytes += update.bytes.len() as u64;
-                lacking.since.get_or_insert(update.at);
+                lag.bytes += update.bytes.len() as u64;
+                lag.since.get_or_insert(update.applied_at);
                 // The vector can have some members of a group, so the group may count for more than is missing.
                 missing = missing.saturating_sub(update.count());
             }
             position = next_position;
             examined += 1;
         }
-        lacking
+        lag
     }
 
     /// Estimates the bytes of `count` updates from a position on, by the mean size of the rest of the log. The
@@ -351,26 +350,31 @@ impl Log {
         debug_assert!(entry.segment >= self.dropped_segments, "a segment stays as long as its entries");
         let segment = &self.segments[(entry.segment - self.dropped_segments) as usize];
         Update {
-            number: entry.number,
+            id: entry.id,
             group: entry.group.as_deref(),
             bytes: &segment[entry.offset..entry.offset + entry.len],
-            at: entry.at,
-            own: entry.own,
+            applied_at: entry.applied_at,
+            is_local: entry.is_local,
         }
     }
 }
 
 impl<'a> Update<'a> {
     /// Returns a group of merged updates. `ids` must not be empty.
-    pub(super) fn group(numbers: &'a CausalContext, bytes: &'a [u8], at: Duration, own: bool) -> Self {
+    pub(super) fn group(
+        ids: &'a CausalContext,
+        bytes: &'a [u8],
+        applied_at: Duration,
+        is_local: bool,
+    ) -> Self {
         // Any member could name the group. This is the last update of the first writer.
-        let (writer, seqs) = numbers.iter().next().expect("a group has a number");
-        Self { number: Dot::new(writer, seqs.max()), group: Some(numbers), bytes, at, own }
+        let (writer, seqs) = ids.iter().next().expect("a group has a number");
+        Self { id: Dot::new(writer, seqs.max()), group: Some(ids), bytes, applied_at, is_local }
     }
 
     /// Returns the cost of keeping it in the log, in bytes.
     pub(super) fn cost(&self) -> usize {
-        self.bytes.len() + OVERHEAD + self.group.map_or(0, |numbers| numbers.replicas() * ORIGIN)
+        self.bytes.len() + OVERHEAD + self.group.map_or(0, |ids| ids.replicas() * WRITER_OVERHEAD)
     }
 
     /// Returns how many updates it stands for.
@@ -382,16 +386,16 @@ impl<'a> Update<'a> {
     pub(super) fn is_in(&self, vector: &CausalContext) -> bool {
         match self.group {
             // A group cannot be divided, so a peer that lacks one member needs all of it (I27).
-            Some(numbers) => vector.is_superset(numbers),
-            None => vector.contains(self.number),
+            Some(ids) => vector.is_superset(ids),
+            None => vector.contains(self.id),
         }
     }
 
     /// Adds all its update ids to the version vector.
     pub(super) fn add_to(&self, vector: &mut CausalContext) {
         match self.group {
-            Some(numbers) => vector.union_with(numbers),
-            None => vector.insert(self.number),
+            Some(ids) => vector.union_with(ids),
+            None => vector.insert(self.id),
         };
     }
 }

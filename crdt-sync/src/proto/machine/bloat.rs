@@ -22,8 +22,8 @@ pub(super) struct Bloat {
     blocked_tombstones: usize,
     was_blocked: bool,
     /// The peak number of reachable members, but at least `MIN_RUNNING`.
-    most_running: usize,
-    next_look: Duration,
+    peak_running: usize,
+    next_check: Duration,
 }
 
 impl Machine {
@@ -34,19 +34,19 @@ impl Machine {
             self.bloat = None;
             return;
         }
-        if self.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_look) {
+        if self.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_check) {
             return;
         }
         let if_dominant = |entries: usize| if entries > doc.live_len() / 2 { entries } else { 0 };
         // Crashed pods stay on the roster until their retirement, and a partition hides running ones.
-        let most_running = self
+        let peak_running = self
             .bloat
             .as_ref()
-            .map_or(MIN_RUNNING, |bloat| bloat.most_running)
-            .max(self.members.here().count());
+            .map_or(MIN_RUNNING, |bloat| bloat.peak_running)
+            .max(self.members.reachable().count());
         let listed = self.roster.others().count() + 1;
-        let members = if self.members.is_kept() { listed.min(most_running) } else { listed };
-        let is_blocked = !self.obstacles().is_empty();
+        let members = if self.members.is_enabled() { listed.min(peak_running) } else { listed };
+        let is_blocked = !self.describe_gc_blockers().is_empty();
         // A named document opens its substreams only after a check has found tombstones, so one blocked check proves
         // nothing.
         let is_lasting =
@@ -55,9 +55,9 @@ impl Machine {
         self.bloat = Some(Box::new(Bloat {
             counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
             blocked_tombstones: if is_lasting { tombstones } else { 0 },
-            most_running,
+            peak_running,
             was_blocked: tombstones > 0,
-            next_look: now.mono.saturating_add(self.stability_pause() / 2),
+            next_check: now.mono.saturating_add(self.stability_interval() / 2),
         }));
     }
 
@@ -70,18 +70,20 @@ impl Machine {
     pub(crate) fn blocked_tombstones(&self) -> Option<(usize, Vec<String>)> {
         let tombstones =
             self.bloat.as_ref().map(|bloat| bloat.blocked_tombstones).filter(|count| *count > 0)?;
-        let obstacles = self.obstacles();
+        let obstacles = self.describe_gc_blockers();
         (!obstacles.is_empty()).then_some((tombstones, obstacles))
     }
 
     /// Describes each obstacle to garbage collection, with its remedy.
-    fn obstacles(&self) -> Vec<String> {
+    fn describe_gc_blockers(&self) -> Vec<String> {
         let mut blockers = self.blockers();
         blockers.extend(self.missing_keepers().into_iter().flatten().map(|name| Blocker::Away { name }));
         let mut obstacles: Vec<String> =
             blockers.iter().map(|blocker| format!("{blocker}, so {}", blocker.remedy())).collect();
-        if let Some(round) = self.stability.round.as_ref().filter(|round| round.begun + SLOW_ROUND < self.now)
-            && let Some(name) = self.roster.others().find(|name| !self.done_in(round).contains(*name))
+        if let Some(round) =
+            self.stability.round.as_ref().filter(|round| round.started_at + SLOW_ROUND < self.now)
+            && let Some(name) =
+                self.roster.others().find(|name| !self.finished_members(round).contains(*name))
         {
             obstacles
                 .push(format!("{name:?} does not acknowledge updates, so check its readiness and its link"));

@@ -28,7 +28,7 @@ const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// A peer that lags gets the state if its backlog is this many times as large.
 const BACKLOG_RATIO: usize = 4;
 /// The time in which a lagging peer must request the offered state. Otherwise it gets the log for at least as long.
-const OFFER_TIME: Duration = Duration::from_secs(10);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The state is measured under the lock, up to this many bytes. A larger one follows only when the log overflows.
 const MAX_MEASURED: usize = 4 << 20;
 
@@ -42,7 +42,7 @@ impl Machine {
         peer.transfers.has_other_donors = has_other_donors;
         if is_state_better(peer, &self.state, self.kind) {
             // Push finds a gap at the first skipped update, and offers the transfer.
-            peer.skipped = self.state.applied().difference(peer.holdings.known());
+            peer.skipped = self.state.applied().difference(peer.updates.known());
         }
     }
 
@@ -53,25 +53,25 @@ impl Machine {
         let log = self.state.log();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some((oldest, _)) = log.get(peer.cursor) else { return };
-        let due = (oldest.at.max(peer.relay.since) + LONG_LAG).max(peer.transfers.compare_at);
-        if self.now < due || peer.gap || !peer.capabilities.takes_states {
+        let due = (oldest.applied_at.max(peer.relay.connected_at) + LONG_LAG).max(peer.transfers.compare_at);
+        if self.now < due || peer.gap || !peer.capabilities.accepts_states {
             return;
         }
         peer.transfers.compare_at = self.now + COMPARE_EVERY;
         if !peer.is_backlogged(log, self.now - LONG_LAG) {
             return;
         }
-        let unsent = self.state.applied().difference(peer.holdings.known());
-        let backlog = log.lacking(peer.holdings.known(), peer.cursor, unsent.len()).bytes as usize;
+        let unsent = self.state.applied().difference(peer.updates.known());
+        let backlog = log.lag(peer.updates.known(), peer.cursor, unsent.len()).bytes as usize;
         let chunks = max_chunk(peer);
         if backlog >= SHORT_BACKLOG
             && !self.is_stopping()
             && self.are_others_current(id)
-            && self.state.is_smaller((backlog / BACKLOG_RATIO).min(MAX_MEASURED), chunks, &self.config)
+            && self.state.is_smaller_than((backlog / BACKLOG_RATIO).min(MAX_MEASURED), chunks, &self.config)
             && let Some(peer) = self.peers.get_mut(&id)
         {
             peer.skipped = unsent;
-            peer.transfers.skip_ends = Some(self.now + OFFER_TIME);
+            peer.transfers.skip_ends = Some(self.now + OFFER_TIMEOUT);
         }
     }
 
@@ -82,7 +82,7 @@ impl Machine {
             && peer.transfers.skip_ends.take_if(|end| *end <= self.now).is_some()
         {
             peer.skipped = CausalContext::default();
-            peer.transfers.compare_at = self.now + OFFER_TIME;
+            peer.transfers.compare_at = self.now + OFFER_TIMEOUT;
         }
     }
 
@@ -92,7 +92,8 @@ impl Machine {
         let log = self.state.log();
         let others = self.peers.iter().filter(|(other, peer)| **other != id && peer.is_member());
         let is_current = |peer: &Peer| {
-            !peer.gap && log.get(peer.reported).is_none_or(|(oldest, _)| self.now < oldest.at + SHORT_LAG)
+            !peer.gap
+                && log.get(peer.acked).is_none_or(|(oldest, _)| self.now < oldest.applied_at + SHORT_LAG)
         };
         match others.clone().count() {
             0 => self.roster.others().count() <= 1,
@@ -107,13 +108,13 @@ impl Machine {
         if self.kind == Kind::Named {
             return peer.transfers.has_other_donors;
         }
-        let Some((oldest, _)) = self.state.log().get(peer.reported) else { return false };
-        if !CAN_BE_MEMBER || !peer.capabilities.takes_states {
+        let Some((oldest, _)) = self.state.log().get(peer.acked) else { return false };
+        if !CAN_BE_MEMBER || !peer.capabilities.accepts_states {
             return false;
         }
         self.peers
             .values()
-            .any(|donor| donor.is_live() && donor.is_member() && oldest.is_in(donor.holdings.applied()))
+            .any(|donor| donor.is_live() && donor.is_member() && oldest.is_in(donor.updates.applied()))
     }
 }
 
@@ -123,34 +124,34 @@ impl Machine {
 /// peer takes only one state. A new replica must not see removed values.
 fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
     let doc = state.doc();
-    let peer_updates = peer.holdings.known();
+    let peer_updates = peer.updates.known();
     let has_other_donors = peer.transfers.has_other_donors;
 
     // The log also brings deltas and conflicts one by one. So a peer that is not new gets it, unless a state can be
     // much smaller: it replaces the logs of several donors, shares paths in the compact format, or omits removed values.
     let can_be_smaller = has_other_donors
-        || peer.capabilities.takes_v6
-        || (peer.capabilities.takes_states && may_be_mostly_removed(state, peer_updates));
+        || peer.capabilities.accepts_v6
+        || (peer.capabilities.accepts_states && may_be_mostly_removed(state, peer_updates));
     if !peer_updates.is_empty() && !can_be_smaller {
         return false;
     }
 
     // A transfer scans the whole document, so a large document needs a longer backlog to pay for it. The scan of
     // one live entry counts as two bytes of backlog, or as half a byte if several donors would each send them.
-    let mut room = match (has_other_donors, kind) {
+    let mut budget = match (has_other_donors, kind) {
         (true, Kind::Unnamed) => (doc.live_len() / 2).max(SHORT_DUPLICATE),
         (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
         (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
     };
-    for update in state.log().since(peer.reported).filter(|update| !update.is_in(peer_updates)) {
-        room = room.saturating_sub(update.cost());
-        if room == 0 {
+    for update in state.log().since(peer.acked).filter(|update| !update.is_in(peer_updates)) {
+        budget = budget.saturating_sub(update.cost());
+        if budget == 0 {
             return true;
         }
     }
 
     // Even a short log would show a new replica the removed values.
-    let is_new = peer_updates.is_empty() && (peer.capabilities.takes_v6 || !peer.is_member());
+    let is_new = peer_updates.is_empty() && (peer.capabilities.accepts_v6 || !peer.is_member());
     is_new && removed_dots(doc) > 0
 }
 

@@ -25,8 +25,8 @@ impl Machine<Typed<Json>> {
     }
 
     fn write_part(&mut self, now: Now, delta: Delta<Json>) -> Result<Option<Dot>, UpdateError> {
-        self.any_mut().begin_write(now)?;
+        self.erased_mut().begin_write(now)?;
         self.state.doc_mut().stage_delta(delta);
-        self.any_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)
+        self.erased_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)
     }
 }

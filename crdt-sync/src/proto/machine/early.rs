@@ -16,7 +16,7 @@ use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer, vector};
 
 /// The largest size of the updates, in bytes.
-const MAX_EARLY: usize = 32 << 10;
+const MAX_EARLY_BYTES: usize = 32 << 10;
 
 impl Machine {
     /// Returns the updates that a peer without a substream probably lacks: all of a new document, and otherwise the last one.
@@ -30,48 +30,48 @@ impl Machine {
         // A new replica must not see removed values.
         let is_new = self.roster.others().next().is_none() && doc.context().len() == doc.live_len() as u64;
         let mut frame = UpdatesWriter::new();
-        let mut numbers = CausalContext::default();
+        let mut ids = CausalContext::default();
         for update in log.since(if is_new { log.start() } else { log.end().checked_sub(1)? }) {
-            let is_plain = update.own && update.group.is_none() && update.bytes.len() <= MAX_EARLY;
-            if !is_plain || !frame.push(&update, MAX_EARLY, |_| false) {
+            let is_plain = update.is_local && update.group.is_none() && update.bytes.len() <= MAX_EARLY_BYTES;
+            if !is_plain || !frame.push(&update, MAX_EARLY_BYTES, |_| false) {
                 return None;
             }
-            update.add_to(&mut numbers);
+            update.add_to(&mut ids);
         }
-        if numbers.is_empty() {
+        if ids.is_empty() {
             return None;
         }
-        let mut to = Writer::default();
-        to.number(self.format_features() | self.shape_features());
-        to.raw(&vector::hash(&self.state.applied().difference(&numbers)).to_le_bytes());
-        to.raw(&frame.finish());
-        Some(to.finish())
+        let mut writer = Writer::default();
+        writer.number(self.format_features() | self.shape_features());
+        writer.raw(&vector::hash(&self.state.applied().difference(&ids)).to_le_bytes());
+        writer.raw(&frame.finish());
+        Some(writer.finish())
     }
 
     /// Applies and stores the early data of a member, if this node has exactly the updates before them (I15).
     pub(crate) fn handle_early(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Option<()> {
         self.now = now.mono;
-        let mut from = Reader::new(bytes);
-        let format = from.number().ok()?;
-        let before = u64::from_le_bytes(from.array().ok()?);
-        let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
-        let fits = kind == Kind::Updates
+        let mut reader = Reader::new(bytes);
+        let format = reader.number().ok()?;
+        let base_hash = u64::from_le_bytes(reader.array().ok()?);
+        let (kind, body) = frame::open(reader.rest(), &self.config).ok()?;
+        let is_applicable = kind == Kind::Updates
             && reads_format(self.format_features(), format)
             && !self.peers.get(&id)?.handshake.needs_shapes(format)
-            && before == self.state.hash();
+            && base_hash == self.state.hash();
         let peer = self.peers.get_mut(&id)?;
-        if !fits || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {
+        if !is_applicable || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {
             return None;
         }
         peer.handshake.accept_early_data(format);
-        peer.hurry(now.mono);
+        peer.mark_urgent(now.mono);
         // Stability rounds must include the writer, even if its hello never arrives (I34).
-        self.roster.greeted(id, &peer.name, false, &self.config);
-        let taken = self.handle_updates(id, (kind, body), &[], now);
-        self.keep_confirmed_shape(id);
+        self.roster.on_hello(id, &peer.name, false, &self.config);
+        let result = self.handle_updates(id, (kind, body), &[], now);
+        self.record_confirmed_shape(id);
         self.peers.get_mut(&id)?.queue.add(Message::Applied);
         self.flush_store(&self.token(), now);
-        taken.ok().map(drop)
+        result.ok().map(drop)
     }
 
     /// Returns the features of a hello that name the format of updates.

@@ -6,7 +6,7 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
 use super::{Content, Machine};
-use crate::proto::document::Drawn;
+use crate::proto::document::RightsDemand;
 use crate::proto::error::UpdateError;
 use crate::proto::escrow::{Context, Escrow, View, ViewMut};
 use crate::proto::time::Now;
@@ -44,15 +44,15 @@ impl Context for Machine {
         self.now = now.mono;
     }
 
-    fn ready_writer(&mut self, now: Now) {
-        self.ready_writer(now);
+    fn ensure_writer(&mut self, now: Now) {
+        self.ensure_writer(now);
     }
 
     fn begin_write(&mut self, now: Now) -> Result<(), UpdateError> {
         self.begin_write(now)
     }
 
-    fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
+    fn finish_write(&mut self, drawn: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError> {
         self.finish_write(drawn, now)
     }
 
@@ -78,8 +78,8 @@ impl Context for Machine {
         self.is_stored()
     }
 
-    fn others(&self) -> Vec<String> {
-        self.others()
+    fn other_members(&self) -> Vec<String> {
+        self.other_members()
     }
 
     fn check_stability_within(&mut self, delay: Duration, now: Now) {

@@ -24,40 +24,40 @@ impl Machine {
         if !self.state.is_frozen() {
             return false;
         }
-        let mut left = self.config.batch_bytes;
-        while left > 0
-            && let Some(held) = self.state.stage_deferred(&self.config)
+        let mut budget = self.config.batch_bytes;
+        while budget > 0
+            && let Some(deferred) = self.state.stage_deferred(&self.config)
         {
-            let number = held.number;
-            let from = held.from;
-            left = left.saturating_sub(held.cost);
-            let news = self.will_apply(Some(number), held.group.as_ref(), now);
-            self.state.apply_deferred(&held);
-            self.has_applied(number, news.as_ref(), from);
+            let update_id = deferred.id;
+            let from = deferred.from;
+            budget = budget.saturating_sub(deferred.cost);
+            let new_ids = self.before_apply(Some(update_id), deferred.group.as_ref(), now);
+            self.state.apply_deferred(&deferred);
+            self.after_apply(update_id, new_ids.as_ref(), from);
         }
-        self.grown(now);
-        self.report_to_all();
+        self.after_new_updates(now);
+        self.ack_to_all();
         if !self.state.thaw() {
             return true;
         }
         // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by anti-entropy.
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
-            peer.repeat_rewind();
-            peer.queue.add_digest(DigestKind::Question);
+            peer.retry_rewind();
+            peer.queue.add_digest(DigestKind::Request);
         }
         self.escrow_mut().after_input(now);
-        self.seek_transfer(now);
+        self.maybe_request_transfer(now);
         false
     }
 
     /// Defers an update, or drops it if the buffer is full.
     pub(super) fn defer(&mut self, update: Update<'_>, from: PeerId) {
-        let news = update.group.map_or(1, |numbers| numbers.difference(self.state.held()).len());
-        let room = if self.content == Content::Nothing { 0 } else { self.config.held_bytes };
-        if self.state.defer(update, from, room) {
-            self.counters.held += news;
+        let new_count = update.group.map_or(1, |ids| ids.difference(self.state.held()).len());
+        let capacity = if self.content == Content::NoDocument { 0 } else { self.config.held_bytes };
+        if self.state.defer(update, from, capacity) {
+            self.counters.held += new_count;
         } else {
-            self.counters.not_held += news;
+            self.counters.not_held += new_count;
             self.start_dropping(from);
         }
     }

@@ -13,13 +13,13 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::guest::Ledger;
 
 use super::{Content, Machine};
-use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, Terms};
+use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, ValidationPolicy};
 use crate::proto::document::guest_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
 use crate::proto::log::Position;
-use crate::proto::peer::checked::CheckedLink;
+use crate::proto::peer::checked::ValidatedLink;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
@@ -30,31 +30,32 @@ use crate::proto::wire::Reader;
 
 /// How long later changes are deferred after the rule has deferred one. The client's following changes arrive within
 /// this time, and it retries after a second at the earliest.
-const HOLD_BACK: Duration = Duration::from_millis(500);
+const DEFER_WINDOW: Duration = Duration::from_millis(500);
 
 /// The debt that a user incurs for each entry that a rejected change would have removed. This limits such validations
 /// to a small share of the CPU time.
-const WASTE_EACH: Duration = Duration::from_micros(20);
+const DEBT_PER_ENTRY: Duration = Duration::from_micros(20);
 /// The changes of a user with a higher debt are deferred without validation.
-const MAX_WASTE: Duration = Duration::from_secs(10);
+const MAX_DEBT: Duration = Duration::from_secs(10);
 
 /// An upper bound on the encoded size of a run of removed dots, including its replica id.
 pub(super) const MAX_RUN_BYTES: usize = 64;
 
 /// A retried change above this size triggers an early stability round.
-const LARGE_REPEAT_BYTES: usize = 4 << 10;
+const LARGE_RETRY_BYTES: usize = 4 << 10;
 
-const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
+const INCOMPLETE_REASON: &str =
+    "this server is new or was restored, and waits for the data of the other servers";
 
 /// The host's state for all validated clients of a document.
 #[derive(Debug, Default)]
-pub(super) struct CheckedGuests {
+pub(super) struct ValidatedClients {
     /// Whether the node may have lost data. It could then accept different content under a dot whose receipt is gone.
-    pub(super) is_unsure: bool,
+    pub(super) may_be_incomplete: bool,
     /// Whether a validated client has connected since the document was loaded.
-    had_guests: bool,
+    had_clients: bool,
     /// Each user's debt for the validation of rejected changes.
-    waste: BTreeMap<String, TokenBucket>,
+    debts: BTreeMap<String, TokenBucket>,
 }
 
 /// A member whose data of this document has arrived.
@@ -62,102 +63,102 @@ pub(super) struct CheckedGuests {
 pub(crate) struct Donor {
     pub(crate) name: String,
     /// Whether the member was known to be complete when the link came up.
-    pub(crate) is_sure: bool,
+    pub(crate) is_complete: bool,
     /// Whether it has this document, or this node has none either.
     pub(crate) has_root: bool,
     pub(crate) has_same_roster: bool,
 }
 
 impl Machine {
-    pub(crate) fn connected_checked(&mut self, id: PeerId, user: &str, terms: Terms, now: Now) {
+    pub(crate) fn connected_checked(&mut self, id: PeerId, user: &str, policy: ValidationPolicy, now: Now) {
         self.connected_as(id, (user, Role::Reader), now);
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.checked = Some(Box::new(CheckedLink::new(terms)));
+            peer.validation = Some(Box::new(ValidatedLink::new(policy)));
         }
     }
 
     /// Welcomes a client whose hello announces that it can submit changes. Any other client stays read-only.
-    pub(super) fn greet_checked(&mut self, id: PeerId, now: Now) {
+    pub(super) fn welcome_client(&mut self, id: PeerId, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some(link) = &mut peer.checked else { return };
-        link.answers.push_back((Answer::Welcome { user: peer.name.clone(), wall_ms: now.wall_ms }, 0));
-        peer.queue.add(Message::Answers);
-        self.guests.had_guests = true;
-        self.roster.admit_guests();
+        let Some(link) = &mut peer.validation else { return };
+        link.responses.push_back((Answer::Welcome { user: peer.name.clone(), wall_ms: now.wall_ms }, 0));
+        peer.queue.add(Message::Responses);
+        self.clients.had_clients = true;
+        self.roster.admit_clients();
     }
 
     /// Validates each change in a frame, and queues the results. Returns whether one of the changes was new.
     pub(super) fn handle_changes(
         &mut self,
         id: PeerId,
-        mut from: Reader<'_>,
+        mut reader: Reader<'_>,
         now: Now,
     ) -> Result<bool, PeerError> {
         let before = self.counters.applied;
-        while !from.is_empty() {
-            let (keys, deltas) = changes::read_offer(&mut from)?;
-            let link = self.peers.get(&id).and_then(|peer| peer.checked.as_ref());
+        while !reader.is_empty() {
+            let (keys, deltas) = changes::read_offer(&mut reader)?;
+            let link = self.peers.get(&id).and_then(|peer| peer.validation.as_ref());
             let link = link.ok_or(PeerError::Unexpected { frame: Kind::Changes.name() })?;
             // The queue can also hold one `Welcome` and one `Agreed`, which belong to no change.
-            if link.answers.len() >= MAX_UNANSWERED + 2 {
+            if link.responses.len() >= MAX_UNANSWERED + 2 {
                 let allowed = MAX_UNANSWERED as u64;
                 let found = allowed + 1;
                 return Err(PeerError::LimitExceeded { limit: "changes without a verdict", found, allowed });
             }
-            let admitted = self.admit(id, &keys, &deltas, now);
-            self.give_verdict(id, admitted, deltas.len() == 1, now);
+            let admitted = self.validate_and_apply(id, &keys, &deltas, now);
+            self.queue_verdict(id, admitted, deltas.len() == 1, now);
         }
         Ok(self.counters.applied > before)
     }
 
     /// Validates a change and applies its accepted part. Returns whether the document now has the whole change.
-    fn admit(
+    fn validate_and_apply(
         &mut self,
         id: PeerId,
         keys: &[GuestKey],
         deltas: &[&[u8]],
         now: Now,
     ) -> Result<bool, Rejection> {
-        if self.guests.is_unsure {
-            return Err(later(NOT_SURE));
+        if self.clients.may_be_incomplete {
+            return Err(retry_later(INCOMPLETE_REASON));
         }
-        self.begin_write(now).map_err(|error| later(&error.to_string()))?;
-        let guest = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.checked.as_ref()?)));
+        self.begin_write(now).map_err(|error| retry_later(&error.to_string()))?;
+        let client = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.validation.as_ref()?)));
         let is_partial = self.state.has_old_fragment();
-        let (doc, host) = self.state.writing();
+        let (doc, host) = self.state.doc_and_replica();
         let ((user, link), doc) =
-            guest.zip(doc.for_guests()).ok_or_else(|| later("this server lacks the type"))?;
+            client.zip(doc.client_changes()).ok_or_else(|| retry_later("this server lacks the type"))?;
         let drift = u64::try_from(self.config.max_drift.as_millis()).unwrap_or(u64::MAX);
-        let held_back = link.held_back.as_ref().filter(|(until, _)| now.mono < *until);
+        let deferral = link.deferral.as_ref().filter(|(until, _)| now.mono < *until);
         let offer = Offer {
             user,
             keys,
             deltas,
-            terms: &link.terms,
+            policy: &link.policy,
             limits: &self.config.update_limits(),
-            latest: Stamp::from_millis(now.wall_ms.saturating_add(drift)),
+            max_stamp: Stamp::from_millis(now.wall_ms.saturating_add(drift)),
             now: now.mono,
             is_partial,
-            held_back: held_back.map(|(_, reason)| reason.as_str()),
+            defer_reason: deferral.map(|(_, reason)| reason.as_str()),
         };
-        let waste = &mut self.guests.waste;
-        let mut read = 0;
-        if waste.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_WASTE) {
-            return Err(later("the server has rejected too many large removals of yours"));
+        let debts = &mut self.clients.debts;
+        let mut entries_read = 0;
+        if debts.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_DEBT) {
+            return Err(retry_later("the server has rejected too many large removals of yours"));
         }
-        let staged = doc.stage_offer(&offer, host, &mut read);
-        if staged.is_err() && read > offer.bytes() {
-            waste.retain(|_, bucket| !bucket.debt(now.mono).is_zero());
-            let cost = WASTE_EACH.saturating_mul(u32::try_from(read).unwrap_or(u32::MAX));
-            waste.entry(user.clone()).or_default().charge(cost, now.mono);
+        let staged = doc.stage_offer(&offer, host, &mut entries_read);
+        if staged.is_err() && entries_read > offer.bytes() {
+            debts.retain(|_, bucket| !bucket.debt(now.mono).is_zero());
+            let cost = DEBT_PER_ENTRY.saturating_mul(u32::try_from(entries_read).unwrap_or(u32::MAX));
+            debts.entry(user.clone()).or_default().charge(cost, now.mono);
         }
         let is_whole = staged?;
-        self.will_apply(None, None, now);
+        self.before_apply(None, None, now);
         let written = self.state.commit_edit(now, self.config.max_update_bytes, &self.config);
         if let Some(update) = written.map_err(|error| Objection::from(error.to_string()))? {
-            self.has_applied(update, None, id);
-            self.grown(now);
-        } else if is_whole && deltas.iter().map(|delta| delta.len()).sum::<usize>() > LARGE_REPEAT_BYTES {
+            self.after_apply(update, None, id);
+            self.after_new_updates(now);
+        } else if is_whole && deltas.iter().map(|delta| delta.len()).sum::<usize>() > LARGE_RETRY_BYTES {
             // A client resends its changes on each link until they are stable. Its links may end before the next
             // regular stability round.
             self.check_stability_soon(now);
@@ -167,80 +168,85 @@ impl Machine {
 
     /// Queues the validation result. A client splits a rejected group and retries, so only the result for a single
     /// change counts in the metrics, or defers later changes.
-    fn give_verdict(&mut self, id: PeerId, admitted: Result<bool, Rejection>, is_single: bool, now: Now) {
+    fn queue_verdict(&mut self, id: PeerId, result: Result<bool, Rejection>, is_single: bool, now: Now) {
         let end = self.state.log().end();
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some(link) = &mut peer.checked else { return };
+        let Some(link) = &mut peer.validation else { return };
         // Each response carries the log position that must be durable before it is sent.
-        let answer = match admitted {
+        let response = match result {
             Ok(is_whole) => (if is_whole { Answer::Taken } else { Answer::Part }, end),
-            Err(Rejection { objection: Objection::Later(reason), is_of_rule }) => {
+            Err(Rejection { objection: Objection::Later(reason), is_from_rule: is_of_rule }) => {
                 self.counters.changes_put_off += u64::from(is_single);
-                let reason = changes::shortened(&reason);
+                let reason = changes::truncate_reason(&reason);
                 if is_of_rule && is_single {
-                    link.held_back = Some((now.mono + HOLD_BACK, reason.clone()));
+                    link.deferral = Some((now.mono + DEFER_WINDOW, reason.clone()));
                 }
                 (Answer::Later(reason), 0)
             }
             Err(Rejection { objection, .. }) => {
                 self.counters.changes_refused += u64::from(is_single);
-                (Answer::Refused(changes::shortened(&objection.to_string())), 0)
+                (Answer::Refused(changes::truncate_reason(&objection.to_string())), 0)
             }
         };
         if let Some(disk) = &mut self.disk {
-            disk.request_flush(answer.1);
+            disk.request_flush(response.1);
         }
         link.changes += 1;
-        link.answers.push_back(answer);
-        peer.queue.add(Message::Answers);
+        link.responses.push_back(response);
+        peer.queue.add(Message::Responses);
     }
 
     /// Returns a frame with the responses that no longer wait for the store.
-    pub(super) fn answers_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+    pub(super) fn responses_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Answers))?;
-        peer.queue.cancel(Message::Answers);
-        let answers = &mut peer.checked.as_mut()?.answers;
-        let ready = answers.iter().take_while(|(_, until)| *until <= stored).count();
-        changes::encode_answers(answers.drain(..ready).map(|(answer, _)| answer))
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Responses))?;
+        peer.queue.cancel(Message::Responses);
+        let responses = &mut peer.validation.as_mut()?.responses;
+        let ready = responses.iter().take_while(|(_, until)| *until <= stored).count();
+        changes::encode_responses(responses.drain(..ready).map(|(answer, _)| answer))
     }
 
     /// Removes the dots that two hosts have accepted with different contents.
-    pub(super) fn void_forks(&mut self, now: Now) {
+    pub(super) fn remove_conflicting_dots(&mut self, now: Now) {
         if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_repair() {
             return;
         }
-        let most = self.config.max_update_bytes / MAX_RUN_BYTES;
+        let max_runs = self.config.max_update_bytes / MAX_RUN_BYTES;
         // Stage before `begin_write`, because a document without such conflicts must not allocate a replica id.
-        while let Some(users) = self.state.doc_mut().for_guests().and_then(|doc| doc.stage_void(most))
+        while let Some(users) =
+            self.state.doc_mut().client_changes().and_then(|doc| doc.stage_conflict_removal(max_runs))
             && self.begin_write(now).is_ok()
             && let Ok(Some(update)) = self.finish_write(Vec::new(), now)
         {
             self.counters.voids += 1;
-            self.tell(Event::Voided { update, users });
+            self.emit(Event::Voided { update, users });
         }
     }
 
     /// Returns whether this node is a member whose updates reach the others.
     pub(super) fn may_repair(&self) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
-        let is_heard = members.peek().is_none() || members.any(|peer| peer.capabilities.takes_updates);
-        self.content == Content::Readable && self.offering.is_none() && !self.state.is_frozen() && is_heard
+        let can_replicate = members.peek().is_none() || members.any(|peer| peer.capabilities.accepts_updates);
+        self.content == Content::Readable
+            && self.offering.is_none()
+            && !self.state.is_frozen()
+            && can_replicate
     }
 
     /// Returns whether clients or receipts wait for causal stability. The clients' host runs a round before it evicts
     /// the document.
-    pub(super) fn guests_need_stability(&self) -> bool {
+    pub(super) fn clients_need_stability(&self) -> bool {
         self.collects_receipts()
-            || self.guests.had_guests && self.peers.values().any(|peer| self.awaits_agreement(peer))
+            || self.clients.had_clients && self.peers.values().any(|peer| self.awaits_stability(peer))
     }
 
     /// Returns whether `peer` is a validated client with changes since the last stability round, or with updates that
     /// this node lacks.
-    fn awaits_agreement(&self, peer: &Peer) -> bool {
-        let Some(link) = &peer.checked else { return false };
+    fn awaits_stability(&self, peer: &Peer) -> bool {
+        let Some(link) = &peer.validation else { return false };
         peer.is_live()
-            && (link.changes > link.agreed.unwrap_or(0) || peer.holdings.beyond(self.state.held()) > 0)
+            && (link.changes > link.stable_changes.unwrap_or(0)
+                || peer.updates.ahead_by(self.state.held()) > 0)
     }
 
     /// Returns whether this node should garbage-collect receipts. That falls to a host with clients, and to the member
@@ -250,51 +256,51 @@ impl Machine {
             return false;
         }
         let is_responsible =
-            self.guests.had_guests || self.roster.others().all(|name| name > self.roster.own());
+            self.clients.had_clients || self.roster.others().all(|name| name > self.roster.local_name());
         is_responsible && self.may_repair()
     }
 
     /// Returns whether this document has had clients or has their receipts. Any member can accept the same clients.
-    pub(crate) fn has_guest_receipts(&self) -> bool {
-        self.guests.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
+    pub(crate) fn has_client_receipts(&self) -> bool {
+        self.clients.had_clients || self.state.doc().ledger().is_some_and(Ledger::has_spare)
     }
 
     /// Records how many changes of each client the new stability round covers.
-    pub(super) fn begin_guests_round(&mut self) {
+    pub(super) fn begin_client_round(&mut self) {
         for peer in self.peers.values_mut() {
             let is_known = peer.is_live_with_vector();
-            if let Some(link) = &mut peer.checked {
-                link.in_round = is_known.then_some(link.changes);
+            if let Some(link) = &mut peer.validation {
+                link.changes_in_round = is_known.then_some(link.changes);
             }
         }
     }
 
     /// Notifies the clients that a stability round is complete.
-    pub(super) fn end_guests_round(&mut self) {
+    pub(super) fn end_client_round(&mut self) {
         for peer in self.peers.values_mut() {
-            let Some(link) = &mut peer.checked else { continue };
+            let Some(link) = &mut peer.validation else { continue };
             // A browser client can load such updates from the store of a closed tab at any time.
-            let has_lost_updates = peer.holdings.beyond(self.state.held()) > 0;
-            let Some(changes) = link.in_round.take() else { continue };
-            if !has_lost_updates && link.agreed == Some(changes) {
+            let has_lost_updates = peer.updates.ahead_by(self.state.held()) > 0;
+            let Some(changes) = link.changes_in_round.take() else { continue };
+            if !has_lost_updates && link.stable_changes == Some(changes) {
                 continue;
             }
-            link.agreed = Some(changes);
-            link.answers.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
-            link.answers.push_back((Answer::Agreed { changes, has_lost_updates }, 0));
-            peer.queue.add(Message::Answers);
+            link.stable_changes = Some(changes);
+            link.responses.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
+            link.responses.push_back((Answer::Agreed { changes, has_lost_updates }, 0));
+            peer.queue.add(Message::Responses);
         }
     }
 
     /// Stages the removal of some receipts that all members have. Returns whether there are any.
-    pub(super) fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
+    pub(super) fn stage_receipt_collection(&mut self, stable: &CausalContext, limit: usize) -> bool {
         let may_collect = self.collects_receipts();
-        let Some(doc) = self.state.doc_mut().for_guests() else { return false };
-        may_collect && doc.stage_spare_receipts(stable, most)
+        let Some(doc) = self.state.doc_mut().client_changes() else { return false };
+        may_collect && doc.stage_receipt_collection(stable, limit)
     }
 
-    pub(crate) fn set_sure(&mut self, is_sure: bool) {
-        self.guests.is_unsure = !is_sure;
+    pub(crate) fn set_complete(&mut self, is_complete: bool) {
+        self.clients.may_be_incomplete = !is_complete;
     }
 
     /// Makes later hellos announce this node as possibly incomplete, even if it has caught up with all members that it
@@ -306,29 +312,30 @@ impl Machine {
     /// Returns whether a node without named documents is known to be complete. It becomes so by catching up with one
     /// complete member, or with all members.
     pub(crate) fn check_sure(&mut self) -> bool {
-        if self.guests.is_unsure {
+        if self.clients.may_be_incomplete {
             let donors = self.donors();
-            let has_heard_all =
+            let has_all_members =
                 self.roster.others().all(|name| donors.iter().any(|donor| donor.name == name));
-            let is_sure = donors.iter().any(|donor| has_heard_all || donor.is_sure && donor.has_root);
-            self.guests.is_unsure = !is_sure;
+            let is_complete =
+                donors.iter().any(|donor| has_all_members || donor.is_complete && donor.has_root);
+            self.clients.may_be_incomplete = !is_complete;
         }
-        !self.guests.is_unsure
+        !self.clients.may_be_incomplete
     }
 
     /// Returns the linked members whose updates this node has.
     pub(crate) fn donors(&self) -> Vec<Donor> {
-        let has_none = self.content == Content::Nothing;
+        let has_no_document = self.content == Content::NoDocument;
         let mut donors = Vec::new();
         for (id, peer) in self.peers.iter() {
             if !peer.is_member() || !peer.is_live_with_vector() || self.state.has_old_fragment() {
                 continue;
             }
-            if has_none || peer.holdings.beyond(self.state.held()) == 0 {
+            if has_no_document || peer.updates.ahead_by(self.state.held()) == 0 {
                 donors.push(Donor {
                     name: peer.name.clone(),
-                    is_sure: !peer.capabilities.is_unsure,
-                    has_root: has_none || !peer.capabilities.has_no_document,
+                    is_complete: !peer.capabilities.may_be_incomplete,
+                    has_root: has_no_document || !peer.capabilities.has_no_document,
                     has_same_roster: self.roster.is_shared_with(*id),
                 });
             }
@@ -338,6 +345,6 @@ impl Machine {
 }
 
 /// Returns a temporary rejection, after which the client may retry its change.
-fn later(reason: &str) -> Rejection {
+fn retry_later(reason: &str) -> Rejection {
     Rejection::from(Objection::Later(reason.to_owned()))
 }

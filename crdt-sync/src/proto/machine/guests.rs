@@ -9,7 +9,7 @@ use crate::proto::time::Now;
 
 impl Machine {
     pub(crate) fn connected_guest(&mut self, peer: PeerId, name: &str, may_write: bool, now: Now) {
-        let role = if may_write { Role::Guest } else { Role::Reader };
+        let role = if may_write { Role::Client } else { Role::Reader };
         self.connected_as(peer, (name, role), now);
     }
 
@@ -35,6 +35,6 @@ impl Machine {
     }
 
     pub(crate) fn may_write_at(&self, peer: PeerId) -> Option<bool> {
-        self.peers.get(&peer).filter(|peer| peer.is_live()).map(|peer| peer.capabilities.takes_updates)
+        self.peers.get(&peer).filter(|peer| peer.is_live()).map(|peer| peer.capabilities.accepts_updates)
     }
 }

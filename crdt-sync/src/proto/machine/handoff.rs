@@ -52,26 +52,26 @@ struct WaitingGrant {
 struct Link {
     received_offer: Option<IdOffer>,
     sent_offer: Option<IdOffer>,
-    taking: Taking,
-    giving: Giving,
+    request_state: RequestState,
+    grant_state: GrantState,
 }
 
 /// The progress of this node's request for ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Taking {
+enum RequestState {
     #[default]
     Idle,
-    OwesRequest,
+    RequestQueued,
     AwaitsGrant(u64),
-    OwesAck,
+    AckQueued,
 }
 
 /// The progress of the peer's request for ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Giving {
+enum GrantState {
     #[default]
     Idle,
-    OwesGrant(u64),
+    GrantQueued(u64),
     AwaitsAck,
 }
 
@@ -84,9 +84,10 @@ impl IdPool {
     pub(super) fn list_waiting(&mut self, is_stopping: bool, peers: &mut Vec<PeerId>) {
         let offer = Some(self.offer(is_stopping));
         self.links.settle(|_, link| {
-            let owes_message = matches!(link.taking, Taking::OwesRequest | Taking::OwesAck)
-                || matches!(link.giving, Giving::OwesGrant(_));
-            !owes_message && link.sent_offer == offer
+            let has_message =
+                matches!(link.request_state, RequestState::RequestQueued | RequestState::AckQueued)
+                    || matches!(link.grant_state, GrantState::GrantQueued(_));
+            !has_message && link.sent_offer == offer
         });
         peers.extend(self.links.active().map(|(id, _)| *id));
     }
@@ -98,7 +99,7 @@ impl IdPool {
     fn expects_ids(&self) -> bool {
         // Without a link to the sender, the updates of a grant may never arrive.
         self.waiting.iter().any(|grant| self.links.get(&grant.from).is_some())
-            || self.links.values().any(|link| link.taking != Taking::Idle)
+            || self.links.values().any(|link| link.request_state != RequestState::Idle)
     }
 
     fn add(&mut self, ids: impl IntoIterator<Item = SpareId>) {
@@ -112,18 +113,18 @@ impl IdPool {
     }
 
     /// Requests the ids of each peer that shuts down, and else the best id above the rank of this node.
-    fn request(&mut self, own_rank: u8) {
-        for link in self.links.values_mut().filter(|link| link.taking == Taking::Idle) {
+    fn request(&mut self, local_rank: u8) {
+        for link in self.links.values_mut().filter(|link| link.request_state == RequestState::Idle) {
             if link.received_offer.is_some_and(|offer| offer.is_stopping && offer.rank > 0) {
-                link.taking = Taking::OwesRequest;
+                link.request_state = RequestState::RequestQueued;
             }
         }
         if self.has_inherited || self.expects_ids() {
             return;
         }
         let offers = self.links.values_mut().filter_map(|link| Some((link.received_offer?.rank, link)));
-        if let Some((_, link)) = offers.filter(|(rank, _)| *rank > own_rank).max_by_key(|(rank, _)| *rank) {
-            link.taking = Taking::OwesRequest;
+        if let Some((_, link)) = offers.filter(|(rank, _)| *rank > local_rank).max_by_key(|(rank, _)| *rank) {
+            link.request_state = RequestState::RequestQueued;
         }
     }
 }
@@ -135,11 +136,13 @@ impl Machine {
         let Some(link) = pool.links.get_mut(&peer) else { return false };
         match message {
             Handoff::Offer(offer) => link.received_offer = Some(offer),
-            Handoff::Request { nonce } if link.giving == Giving::Idle => {
-                link.giving = Giving::OwesGrant(nonce)
+            Handoff::Request { nonce } if link.grant_state == GrantState::Idle => {
+                link.grant_state = GrantState::GrantQueued(nonce)
             }
-            Handoff::Grant { nonce, after, ids } if link.taking == Taking::AwaitsGrant(nonce) => {
-                link.taking = Taking::OwesAck;
+            Handoff::Grant { nonce, after, ids }
+                if link.request_state == RequestState::AwaitsGrant(nonce) =>
+            {
+                link.request_state = RequestState::AckQueued;
                 // A new offer follows each grant.
                 link.received_offer = None;
                 if pool.waiting.len() == MAX_WAITING {
@@ -148,7 +151,7 @@ impl Machine {
                 let after = after.difference(self.state.applied());
                 pool.waiting.push(WaitingGrant { from: peer, ids, after });
             }
-            Handoff::Ack if link.giving == Giving::AwaitsAck => link.giving = Giving::Idle,
+            Handoff::Ack if link.grant_state == GrantState::AwaitsAck => link.grant_state = GrantState::Idle,
             // These are duplicates.
             Handoff::Request { .. } | Handoff::Grant { .. } | Handoff::Ack => {}
         }
@@ -156,7 +159,7 @@ impl Machine {
         true
     }
 
-    pub(super) fn handoff_after_link(&mut self, peer: PeerId) {
+    pub(super) fn handoff_after_disconnect(&mut self, peer: PeerId) {
         if self.id_pool.as_mut().and_then(|pool| pool.links.remove(&peer)).is_some() {
             self.review_ids();
         }
@@ -182,10 +185,10 @@ impl Machine {
     fn review_ids(&mut self) {
         let Some(pool) = &mut self.id_pool else { return };
         let arrived = pool.waiting.extract_if(.., |grant| self.state.applied().is_superset(&grant.after));
-        let ids = self.state.continuable(arrived.flat_map(|grant| grant.ids).collect());
+        let ids = self.state.filter_reusable(arrived.flat_map(|grant| grant.ids).collect());
         pool.add(ids);
         pool.links.wake_all();
-        if self.left_with.is_some() {
+        if self.shutdown_vector.is_some() {
             return;
         }
         if !pool.has_inherited
@@ -203,20 +206,20 @@ impl Machine {
 
     pub(super) fn handoff_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
         let pool = self.id_pool.as_mut()?;
-        let offer = pool.offer(self.left_with.is_some());
+        let offer = pool.offer(self.shutdown_vector.is_some());
         let link = pool.links.get_mut(&peer)?;
-        let message = match (link.taking, link.giving) {
-            (Taking::OwesAck, _) => {
-                link.taking = Taking::Idle;
+        let message = match (link.request_state, link.grant_state) {
+            (RequestState::AckQueued, _) => {
+                link.request_state = RequestState::Idle;
                 Handoff::Ack
             }
-            (Taking::OwesRequest, _) => {
+            (RequestState::RequestQueued, _) => {
                 let nonce = self.rng.next_u64();
-                link.taking = Taking::AwaitsGrant(nonce);
+                link.request_state = RequestState::AwaitsGrant(nonce);
                 Handoff::Request { nonce }
             }
-            (_, Giving::OwesGrant(nonce)) => {
-                link.giving = Giving::AwaitsAck;
+            (_, GrantState::GrantQueued(nonce)) => {
+                link.grant_state = GrantState::AwaitsAck;
                 link.sent_offer = None;
                 // Granting half at a time spreads the ids over the peers, so that one crash loses few of them.
                 let kept =
@@ -257,7 +260,7 @@ impl Machine {
         let Some(pool) = &self.id_pool else { return true };
         let has_taker =
             pool.links.values().any(|link| link.received_offer.is_none_or(|offer| !offer.is_stopping));
-        let is_acknowledged = pool.links.values().all(|link| link.giving == Giving::Idle);
+        let is_acknowledged = pool.links.values().all(|link| link.grant_state == GrantState::Idle);
         !has_taker || pool.spare.is_empty() && is_acknowledged && !pool.expects_ids()
     }
 
@@ -270,7 +273,7 @@ impl Machine {
         // A linked member is on the list once its own list has arrived.
         let lacks_list = members().filter(|peer| self.members.has(&peer.name)).count() < links;
         let lacks_link = self.wanted_members(0).iter().any(|member| {
-            self.members.is_here(&member.name) && members().all(|peer| peer.name != member.name)
+            self.members.is_reachable(&member.name) && members().all(|peer| peer.name != member.name)
         });
         // The list can still show a member as stopped that has just restarted.
         let lacks_link = lacks_link || !self.config.few_links && !self.is_linked_to_all();

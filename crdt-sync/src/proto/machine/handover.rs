@@ -17,7 +17,7 @@ use crate::proto::token::Token;
 pub(crate) struct Handover {
     is_announced: bool,
     /// The catch-up requests sent to the replica hosts after the announcement.
-    asked: BTreeMap<PeerId, u64>,
+    catch_up_requests: BTreeMap<PeerId, u64>,
     /// The updates that the replica hosts must store. Later ones come from those hosts, so a busy document can move
     /// too.
     token: Option<Token>,
@@ -25,7 +25,7 @@ pub(crate) struct Handover {
 
 /// The state of a document's stability rounds, for its host.
 #[derive(Debug)]
-pub(crate) struct Needs {
+pub(crate) struct StabilityNeeds {
     /// Whether the host must name the [keepers](Machine::set_keepers).
     pub(crate) keepers: bool,
     /// The members that stability rounds leave out.
@@ -42,8 +42,8 @@ impl Machine {
     ///
     /// The application must not use the document during the attempt. Call [`cancel_leave`](Self::cancel_leave) to
     /// abort.
-    pub(crate) fn deliver_to(&mut self, handover: &mut Handover, holders: &[String], now: Now) -> bool {
-        let ids: Option<Vec<PeerId>> = holders.iter().map(|name| self.live_member_named(name)).collect();
+    pub(crate) fn hand_over_to(&mut self, handover: &mut Handover, hosts: &[String], now: Now) -> bool {
+        let ids: Option<Vec<PeerId>> = hosts.iter().map(|name| self.live_member_named(name)).collect();
         let Some(ids) = ids else { return false };
         if self.peers.values().any(|peer| !peer.is_member()) {
             handover.token = None;
@@ -51,7 +51,7 @@ impl Machine {
         }
         if self.escrow().moves_rights() {
             if !std::mem::replace(&mut handover.is_announced, true) {
-                self.escrow_mut().give_up(now);
+                self.escrow_mut().relinquish_rights(now);
             }
             // Held units can become rights of an earlier incarnation, which no other host takes over.
             self.escrow_mut().inherit_all(now);
@@ -59,7 +59,7 @@ impl Machine {
                 return false;
             }
             // A host may have sent rights before it received the announcement.
-            if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) {
+            if handover.token.is_none() && !self.catch_up(None, &mut handover.catch_up_requests) {
                 return false;
             }
             if self.escrow().holds_rights() {
@@ -73,7 +73,7 @@ impl Machine {
     /// Advances the handover at shutdown. Returns whether it has ended: a peer has stored it, or none of the `linked` hosts
     /// takes the units. The document needs substreams with these hosts.
     pub(crate) fn hand_over_stock(&mut self, handover: &mut Handover, linked: &[String], now: Now) -> bool {
-        self.escrow_mut().leave_stock(now);
+        self.escrow_mut().begin_shutdown(now);
         if !self.escrow().is_handing_over_stock() {
             return true;
         }
@@ -81,8 +81,8 @@ impl Machine {
             return self.escrow().has_no_recipient(linked);
         }
         // A peer can have sent units before it got the announcement.
-        let may_answer = |peer: &Peer| !peer.share.is_withheld || linked.contains(&peer.name);
-        if !self.catch_up_with(may_answer, &mut handover.asked) {
+        let may_respond = |peer: &Peer| !peer.escrow.is_withheld || linked.contains(&peer.name);
+        if !self.catch_up_with(may_respond, &mut handover.catch_up_requests) {
             return false;
         }
         let token = self.store_handover(handover, now);
@@ -111,15 +111,15 @@ impl Machine {
     }
 
     /// Returns the data from which the host selects the participants of this document's stability rounds.
-    pub(crate) fn needs(&self, departed: &NameSet) -> Needs {
+    pub(crate) fn stability_needs(&self, departed: &NameSet) -> StabilityNeeds {
         let excused = self.roster.excused.clone();
         let restored = self.roster.restored().cloned().collect();
         let departed = self.roster.members_among(departed);
-        Needs { keepers: self.needs_keepers(), excused, restored, departed }
+        StabilityNeeds { keepers: self.needs_keepers(), excused, restored, departed }
     }
 
     /// Exempts members from stability rounds. They must have no replica, and admit no client until they have one again.
-    pub(crate) fn excuse(&mut self, names: Vec<String>, now: Now) {
+    pub(crate) fn exempt_members(&mut self, names: Vec<String>, now: Now) {
         if names.iter().any(|name| !self.roster.excused.contains(name)) {
             // Restart the round: the excused member may have sent its last write to a peer that had already acknowledged.
             self.stability.round = None;
@@ -129,10 +129,10 @@ impl Machine {
     }
 
     /// Returns the members that a takeover waits for.
-    pub(crate) fn awaited(&self) -> Vec<String> {
+    pub(crate) fn awaited_members(&self) -> Vec<String> {
         if let Some(round) = &self.stability.round {
-            let open = self.roster.others().filter(|name| !round.agreed.contains(*name));
-            return open.map(str::to_owned).collect();
+            let pending = self.roster.others().filter(|name| !round.agreed.contains(*name));
+            return pending.map(str::to_owned).collect();
         }
         let absent = self.blockers().into_iter().filter_map(|blocker| match blocker {
             Blocker::Away { name } | Blocker::OldVersion { name } => Some(name),
@@ -142,11 +142,11 @@ impl Machine {
     }
 
     fn has_written_since(&self, token: &Token) -> bool {
-        self.last_own_range(self.vector()) != self.last_own_range(token.updates())
+        self.last_local_range(self.vector()) != self.last_local_range(token.updates())
     }
 
     /// Returns the last range of this incarnation's update numbers in `updates`.
-    fn last_own_range(&self, updates: &CausalContext) -> Option<(u64, u64)> {
+    fn last_local_range(&self, updates: &CausalContext) -> Option<(u64, u64)> {
         let (_, numbers) = updates.iter().find(|(id, _)| Some(*id) == self.state.replica())?;
         numbers.iter().last()
     }

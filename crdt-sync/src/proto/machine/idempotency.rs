@@ -11,25 +11,28 @@ use crate::proto::time::Now;
 
 impl Machine {
     /// Removes the writes of duplicate executions, if there is a new duplicate or conflict since the last call.
-    pub(super) fn repair_repeats(&mut self, now: Now) {
+    pub(super) fn deduplicate_requests(&mut self, now: Now) {
         let Some(repeats) = self.state.doc().json().map(|json| json.repeats()).filter(|repeats| *repeats > 0)
         else {
             return;
         };
         // A fragment can have a value without the change that replaced it.
         if self.state.has_old_fragment() || !self.may_repair() {
-            self.repaired = None;
+            self.last_dedup_counts = None;
             return;
         }
-        let seen = Some((repeats, self.counters.conflicts));
-        if std::mem::replace(&mut self.repaired, seen) == seen {
+        let counts = Some((repeats, self.counters.conflicts));
+        if std::mem::replace(&mut self.last_dedup_counts, counts) == counts {
             return;
         }
         // The units of a duplicate sale return to its writer, which can be an earlier incarnation.
-        self.escrow.expect_late(now);
-        let most = self.config.max_update_bytes / MAX_RUN_BYTES;
+        self.escrow.expect_late_transfers(now);
+        let max_runs = self.config.max_update_bytes / MAX_RUN_BYTES;
         // Stage before `begin_write`, because a document without duplicates must not allocate a replica id.
-        while self.state.doc_mut().stage_json(&|json| json.repair_repeats(&CausalContext::default(), most))
+        while self
+            .state
+            .doc_mut()
+            .stage_json(&|json| json.repair_repeats(&CausalContext::default(), max_runs))
             && self.begin_write(now).is_ok()
             && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
         {}
@@ -45,9 +48,9 @@ impl Machine {
     }
 
     /// Stages some releases or deduplications for causally stable requests. Returns whether there are any.
-    pub(super) fn stage_agreed_requests(&mut self, stable: &CausalContext, most: usize) -> bool {
+    pub(super) fn stage_stable_requests(&mut self, stable: &CausalContext, limit: usize) -> bool {
         self.may_repair()
-            && (self.state.doc_mut().stage_json(&|json| json.release_units(stable, most))
-                || self.state.doc_mut().stage_json(&|json| json.repair_repeats(stable, most)))
+            && (self.state.doc_mut().stage_json(&|json| json.release_units(stable, limit))
+                || self.state.doc_mut().stage_json(&|json| json.repair_repeats(stable, limit)))
     }
 }

@@ -20,21 +20,21 @@ pub(super) struct MigrationRepair {
     /// A pointer, so that only a program with migrations compiles the function.
     stage: fn(&mut dyn Any, &Migrations) -> bool,
     /// The state's `generation` at the last repair. `None` if an update may have brought a run since.
-    pub(super) checked: Option<u64>,
+    pub(super) checked_generation: Option<u64>,
 }
 
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
-        let news = self.doc().news_in(delta);
-        let has_counts = CAN_BE_MEMBER && news.has_counts();
-        let written = self.write_delta(now, news)?;
+        let unseen = self.doc().news_in(delta);
+        let has_counts = CAN_BE_MEMBER && unseen.has_counts();
+        let written = self.write_delta(now, unseen)?;
         if has_counts {
             // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
-            self.roster.admit_guests();
+            self.roster.admit_clients();
         }
         if CAN_BE_MEMBER && let Some(repair) = &mut self.migrations {
-            repair.checked = None;
-            self.any_mut().repair_migrations(now);
+            repair.checked_generation = None;
+            self.erased_mut().repair_migrations(now);
         }
         Ok(written)
     }
@@ -60,7 +60,7 @@ impl<T: Wire> Machine<Typed<T>> {
             Box::new(MigrationRepair {
                 names: Migrations::default(),
                 stage: stage_repair::<T>,
-                checked: None,
+                checked_generation: None,
             })
         });
         repair.names.insert(name);
@@ -75,12 +75,12 @@ impl<T: Wire> Machine<Typed<T>> {
     }
 
     fn write_delta(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
-        self.any_mut().begin_write(now)?;
+        self.erased_mut().begin_write(now)?;
         self.state.doc_mut().stage_delta(delta);
-        let this = self.any_mut();
+        let this = self.erased_mut();
         this.state.observe(now, &this.config);
         let update = this.finish_edit(Vec::new(), EditKind::Restoring, now)?;
-        Ok(Written::new((), self.any().token(), update))
+        Ok(Written::new((), self.erased().token(), update))
     }
 }
 
@@ -88,19 +88,19 @@ impl Machine {
     /// Removes the losing runs of migrations, if a run may have arrived.
     pub(super) fn repair_migrations(&mut self, now: Now) {
         let generation = Some(self.state.generation());
-        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != generation);
+        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked_generation != generation);
         // A fragment may contain only a part of the winning run.
         if !is_due || self.state.has_old_fragment() || !self.may_repair() {
             return;
         }
         let Some(repair) = &mut self.migrations else { return };
-        repair.checked = generation;
+        repair.checked_generation = generation;
         let doc: &mut dyn Document = self.state.doc_mut();
         if (repair.stage)(doc, &repair.names)
             && self.begin_write(now).is_ok()
             && let Ok(Some(update)) = self.finish_edit(Vec::new(), EditKind::Restoring, now)
         {
-            self.tell(Event::MigrationRepaired { update });
+            self.emit(Event::MigrationRepaired { update });
         }
     }
 }

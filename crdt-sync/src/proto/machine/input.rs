@@ -20,7 +20,7 @@ use crdt_core::clock::CausalContext;
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
-use crate::proto::frame::{self, Digest, Frame, Kind, Level, Packed, Updates, group};
+use crate::proto::frame::{self, AckLevel, Digest, Frame, Kind, Packed, Updates, group};
 use crate::proto::log::Update;
 use crate::proto::peer::Role;
 use crate::proto::peer::handshake::Phase;
@@ -52,11 +52,11 @@ impl Machine {
         self.now = now.mono;
         self.counters.frames_in += 1;
         let duplicates_before = self.counters.duplicates;
-        let brought = self.process_frame(peer, frame, now);
+        let outcome = self.process_frame(peer, frame, now);
         if frame.len() >= BULK_FRAME && self.counters.duplicates > duplicates_before {
-            self.report_to_all();
+            self.ack_to_all();
         }
-        let result = brought.and_then(|brought| self.meter_input(peer, brought, frame.len()));
+        let result = outcome.and_then(|has_new_data| self.meter_input(peer, has_new_data, frame.len()));
         if result.is_err() {
             self.fail(peer, now);
         }
@@ -65,11 +65,11 @@ impl Machine {
         self.escrow_mut().after_input(now);
         if CAN_BE_MEMBER {
             self.advance_rounds();
-            self.void_forks(now);
-            self.repair_repeats(now);
+            self.remove_conflicting_dots(now);
+            self.deduplicate_requests(now);
             self.repair_migrations(now);
         }
-        self.seek_transfer(now);
+        self.maybe_request_transfer(now);
         result
     }
 
@@ -89,7 +89,7 @@ impl Machine {
             self.fail(peer, now);
         }
         // The digest may have shown a divergence, which only a state transfer repairs.
-        self.seek_transfer(now);
+        self.maybe_request_transfer(now);
         result
     }
 
@@ -124,7 +124,7 @@ impl Machine {
             Kind::Stem => self.handle_stem(id, body, &[], now),
             Kind::After if CAN_BE_MEMBER => self.handle_after(id, body, now),
             Kind::Changes if CAN_BE_MEMBER => self.handle_changes(id, body, now),
-            Kind::Answers => self.handle_answers(id, body),
+            Kind::Answers => self.handle_responses(id, body),
             _ => self.handle_control(id, Frame::decode(kind, body)?, now),
         }
     }
@@ -146,7 +146,7 @@ impl Machine {
         let max_bytes = self.max_joined_bytes();
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(false) };
         let Some(frame) = peer.parts.add(last, bytes, max_bytes)? else { return Ok(false) };
-        match frame::open_joined(&frame)? {
+        match frame::open_reassembled(&frame)? {
             // A connection has one hello, and a sender never divides a part again.
             (kind @ (Kind::Hello | Kind::Part), _) => Err(PeerError::Unexpected { frame: kind.name() }),
             (kind, body) => self.process_whole(id, kind, body, now),
@@ -165,14 +165,14 @@ impl Machine {
     }
 
     /// Counts a frame or datagram towards the sender's limit, unless it brought new data.
-    fn meter_input(&mut self, id: PeerId, brought: bool, bytes: usize) -> Result<(), PeerError> {
+    fn meter_input(&mut self, id: PeerId, has_new_data: bool, bytes: usize) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         // Any input shows that the peer runs, and that its side of the link moves.
-        peer.owes_answer = false;
-        peer.is_heard = true;
-        if brought {
+        peer.awaits_response = false;
+        peer.has_recent_input = true;
+        if has_new_data {
             if CAN_BE_MEMBER {
-                self.keep_confirmed_shape(id);
+                self.record_confirmed_shape(id);
             }
             return Ok(());
         }
@@ -198,7 +198,7 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         let accepted_before = self.accepted_count();
-        let brought = match kind {
+        let result = match kind {
             Kind::Group => self.merge_group(id, body, now),
             _ => self.merge_updates(id, body, missing, now),
         };
@@ -206,9 +206,9 @@ impl Machine {
         // too.
         if self.accepted_count() > accepted_before {
             self.release_all(now);
-            self.grown(now);
+            self.after_new_updates(now);
         }
-        brought
+        result
     }
 
     /// Processes the updates of one frame in order, up to the first invalid one.
@@ -220,18 +220,18 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         let mut updates = Updates::new(body, &self.config);
-        let mut buffer = std::mem::take(&mut self.unpacked);
+        let mut buffer = std::mem::take(&mut self.update_buffer);
         // Consecutive updates of one writer are noted in one step, which is cheaper than one by one.
         let mut run = None;
-        let mut brought = Ok(false);
+        let mut result = Ok(false);
         // An error must not return at once, because the run and the buffer still need the steps after the loop.
-        while let Ok(had_news) = brought
+        while let Ok(had_new_data) = result
             && let Some(update) = updates.next(self.state.held())
         {
-            brought = update.and_then(|(number, packed)| {
-                let is_news = self.merge_update(id, (number, packed), missing, &mut buffer, now)?;
-                self.note_received(id, Run::extend(&mut run, number));
-                Ok(had_news || is_news)
+            result = update.and_then(|(update_id, packed)| {
+                let is_new = self.merge_update(id, (update_id, packed), missing, &mut buffer, now)?;
+                self.note_received(id, Run::extend(&mut run, update_id));
+                Ok(had_new_data || is_new)
             });
         }
         self.note_received(id, run);
@@ -240,15 +240,15 @@ impl Machine {
         }
         // Otherwise one large update would keep its memory for the life of the document.
         buffer.shrink_to(self.config.batch_bytes);
-        self.unpacked = buffer;
-        brought
+        self.update_buffer = buffer;
+        result
     }
 
     /// Accepts one update, unless this node has it. Returns whether it counts as new data.
     fn merge_update(
         &mut self,
         from: PeerId,
-        (number, packed): (Dot, Packed<'_>),
+        (update_id, packed): (Dot, Packed<'_>),
         missing: &[Dot],
         bytes: &mut Vec<u8>,
         now: Now,
@@ -257,8 +257,8 @@ impl Machine {
         self.release(from, now);
         // The test needs the exact id, because a vector can have gaps. The held updates include the deferred ones, which
         // would otherwise enter the log twice.
-        if self.state.held().contains(number) {
-            self.note_duplicate(from, number);
+        if self.state.held().contains(update_id) {
+            self.note_duplicate(from, update_id);
             return Ok(false);
         }
         packed.unpack(bytes);
@@ -267,7 +267,12 @@ impl Machine {
         {
             pulls.source = Some(from);
         }
-        self.accept(Update { number, group: None, bytes, at: now.mono, own: false }, missing, from, now)
+        self.accept(
+            Update { id: update_id, group: None, bytes, applied_at: now.mono, is_local: false },
+            missing,
+            from,
+            now,
+        )
     }
 
     /// Applies, defers, parks or drops a new update. Returns whether it counts as new data.
@@ -284,8 +289,8 @@ impl Machine {
         }
         // A frozen node with a full buffer drops each update. It skips the two returns below, so that `defer` counts
         // the loss.
-        let has_room = !self.state.is_full();
-        if has_room && peer.intake.is_dropping() {
+        let has_capacity = !self.state.is_full();
+        if has_capacity && peer.intake.is_dropping() {
             // The update can depend on dropped data. The sender has made no mistake, so the rate limit exempts a
             // member. A client is not exempt, because it could stay in this state on purpose.
             return Ok(peer.is_member());
@@ -293,8 +298,8 @@ impl Machine {
         // A parked or deferred update is decoded now too. A later error could no longer end the connection of its sender.
         self.state
             .stage(update.bytes, &self.config.update_limits())
-            .map_err(|error| PeerError::undecodable(Some(update.number), &error))?;
-        if CAN_BE_MEMBER && has_room && !missing.is_empty() {
+            .map_err(|error| PeerError::undecodable(Some(update.id), &error))?;
+        if CAN_BE_MEMBER && has_capacity && !missing.is_empty() {
             self.park(&update, missing, from);
             return Ok(true);
         }
@@ -305,33 +310,33 @@ impl Machine {
             self.defer(update, from);
             return Ok(true);
         }
-        let news = self.will_apply(Some(update.number), update.group, now);
+        let new_ids = self.before_apply(Some(update.id), update.group, now);
         self.state.apply(update);
         debug_assert!(update.is_in(self.state.applied()), "the vector has each applied update");
-        self.has_applied(update.number, news.as_ref(), from);
+        self.after_apply(update.id, new_ids.as_ref(), from);
         Ok(true)
     }
 
     /// Processes a *group*, which is several updates merged into one. Applies the whole group if any of its updates is new,
     /// because it cannot be divided (I27).
     fn merge_group(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
-        let (numbers, bytes) = group::decode(body, &self.config)?;
-        let new_count = numbers.difference(self.state.held()).len();
-        let brought =
-            new_count > 0 && self.accept(Update::group(&numbers, bytes, now.mono, false), &[], id, now)?;
+        let (ids, bytes) = group::decode(body, &self.config)?;
+        let new_count = ids.difference(self.state.held()).len();
+        let has_new_data =
+            new_count > 0 && self.accept(Update::group(&ids, bytes, now.mono, false), &[], id, now)?;
         // In a mesh, the writer of an update confirms its acks to all peers. No node does that for a group.
-        self.report_to_all();
+        self.ack_to_all();
         self.counters.in_groups += new_count;
-        self.counters.duplicates += numbers.len() - new_count;
+        self.counters.duplicates += ids.len() - new_count;
 
         // The sender has these updates, so the group must not go back to it. The sender may wait for the ack of their
         // commit.
-        let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
-        peer.holdings.reported(&numbers);
-        peer.advance_reported(self.state.log());
-        peer.await_store();
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        Ok(brought)
+        let Some(peer) = self.peers.get_mut(&id) else { return Ok(has_new_data) };
+        peer.updates.mark_applied(&ids);
+        peer.advance_acked(self.state.log());
+        peer.require_durable_ack();
+        peer.updates.limit(self.state.held(), self.config.max_runs);
+        Ok(has_new_data)
     }
 
     /// Restores a frame of updates that has left out a *stem*, the long path that an earlier frame had, and processes it.
@@ -342,16 +347,16 @@ impl Machine {
         missing: &[Dot],
         now: Now,
     ) -> Result<bool, PeerError> {
-        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_v6) else {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.capabilities.accepts_v6) else {
             return Err(PeerError::Unexpected { frame: Kind::Stem.name() });
         };
-        let Some(frame) = peer.received_stems.restore(body)? else {
+        let Some(frame) = peer.received_stems.decompress(body)? else {
             self.handle_unresolved(id);
             return Ok(false);
         };
-        let brought = self.handle_updates(id, frame::open_joined(&frame)?, missing, now)?;
+        let has_new_data = self.handle_updates(id, frame::open_reassembled(&frame)?, missing, now)?;
         // A few bytes can restore a long frame, so the rate limit counts the restored bytes. The caller must not count it again.
-        self.meter_input(id, brought, frame.len())?;
+        self.meter_input(id, has_new_data, frame.len())?;
         Ok(true)
     }
 
@@ -361,7 +366,7 @@ impl Machine {
         self.start_dropping(from);
         // Anti-entropy reveals the ids of the lost updates, and makes a peer up to version 0.1.5 resend them.
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.queue.add_digest(DigestKind::Question);
+            peer.queue.add_digest(DigestKind::Request);
         }
     }
 
@@ -369,22 +374,22 @@ impl Machine {
     pub(super) fn note_received(&mut self, from: PeerId, run: Option<Run>) {
         let Some(run) = run else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        peer.holdings.received(run);
+        peer.updates.mark_received(run);
         if !self.state.held().contains(Dot::new(run.id, run.first)) {
             // The updates are parked or dropped, so their ids need a limit of their own (I16).
-            peer.holdings.limit(self.state.held(), self.config.max_runs);
+            peer.updates.limit(self.state.held(), self.config.max_runs);
             return;
         }
         // A peer does not acknowledge the updates that it has sent.
-        peer.advance_reported(self.state.log());
-        peer.await_store();
-        if CAN_BE_MEMBER && peer.role == Role::Guest {
+        peer.advance_acked(self.state.log());
+        peer.require_durable_ack();
+        if CAN_BE_MEMBER && peer.role == Role::Client {
             // No other member has a link to this client, so its updates are forwarded without waiting for acks.
             for member in self.peers.values_mut().filter(|peer| peer.is_member()) {
-                member.relay.adopt(run.id);
+                member.relay.forward_eagerly(run.id);
             }
         }
-        self.address_report(from, run);
+        self.route_ack(from, run);
     }
 
     pub(super) fn note_duplicate(&mut self, from: PeerId, update: Dot) {
@@ -402,11 +407,11 @@ impl Machine {
         }
         let now = self.now;
         // A client-only build has one link, so it has no other source to prune.
-        let sender_insists =
-            CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
-        if sender_insists {
+        let ignores_prune = CAN_BE_MEMBER
+            && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.record_duplicate(update, now));
+        if ignores_prune {
             for (id, peer) in self.peers.iter_mut() {
-                if *id != from && peer.holdings.known().contains(update) {
+                if *id != from && peer.updates.known().contains(update) {
                     peer.queue.prune.insert(update.replica);
                 }
             }
@@ -458,60 +463,60 @@ impl Machine {
             // A caller at the peer waits until these updates are durable here. Neither the commit nor its ack may
             // therefore wait for more updates, and the document has priority on a shared link.
             Frame::Save(updates) => {
-                peer.hurry(now.mono);
-                peer.await_store();
-                self.save_soon(&updates);
-                self.report_directly(id, &updates);
+                peer.mark_urgent(now.mono);
+                peer.require_durable_ack();
+                self.handle_flush_request(&updates);
+                self.ack_directly(id, &updates);
             }
             Frame::Writer { id: writer, leaving } => {
                 self.escrow_mut().handle_writer(id, (writer, leaving), now)?
             }
             Frame::Want(wants) => {
-                peer.hurry(now.mono);
+                peer.mark_urgent(now.mono);
                 self.escrow_mut().handle_wants(id, wants, now)?;
             }
-            frame => return self.handle_holdings(id, frame, now),
+            frame => return self.handle_vector_frame(id, frame, now),
         }
         Ok(false)
     }
 
     /// Processes a frame about the updates that one side has or lacks.
-    fn handle_holdings(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+    fn handle_vector_frame(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
             Frame::Applied(updates) => {
-                peer.holdings.reported(&updates);
-                self.handle_report(id);
+                peer.updates.mark_applied(&updates);
+                self.handle_ack(id);
             }
             Frame::Durable(updates) => {
-                peer.holdings.stored(&updates);
-                peer.holdings.limit(self.state.held(), self.config.max_runs);
-                self.mesh_after_report(id, Level::Stored);
+                peer.updates.mark_durable(&updates);
+                peer.updates.limit(self.state.held(), self.config.max_runs);
+                self.mesh_after_ack(id, AckLevel::Stored);
             }
             // The peer requests the vector that did not fit into the hello. The response can be long, so it is sent
             // only once.
             Frame::Buckets(buckets) => {
-                peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets));
+                peer.queue.buckets_request = peer.handshake.is_vector_unsent().then(|| Box::new(buckets));
             }
-            Frame::Rest(rest) => self.handle_rest(id, &rest),
+            Frame::Rest(rest) => self.handle_vector_rest(id, &rest),
             Frame::Prune(writers) => peer.handle_prune(&writers, self.state.log(), now.mono, &self.config),
             // If its buffer for deferred updates is full, the node does not respond. The peer would otherwise keep
             // resending the missing updates, and the node would drop them.
-            Frame::Ask { id: question } => {
-                peer.queue.answer = (!self.state.is_full()).then_some(question);
+            Frame::Ask { id: request } => {
+                peer.queue.vector_request = (!self.state.is_full()).then_some(request);
                 // A stream that loses frames can lose the rewind request or its response.
-                peer.repeat_rewind();
+                peer.retry_rewind();
             }
-            Frame::All { id: question } => {
-                peer.queue.answer_all = (!self.state.is_full()).then_some(question)
+            Frame::All { id: request } => {
+                peer.queue.full_vector_request = (!self.state.is_full()).then_some(request)
             }
-            Frame::Vector { id: question, updates } => {
-                let answer = peer.holdings.answered(question, updates);
-                self.handle_answer(id, answer);
+            Frame::Vector { id: request, updates } => {
+                let outcome = peer.updates.handle_full_vector(request, updates);
+                self.handle_vector_response(id, outcome);
             }
-            Frame::News { id: question, hash, updates } => {
-                let answer = peer.holdings.answered_news(question, &updates, hash, self.state.held());
-                self.handle_answer(id, answer);
+            Frame::News { id: request, hash, updates } => {
+                let outcome = peer.updates.handle_incremental(request, &updates, hash, self.state.held());
+                self.handle_vector_response(id, outcome);
             }
             Frame::Limits(accepts) => peer.set_limits(accepts, self.config.max_update_bytes),
             Frame::Offer(updates) => {
@@ -532,14 +537,14 @@ impl Machine {
             // This node is the donor.
             Frame::Request { id: transfer, context } => self.handle_request(id, transfer, &context, now),
             Frame::Compared { id: transfer, index, spans } => {
-                self.state.answered((id, transfer), (index, &spans), now, &self.config);
+                self.state.handle_compared((id, transfer), (index, &spans), now, &self.config);
             }
             // This node is the receiver.
             Frame::Begin { id: transfer, updates, parts, unseen } => {
                 self.handle_begin(id, transfer, DonorState { updates, parts }, &unseen, now);
             }
             Frame::Compare { id: transfer, index, spans } => {
-                self.handle_question(id, transfer, index, &spans, now)
+                self.handle_compare(id, transfer, index, &spans, now)
             }
             Frame::Chunk { id: transfer, index, last, bytes } => {
                 return self.handle_chunk(id, transfer, (index, last, bytes), now);
@@ -565,5 +570,5 @@ impl Machine {
 /// Returns some of the offered updates that this node lacks. A few are enough to know that a state transfer is needed.
 fn sample_of_offer(offered: &CausalContext, applied: &CausalContext) -> CausalContext {
     let lacking = offered.difference(applied);
-    lacking.iter().take(OFFERED_IDS).map(|(writer, numbers)| (writer, numbers.clone())).collect()
+    lacking.iter().take(OFFERED_IDS).map(|(writer, seqs)| (writer, seqs.clone())).collect()
 }

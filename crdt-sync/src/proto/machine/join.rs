@@ -28,14 +28,14 @@ impl Machine {
     /// Removes the record as soon as the current updates are durable.
     pub(crate) fn end_join(&mut self) {
         if self.unfinished_join().is_some() {
-            self.joined_with.get_or_insert_with(|| self.state.held().clone());
+            self.join_vector.get_or_insert_with(|| self.state.held().clone());
             self.clear_durable_join();
         }
     }
 
     pub(super) fn clear_durable_join(&mut self) {
         let Some(disk) = &self.disk else { return };
-        if self.joined_with.take_if(|updates| disk.holds(updates)).is_some() {
+        if self.join_vector.take_if(|updates| disk.holds(updates)).is_some() {
             self.roster.set_unfinished_join(None);
         }
     }

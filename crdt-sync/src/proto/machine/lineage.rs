@@ -48,7 +48,7 @@ impl Machine {
     pub(crate) fn lineage_with_peers(&self) -> Lineage {
         let mut lineage = self.lineage();
         for peer in self.peers.values() {
-            lineage.add(peer.holdings.applied(), false);
+            lineage.add(peer.updates.applied(), false);
         }
         lineage
     }
@@ -57,7 +57,7 @@ impl Machine {
     pub(crate) fn lineage_of(&self, peer: PeerId) -> Option<Lineage> {
         let peer = self.peers.get(&peer).filter(|peer| peer.is_live())?;
         let mut lineage = Lineage::default();
-        lineage.add(peer.holdings.applied(), peer.partial);
+        lineage.add(peer.updates.applied(), peer.partial);
         Some(lineage)
     }
 }

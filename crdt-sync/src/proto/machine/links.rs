@@ -10,9 +10,9 @@ use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Frame, Hello, IS_FROZEN, IS_UNSURE, LIMITS_EACH_LINK,
-    OFFERS_CHANGES, PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS, TAKES_GROUPS,
-    VECTOR_FOLLOWS,
+    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, Frame, Hello, IS_FROZEN, MAYBE_INCOMPLETE, OFFERS_CHANGES, PARKS,
+    PER_LINK_LIMITS, PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS, REWINDS, VALIDATES_CHANGES,
+    VALIDATES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::handshake::{Handshake, Phase};
@@ -33,17 +33,17 @@ impl Machine {
         self.now = now.mono;
         let is_member = role == Role::Member;
         if is_member && self.roster.is_retired(name) {
-            self.refused.push_back((peer, PeerError::Retired { name: name.to_owned() }));
+            self.rejected.push_back((peer, PeerError::Retired { name: name.to_owned() }));
             return;
         }
         let allowed = if is_member { self.config.max_peers } else { self.config.max_guests };
         if self.peers.values().filter(|peer| peer.is_member() == is_member).count() >= allowed {
-            self.refused.push_back((peer, PeerError::TooManyPeers { allowed }));
+            self.rejected.push_back((peer, PeerError::TooManyPeers { allowed }));
             return;
         }
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
         let relay = Relay::new(now.mono, &self.config);
-        let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
+        let limits = self.required_limits.get(name).copied().unwrap_or(self.config.peer_limits());
         let handshake = Handshake::new(limits, self.shape_features());
         self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
     }
@@ -59,44 +59,44 @@ impl Machine {
     pub(crate) fn first_release_peers(&self) -> Vec<PeerId> {
         self.peers
             .iter()
-            .filter(|(_, peer)| peer.is_greeted() && !peer.capabilities.limits_each_link)
+            .filter(|(_, peer)| peer.is_hello_accepted() && !peer.capabilities.per_link_limits)
             .map(|(id, _)| *id)
             .collect()
     }
 
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
-        self.cut_transfers(peer, now);
-        self.forget_answers(peer);
+        self.interrupt_transfers(peer, now);
+        self.discard_responses(peer);
         if CAN_BE_MEMBER {
-            self.escrow.forget(peer);
+            self.escrow.remove_peer(peer);
             self.members.disconnected(peer, now.mono, &self.config);
             self.roster.disconnected(peer);
-            self.handoff_after_link(peer);
+            self.handoff_after_disconnect(peer);
         }
-        if let Some(gone) = self.peers.remove(&peer)
-            && gone.is_greeted()
+        if let Some(removed) = self.peers.remove(&peer)
+            && removed.is_hello_accepted()
         {
-            self.tell(Event::PeerDown { peer, name: gone.name.clone() });
-            if CAN_BE_MEMBER && gone.is_member() {
-                self.absent.left(gone, self.state.own(), now.mono, self.config.max_peers);
+            self.emit(Event::PeerDown { peer, name: removed.name.clone() });
+            if CAN_BE_MEMBER && removed.is_member() {
+                self.absent.insert(removed, self.state.local_updates(), now.mono, self.config.max_peers);
             }
         }
-        self.tell_members();
+        self.after_membership_change();
         self.trim();
-        self.seek_transfer(now);
+        self.maybe_request_transfer(now);
     }
 
     pub(crate) fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
-        self.refused.pop_front()
+        self.rejected.pop_front()
     }
 
     /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
     pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
-        self.cut_transfers(peer, now);
+        self.interrupt_transfers(peer, now);
         if CAN_BE_MEMBER {
-            self.escrow.forget(peer);
-            self.handoff_after_link(peer);
+            self.escrow.remove_peer(peer);
+            self.handoff_after_disconnect(peer);
         }
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.fail();
@@ -109,22 +109,22 @@ impl Machine {
         let features = self.features_for(id)?;
         let peer = self.peers.get_mut(&id)?;
         let applied = self.state.applied();
-        let accepts = peer.handshake.told_limits();
+        let accepts = peer.handshake.announced_limits();
         let sample = sample(applied, accepts);
         let vector_follows = sample.is_some();
         let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
         if vector_follows {
             peer.handshake.defer_vector();
-            peer.reports.restart_from(CausalContext::default());
+            peer.acks.restart_from(CausalContext::default());
         } else {
-            peer.reports.restart_from(updates.clone());
+            peer.acks.restart_from(updates.clone());
         }
         // The fingerprint covers applied updates only, so deferred updates follow in the next ack.
         peer.queue.set(Message::Applied, vector_follows || self.state.is_frozen());
         let hello = Hello {
             features: features | flag_if(vector_follows, VECTOR_FOLLOWS),
             nonce: self.nonce,
-            accepts,
+            limits: accepts,
             volatile: self.durable().is_none(),
             partial: self.state.has_old_fragment(),
             fingerprint: self.state.doc().fingerprint(),
@@ -136,21 +136,21 @@ impl Machine {
     /// Returns the features that this node announces to a peer.
     fn features_for(&self, id: PeerId) -> Option<u64> {
         let peer = self.peers.get(&id)?;
-        let of_release = TAKES_GROUPS | REWINDS | LIMITS_EACH_LINK | TAKES_BUCKETS;
-        let of_document = self.escrow().features() | self.format_features() | self.content.feature();
-        let of_node = self.roster_features()
-            | flag_if(self.asks_to_save, ASKS_TO_SAVE)
+        let release_flags = ACCEPTS_GROUPS | REWINDS | PER_LINK_LIMITS | ACCEPTS_BUCKETS;
+        let document_flags = self.escrow().features() | self.format_features() | self.content.feature();
+        let node_flags = self.roster_features()
+            | flag_if(self.requests_flush, REQUESTS_SAVE)
             | flag_if(self.offering.is_some(), OFFERS_CHANGES)
-            | flag_if(self.guests.is_unsure || self.is_joining, IS_UNSURE)
+            | flag_if(self.clients.may_be_incomplete || self.is_joining, MAYBE_INCOMPLETE)
             | flag_if(self.state.is_frozen(), IS_FROZEN);
-        let of_link = peer.handshake.shape_features()
+        let link_flags = peer.handshake.shape_features()
             | self.member_features(id)
             | flag_if(peer.is_member(), self.mesh_features())
             | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
             | flag_if(self.id_pool.is_some() && peer.is_member(), REUSES_IDS)
-            | flag_if(peer.checked.is_some(), CHECKS_CHANGES | CHECKS_GROUPS)
+            | flag_if(peer.validation.is_some(), VALIDATES_CHANGES | VALIDATES_GROUPS)
             | flag_if(peer.role == Role::Reader, READ_ONLY);
-        Some(of_release | of_document | of_node | of_link)
+        Some(release_flags | document_flags | node_flags | link_flags)
     }
 
     /// Validates the peer's hello. If the document types must be compared first, the hello waits for the peer's shape.
@@ -159,8 +159,8 @@ impl Machine {
         let Phase::Greeting { deadline, unchecked_hello: None } = peer.phase else {
             return Err(PeerError::Unexpected { frame: "hello" });
         };
-        let told_limits = peer.handshake.told_limits();
-        let hello = match Hello::decode(frame, &peer.name, &told_limits, &self.config) {
+        let sent_limits = peer.handshake.announced_limits();
+        let hello = match Hello::decode(frame, &peer.name, &sent_limits, &self.config) {
             Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
                 let limits = Hello::strict_limits(frame, &peer.name, &self.config);
                 let name = peer.name.clone();
@@ -169,14 +169,14 @@ impl Machine {
             }
             // The application chooses a client's name, for example the user name, so the hello need not match it.
             Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
-                Hello::decode(frame, &announced, &told_limits, &self.config)?
+                Hello::decode(frame, &announced, &sent_limits, &self.config)?
             }
             hello => hello?,
         };
         if hello.nonce == self.nonce {
             return Err(PeerError::OwnReflection);
         }
-        peer.set_limits(hello.accepts, self.config.max_update_bytes);
+        peer.set_limits(hello.limits, self.config.max_update_bytes);
         if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
             peer.queue.add(Message::Shape);
             peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
@@ -190,16 +190,16 @@ impl Machine {
     pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if hello.features & OFFERS_CHANGES == 0 {
-            peer.checked = None;
+            peer.validation = None;
         }
         let v6_shape = self.state.doc().uses_v6().then(|| self.state.doc().shape());
-        peer.capabilities = Capabilities::of(hello, peer, v6_shape.as_ref(), self.offering.is_some());
+        peer.capabilities = Capabilities::from_hello(hello, peer, v6_shape.as_ref(), self.offering.is_some());
         let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
-        peer.queue.set(Message::Buckets, peer.capabilities.takes_buckets && vector_follows);
-        if peer.capabilities.limits_each_link {
-            peer.queue.set(Message::Limits, peer.handshake.told_limits() != self.config.accepts());
+        peer.queue.set(Message::Buckets, peer.capabilities.accepts_buckets && vector_follows);
+        if peer.capabilities.per_link_limits {
+            peer.queue.set(Message::Limits, peer.handshake.announced_limits() != self.config.peer_limits());
             if CAN_BE_MEMBER {
-                self.strict.remove(&peer.name);
+                self.required_limits.remove(&peer.name);
             }
         }
         peer.phase = Phase::Live { vector_follows };
@@ -208,16 +208,16 @@ impl Machine {
         }
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
         peer.partial = hello.partial;
-        peer.holdings.set_volatile(hello.volatile);
-        peer.holdings.reported(&hello.updates);
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.share(self.state.applied());
+        peer.updates.set_volatile(hello.volatile);
+        peer.updates.mark_applied(&hello.updates);
+        peer.updates.limit(self.state.held(), self.config.max_runs);
+        peer.share_memory(self.state.applied());
         peer.queue.add(Message::Durable);
         if self.mesh.is_some() && peer.capabilities.tag.is_some() {
             peer.queue.add_mesh_notice(MeshNotice::Membership);
         }
         peer.rewind(self.state.log().start());
-        peer.advance_reported(self.state.log());
+        peer.advance_acked(self.state.log());
         let name = peer.name.clone();
         let is_member = peer.is_member();
         if CAN_BE_MEMBER
@@ -229,33 +229,33 @@ impl Machine {
         if !vector_follows {
             self.prefer_state(id);
         }
-        self.tell(Event::PeerUp { peer: id, name: name.clone() });
+        self.emit(Event::PeerUp { peer: id, name: name.clone() });
         if CAN_BE_MEMBER && is_member {
-            self.greet_member(id, &name, hello.features, now);
-            self.greet_on_roster(id, &name, hello.features, now);
+            self.handle_member_hello(id, &name, hello.features, now);
+            self.roster_after_hello(id, &name, hello.features, now);
             self.escrow_mut().after_hello(id, hello.features, now);
-        } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Guest) {
-            self.roster.admit_guests();
+        } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Client) {
+            self.roster.admit_clients();
         } else if CAN_BE_MEMBER {
-            self.greet_checked(id, now);
+            self.welcome_client(id, now);
         }
         // A validated client can have changes that are in no update yet.
         if hello.features & (VECTOR_FOLLOWS | OFFERS_CHANGES) == 0 && hello.updates == **self.state.applied()
         {
             self.compare_states(id, hello.fingerprint, hello.partial);
         }
-        self.exchange.changed(&self.config, now.mono, &mut self.rng);
+        self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
     }
 
     /// Stores the limits of a peer of the first release, which accepts only limits equal to its own. If this
     /// node's limits are at least as high, it announces the peer's values at the next connection. You can
     /// therefore raise a limit before all nodes are upgraded.
     fn remember_limits(&mut self, name: String, limits: Option<PeerLimits>) {
-        let Some(limits) = limits.filter(|limits| self.config.accepts().includes(limits)) else { return };
-        if self.strict.len() >= self.config.max_peers {
-            self.strict.pop_first();
+        let Some(limits) = limits.filter(|limits| self.config.peer_limits().includes(limits)) else { return };
+        if self.required_limits.len() >= self.config.max_peers {
+            self.required_limits.pop_first();
         }
-        self.strict.insert(name, limits);
+        self.required_limits.insert(name, limits);
     }
 }
 
@@ -275,7 +275,7 @@ fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext>
         return None;
     }
     let first = applied.iter().take(SAMPLE_IDS).map(|(id, seen)| (id, seen.clone()));
-    Some(vector::shortened(first.collect(), accepts.replicas, accepts.runs))
+    Some(vector::truncated(first.collect(), accepts.replicas, accepts.runs))
 }
 
 impl Machine {
@@ -285,35 +285,35 @@ impl Machine {
         let held = self.state.held();
         if peer.queue.take(Message::Buckets) {
             peer.handshake.buckets_sent(held.clone());
-            return Some(Frame::Buckets(Buckets::of(held)).encode());
+            return Some(Frame::Buckets(Buckets::new(held)).encode());
         }
-        let buckets = peer.queue.rest.take()?;
+        let buckets = peer.queue.buckets_request.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
         peer.handshake.vector_sent();
-        peer.reports.restart_from(CausalContext::clone(held));
+        peer.acks.restart_from(CausalContext::clone(held));
         if let Some(durable) = durable {
-            peer.reports.restart_durable_from(durable.clone());
+            peer.acks.restart_durable_from(durable.clone());
         }
-        Some(Frame::Rest(buckets.answer(held, durable)).encode())
+        Some(Frame::Rest(buckets.diff(held, durable)).encode())
     }
 
     /// Processes the part of the peer's version vector that did not fit into its hello. An unsolicited response is
     /// ignored.
-    pub(super) fn handle_rest(&mut self, id: PeerId, rest: &Rest) {
+    pub(super) fn handle_vector_rest(&mut self, id: PeerId, rest: &Rest) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(hashed) = peer.handshake.take_hashed_vector() else { return };
         let updates = rest.vector(&hashed);
         peer.vector_arrived();
-        peer.holdings.reported(&updates);
+        peer.updates.mark_applied(&updates);
         if let Some(unstored) = &rest.unstored {
-            peer.holdings.stored(&updates.difference(unstored));
+            peer.updates.mark_durable(&updates.difference(unstored));
         }
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.share(self.state.applied());
-        peer.advance_reported(self.state.log());
+        peer.updates.limit(self.state.held(), self.config.max_runs);
+        peer.share_memory(self.state.applied());
+        peer.advance_acked(self.state.log());
         if updates == **self.state.applied() {
             // The fingerprint in the hello can be older than this vector.
-            peer.queue.add_digest(DigestKind::Question);
+            peer.queue.add_digest(DigestKind::Request);
         }
         self.prefer_state(id);
     }

@@ -14,79 +14,79 @@ const KEPT_DOTS: usize = 1024;
 
 impl Machine {
     /// Prepares to apply the staged update of another node. Returns which update ids of a group are new.
-    pub(super) fn will_apply(
+    pub(super) fn before_apply(
         &mut self,
-        number: Option<Dot>,
+        update_id: Option<Dot>,
         group: Option<&CausalContext>,
         now: Now,
     ) -> Option<CausalContext> {
-        let single_update = if group.is_none() { number } else { None };
+        let single_update = if group.is_none() { update_id } else { None };
         self.observe(single_update, now);
-        self.brought.clear();
+        self.dot_buffer.clear();
         let doc = self.state.doc();
-        doc.staged_dots(&mut self.brought);
+        doc.staged_dots(&mut self.dot_buffer);
         if CAN_BE_MEMBER
             && let Some(repair) = &mut self.migrations
-            && (group.is_some() || self.brought.iter().any(|dot| doc.last_seen(dot.replica) == 0))
+            && (group.is_some() || self.dot_buffer.iter().any(|dot| doc.last_seen(dot.replica) == 0))
         {
-            repair.checked = None;
+            repair.checked_generation = None;
         }
-        let numbers = group?;
-        self.brought.retain(|dot| !doc.is_live(*dot));
-        Some(numbers.difference(self.state.applied()))
+        let ids = group?;
+        self.dot_buffer.retain(|dot| !doc.is_live(*dot));
+        Some(ids.difference(self.state.applied()))
     }
 
     /// Emits the events for an update that was just applied. `new_ids` is set for a group.
-    pub(super) fn has_applied(&mut self, number: Dot, news: Option<&CausalContext>, from: PeerId) {
-        match news {
-            None => self.tell_applied(number, from),
-            Some(news) => {
-                for (writer, numbers) in news.iter() {
-                    for seq in numbers.iter().flat_map(|(first, last)| first..=last) {
-                        self.tell_applied(Dot::new(writer, seq), from);
+    pub(super) fn after_apply(&mut self, update_id: Dot, new_ids: Option<&CausalContext>, from: PeerId) {
+        match new_ids {
+            None => self.emit_applied(update_id, from),
+            Some(new_ids) => {
+                for (writer, seqs) in new_ids.iter() {
+                    for seq in seqs.iter().flat_map(|(first, last)| first..=last) {
+                        self.emit_applied(Dot::new(writer, seq), from);
                     }
                 }
             }
         }
-        self.tell_conflicts(number, news);
-        self.brought.shrink_to(KEPT_DOTS);
+        self.emit_conflicts(update_id, new_ids);
+        self.dot_buffer.shrink_to(KEPT_DOTS);
     }
 
-    fn tell_applied(&mut self, update: Dot, from: PeerId) {
+    fn emit_applied(&mut self, update: Dot, from: PeerId) {
         self.counters.applied += 1;
-        self.tell(Event::Applied { update, from: Some(from) });
+        self.emit(Event::Applied { update, from: Some(from) });
     }
 
     /// Reports the entries of the last applied update that conflict with others. For a group, the event has
     /// the last update id of the entry's writer.
-    fn tell_conflicts(&mut self, number: Dot, news: Option<&CausalContext>) {
+    fn emit_conflicts(&mut self, update_id: Dot, new_ids: Option<&CausalContext>) {
         let doc = self.state.doc();
-        self.brought.retain(|dot| doc.is_contested(*dot));
-        while let Some(dot) = self.brought.pop() {
-            let last = news.and_then(|news| news.get(dot.replica)).map(Intervals::max);
-            let update = last.map_or(number, |seq| Dot::new(dot.replica, seq));
+        self.dot_buffer.retain(|dot| doc.is_contested(*dot));
+        while let Some(dot) = self.dot_buffer.pop() {
+            let last = new_ids.and_then(|ids| ids.get(dot.replica)).map(Intervals::max);
+            let update = last.map_or(update_id, |seq| Dot::new(dot.replica, seq));
             self.counters.conflicts += 1;
-            self.tell(Event::Conflict { update, dot });
+            self.emit(Event::Conflict { update, dot });
         }
     }
 
     /// Advances the clock to the timestamps in the staged update, within limits.
     pub(super) fn observe(&mut self, update: Option<Dot>, now: Now) {
-        self.tell_unreadable(update, now);
+        self.emit_unreadable(update, now);
         let ahead = self.state.observe(now, &self.config);
-        self.tell_step();
+        self.emit_clock_step();
         if let Some(ahead) = ahead {
             self.counters.drifts += 1;
-            self.tell(Event::Drift { update, ahead });
+            self.emit(Event::Drift { update, ahead });
         }
     }
 
     /// Reports a backward step of the wall clock, if there was one.
-    pub(super) fn tell_step(&mut self) {
+    pub(super) fn emit_clock_step(&mut self) {
         if let Some(back) = self.state.take_step() {
             self.counters.clock_steps += 1;
             self.counters.drifts += 1;
-            self.tell(Event::ClockStep { back });
+            self.emit(Event::ClockStep { back });
         }
     }
 }

@@ -27,17 +27,17 @@ pub(super) struct Offering {
     pub(super) changes: VecDeque<Vec<u8>>,
     /// Whether the document has changes that the host may lack. Equal vectors then do not imply equal states.
     pub(super) is_ahead: bool,
-    answers: VecDeque<Answer>,
+    responses: VecDeque<Answer>,
 }
 
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
-        let news = self.doc().news_in(other.doc().to_delta().without(dots));
-        self.state.doc_mut().stage_delta(news);
-        let this = self.any_mut();
+        let unseen = self.doc().news_in(other.doc().to_delta().without(dots));
+        self.state.doc_mut().stage_delta(unseen);
+        let this = self.erased_mut();
         this.state.observe(now, &this.config);
         this.state.merge_change();
-        this.state.claim(other.any().state.applied());
+        this.state.mark_applied(other.erased().state.applied());
     }
 }
 
@@ -85,25 +85,25 @@ impl Machine {
     }
 
     pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {
-        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.capabilities.checks_changes)
+        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.capabilities.validates_changes)
     }
 
     pub(crate) fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
-        let peer = self.peers.get(&peer).filter(|peer| peer.capabilities.checks_groups)?;
+        let peer = self.peers.get(&peer).filter(|peer| peer.capabilities.validates_groups)?;
         // Conversions in groups came with the same release as rewinds.
-        Some(GroupRoom::new(peer.accepts.update_bytes, peer.capabilities.rewinds))
+        Some(GroupRoom::new(peer.limits.update_bytes, peer.capabilities.rewinds))
     }
 
     pub(crate) fn fetch_state(&mut self, peer: PeerId, now: Now) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.transfers.diverged = true;
         }
-        self.seek_transfer(now);
+        self.maybe_request_transfer(now);
     }
 
     pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
-        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.checks_changes) {
-            changes::put_offer(&mut peer.queue.changes, keys, deltas);
+        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.validates_changes) {
+            changes::append_offer(&mut peer.queue.changes, keys, deltas);
         }
     }
 
@@ -112,31 +112,31 @@ impl Machine {
         (!frame.is_empty()).then_some(frame)
     }
 
-    pub(super) fn handle_answers(&mut self, id: PeerId, mut from: Reader<'_>) -> Result<bool, PeerError> {
+    pub(super) fn handle_responses(&mut self, id: PeerId, mut reader: Reader<'_>) -> Result<bool, PeerError> {
         let unexpected = PeerError::Unexpected { frame: Kind::Answers.name() };
         if !self.is_checked_at(id) {
             return Err(unexpected);
         }
         let Some(offering) = &mut self.offering else { return Err(unexpected) };
-        while !from.is_empty() {
-            if offering.answers.len() > 2 * MAX_UNANSWERED {
+        while !reader.is_empty() {
+            if offering.responses.len() > 2 * MAX_UNANSWERED {
                 return Err(unexpected);
             }
-            offering.answers.push_back(changes::read_answer(&mut from)?);
+            offering.responses.push_back(changes::read_response(&mut reader)?);
         }
         Ok(true)
     }
 
     pub(crate) fn poll_answer(&mut self) -> Option<Answer> {
-        self.offering.as_mut()?.answers.pop_front()
+        self.offering.as_mut()?.responses.pop_front()
     }
 
     /// Discards the queued responses when the link to the validating host ends.
-    pub(super) fn forget_answers(&mut self, id: PeerId) {
-        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes)
+    pub(super) fn discard_responses(&mut self, id: PeerId) {
+        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.validates_changes)
             && let Some(offering) = &mut self.offering
         {
-            offering.answers.clear();
+            offering.responses.clear();
         }
     }
 }

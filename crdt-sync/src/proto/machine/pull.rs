@@ -72,10 +72,10 @@ impl Machine {
             return None;
         }
         // Usually the update of the writer is only a little later, and would arrive before the response.
-        let patience = (unit(&self.config) / 4).max(peer.round_trip());
-        let overdue_at = peer.intake.parked_since()?.saturating_add(patience);
+        let grace = (unit(&self.config) / 4).max(peer.round_trip());
+        let overdue_at = peer.intake.parked_since()?.saturating_add(grace);
         let next_at = self.pulls.as_ref().map_or(Duration::ZERO, |pulls| pulls.next_at);
-        Some(overdue_at.max(next_at).max(free_at(peer)))
+        Some(overdue_at.max(next_at).max(next_pull_at(peer)))
     }
 
     pub(super) fn pull_if_due(&mut self) {
@@ -109,20 +109,20 @@ impl Machine {
             return;
         }
         let sources = self.peers.iter().filter(|(_, peer)| peer.capabilities.pulls && peer.is_live());
-        let ahead = sources.filter(|(_, peer)| !self.state.held().is_superset(peer.holdings.applied()));
+        let ahead = sources.filter(|(_, peer)| !self.state.held().is_superset(peer.updates.applied()));
         // The last source may only be slow. A second one would then double the traffic.
         let Some((&id, peer)) =
-            ahead.max_by_key(|(id, peer)| (pulls.source == Some(**id), Reverse(free_at(peer))))
+            ahead.max_by_key(|(id, peer)| (pulls.source == Some(**id), Reverse(next_pull_at(peer))))
         else {
             return;
         };
-        let allowance = peer.allowance();
+        let margin = peer.timeout_margin();
         if watch.arrivals == arrivals {
             pulls.source = None;
             pulls.watch = Some(Watch { at: self.now + SOURCE_TIMEOUT, arrivals });
             self.pull(id, Duration::MAX);
         } else {
-            let at = self.now.saturating_add(unit(&self.config)).saturating_add(allowance);
+            let at = self.now.saturating_add(unit(&self.config)).saturating_add(margin);
             pulls.watch = Some(Watch { at, arrivals });
         }
     }
@@ -132,7 +132,7 @@ impl Machine {
     }
 
     fn pull(&mut self, id: PeerId, span: Duration) {
-        let slow_links = self.peers.values().filter(|peer| free_at(peer) > self.now).count();
+        let slow_links = self.peers.values().filter(|peer| next_pull_at(peer) > self.now).count();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.queue.pull = Some(span);
         peer.pull = PullState::Open { since: self.now };
@@ -175,8 +175,8 @@ impl Machine {
 impl Machine {
     pub(super) fn handle_pull(&mut self, id: PeerId, span_ms: u64, updates: &CausalContext) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.holdings.reported(updates);
-        self.handle_report(id);
+        peer.updates.mark_applied(updates);
+        self.handle_ack(id);
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.serve_pull(Duration::from_millis(span_ms), self.state.log());
         }
@@ -186,8 +186,8 @@ impl Machine {
     pub(super) fn pull_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let span_ms = u64::try_from(peer.queue.pull.take()?.as_millis()).unwrap_or(u64::MAX);
-        let updates = self.state.missing(peer.reports.told());
-        peer.reports.add(&updates);
+        let updates = self.state.missing(peer.acks.applied());
+        peer.acks.add(&updates);
         Some(Frame::Pull { span_ms, updates }.encode())
     }
 
@@ -203,7 +203,7 @@ fn unit(config: &Config) -> Duration {
 }
 
 /// Returns the time from which a link may carry another pull.
-fn free_at(peer: &Peer) -> Duration {
+fn next_pull_at(peer: &Peer) -> Duration {
     match peer.pull {
         PullState::Open { since } => since + MAX_BACKOFF,
         PullState::Closed { at, lateness } => at + lateness.saturating_mul(BACKOFF).min(MAX_BACKOFF),

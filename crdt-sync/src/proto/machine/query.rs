@@ -23,7 +23,7 @@ use crate::proto::token::Token;
 use crate::proto::wire::vector;
 
 /// The memory of a machine with a few peers and without data, in bytes.
-const ENGINE: usize = 8 << 10;
+const BASE_MEMORY: usize = 8 << 10;
 
 /// A connected member from which a joining node can get its first data.
 pub(crate) struct Source<'a> {
@@ -31,7 +31,7 @@ pub(crate) struct Source<'a> {
     /// `None` until its whole version vector has arrived.
     pub(crate) updates: Option<&'a CausalContext>,
     /// Whether its hello announced that it has the complete data of its cluster.
-    pub(crate) is_sure: bool,
+    pub(crate) is_complete: bool,
 }
 
 impl Machine {
@@ -60,7 +60,7 @@ impl Machine {
     /// Returns whether the document can be evicted: the store has everything, and nothing depends on this machine.
     /// Escrow rights depend on it if the store does not list the incarnations that hold them.
     pub(crate) fn can_evict(&self) -> bool {
-        let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow().needs_memory();
+        let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow().blocks_eviction();
         let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.generation()));
         let is_stored = has_state && self.is_stored() && self.roster.is_saved();
         !is_busy && self.peers.is_empty() && is_stored
@@ -73,7 +73,7 @@ impl Machine {
 
     /// Returns about how much memory the machine takes, in bytes.
     pub(crate) fn memory(&self) -> usize {
-        ENGINE + self.rough_memory() + self.state.doc().heap_bytes()
+        BASE_MEMORY + self.rough_memory() + self.state.doc().heap_bytes()
     }
 
     /// Returns the part of [`memory`](Self::memory) that is known without reading entries. A document does not count the
@@ -84,12 +84,12 @@ impl Machine {
     }
 
     /// Returns whether this node has received everything that one of its peers had.
-    pub(crate) fn has_all_of_a_peer(&self) -> bool {
+    pub(crate) fn has_caught_up_with_any(&self) -> bool {
         let held = self.state.held();
         if self.state.has_old_fragment() {
             return false;
         }
-        self.peers.values().any(|peer| peer.is_live_with_vector() && peer.holdings.beyond(held) == 0)
+        self.peers.values().any(|peer| peer.is_live_with_vector() && peer.updates.ahead_by(held) == 0)
     }
 
     /// Returns the connected members whose hello has arrived.
@@ -97,8 +97,8 @@ impl Machine {
         let members = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.is_live());
         members.map(|(id, peer)| Source {
             id: *id,
-            updates: (!peer.vector_follows()).then(|| peer.holdings.applied()),
-            is_sure: !peer.capabilities.is_unsure && !peer.capabilities.has_no_document,
+            updates: (!peer.vector_follows()).then(|| peer.updates.applied()),
+            is_complete: !peer.capabilities.may_be_incomplete && !peer.capabilities.has_no_document,
         })
     }
 
@@ -109,11 +109,12 @@ impl Machine {
 
     /// Returns the status of a peer, and whether this node has all of the peer's updates. Returns `None` until the
     /// peer's version vector has arrived.
-    pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
+    pub(crate) fn sync_status(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
         let peer = self.peers.get(&id).filter(|peer| peer.is_live_with_vector())?;
         let mut status = self.peer_status(id, peer, now);
-        if self.left_with.is_some() {
-            status.lag_updates = Some(self.owed().updates().difference(peer.holdings.applied()).len());
+        if self.shutdown_vector.is_some() {
+            status.lag_updates =
+                Some(self.updates_to_drain().updates().difference(peer.updates.applied()).len());
         }
         let has_all =
             peer.role == Role::Reader || !self.state.has_old_fragment() && status.missing_updates == Some(0);
@@ -124,8 +125,8 @@ impl Machine {
     /// or if the peer does not count as a replica.
     pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
         let peer = self.peers.get(&id)?;
-        let is_copy = peer.is_live_with_vector() && peer.is_member() && peer.capabilities.takes_updates;
-        is_copy.then(|| peer.holdings.kept().is_superset(updates))
+        let is_replica = peer.is_live_with_vector() && peer.is_member() && peer.capabilities.accepts_updates;
+        is_replica.then(|| peer.updates.replicated().is_superset(updates))
     }
 
     /// Returns whether the stores of this node and of all connected members have all updates.
@@ -139,18 +140,18 @@ impl Machine {
         let is_busy = self.state.is_frozen()
             || self.state.has_old_fragment()
             || self.receiver.running().is_some()
-            || self.escrow.may_be_uneven() && !self.peers.is_empty()
+            || self.escrow.needs_rebalance() && !self.peers.is_empty()
             || self.stability.is_running();
         !is_busy
             && self.state.outgoing_transfers().is_empty()
-            && self.peers.values().all(|peer| self.is_level_with(peer))
+            && self.peers.values().all(|peer| self.is_in_sync_with(peer))
     }
 
     /// Returns whether neither side has data that the other one needs.
-    fn is_level_with(&self, peer: &Peer) -> bool {
+    fn is_in_sync_with(&self, peer: &Peer) -> bool {
         let has_sent_all =
-            !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
-        let has_received_all = peer.role == Role::Reader || peer.holdings.beyond(self.state.held()) == 0;
+            !peer.capabilities.accepts_updates || self.state.missing(peer.updates.applied()).is_empty();
+        let has_received_all = peer.role == Role::Reader || peer.updates.ahead_by(self.state.held()) == 0;
         peer.is_live_with_vector() && has_sent_all && has_received_all && !peer.transfers.diverged
     }
 
@@ -168,7 +169,7 @@ impl Machine {
             return false;
         }
         let mut members = self.peers.values().filter(|peer| peer.is_member());
-        members.all(|peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0)
+        members.all(|peer| peer.is_live() && peer.updates.ahead_by(self.state.held()) == 0)
     }
 
     pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
@@ -197,7 +198,7 @@ impl Machine {
 
     pub(crate) fn replicas_covering(&self, token: &Token) -> usize {
         let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        let covering = live.filter(|peer| peer.holdings.kept().is_superset(token.updates()));
+        let covering = live.filter(|peer| peer.updates.replicated().is_superset(token.updates()));
         let mut names = BTreeSet::new();
         covering.filter(|peer| names.insert(peer.name.as_str())).count()
     }
@@ -205,12 +206,12 @@ impl Machine {
     /// Returns whether a connected member has applied these updates. Its store may still lack them.
     pub(crate) fn is_received(&self, token: &Token) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        members.any(|peer| peer.holdings.applied().is_superset(token.updates()))
+        members.any(|peer| peer.updates.applied().is_superset(token.updates()))
     }
 
     /// Returns the maximum number of other nodes whose acks can count at the same time.
-    pub(crate) fn most_replicas(&self) -> usize {
-        if self.config.few_links { self.config.most_dialled() } else { self.config.max_peers }
+    pub(crate) fn max_acking_peers(&self) -> usize {
+        if self.config.few_links { self.config.dial_limit() } else { self.config.max_peers }
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -223,7 +224,7 @@ impl Machine {
 
     /// Returns the status at this time, which may be later than the last input.
     pub(crate) fn status_at(&self, now: Duration) -> Status {
-        let (held, held_bytes) = self.state.waiting();
+        let (held, held_bytes) = self.state.deferred_usage();
         Status {
             replica: self.state.replica(),
             updates: self.state.applied().len(),
@@ -242,25 +243,33 @@ impl Machine {
             receiving_walk: self.receiver.running(),
             donor_walks: self.state.outgoing_transfers().len(),
             limits: self.limits_in_use(),
-            peers: self.peer_lines(|peer| peer.is_member(), now),
-            guests: self.peer_lines(|peer| !peer.is_member(), now),
-            absent: if CAN_BE_MEMBER { self.absent(now) } else { Vec::new() },
+            peers: self.peer_statuses(|peer| peer.is_member(), now),
+            guests: self.peer_statuses(|peer| !peer.is_member(), now),
+            absent: if CAN_BE_MEMBER { self.absent_peers(now) } else { Vec::new() },
             blockers: self.blockers(),
             counters: self.counters,
         }
     }
 
-    fn peer_lines(&self, which: impl Fn(&Peer) -> bool, now: Duration) -> Vec<PeerStatus> {
-        let peers = self.peers.iter().filter(|(_, peer)| which(peer));
+    fn peer_statuses(&self, include: impl Fn(&Peer) -> bool, now: Duration) -> Vec<PeerStatus> {
+        let peers = self.peers.iter().filter(|(_, peer)| include(peer));
         peers.map(|(id, peer)| self.peer_status(*id, peer, now)).collect()
     }
 
-    fn absent(&self, now: Duration) -> Vec<AbsentPeer> {
-        let connected: BTreeSet<&str> =
-            self.peers.values().filter(|peer| peer.is_greeted()).map(|peer| peer.name.as_str()).collect();
+    fn absent_peers(&self, now: Duration) -> Vec<AbsentPeer> {
+        let connected: BTreeSet<&str> = self
+            .peers
+            .values()
+            .filter(|peer| peer.is_hello_accepted())
+            .map(|peer| peer.name.as_str())
+            .collect();
         // With few links, links to running members end all the time. These members get everything from others.
-        let is_away = |name: &str| !self.config.few_links || !self.members.is_here(name);
-        self.absent.lags(|name| !connected.contains(name) && is_away(name), self.state.own(), now)
+        let is_unreachable = |name: &str| !self.config.few_links || !self.members.is_reachable(name);
+        self.absent.lags(
+            |name| !connected.contains(name) && is_unreachable(name),
+            self.state.local_updates(),
+            now,
+        )
     }
 
     fn peer_status(&self, id: PeerId, peer: &Peer, now: Duration) -> PeerStatus {
@@ -271,9 +280,9 @@ impl Machine {
             Phase::Failed { .. } => PeerState::Failed,
         };
         let live = peer.is_live_with_vector();
-        let applied = peer.holdings.applied();
+        let applied = peer.updates.applied();
         let lag_updates = live.then(|| self.state.missing(applied).len());
-        let lacking = self.state.log().lacking(applied, peer.reported, lag_updates.unwrap_or(0));
+        let lacking = self.state.log().lag(applied, peer.acked, lag_updates.unwrap_or(0));
         PeerStatus {
             peer: id,
             name: peer.name.clone(),
@@ -281,9 +290,9 @@ impl Machine {
             lag_updates,
             lag_bytes: (live && state == PeerState::Live).then_some(lacking.bytes),
             lag: lacking.since.map(|since| now.saturating_sub(since)),
-            missing_updates: live.then(|| peer.holdings.beyond(self.state.held())),
+            missing_updates: live.then(|| peer.updates.ahead_by(self.state.held())),
             partial: peer.partial,
-            too_large: peer.stuck.or(peer.too_large).map(|large| large.size),
+            too_large: peer.too_large_chunk.or(peer.too_large).map(|large| large.size),
         }
     }
 }
@@ -298,30 +307,31 @@ fn state_hash(updates: &CausalContext, fingerprint: u128) -> u64 {
 impl Machine {
     /// A read barrier. Requests the version vector of the member `only`, or of each connected member, once. `requests`
     /// keeps the request ids between calls. Returns whether all have responded, and this node has their updates.
-    pub(crate) fn catch_up(&mut self, only: Option<&str>, asked: &mut BTreeMap<PeerId, u64>) -> bool {
-        let is_asked = |peer: &Peer| only.is_none_or(|name| peer.name == name);
-        let is_linked = only.is_none() || self.peers.values().any(|peer| peer.is_member() && is_asked(peer));
-        self.catch_up_with(is_asked, asked) && is_linked
+    pub(crate) fn catch_up(&mut self, only: Option<&str>, requests: &mut BTreeMap<PeerId, u64>) -> bool {
+        let is_selected = |peer: &Peer| only.is_none_or(|name| peer.name == name);
+        let is_linked =
+            only.is_none() || self.peers.values().any(|peer| peer.is_member() && is_selected(peer));
+        self.catch_up_with(is_selected, requests) && is_linked
     }
 
     /// Like `catch_up`, for the connected members that `is_selected` accepts.
     pub(super) fn catch_up_with(
         &mut self,
-        is_asked: impl Fn(&Peer) -> bool,
-        asked: &mut BTreeMap<PeerId, u64>,
+        is_selected: impl Fn(&Peer) -> bool,
+        requests: &mut BTreeMap<PeerId, u64>,
     ) -> bool {
         let mut has_all = !self.state.has_old_fragment();
-        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_member() && is_asked(peer)) {
-            peer.hurry(self.now);
+        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_member() && is_selected(peer)) {
+            peer.mark_urgent(self.now);
             if !peer.is_live() {
                 has_all = false;
                 continue;
             }
-            let question = *asked.entry(*id).or_insert_with(|| {
-                peer.queue.add(Message::Ask);
-                peer.holdings.next_question()
+            let request = *requests.entry(*id).or_insert_with(|| {
+                peer.queue.add(Message::RequestVector);
+                peer.updates.next_request_id()
             });
-            has_all &= peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0;
+            has_all &= peer.updates.has_responded(request) && peer.updates.ahead_by(self.state.held()) == 0;
         }
         has_all
     }

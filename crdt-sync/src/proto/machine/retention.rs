@@ -29,7 +29,7 @@ impl Machine {
             self.trim_delivered();
         }
         while self.state.may_trim(limit) {
-            if self.pins_at_start() {
+            if self.is_start_pinned() {
                 if self.state.log().bytes() <= limit.saturating_add(self.config.pinned_bytes) {
                     return;
                 }
@@ -43,19 +43,19 @@ impl Machine {
     /// Drops old updates that the store, all linked peers and all subscribers have. A peer that returns without them gets a
     /// state transfer. It would also [get one](Self::prefer_state) in place of a longer log.
     fn trim_delivered(&mut self) {
-        let least = match self.kind {
+        let min_bytes = match self.kind {
             Kind::Unnamed => DELIVERED_BYTES,
             Kind::Named => self.config.store_log_bytes,
         };
-        let limit = self.state.doc().live_len().saturating_mul(2).max(least);
+        let limit = self.state.doc().live_len().saturating_mul(2).max(min_bytes);
         if !self.state.may_trim(limit) {
             return;
         }
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
         let read = self.state.applied_end().saturating_sub((self.events.len() + self.unread_events) as u64);
         let readers = self.peers.values().filter(|peer| peer.reads_log());
-        let delivered = readers.map(|peer| peer.reported).fold(stored.min(read), Position::min);
-        while self.state.may_trim(limit) && !self.pins_at_start() {
+        let delivered = readers.map(|peer| peer.acked).fold(stored.min(read), Position::min);
+        while self.state.may_trim(limit) && !self.is_start_pinned() {
             let log = self.state.log();
             if log.get(log.start()).is_none_or(|(_, end)| end > delivered) {
                 return;
@@ -71,7 +71,7 @@ impl Machine {
     /// position.
     fn compact(&mut self) {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        if members.any(|peer| !peer.capabilities.takes_groups) {
+        if members.any(|peer| !peer.capabilities.accepts_groups) {
             return;
         }
         let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
@@ -79,7 +79,7 @@ impl Machine {
     }
 
     /// Returns whether a state transfer, or a peer that catches up after one, needs the oldest update in the log.
-    fn pins_at_start(&self) -> bool {
+    fn is_start_pinned(&self) -> bool {
         let start = self.state.log().start();
         let transfer = self.state.outgoing_transfers().iter().any(|(_, outgoing)| outgoing.pin <= start);
         transfer
@@ -95,7 +95,7 @@ impl Machine {
         let pinned = self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.pin <= start);
         let pinned: Vec<PeerId> = pinned.map(|(id, _)| *id).collect();
         for id in pinned {
-            self.abort(id, AbortReason::Overflow);
+            self.abort_transfer(id, AbortReason::Overflow);
         }
         for peer in self.peers.values_mut().filter(|peer| peer.cursor <= start) {
             peer.transfers.catching_up = None;

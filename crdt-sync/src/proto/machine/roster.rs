@@ -12,7 +12,7 @@ use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
-use crate::proto::membership::stability::{Keepers, PAUSE};
+use crate::proto::membership::stability::{CHECK_INTERVAL, ReplicaHosts};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Batch;
 use crate::proto::status::Blocker;
@@ -27,10 +27,10 @@ impl Machine {
     pub(crate) fn retire(&mut self, name: &str, now: Now) -> Result<(), RetireError> {
         self.now = now.mono;
         let name = name.to_owned();
-        if !self.roster.is_kept() {
+        if !self.roster.is_enabled() {
             return Err(RetireError::Nameless);
         }
-        if name == self.roster.own() {
+        if name == self.roster.local_name() {
             return Err(RetireError::Own { name });
         }
         if !self.roster.has(&name) {
@@ -40,7 +40,7 @@ impl Machine {
             return Err(RetireError::Linked { name });
         }
         self.roster.retire(&name, &self.config);
-        self.refuse_retired(now);
+        self.reject_retired(now);
         Ok(())
     }
 
@@ -51,11 +51,12 @@ impl Machine {
         }
         self.observe_members(now);
         let Some((absences, limit)) = self.absences.as_mut().zip(self.config.retire_after) else { return };
-        let mut verdict = absences.judge(limit, self.roster.has_returned(self.roster.own()), now.mono);
+        let mut verdict =
+            absences.decide(limit, self.roster.has_returned(self.roster.local_name()), now.mono);
         // With few links, one node probes the others, a few at a time.
-        if self.config.few_links && self.members.here().next() == Some(self.roster.own()) {
-            for name in verdict.unproven.iter().take(self.config.most_dialled().div_ceil(2)) {
-                self.members.seek(name, now.mono);
+        if self.config.few_links && self.members.reachable().next() == Some(self.roster.local_name()) {
+            for name in verdict.unproven.iter().take(self.config.dial_limit().div_ceil(2)) {
+                self.members.request_link(name, now.mono);
             }
         }
         // The successor must be able to read the escrow rights.
@@ -70,26 +71,26 @@ impl Machine {
         let Some(absences) = &mut self.absences else { return };
         let mut linked = BTreeMap::<&str, (PeerId, bool)>::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_live() && peer.is_member()) {
-            let is_heard = std::mem::take(&mut peer.is_heard);
+            let is_heard = std::mem::take(&mut peer.has_recent_input);
             linked.entry(peer.name.as_str()).or_insert((*id, false)).1 |= is_heard;
         }
         let observe = |name: &str| Observation {
             contact: match linked.get(name) {
                 Some(&(id, is_heard)) => {
-                    Contact::Linked { is_heard, has_roster: self.roster.is_shared_with(id) }
+                    Contact::Linked { has_sent_frame: is_heard, has_roster: self.roster.is_shared_with(id) }
                 }
                 None => self.members.contact(name),
             },
             incarnation: self.members.incarnation(name),
             has_returned: self.roster.has_returned(name),
         };
-        absences.look(self.roster.others().map(|name| (name, observe(name))), now.mono);
+        absences.observe(self.roster.others().map(|name| (name, observe(name))), now.mono);
         while let Some(name) = absences.replace_next(self.config.few_links) {
             self.members.mark_replaced(&name, now.mono);
         }
         if absences.awaits_acks() {
             for (id, _) in linked.values() {
-                self.roster.agrees(*id);
+                self.roster.poll_in_sync(*id);
             }
         }
     }
@@ -110,16 +111,16 @@ impl Machine {
         now: Now,
     ) -> Result<(), RecoverError> {
         self.roster = Roster::named(host, &self.config);
-        self.stability.keepers = Keepers::Unknown;
-        self.stability.due = Some(now.mono.saturating_add(PAUSE));
+        self.stability.replica_hosts = ReplicaHosts::Unknown;
+        self.stability.due = Some(now.mono.saturating_add(CHECK_INTERVAL));
         if is_untyped {
             self.content = Content::Untyped;
         }
         if stored.is_empty() {
             return Ok(());
         }
-        self.roster.recall(stored, &self.config)?;
-        self.roster.excuse_former(&self.config);
+        self.roster.load(stored, &self.config)?;
+        self.roster.skip_former_names(&self.config);
         self.check_shape()
     }
 
@@ -136,7 +137,7 @@ impl Machine {
         for name in listed {
             self.roster.retire(name, &self.config);
         }
-        self.refuse_retired(now);
+        self.reject_retired(now);
     }
 
     /// Returns whether the store has the roster.
@@ -152,25 +153,25 @@ impl Machine {
 
     /// Records the lag of a member, for the store.
     pub(crate) fn note_lag(&mut self, name: &str, lag: StoredLag) {
-        self.roster.note_lag(name, lag);
+        self.roster.record_lag(name, lag);
     }
 
     /// Returns the other members on the roster that are not retired, sorted. It includes the departed ones.
-    pub(crate) fn others(&self) -> Vec<String> {
-        let mut names = self.present();
+    pub(crate) fn other_members(&self) -> Vec<String> {
+        let mut names = self.present_members();
         names.extend(self.departed().iter().cloned());
         names.sort();
         names
     }
 
     /// Returns the other members on the roster that are neither retired nor departed.
-    pub(crate) fn present(&self) -> Vec<String> {
+    pub(crate) fn present_members(&self) -> Vec<String> {
         self.roster.others().map(str::to_owned).collect()
     }
 
     /// Returns the unreachable members that stability rounds must wait for.
-    pub(crate) fn away(&self) -> Vec<String> {
-        self.roster.others().filter(|name| !self.members.is_here(name)).map(str::to_owned).collect()
+    pub(crate) fn unreachable_members(&self) -> Vec<String> {
+        self.roster.others().filter(|name| !self.members.is_reachable(name)).map(str::to_owned).collect()
     }
 
     /// Returns the members without a store that have shut down gracefully.
@@ -184,7 +185,7 @@ impl Machine {
         self.roster.set_departed(&self.config.name, true, &self.config);
         let mut is_known = true;
         for (id, peer) in self.peers.iter() {
-            is_known &= !peer.is_live() || !self.roster.is_supported(*id) || self.roster.agrees(*id);
+            is_known &= !peer.is_live() || !self.roster.is_supported(*id) || self.roster.poll_in_sync(*id);
         }
         is_known
     }
@@ -206,57 +207,57 @@ impl Machine {
 
     pub(crate) fn retire_unlisted(&mut self, now: Now) {
         self.now = now.mono;
-        self.roster.complete();
+        self.roster.mark_complete();
         self.check_stability_soon(now);
     }
 
-    pub(crate) fn recall_roster(&mut self, bytes: &[u8]) -> Result<(), RecoverError> {
-        if bytes.is_empty() || !self.roster.is_kept() {
+    pub(crate) fn restore_roster(&mut self, bytes: &[u8]) -> Result<(), RecoverError> {
+        if bytes.is_empty() || !self.roster.is_enabled() {
             return Ok(());
         }
-        self.roster.recall(bytes, &self.config)?;
+        self.roster.load(bytes, &self.config)?;
         for name in self.roster.retired().iter() {
             self.members.retire(name);
         }
         for (name, addresses) in self.roster.addresses() {
-            self.members.recall(name, addresses, &self.config);
+            self.members.add_from_store(name, addresses, &self.config);
         }
         self.check_shape()
     }
 
     /// Returns the hello's feature flags for the roster.
     pub(super) fn roster_features(&self) -> u64 {
-        if self.roster.is_kept() { KEEPS_ROSTER } else { 0 }
+        if self.roster.is_enabled() { KEEPS_ROSTER } else { 0 }
     }
 
-    pub(super) fn greet_on_roster(&mut self, peer: PeerId, name: &str, features: u64, now: Now) {
+    pub(super) fn roster_after_hello(&mut self, peer: PeerId, name: &str, features: u64, now: Now) {
         // A peer that lets this node only read accepts no roster from it.
         let is_supported = features & (KEEPS_ROSTER | READ_ONLY) == KEEPS_ROSTER;
-        self.roster.greeted(peer, name, is_supported, &self.config);
+        self.roster.on_hello(peer, name, is_supported, &self.config);
         self.check_stability_soon(now);
     }
 
     pub(super) fn handle_roster(&mut self, peer: PeerId, body: &[u8], now: Now) -> Result<bool, PeerError> {
         let was_shared = self.roster.is_shared_with(peer);
-        let brought = self.roster.handle(peer, body, &self.config);
+        let has_new_data = self.roster.handle(peer, body, &self.config);
         let is_ack = !was_shared && self.roster.is_shared_with(peer);
         self.escrow_mut().after_roster(peer, now);
-        self.refuse_retired(now);
+        self.reject_retired(now);
         // A deployment can stop the next pod before the next regular check.
         if self.absences.as_ref().is_some_and(|absences| {
-            absences.others() < self.roster.others().count() || is_ack && absences.awaits_acks()
+            absences.other_count() < self.roster.others().count() || is_ack && absences.awaits_acks()
         }) {
             self.observe_members(now);
         }
-        brought
+        has_new_data
     }
 
     pub(super) fn roster_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
-        if !self.roster.waits(peer) || self.gathers_for(peer) && !self.has_other_frames(peer) {
+        if !self.roster.has_pending(peer) || self.is_batching_members(peer) && !self.has_other_frames(peer) {
             return None;
         }
         let body = self.roster.next_body(peer, self.config.batch_bytes)?;
-        self.gather_for(peer);
+        self.start_batching_members(peer);
         Some(Frame::Roster(&body).encode())
     }
 
@@ -273,56 +274,56 @@ impl Machine {
     }
 
     /// Closes the links to newly retired members, and emits their events.
-    fn refuse_retired(&mut self, now: Now) {
+    fn reject_retired(&mut self, now: Now) {
         let names = self.roster.take_retired();
         let is_history = names.len() > MANY_RETIRED;
         for name in names {
-            let is_news = !is_history || self.members.has(&name);
+            let should_emit = !is_history || self.members.has(&name);
             self.members.retire(&name);
-            let of_member = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.name == name);
-            let linked: Vec<PeerId> = of_member.map(|(id, _)| *id).collect();
+            let connections = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.name == name);
+            let linked: Vec<PeerId> = connections.map(|(id, _)| *id).collect();
             for id in linked {
                 self.fail(id, now);
-                self.refused.push_back((id, PeerError::Retired { name: name.clone() }));
+                self.rejected.push_back((id, PeerError::Retired { name: name.clone() }));
             }
-            if is_news {
+            if should_emit {
                 let member =
                     Member { name, addresses: Vec::new(), state: MemberState::Retired, has_stopped: false };
-                self.tell(Event::Member(member));
+                self.emit(Event::Member(member));
             }
             self.check_stability_soon(now);
         }
     }
 
     /// Returns whether tombstones must stay, because a client replica may still send older writes of their keys.
-    pub(super) fn waits_for_guests(&self) -> bool {
-        self.roster.has_guests() && !self.config.free_beside_guests
+    pub(super) fn waits_for_clients(&self) -> bool {
+        self.roster.has_clients() && !self.config.free_beside_guests
     }
 
     /// Returns the obstacles to causal stability.
     pub(super) fn blockers(&self) -> Vec<Blocker> {
         let mut blockers = Vec::new();
-        if !self.roster.is_kept() {
+        if !self.roster.is_enabled() {
             return blockers;
         }
-        if self.roster.is_open(&self.config) {
+        if self.roster.may_lack_members(&self.config) {
             blockers.push(Blocker::Unlisted);
         }
-        if self.waits_for_guests() {
+        if self.waits_for_clients() {
             blockers.push(Blocker::Guests);
         }
         // Both lists are sorted.
-        let mut here = self.members.here().peekable();
+        let mut reachable = self.members.reachable().peekable();
         for name in self.roster.others() {
-            while here.next_if(|other| *other < name).is_some() {}
-            let is_here = here.next_if_eq(&name).is_some();
+            while reachable.next_if(|other| *other < name).is_some() {}
+            let is_reachable = reachable.next_if_eq(&name).is_some();
             let linked =
                 self.peers.iter().find(|(_, peer)| peer.is_live() && peer.is_member() && peer.name == name);
             match linked {
                 // A node with few links dials the other members on demand.
-                None if self.config.few_links && is_here => {}
+                None if self.config.few_links && is_reachable => {}
                 None => blockers.push(Blocker::Away { name: name.to_owned() }),
-                Some((id, _)) if !self.roster.can_agree(*id, &self.config) => {
+                Some((id, _)) if !self.roster.supports_stability(*id, &self.config) => {
                     blockers.push(Blocker::OldVersion { name: name.to_owned() })
                 }
                 Some(_) => {}

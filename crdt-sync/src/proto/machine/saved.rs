@@ -24,7 +24,7 @@ impl<T: Wire> Machine<Typed<T>> {
                 stamps.push(stamp);
             }
         })?;
-        let this = self.any_mut();
+        let this = self.erased_mut();
         this.state.observe_by(now, &this.config, &mut |_, each| stamps.iter().copied().for_each(each));
         Ok(true)
     }

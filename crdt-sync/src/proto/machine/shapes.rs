@@ -29,18 +29,18 @@ impl Machine {
     /// all types.
     pub(super) fn shape_frame(&self, id: PeerId) -> Option<Vec<u8>> {
         let whole = frame::shape(&self.state.doc().shape());
-        let fits = whole.len() <= self.peers.get(&id)?.accepts.frame_bytes();
+        let fits = whole.len() <= self.peers.get(&id)?.limits.frame_bytes();
         Some(if fits { whole } else { frame::shape(&Shape::default()) })
     }
 
     /// Records the type for the store, once the document has data and this peer's type has proved compatible.
-    pub(super) fn keep_confirmed_shape(&mut self, id: PeerId) {
+    pub(super) fn record_confirmed_shape(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get_mut(&id)
             && peer.handshake.confirms_type()
             && self.state.doc().live_len() > 0
         {
             peer.handshake.type_recorded();
-            self.keep_shape();
+            self.record_shape();
         }
     }
 

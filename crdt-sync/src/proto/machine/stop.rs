@@ -12,24 +12,24 @@ use crate::proto::wire::vector;
 impl Machine {
     pub(crate) fn leave(&mut self, now: Now) {
         self.now = now.mono;
-        if self.left_with.is_none() {
-            self.left_with = Some(self.state.held().clone());
+        if self.shutdown_vector.is_none() {
+            self.shutdown_vector = Some(self.state.held().clone());
             self.handoff_leave();
         }
         self.escrow_mut().leave(now);
     }
 
     /// Cancels [`leave`](Self::leave).
-    pub(crate) fn stay(&mut self, now: Now) {
+    pub(crate) fn cancel_leave(&mut self, now: Now) {
         self.now = now.mono;
-        self.left_with = None;
-        self.escrow_mut().stay();
+        self.shutdown_vector = None;
+        self.escrow_mut().cancel_leave();
     }
 
     /// Returns whether a shutdown has begun. A host hands over its escrow rights before it calls
     /// [`leave`](Self::leave).
     pub(super) fn is_stopping(&self) -> bool {
-        self.left_with.is_some() || self.escrow.is_leaving()
+        self.shutdown_vector.is_some() || self.escrow.is_leaving()
     }
 
     /// Returns the updates that this node must deliver before it exits. Until a shutdown begins, these are all its
@@ -38,32 +38,33 @@ impl Machine {
     /// Other members keep writing, so a shutdown that waited for every update would never end. A later update therefore
     /// counts only if it is local, or if no connected member has it, because its sender is a client or has
     /// disconnected.
-    pub(crate) fn owed(&self) -> Token {
+    pub(crate) fn updates_to_drain(&self) -> Token {
         let held = self.state.held();
-        let Some(left_with) = &self.left_with else { return Token::new(Arc::clone(held)) };
-        let mut later = held.difference(left_with);
+        let Some(at_shutdown) = &self.shutdown_vector else { return Token::new(Arc::clone(held)) };
+        let mut later = held.difference(at_shutdown);
         for peer in self.peers.values().filter(|peer| peer.is_live() && peer.is_member()) {
-            later = later.difference(peer.holdings.applied());
+            later = later.difference(peer.updates.applied());
         }
-        let mut owed = CausalContext::clone(left_with);
-        owed.union_with(&later);
-        owed.union_with(&vector::of_writers(held, self.state.replica().into_iter()));
-        Token::new(owed)
+        let mut to_drain = CausalContext::clone(at_shutdown);
+        to_drain.union_with(&later);
+        to_drain.union_with(&vector::select_writers(held, self.state.replica().into_iter()));
+        Token::new(to_drain)
     }
 
     /// Returns the updates to drain, without those that a frozen node has deferred.
-    pub(crate) fn owed_and_applied(&self) -> Token {
-        Token::new(self.owed().updates().intersection(self.vector()))
+    pub(crate) fn applied_to_drain(&self) -> Token {
+        Token::new(self.updates_to_drain().updates().intersection(self.vector()))
     }
 
     /// Returns whether each connected member has applied these updates.
     pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed());
-        members.all(|peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates()))
+        members.all(|peer| peer.is_live() && peer.updates.applied().is_superset(token.updates()))
     }
 
     /// Returns whether the store, if there is one, has the [updates to drain](Self::updates_to_drain).
-    pub(crate) fn has_stored_owed(&self) -> bool {
-        !self.is_converting() && self.disk.as_ref().is_none_or(|disk| disk.holds(self.owed().updates()))
+    pub(crate) fn is_drained_to_store(&self) -> bool {
+        !self.is_converting()
+            && self.disk.as_ref().is_none_or(|disk| disk.holds(self.updates_to_drain().updates()))
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Pending {
     /// Whether the hello of the peer is missing, so that the estimate is the whole document.
     pub(crate) is_guess: bool,
     /// See [`Machine::has_vector_request`].
-    pub(crate) is_asking: bool,
+    pub(crate) has_vector_request: bool,
 }
 
 impl Machine {
@@ -34,7 +34,7 @@ impl Machine {
 
     /// Marks a connected peer as a substream, which loses no datagrams. With `has_other_donors`, the engine offers its
     /// backlog as a state transfer. The peer accepts only one transfer, whereas each donor would push its log.
-    pub(crate) fn share_link(&mut self, peer: PeerId, has_other_donors: bool) {
+    pub(crate) fn mark_substream(&mut self, peer: PeerId, has_other_donors: bool) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.is_substream = true;
             peer.transfers.has_other_donors = has_other_donors;
@@ -43,36 +43,37 @@ impl Machine {
 
     /// Returns whether a request for the peer's version vector waits to be sent. It overtakes the data of other documents, because
     /// a caller that needs the peer's updates should not wait until the peer has ours.
-    pub(crate) fn is_asking(&self, id: PeerId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.is_live() && peer.queue.has(Message::Ask))
+    pub(crate) fn has_vector_request(&self, id: PeerId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.is_live() && peer.queue.has(Message::RequestVector))
     }
 
     /// Returns the data that waits for a peer, without encoding it.
     pub(crate) fn pending(&self, id: PeerId, now: Duration) -> Option<Pending> {
         let peer = self.peers.get(&id)?;
         let log = self.state.log();
-        let known = peer.holdings.known();
+        let known = peer.updates.known();
         let from = peer.cursor.max(log.start());
         let mut bytes = 0;
         let mut oldest = None;
         for update in log.since(from).take(SAMPLE).filter(|update| !update.is_in(known)) {
             bytes += update.bytes.len();
-            oldest.get_or_insert(update.at);
+            oldest.get_or_insert(update.applied_at);
         }
         bytes = bytes.saturating_mul((log.end().saturating_sub(from) as usize).div_ceil(SAMPLE));
-        if !known.is_superset(self.state.lost()) {
+        if !known.is_superset(self.state.not_in_log()) {
             bytes = bytes.max(STATE_BYTES);
-            oldest = Some(peer.relay.since);
+            oldest = Some(peer.relay.connected_at);
         }
-        let since = oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.at)).unwrap_or_default();
+        let since =
+            oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.applied_at)).unwrap_or_default();
         let queue = &peer.queue;
-        let holds_up_peer = queue.has_receiver_message() || queue.abort.is_some();
+        let blocks_peer = queue.has_receiver_message() || queue.abort.is_some();
         Some(Pending {
             bytes,
-            since: since.max(peer.relay.since),
-            is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || holds_up_peer && bytes > 0,
+            since: since.max(peer.relay.connected_at),
+            is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || blocks_peer && bytes > 0,
             is_guess: !peer.is_live(),
-            is_asking: self.is_asking(id),
+            has_vector_request: self.has_vector_request(id),
         })
     }
 }

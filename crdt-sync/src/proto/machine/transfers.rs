@@ -22,41 +22,41 @@ use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
 use crate::proto::log::Position;
-use crate::proto::peer::anti_entropy::spread_around;
+use crate::proto::peer::anti_entropy::jittered;
 use crate::proto::peer::queue::{Abort, Compared};
 use crate::proto::peer::{Peer, TooLarge};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
-use crate::proto::transfer::places::DonorPlace;
+use crate::proto::transfer::admission::Admission;
 use crate::proto::transfer::receiver::{DonorState, Step};
 
 /// The backoff before the next state transfer, if the last one had data that is larger than the peer accepts.
-const STUCK_PAUSE: Duration = Duration::from_secs(30);
+const TOO_LARGE_BACKOFF: Duration = Duration::from_secs(30);
 
 /// A client may fill `max_pending_bytes` divided by this, which reserves capacity for members.
-const GUEST_SHARE: u64 = 4;
+const CLIENT_SHARE: u64 = 4;
 
 /// A state of this many times `walk_entries` is small.
 const SMALL_STATE: usize = 64;
 
 /// The size of a browser client's first chunk. A receiver keeps only whole chunks, and a browser's link can end after a
 /// few kilobytes.
-const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
+const BROWSER_FIRST_CHUNK: usize = 4 << 10;
 
 /// The receiver's side.
 impl Machine {
     /// Requests a state transfer from a random suitable peer, if none is in progress.
-    pub(super) fn seek_transfer(&mut self, now: Now) {
+    pub(super) fn maybe_request_transfer(&mut self, now: Now) {
         self.drop_useless_chunks(now);
         // A frozen node could not merge the state.
-        if self.state.is_frozen() || !self.receiver.is_free(now.mono) {
+        if self.state.is_frozen() || !self.receiver.may_request(now.mono) {
             return;
         }
         let Some(donor) = self.choose_donor() else { return };
-        let transfer = self.receiver.ask(donor, now.mono, &self.config);
+        let transfer = self.receiver.prepare_request(donor, now.mono, &self.config);
         if let Some(peer) = self.peers.get_mut(&donor) {
-            peer.queue.request = Some(transfer);
+            peer.queue.transfer_request = Some(transfer);
             if let Some(timeout) = &mut peer.transfers.short_timeout {
                 self.receiver.shorten_timeout(*timeout, now.mono);
                 // The next attempt gets more time, because the donor may only be slow.
@@ -106,11 +106,11 @@ impl Machine {
             return;
         };
         // The pending chunks can be from several donors. They are useful until this node has the updates of all of them.
-        let news = expected.difference(self.state.applied());
-        self.receiver.unfinished.get_or_insert_default().updates.union_with(&news);
+        let new_ids = expected.difference(self.state.applied());
+        self.receiver.unfinished.get_or_insert_default().updates.union_with(&new_ids);
         self.state.doc_mut().begin_pending(&common);
         self.counters.walks_in += 1;
-        self.tell(Event::WalkStarted { peer: donor, role: WalkRole::Receiver });
+        self.emit(Event::WalkStarted { peer: donor, role: WalkRole::Receiver });
     }
 
     /// Processes a piece of a chunk: its index, whether it ends the chunk, and its bytes. Returns whether it brought new data.
@@ -123,7 +123,7 @@ impl Machine {
     ) -> Result<bool, PeerError> {
         match self.receiver.chunk((donor, transfer), piece, now.mono, &self.config)? {
             Step::Chunk(bytes) => return self.keep_chunk(donor, &bytes, now),
-            Step::Cut => self.stop_at_gap(now),
+            Step::Interrupted => self.stop_at_gap(now),
             Step::Part => return Ok(true),
             Step::Nothing | Step::Complete(_) => {}
         }
@@ -147,7 +147,7 @@ impl Machine {
         // A donor could send chunks forever, so their memory has a limit (I16).
         let found = self.state.doc().pending_bytes() as u64;
         let limit = self.config.max_pending_bytes as u64;
-        let allowed = if is_member { limit } else { limit / GUEST_SHARE };
+        let allowed = if is_member { limit } else { limit / CLIENT_SHARE };
         if found <= allowed {
             unfinished.last_chunk_at = now.mono;
             return Ok(true);
@@ -161,7 +161,7 @@ impl Machine {
     }
 
     /// Responds to the donor's request to compare range hashes.
-    pub(super) fn handle_question(
+    pub(super) fn handle_compare(
         &mut self,
         donor: PeerId,
         transfer: u64,
@@ -169,17 +169,17 @@ impl Machine {
         spans: &[Span],
         now: Now,
     ) {
-        let pieces = self.config.transfer_pieces();
+        let pieces = self.config.transfer_fanout();
         let max_spans = max_spans(&self.config);
-        match self.receiver.question((donor, transfer), index, now.mono, &self.config) {
+        match self.receiver.compare((donor, transfer), index, now.mono, &self.config) {
             Ok(past) => {
-                let answers = self.state.doc().answer(past, spans, pieces, max_spans);
+                let response = self.state.doc().compare_spans(past, spans, pieces, max_spans);
                 self.counters.walk_questions_in += 1;
                 if let Some(peer) = self.peers.get_mut(&donor) {
-                    peer.queue.compared = Some(Compared { transfer, index, spans: answers });
+                    peer.queue.compared = Some(Compared { transfer, index, spans: response });
                 }
             }
-            Err(Step::Cut) => self.stop_at_gap(now),
+            Err(Step::Interrupted) => self.stop_at_gap(now),
             // The request is a duplicate, or belongs to an earlier transfer.
             Err(_) => {}
         }
@@ -188,8 +188,8 @@ impl Machine {
     /// Completes the transfer, if all its `chunks` have arrived.
     pub(super) fn handle_end(&mut self, donor: PeerId, transfer: u64, chunks: u64, now: Now) {
         match self.receiver.end((donor, transfer), chunks) {
-            Step::Complete(state) => return self.complete(donor, &state, now),
-            Step::Cut => self.stop_at_gap(now),
+            Step::Complete(state) => return self.complete_incoming(donor, &state, now),
+            Step::Interrupted => self.stop_at_gap(now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
         // This node has abandoned the transfer, but the donor's next updates depend on its state.
@@ -197,28 +197,28 @@ impl Machine {
     }
 
     /// Completes a transfer: the state of the donor becomes visible in one step.
-    fn complete(&mut self, donor: PeerId, state: &DonorState, now: Now) {
+    fn complete_incoming(&mut self, donor: PeerId, state: &DonorState, now: Now) {
         if self.state.merge_transfer(state) {
-            self.tell(Event::WalkMerged { peer: donor });
+            self.emit(Event::WalkMerged { peer: donor });
         }
         self.counters.walks_in_complete += 1;
         if let Some(peer) = self.peers.get_mut(&donor) {
             // These updates are not in the log. Unless they count as acknowledged, the donor itself would seem to have
             // a gap.
-            peer.holdings.reported(&state.updates);
+            peer.updates.mark_applied(&state.updates);
             // The donor may wait to learn when its updates are durable here.
-            peer.await_store();
-            peer.advance_reported(self.state.log());
+            peer.require_durable_ack();
+            peer.advance_acked(self.state.log());
             // Otherwise this node would request the same repair again. If the states still differ, anti-entropy finds that.
             peer.transfers.diverged = false;
         }
         self.receiver.stop(now.mono, Duration::ZERO);
-        self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
+        self.emit_transfer_end(donor, WalkRole::Receiver, WalkOutcome::Complete);
         // The state can include updates that parked ones wait for.
         self.release_all(now);
-        self.grown(now);
+        self.after_new_updates(now);
         // Other peers keep offering a transfer until they learn that this node has the updates.
-        self.report_to_all();
+        self.ack_to_all();
     }
 
     pub(super) fn handle_abort(&mut self, donor: PeerId, transfer: u64, reason: AbortReason, now: Now) {
@@ -241,25 +241,25 @@ impl Machine {
         let donor = self.receiver.donor();
         let has_begun = self.receiver.running().is_some();
         // The backoff has jitter, so that many nodes that one donor has rejected do not all retry at once.
-        let mut pause = spread_around(self.config.walk_retry, &mut self.rng);
+        let mut backoff = jittered(self.config.walk_retry, &mut self.rng);
         // After progress, the next transfer starts at once. It has less to do the sooner it begins, because
         // other nodes keep writing.
         if outcome == WalkOutcome::Overflow && self.receiver.made_progress() {
-            pause = Duration::ZERO;
+            backoff = Duration::ZERO;
         }
-        self.receiver.stop(now.mono, pause);
+        self.receiver.stop(now.mono, backoff);
         self.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
         // A transfer without *begin* had no start event, so it gets no end event either, except for a busy donor's
         // rejection.
         if let Some(donor) = donor
             && (has_begun || outcome == WalkOutcome::Busy)
         {
-            self.finish_transfer(donor, WalkRole::Receiver, outcome);
+            self.emit_transfer_end(donor, WalkRole::Receiver, outcome);
         }
     }
 
-    fn finish_transfer(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
-        self.tell(Event::WalkFinished { peer, role, outcome });
+    fn emit_transfer_end(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
+        self.emit(Event::WalkFinished { peer, role, outcome });
     }
 }
 
@@ -313,11 +313,11 @@ impl Machine {
         if self.peers.get(&id).is_none_or(|peer| transfer <= peer.transfers.last_request) {
             return;
         }
-        if self.state.stop_giving(id).is_some() {
-            self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
+        if self.state.stop_outgoing(id).is_some() {
+            self.emit_transfer_end(id, WalkRole::Donor, WalkOutcome::Cut);
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
-        let may_start = !is_early && self.take_place(id, now);
+        let may_start = !is_early && self.acquire_transfer_slot(id, now);
         // The state can include a local update that moved rights. It must not be sent before that update is durable
         // (I18).
         let undurable_until = self.disk.as_mut().map_or(0, |disk| disk.hold_state(self.state.applied_end()));
@@ -332,13 +332,13 @@ impl Machine {
         }
         peer.transfers.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
         peer.transfers.undurable_until = undurable_until;
-        self.state.give(id, transfer, (context, max_chunk(peer)), now, &self.config);
+        self.state.start_outgoing(id, transfer, (context, max_chunk(peer)), now, &self.config);
         self.counters.walks_out += 1;
-        self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
+        self.emit(Event::WalkStarted { peer: id, role: WalkRole::Donor });
     }
 
     /// Returns whether a slot is available for a transfer to this peer. Members and clients have separate slots.
-    fn take_place(&mut self, id: PeerId, now: Now) -> bool {
+    fn acquire_transfer_slot(&mut self, id: PeerId, now: Now) -> bool {
         let is_member = |id: &PeerId| self.peers.get(id).is_some_and(|peer| peer.is_member());
         let served: Vec<PeerId> = self
             .state
@@ -356,11 +356,11 @@ impl Machine {
             return true;
         }
         let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
-        let admission = self.receiver.guest_places.admit(id, &served, name_of, now.mono, &self.config);
-        if let DonorPlace::Replace(displaced) = admission {
-            self.abort(displaced, AbortReason::Busy);
+        let admission = self.receiver.client_slots.admit(id, &served, name_of, now.mono, &self.config);
+        if let Admission::Preempt(displaced) = admission {
+            self.abort_transfer(displaced, AbortReason::Busy);
         }
-        admission != DonorPlace::Wait
+        admission != Admission::Wait
     }
 
     /// Returns the next frame of the state transfer to this peer, if there is one. Returns `None` while the
@@ -371,45 +371,45 @@ impl Machine {
             return None;
         }
         // Only a browser client submits changes to a host.
-        let first_chunk = if self.offering.is_some() { FIRST_CHUNK_OF_PAGE } else { usize::MAX };
+        let first_chunk = if self.offering.is_some() { BROWSER_FIRST_CHUNK } else { usize::MAX };
         let piece = self.state.next_piece(id, budget, first_chunk, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
         if piece.is_some() {
             self.peers.get_mut(&id)?.transfers.sent_at = now.mono;
         }
         // A transfer fails if a chunk is too large for the peer, or if it must keep too many entries that were removed meanwhile.
-        if outgoing.is_overflown(self.state.doc()) {
-            self.abort(id, AbortReason::Overflow);
+        if outgoing.has_overflowed(self.state.doc()) {
+            self.abort_transfer(id, AbortReason::Overflow);
         } else if outgoing.is_ended() {
-            self.hand_over(id);
+            self.complete_outgoing(id);
         }
         piece
     }
 
     /// Ends a completely sent transfer. Updates that were applied since its start follow from the log. The
     /// log keeps them until the peer has them.
-    fn hand_over(&mut self, id: PeerId) {
-        let Some(outgoing) = self.state.stop_giving(id) else { return };
+    fn complete_outgoing(&mut self, id: PeerId) {
+        let Some(outgoing) = self.state.stop_outgoing(id) else { return };
         let log = self.state.log();
         if let Some(peer) = self.peers.get_mut(&id) {
             // The peer gets the vector from the start of the transfer. The present one has updates that no chunk had.
-            peer.holdings.sent_all(&outgoing.updates);
+            peer.updates.mark_all_sent(&outgoing.updates);
             peer.cursor = peer.cursor.max(outgoing.pin);
             // A gap can remain, if this node has itself received a state meanwhile.
-            peer.refresh_gap(log, self.state.lost(), self.state.generation());
+            peer.refresh_gap(log, self.state.not_in_log(), self.state.generation());
             // Otherwise the trim below could drop the next updates, and the peer would need another transfer.
             peer.transfers.catching_up = Some(log.end());
             peer.too_large = None;
-            peer.stuck = None;
+            peer.too_large_chunk = None;
             peer.skipped = CausalContext::default();
         }
-        self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Complete);
+        self.emit_transfer_end(id, WalkRole::Donor, WalkOutcome::Complete);
         self.trim();
     }
 
     /// Aborts the state transfer to this peer, and notifies the peer.
-    pub(super) fn abort(&mut self, id: PeerId, reason: AbortReason) {
-        let Some(outgoing) = self.state.stop_giving(id) else { return };
+    pub(super) fn abort_transfer(&mut self, id: PeerId, reason: AbortReason) {
+        let Some(outgoing) = self.state.stop_outgoing(id) else { return };
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.queue.abort = Some(Abort { transfer: outgoing.id, reason });
             if reason == AbortReason::Overflow {
@@ -418,27 +418,27 @@ impl Machine {
             }
             if let Some(size) = outgoing.too_large() {
                 // A retry soon would give the same result, and each transfer scans the whole document.
-                peer.transfers.next_start = self.now.saturating_add(STUCK_PAUSE);
-                peer.stuck.get_or_insert(TooLarge { update: None, size, is_told: false });
+                peer.transfers.next_start = self.now.saturating_add(TOO_LARGE_BACKOFF);
+                peer.too_large_chunk.get_or_insert(TooLarge { update: None, size, is_reported: false });
             } else if reason == AbortReason::Overflow && outgoing.made_progress() {
                 // The receiver asks again at once, and its request must not count as too early.
                 peer.transfers.next_start = self.now;
             }
         }
-        self.tell_too_large(id);
+        self.emit_too_large(id);
         if reason == AbortReason::Overflow {
             self.counters.walk_overflows += 1;
         }
-        self.finish_transfer(id, WalkRole::Donor, reason.into());
+        self.emit_transfer_end(id, WalkRole::Donor, reason.into());
     }
 
     /// Ends the state transfers of this connection in both directions.
-    pub(super) fn cut_transfers(&mut self, id: PeerId, now: Now) {
+    pub(super) fn interrupt_transfers(&mut self, id: PeerId, now: Now) {
         if CAN_BE_MEMBER {
-            self.receiver.guest_places.forget(id);
+            self.receiver.client_slots.forget(id);
         }
-        if self.state.stop_giving(id).is_some() {
-            self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
+        if self.state.stop_outgoing(id).is_some() {
+            self.emit_transfer_end(id, WalkRole::Donor, WalkOutcome::Cut);
         }
         if self.receiver.donor() == Some(id) {
             self.stop_receiving(WalkOutcome::Cut, now);
@@ -454,12 +454,12 @@ pub(super) fn max_chunk(peer: &Peer) -> MaxChunk {
     let to_usize = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
     // A peer of the first release applies its limit for updates to the number of entries in a chunk.
     let entries =
-        if peer.capabilities.limits_each_link { usize::MAX } else { to_usize(peer.accepts.update_bytes) };
+        if peer.capabilities.per_link_limits { usize::MAX } else { to_usize(peer.limits.update_bytes) };
     MaxChunk {
-        bytes: to_usize(peer.accepts.chunk_bytes),
+        bytes: to_usize(peer.limits.chunk_bytes),
         entries,
-        uses_v6: peer.capabilities.takes_v6,
-        is_for_guest: !peer.is_member(),
+        uses_v6: peer.capabilities.accepts_v6,
+        is_for_client: !peer.is_member(),
     }
 }
 

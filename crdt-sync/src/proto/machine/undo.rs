@@ -24,7 +24,7 @@ impl<T: Wire> Machine<Typed<T>> {
             true
         })?;
         log.record(step);
-        Ok(Written::new(value.expect("the closure of an edit runs once"), self.any().token(), update))
+        Ok(Written::new(value.expect("the closure of an edit runs once"), self.erased().token(), update))
     }
 
     pub(crate) fn undo(
@@ -34,8 +34,9 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<Option<Written<()>>, UpdateError> {
         self.repair_log(log);
         let mut update = None;
-        let is_done = log.undo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
-        Ok(is_done.then(|| Written::new((), self.any().token(), update)))
+        let is_done =
+            log.undo_in(self, Self::doc, |this, edit| this.write_undo_edit(now, edit, &mut update))?;
+        Ok(is_done.then(|| Written::new((), self.erased().token(), update)))
     }
 
     pub(crate) fn redo(
@@ -45,17 +46,18 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<Option<Written<()>>, UpdateError> {
         self.repair_log(log);
         let mut update = None;
-        let is_done = log.redo_in(self, Self::doc, |this, edit| this.write_again(now, edit, &mut update))?;
-        Ok(is_done.then(|| Written::new((), self.any().token(), update)))
+        let is_done =
+            log.redo_in(self, Self::doc, |this, edit| this.write_undo_edit(now, edit, &mut update))?;
+        Ok(is_done.then(|| Written::new((), self.erased().token(), update)))
     }
 
     /// Returns the id that an undo would use. Before the first write, the node holds no rights under any id.
     pub(crate) fn undo_writer(&self) -> ReplicaId {
-        self.any().state.replica().unwrap_or(ReplicaId::from_u128(0))
+        self.erased().state.replica().unwrap_or(ReplicaId::from_u128(0))
     }
 
     /// Writes the edit of an undo or a redo, and stores its update id in `written`.
-    fn write_again(
+    fn write_undo_edit(
         &mut self,
         now: Now,
         edit: &dyn Fn(T::Editor<'_>),

@@ -17,17 +17,17 @@ impl Machine {
         let held = self.state.held();
         let config = &self.config;
         let pinned = self.state.log().bytes().saturating_sub(config.log_bytes);
-        let guests = self.peers.values().filter(|peer| !peer.is_member()).count();
+        let clients = self.peers.values().filter(|peer| !peer.is_member()).count();
         let uses = [
             ("max_replicas", held.replicas(), config.max_replicas),
             ("max_runs", held.runs(), config.max_runs),
             ("max_update_bytes", self.largest_update, config.max_update_bytes),
             ("max_chunk_bytes", self.state.largest_chunk(), config.max_chunk_bytes),
-            ("max_peers", self.peers.len() - guests, config.max_peers),
-            ("max_guests", guests, config.max_guests),
+            ("max_peers", self.peers.len() - clients, config.max_peers),
+            ("max_guests", clients, config.max_guests),
             ("pinned_bytes", pinned, config.pinned_bytes),
-            ("held_bytes", self.state.waiting().1, config.held_bytes),
-            ("max_members", self.roster.names(), config.max_members),
+            ("held_bytes", self.state.deferred_usage().1, config.held_bytes),
+            ("max_members", self.roster.member_count(), config.max_members),
             ("max_pending_bytes", self.state.doc().pending_bytes(), config.max_pending_bytes),
         ];
         uses.map(|(limit, used, allowed)| LimitUse { limit, used, allowed }).into()
@@ -35,13 +35,13 @@ impl Machine {
 
     /// Emits an event for each limit that is nearly reached. The event repeats only after the usage has dropped.
     pub(super) fn watch_limits(&mut self) {
-        for (index, line) in self.limits_in_use().into_iter().enumerate() {
+        for (index, usage) in self.limits_in_use().into_iter().enumerate() {
             let bit = 1 << index;
-            if line.is_near() && self.near_limits & bit == 0 {
+            if usage.is_near() && self.near_limits & bit == 0 {
                 self.near_limits |= bit;
-                let LimitUse { limit, used, allowed } = line;
-                self.tell(Event::NearLimit { limit, used, allowed });
-            } else if line.has_room() {
+                let LimitUse { limit, used, allowed } = usage;
+                self.emit(Event::NearLimit { limit, used, allowed });
+            } else if usage.has_headroom() {
                 self.near_limits &= !bit;
             }
         }
@@ -58,36 +58,37 @@ impl Machine {
     }
 
     /// Emits one event for data that is larger than this peer accepts.
-    pub(super) fn tell_too_large(&mut self, id: PeerId) {
+    pub(super) fn emit_too_large(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let name = peer.name.clone();
-        let accepts = peer.accepts;
-        let both = [(&mut peer.too_large, accepts.update_bytes), (&mut peer.stuck, accepts.chunk_bytes)];
-        let mut news = Vec::new();
-        for (large, allowed) in both {
+        let accepts = peer.limits;
+        let oversized =
+            [(&mut peer.too_large, accepts.update_bytes), (&mut peer.too_large_chunk, accepts.chunk_bytes)];
+        let mut unreported = Vec::new();
+        for (large, allowed) in oversized {
             if let Some(large) = large
-                && !large.is_told
+                && !large.is_reported
             {
-                large.is_told = true;
-                news.push((large.update, large.size, allowed));
+                large.is_reported = true;
+                unreported.push((large.update, large.size, allowed));
             }
         }
-        for (update, size, allowed) in news {
-            self.tell(Event::TooLarge { peer: id, name: name.clone(), update, size, allowed });
+        for (update, size, allowed) in unreported {
+            self.emit(Event::TooLarge { peer: id, name: name.clone(), update, size, allowed });
         }
     }
 }
 
 /// Rate-limits the events about unreadable entries. A release that writes a new kind of value would otherwise cause one
 /// for every update.
-const PAUSE: Duration = Duration::from_secs(1);
+const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Unreadable entries that no event has reported yet.
 #[derive(Debug, Default)]
 pub(super) struct Unreported {
     entries: u64,
     /// When the next event may come.
-    next: Duration,
+    next_event_at: Duration,
 }
 
 impl Machine {
@@ -97,12 +98,12 @@ impl Machine {
     }
 
     /// Reports the unreadable entries of the store. A named document is loaded many times, so only readiness reports it.
-    pub(super) fn tell_stored_unreadable(&mut self) {
+    pub(super) fn emit_stored_unreadable(&mut self) {
         if self.kind == Kind::Unnamed
             && let Some(first) = self.first_unreadable()
         {
             let entries = self.state.doc().unreadable_len() as u64;
-            self.tell(Event::Unreadable {
+            self.emit(Event::Unreadable {
                 update: None,
                 path: first.path_text(),
                 reason: first.reason,
@@ -112,15 +113,15 @@ impl Machine {
     }
 
     /// Counts the unreadable entries that are about to be merged, and emits a rate-limited event.
-    pub(super) fn tell_unreadable(&mut self, update: Option<Dot>, now: Now) {
+    pub(super) fn emit_unreadable(&mut self, update: Option<Dot>, now: Now) {
         let Some((count, first)) = self.state.doc().staged_unreadable() else { return };
         self.counters.unreadable += count as u64;
         self.unreported.entries += count as u64;
-        if now.mono < self.unreported.next {
+        if now.mono < self.unreported.next_event_at {
             return;
         }
         let entries = std::mem::take(&mut self.unreported.entries);
-        self.unreported.next = now.mono.saturating_add(PAUSE);
-        self.tell(Event::Unreadable { update, path: first.path_text(), reason: first.reason, entries });
+        self.unreported.next_event_at = now.mono.saturating_add(EVENT_INTERVAL);
+        self.emit(Event::Unreadable { update, path: first.path_text(), reason: first.reason, entries });
     }
 }

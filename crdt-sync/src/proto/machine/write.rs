@@ -21,7 +21,7 @@ use super::Machine;
 use super::offering::Offering;
 use crate::proto::checked::GuestKey;
 use crate::proto::config::CAN_BE_MEMBER;
-use crate::proto::document::{Drawn, Typed};
+use crate::proto::document::{RightsDemand, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::escrow::InheritedRights;
 use crate::proto::event::Event;
@@ -84,11 +84,11 @@ impl<T: Wire> Machine<Typed<T>> {
 
     /// Writes the initial content of a new document.
     pub(crate) fn initialize(&mut self, now: Now, content: Delta<T>) -> Result<Written<()>, UpdateError> {
-        self.any_mut().begin_write(now)?;
-        let (doc, _) = self.state.writing();
+        self.erased_mut().begin_write(now)?;
+        let (doc, _) = self.state.doc_and_replica();
         doc.stage_initial(content);
-        let update = self.any_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)?;
-        Ok(Written::new((), self.any().token(), update))
+        let update = self.erased_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)?;
+        Ok(Written::new((), self.erased().token(), update))
     }
 
     /// Like `initialize`, but writes nothing if the rule rejects the content.
@@ -125,12 +125,12 @@ impl<T: Wire> Machine<Typed<T>> {
     /// that order (I15), but a validated client can bring an edit from another host. A browser client cannot know
     /// whether such clients exist.
     pub(crate) fn assume_order(&mut self, is_wanted: bool) {
-        let machine = self.any();
-        let has_no_guests = machine.offering.is_none()
-            && !machine.has_guest_receipts()
+        let machine = self.erased();
+        let has_no_clients = machine.offering.is_none()
+            && !machine.has_client_receipts()
             && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
         // A fragment has entries of an update without all that precede it, so it lacks the order too.
-        let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.has_old_fragment();
+        let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_clients && !machine.has_old_fragment();
         self.state.doc_mut().assume_order(is_ordered);
     }
 
@@ -146,22 +146,22 @@ impl<T: Wire> Machine<Typed<T>> {
         let mut edit = Some(edit);
         let mut result = None;
         let mut rule = Some(rule);
-        let mut refusal = None;
+        let mut rejection = None;
         let mut run_edit = |editor: T::Editor<'_>| {
             result = edit.take().map(|edit| edit(editor));
             matches!(result, Some(Ok(_)))
         };
         let mut accepts = |delta: &Delta<T>, doc: &Doc<T>| {
-            refusal = rule.take().and_then(|rule| rule(delta, doc).err());
-            refusal.is_none()
+            rejection = rule.take().and_then(|rule| rule(delta, doc).err());
+            rejection.is_none()
         };
         let update = self.write(now, observed, EditKind::Ordinary, &mut run_edit, &mut accepts)?;
         let result = result.expect("the closure of an edit runs once");
-        if let Some(refusal) = refusal {
-            return Err(TryUpdateError::Closure(refusal));
+        if let Some(rejection) = rejection {
+            return Err(TryUpdateError::Closure(rejection));
         }
         let value = result.map_err(TryUpdateError::Closure)?;
-        Ok(Written::new(value, self.any().token(), update))
+        Ok(Written::new(value, self.erased().token(), update))
     }
 
     /// Runs and commits an edit of the application. It is compiled once per document type, not for each closure. `edit`
@@ -174,21 +174,21 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
         accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Result<Option<Dot>, UpdateError> {
-        self.any_mut().begin_write(now)?;
-        let (doc, writer) = self.state.writing();
+        self.erased_mut().begin_write(now)?;
+        let (doc, writer) = self.state.doc_and_replica();
         // A failed or rejected edit stages an empty delta, which gets no update id below.
-        let drawn = doc.edit(writer, observed, edit, accepts);
+        let demands = doc.edit(writer, observed, edit, accepts);
         // The rights of a bounded counter in `Json` are rebalanced automatically, so an undo would revert only this
         // node's share.
         if kind == EditKind::Restoring
             && T::GAINS_RIGHTS
-            && let Some(units) = self.any().escrow().units_elsewhere(&drawn)
+            && let Some(units) = self.erased().escrow().units_elsewhere(&demands)
         {
             let is_committed = false;
-            self.any_mut().escrow_mut().after_write(drawn, is_committed, now);
+            self.erased_mut().escrow_mut().after_write(demands, is_committed, now);
             return Err(UpdateError::UnitsElsewhere { units });
         }
-        self.any_mut().finish_edit(drawn, kind, now)
+        self.erased_mut().finish_edit(demands, kind, now)
     }
 }
 
@@ -201,7 +201,7 @@ impl Machine {
             return Err(UpdateError::Frozen);
         }
         let earlier_id = self.state.replica();
-        self.ready_writer(now);
+        self.ensure_writer(now);
         // Peers transfer rights of bounded counters to the announced id, so they must learn a new one.
         if self.state.replica() != earlier_id {
             self.escrow_mut().announce();
@@ -212,7 +212,7 @@ impl Machine {
     /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
     pub(super) fn finish_edit(
         &mut self,
-        drawn: Vec<Drawn>,
+        demands: Vec<RightsDemand>,
         kind: EditKind,
         now: Now,
     ) -> Result<Option<Dot>, UpdateError> {
@@ -222,40 +222,49 @@ impl Machine {
         };
         // This reads the staged delta, which the commit consumes.
         let needs_store = self.must_store_before_sending();
-        let Some(update) = self.commit(drawn, max_bytes, now)? else { return Ok(None) };
+        let Some(update) = self.commit(demands, max_bytes, now)? else { return Ok(None) };
         if needs_store && let Some(disk) = &mut self.disk {
             disk.hold_back(self.state.log().end());
         }
         // The first edit shows that the application uses the right type, so the store may record that type (I23).
         if !self.has_edited {
             self.has_edited = true;
-            self.keep_shape();
+            self.record_shape();
         }
         Ok(Some(update))
     }
 
     /// Commits a staged write that the node makes by itself. `demands` lists the escrow rights that it used or lacked.
     /// Returns the update id, or `None` if nothing changed.
-    pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        self.commit(drawn, self.config.max_update_bytes, now)
+    pub(super) fn finish_write(
+        &mut self,
+        demands: Vec<RightsDemand>,
+        now: Now,
+    ) -> Result<Option<Dot>, UpdateError> {
+        self.commit(demands, self.config.max_update_bytes, now)
     }
 
     /// Ensures that this incarnation has a replica id.
-    pub(super) fn ready_writer(&mut self, now: Now) {
+    pub(super) fn ensure_writer(&mut self, now: Now) {
         let earlier_id = self.state.replica();
         let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
-        self.state.ready_writer(new_id, now, &self.config);
+        self.state.ensure_writer(new_id, now, &self.config);
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
         // If this member is retired, its successor takes over the rights of only those ids that the roster lists.
         if self.state.replica() != earlier_id {
             self.escrow_mut().list_ids();
         }
         // The state has read the wall clock, and may have found a step back.
-        self.tell_step();
+        self.emit_clock_step();
     }
 
     /// Merges the staged delta as the next local update, and starts all work that follows a write.
-    fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
+    fn commit(
+        &mut self,
+        demands: Vec<RightsDemand>,
+        max_bytes: usize,
+        now: Now,
+    ) -> Result<Option<Dot>, UpdateError> {
         // The host can reject a validated client's change. With an update id, that would leave a permanent gap (I13).
         if let Some(offering) = &mut self.offering
             && offering.makes_changes
@@ -270,12 +279,12 @@ impl Machine {
             debug_assert!(self.state.applied().contains(update), "the vector has each own update");
             self.counters.writes += 1;
             self.note_size(self.state.log().last_size());
-            self.tell(Event::Applied { update, from: None });
-            self.grown(now);
+            self.emit(Event::Applied { update, from: None });
+            self.after_new_updates(now);
         }
         // This also follows an edit that wrote nothing, because a lack of rights makes the node ask its peers for them.
         let is_committed = matches!(written, Ok(Some(_)));
-        self.escrow_mut().after_write(drawn, is_committed, now);
+        self.escrow_mut().after_write(demands, is_committed, now);
         written
     }
 
@@ -287,7 +296,7 @@ impl Machine {
     /// twice.
     fn must_store_before_sending(&self) -> bool {
         CAN_BE_MEMBER
-            && self.peers.values().any(|peer| peer.role == Role::Guest && peer.checked.is_none())
+            && self.peers.values().any(|peer| peer.role == Role::Client && peer.validation.is_none())
             && self.state.doc().has_staged_receipt()
     }
 }
@@ -311,7 +320,7 @@ impl Machine {
     pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
         let resumes = self.state.resume(parked.writer);
         if resumes {
-            self.escrow_mut().after_rest(parked.inherited);
+            self.escrow_mut().after_reload(parked.inherited);
         }
         resumes
     }

@@ -43,7 +43,7 @@ const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 pub(in crate::proto) enum Contact {
     Linked {
         /// Whether it has sent a frame since the last check.
-        is_heard: bool,
+        has_sent_frame: bool,
         /// Whether it has acknowledged the present roster.
         has_roster: bool,
     },
@@ -81,18 +81,18 @@ pub(in crate::proto) struct Absences {
 struct Record {
     last: Observation,
     /// The first checks that found the member on the roster, and in its present incarnation.
-    joined: Duration,
-    started: Duration,
+    joined_at: Duration,
+    started_at: Duration,
     /// The last checks at which it was present, was connected, and had sent a frame.
-    present: Option<Duration>,
-    linked: Option<Duration>,
-    heard: Option<Duration>,
+    present_at: Option<Duration>,
+    linked_at: Option<Duration>,
+    last_frame_at: Option<Duration>,
     /// The number of voters when it was last present. A further voter can replace it.
     voters: Option<usize>,
 }
 
 #[derive(Debug, Default)]
-pub(in crate::proto) struct Verdict {
+pub(in crate::proto) struct Decision {
     pub(in crate::proto) retired: Vec<String>,
     /// Present members whose link a retirement waits for.
     pub(in crate::proto) unproven: Vec<String>,
@@ -104,7 +104,7 @@ impl Absences {
     }
 
     /// Records one observation of each other member on the roster, except the retired and departed ones.
-    pub(in crate::proto) fn look<'a>(
+    pub(in crate::proto) fn observe<'a>(
         &mut self,
         others: impl Iterator<Item = (&'a str, Observation)>,
         now: Duration,
@@ -119,7 +119,7 @@ impl Absences {
         }
         let voters = self.count(|_| true);
         // Subtract this node, which `count` always includes.
-        let lost = self.count(|member| member.present.is_some() && !member.is_present()) - 1;
+        let lost = self.count(|member| member.present_at.is_some() && !member.is_present()) - 1;
         for member in self.members.values_mut() {
             if member.is_present() {
                 member.voters = Some(voters);
@@ -154,36 +154,41 @@ impl Absences {
 
     /// Returns the retirements that the check at `now` allows. `has_returned` describes this node, as in an
     /// [`Observation`].
-    pub(in crate::proto) fn judge(&mut self, limit: Duration, has_returned: bool, now: Duration) -> Verdict {
+    pub(in crate::proto) fn decide(
+        &mut self,
+        timeout: Duration,
+        has_returned: bool,
+        now: Duration,
+    ) -> Decision {
         let has_majority = self.is_majority(Record::is_present);
         let due = self.next.replace(now.saturating_add(CHECK_INTERVAL));
         // Restart all timeouts, because an absence proves nothing while this node is in a minority or paused.
         if !has_majority || due.is_none_or(|due| now > due.saturating_add(PROCESS_PAUSE)) {
             self.majority_since = now;
         }
-        let mut verdict = Verdict::default();
+        let mut decision = Decision::default();
         self.blocked.clear();
         for (name, absent) in self.members.iter().filter(|(_, member)| !member.is_present()) {
-            let since = absent.present.unwrap_or(absent.joined).max(self.majority_since);
-            let deadline = since.saturating_add(limit);
+            let since = absent.present_at.unwrap_or(absent.joined_at).max(self.majority_since);
+            let deadline = since.saturating_add(timeout);
             if has_majority && deadline > now {
                 continue;
             }
             // The member list can be stale, so a supporter must have been connected at or after the deadline.
-            let is_proven = |member: &Record| member.is_present() && member.linked >= Some(deadline);
+            let is_proven = |member: &Record| member.is_present() && member.linked_at >= Some(deadline);
             if !has_majority || !self.may_retire(absent, has_returned, Record::is_present) {
                 self.blocked.push(name.clone());
             } else if self.may_retire(absent, has_returned, is_proven) {
-                verdict.retired.push(name.clone());
-            } else if verdict.unproven.is_empty() {
+                decision.retired.push(name.clone());
+            } else if decision.unproven.is_empty() {
                 let open =
                     self.members.iter().filter(|(_, member)| member.is_present() && !is_proven(member));
-                verdict.unproven.extend(open.map(|(name, _)| name.clone()));
+                decision.unproven.extend(open.map(|(name, _)| name.clone()));
             }
         }
-        let retired_voters = verdict.retired.iter().filter(|name| self.members[*name].is_voter());
+        let retired_voters = decision.retired.iter().filter(|name| self.members[*name].is_voter());
         debug_assert!(2 * retired_voters.count() < self.count(|_| true), "a majority is never retired");
-        verdict
+        decision
     }
 
     /// Returns whether a replacement waits for acknowledgements of the roster.
@@ -192,7 +197,7 @@ impl Absences {
     }
 
     /// Returns the number of other members at the last check.
-    pub(in crate::proto) fn others(&self) -> usize {
+    pub(in crate::proto) fn other_count(&self) -> usize {
         self.members.len()
     }
 
@@ -209,9 +214,10 @@ impl Absences {
     fn may_retire(&self, absent: &Record, has_returned: bool, supports: impl Fn(&Record) -> bool) -> bool {
         // Compare with the last frame, not with the disconnect. A link outlives the start of a partition
         // until it times out, and members that join in between must not become witnesses.
-        let witnesses = self.count(|member| supports(member) && Some(member.started) <= absent.heard);
-        let earlier = self.count(|member| Some(member.joined) <= absent.heard);
-        let has_witnesses = absent.heard.is_some() && 2 * witnesses > earlier;
+        let witnesses =
+            self.count(|member| supports(member) && Some(member.started_at) <= absent.last_frame_at);
+        let earlier = self.count(|member| Some(member.joined_at) <= absent.last_frame_at);
+        let has_witnesses = absent.last_frame_at.is_some() && 2 * witnesses > earlier;
         // Without enough witnesses, the supporters must outnumber the other voters by more than two to one. A
         // member that once departed is excluded, because the other side may not count it as a voter.
         let missing = self.count(|_| true) - self.count(&supports);
@@ -225,28 +231,36 @@ impl Absences {
     }
 
     /// Counts the voters that match, plus this node, which always counts.
-    fn count(&self, counts: impl Fn(&Record) -> bool) -> usize {
-        1 + self.members.values().filter(|member| member.is_voter() && counts(member)).count()
+    fn count(&self, filter: impl Fn(&Record) -> bool) -> usize {
+        1 + self.members.values().filter(|member| member.is_voter() && filter(member)).count()
     }
 }
 
 impl Record {
     fn new(last: Observation, now: Duration) -> Self {
-        Self { last, joined: now, started: now, present: None, linked: None, heard: None, voters: None }
+        Self {
+            last,
+            joined_at: now,
+            started_at: now,
+            present_at: None,
+            linked_at: None,
+            last_frame_at: None,
+            voters: None,
+        }
     }
 
     fn observe(&mut self, observation: Observation, now: Duration) {
         if self.last.incarnation.is_some() && self.last.incarnation != observation.incarnation {
-            self.started = now;
+            self.started_at = now;
         }
         self.last = observation;
         if self.is_present() {
-            self.present = Some(now);
+            self.present_at = Some(now);
         }
-        if let Contact::Linked { is_heard, .. } = observation.contact {
-            self.linked = Some(now);
+        if let Contact::Linked { has_sent_frame: is_heard, .. } = observation.contact {
+            self.linked_at = Some(now);
             if is_heard {
-                self.heard = Some(now);
+                self.last_frame_at = Some(now);
             }
         }
     }
@@ -270,23 +284,23 @@ mod tests {
         let mut retired = Vec::new();
         for second in 0..100 {
             let across = if second < 20 {
-                Contact::Linked { is_heard: second < 10, has_roster: false }
+                Contact::Linked { has_sent_frame: second < 10, has_roster: false }
             } else {
                 Contact::Absent
             };
             let joined = near.iter().chain(new.iter().filter(|_| second > 11));
             let others = joined
-                .map(|name| (*name, Contact::Linked { is_heard: true, has_roster: true }))
+                .map(|name| (*name, Contact::Linked { has_sent_frame: true, has_roster: true }))
                 .chain(far.iter().map(|name| (*name, across)));
             let observe = |contact| Observation { contact, incarnation: None, has_returned: false };
-            absences.look(others.map(|(name, contact)| (name, observe(contact))), second * CHECK_INTERVAL);
-            retired = absences.judge(30 * CHECK_INTERVAL, false, second * CHECK_INTERVAL).retired;
+            absences.observe(others.map(|(name, contact)| (name, observe(contact))), second * CHECK_INTERVAL);
+            retired = absences.decide(30 * CHECK_INTERVAL, false, second * CHECK_INTERVAL).retired;
         }
         retired
     }
 
     #[test]
-    fn members_that_join_before_the_links_across_a_cut_end_are_no_witnesses() {
+    fn members_that_join_before_a_partition_is_detected_are_not_witnesses() {
         assert_eq!(retired(&["b"], &["c", "d", "e"], &["f", "g", "h"]), [""; 0]);
         assert_eq!(retired(&["d", "e"], &["a", "b"], &[]), ["a", "b"]);
     }

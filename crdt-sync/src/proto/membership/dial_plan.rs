@@ -19,135 +19,136 @@ use crate::proto::token_bucket::TokenBucket;
 /// The head start of the node with the lower name.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// The burst size for dials to members that were never linked.
-const STRANGERS: u32 = 128;
+const FIRST_DIAL_BURST: u32 = 128;
 /// The interval between such dials after the burst. Peers supply the addresses, and could otherwise direct a flood at a
 /// third party.
-const NEXT_STRANGER: Duration = Duration::from_secs(1);
+const FIRST_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of dials to all absent members together within the longest backoff. By default, that is one in ten
 /// seconds.
-const ABSENT_CALLS: u32 = 3;
+const ABSENT_DIALS: u32 = 3;
 /// One in this many dials prefers a member that shut down gracefully, because its next incarnation may know no address.
 const STOPPED_TURN: u32 = 9;
 
 /// How long a spare link stays if the node has many links. New members have the member list by then.
-const CROWDED: Duration = Duration::from_millis(250);
+const CROWDED_LINGER: Duration = Duration::from_millis(250);
 
 /// Returns a random duration between half of its argument and the whole.
 type Jitter<'a> = &'a mut dyn FnMut(Duration) -> Duration;
 
 /// The times at which to dial the members.
 #[derive(Debug)]
-pub(crate) struct Calls {
-    own: String,
+pub(crate) struct DialSchedule {
+    local_name: String,
     /// The back-off of a member before its first failure.
     backoff: Backoff,
     /// How long the other side of a lost link may take to dial again.
-    patience: Duration,
+    redial_delay: Duration,
     /// The link count at which the node stops dialling.
-    most_dialled: usize,
+    dial_limit: usize,
     /// A node with few links wants only members that it needs. It dials one at a time up to this number of links.
     reserve: usize,
-    members: BTreeMap<String, Call>,
-    strangers: Allowance,
+    members: BTreeMap<String, DialState>,
+    first_dials: FirstDialLimiter,
     /// The budget for absent members.
-    absent: TokenBucket,
+    absent_budget: TokenBucket,
     /// The number of dials charged to that budget.
     turns: u32,
 }
 
 /// Limits the rate of dials to members that were never linked.
 #[derive(Debug, Default)]
-struct Allowance(TokenBucket);
+struct FirstDialLimiter(TokenBucket);
 
-impl Allowance {
+impl FirstDialLimiter {
     /// Takes a token for one dial. Returns `false` if none is left.
-    fn take(&mut self, now: Duration) -> bool {
-        let is_allowed = self.0.debt(now) + NEXT_STRANGER <= STRANGERS * NEXT_STRANGER;
+    fn try_acquire(&mut self, now: Duration) -> bool {
+        let is_allowed = self.0.debt(now) + FIRST_DIAL_INTERVAL <= FIRST_DIAL_BURST * FIRST_DIAL_INTERVAL;
         if is_allowed {
-            self.0.charge(NEXT_STRANGER, now);
+            self.0.charge(FIRST_DIAL_INTERVAL, now);
         }
         is_allowed
     }
 
     /// Returns the token of a successful dial.
-    fn give_back(&mut self) {
-        self.0.refund(NEXT_STRANGER);
+    fn refund(&mut self) {
+        self.0.refund(FIRST_DIAL_INTERVAL);
     }
 }
 
 #[derive(Debug)]
-struct Call {
+struct DialState {
     addresses: Vec<String>,
     is_linked: bool,
     was_ever_linked: bool,
     /// An attempt is in progress, or its link still exists.
-    is_under_way: bool,
+    is_active: bool,
     backoff: Backoff,
     due: Duration,
-    is_missed: bool,
+    is_unreachable: bool,
     /// The time of the last link, or of the last gossip that showed the member running.
-    seen: Duration,
+    last_seen: Duration,
     /// The time of the last attempt or link. `None` after a sign of life, which allows one dial outside the budget.
-    tried: Option<Duration>,
+    last_attempt: Option<Duration>,
     /// The cost of the last attempt in the budget. It is refunded if the attempt succeeds.
     charged: Duration,
 }
 
-impl Call {
+impl DialState {
     /// Resets the back-off, and brings the next attempt forward.
     fn retry_now(&mut self, now: Duration, jitter: Jitter<'_>) {
         self.backoff.reset();
-        self.due = self.due.min(now + jitter(shortest(self.backoff)));
-        self.tried = None;
+        self.due = self.due.min(now + jitter(initial_delay(self.backoff)));
+        self.last_attempt = None;
     }
 
     /// Applies the member's current row. Retries soon if the member has new addresses or is reachable again.
     fn update(&mut self, member: &Member, now: Duration, jitter: Jitter<'_>) {
-        let was_missed = std::mem::replace(&mut self.is_missed, member.state == MemberState::Missed);
-        if self.addresses != member.addresses || was_missed && !self.is_missed {
+        let was_unreachable =
+            std::mem::replace(&mut self.is_unreachable, member.state == MemberState::Missed);
+        if self.addresses != member.addresses || was_unreachable && !self.is_unreachable {
             self.addresses.clone_from(&member.addresses);
-            self.seen = now;
+            self.last_seen = now;
             self.retry_now(now, jitter);
         }
     }
 
     /// Returns the dial priority of an absent member, or `None` for any other member. The priority is the fraction of
     /// its absence that has passed since the last dial. So dials become rarer over time, but never stop.
-    fn rank(&self, now: Duration, patience: Duration) -> Option<(u128, Duration)> {
-        let absence = now.saturating_sub(self.seen);
-        let tried = self.tried?;
-        if !self.is_missed && absence < 4 * patience {
+    fn priority(&self, now: Duration, redial_delay: Duration) -> Option<(u128, Duration)> {
+        let absence = now.saturating_sub(self.last_seen);
+        let tried = self.last_attempt?;
+        if !self.is_unreachable && absence < 4 * redial_delay {
             return None;
         }
         let untried = now.saturating_sub(tried);
         let share = ((untried.as_nanos() + 1) << 32) / (absence.as_nanos() + 1);
-        Some((share, self.seen))
+        Some((share, self.last_seen))
     }
 }
 
-fn shortest(mut backoff: Backoff) -> Duration {
+fn initial_delay(mut backoff: Backoff) -> Duration {
     backoff.reset();
-    backoff.failed()
+    backoff.next_delay()
 }
 
 /// The members to dial now, and the time of the next plan.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub(crate) now: Vec<Member>,
-    pub(crate) then: Option<Duration>,
+    pub(crate) dial_now: Vec<Member>,
+    pub(crate) next_at: Option<Duration>,
 }
 
-impl Calls {
+impl DialSchedule {
     pub(crate) fn new(config: &Config, backoff: Backoff) -> Self {
         Self {
-            own: config.name.clone(),
+            local_name: config.name.clone(),
             backoff,
-            patience: config.missed_after / 2,
-            most_dialled: config.most_dialled(),
+            redial_delay: config.missed_after / 2,
+            dial_limit: config.dial_limit(),
             reserve: if config.few_links { config.max_peers } else { 0 },
             members: BTreeMap::new(),
-            strangers: Allowance::default(),
-            absent: TokenBucket::default(),
+            first_dials: FirstDialLimiter::default(),
+            absent_budget: TokenBucket::default(),
             turns: 0,
         }
     }
@@ -163,46 +164,47 @@ impl Calls {
     ) -> Plan {
         let mut plan = self.choose(wanted, links, barred, now, jitter);
         let has_reserve = links.len() < self.reserve;
-        let room = self.most_dialled.saturating_sub(links.len()).max(has_reserve.into());
-        self.limit(&mut plan.now, room, now);
+        let capacity = self.dial_limit.saturating_sub(links.len()).max(has_reserve.into());
+        self.limit(&mut plan.dial_now, capacity, now);
         plan
     }
 
     /// Keeps the members that may be dialled. The others stay due.
-    fn limit(&mut self, due: &mut Vec<Member>, mut room: usize, now: Duration) {
-        let pause = self.backoff.longest() / ABSENT_CALLS;
-        let chosen = self.choose_absent(due, pause, now);
+    fn limit(&mut self, due: &mut Vec<Member>, mut capacity: usize, now: Duration) {
+        let interval = self.backoff.longest() / ABSENT_DIALS;
+        let chosen = self.choose_absent(due, interval, now);
         due.retain(|member| {
-            let Some(call) = self.members.get_mut(&member.name) else { return false };
+            let Some(dial) = self.members.get_mut(&member.name) else { return false };
             let is_chosen = chosen.as_ref() == Some(&member.name);
-            let is_allowed = is_chosen || call.rank(now, self.patience).is_none();
-            call.is_under_way = room > 0 && is_allowed && (call.was_ever_linked || self.strangers.take(now));
-            if !call.is_under_way {
+            let is_allowed = is_chosen || dial.priority(now, self.redial_delay).is_none();
+            dial.is_active =
+                capacity > 0 && is_allowed && (dial.was_ever_linked || self.first_dials.try_acquire(now));
+            if !dial.is_active {
                 return false;
             }
-            room -= 1;
-            call.tried = Some(now);
-            call.charged = pause.saturating_mul(if is_chosen { member.addresses.len() as u32 } else { 0 });
-            self.absent.charge(call.charged, now);
+            capacity -= 1;
+            dial.last_attempt = Some(now);
+            dial.charged = interval.saturating_mul(if is_chosen { member.addresses.len() as u32 } else { 0 });
+            self.absent_budget.charge(dial.charged, now);
             self.turns = self.turns.wrapping_add(is_chosen.into());
             true
         });
     }
 
     /// Returns the absent member to dial next, if the budget allows a dial.
-    fn choose_absent(&self, due: &[Member], pause: Duration, now: Duration) -> Option<String> {
-        let is_turn_of_stopped = self.turns % STOPPED_TURN == STOPPED_TURN - 1;
+    fn choose_absent(&self, due: &[Member], interval: Duration, now: Duration) -> Option<String> {
+        let prefers_stopped = self.turns % STOPPED_TURN == STOPPED_TURN - 1;
         let ranks = due.iter().filter_map(|member| {
-            let (share, seen) = self.members.get(&member.name)?.rank(now, self.patience)?;
+            let (share, seen) = self.members.get(&member.name)?.priority(now, self.redial_delay)?;
             // Every second dial goes to the most recently lost member, however many older ones wait.
             let share = if self.turns.is_multiple_of(2) { 0 } else { share };
-            Some((member.has_stopped == is_turn_of_stopped, share, seen, &member.name, member.has_stopped))
+            Some((member.has_stopped == prefers_stopped, share, seen, &member.name, member.has_stopped))
         });
         let (.., name, has_stopped) = ranks.max()?;
         // A dial to a stopped member must leave budget for one more, so that it does not delay reconnecting after a
         // partition.
-        let allowed = if has_stopped && !is_turn_of_stopped { Duration::ZERO } else { pause };
-        (self.absent.debt(now) <= allowed).then(|| name.clone())
+        let allowed = if has_stopped && !prefers_stopped { Duration::ZERO } else { interval };
+        (self.absent_budget.debt(now) <= allowed).then(|| name.clone())
     }
 
     /// Returns the members that are due. The one with the longest wait comes first.
@@ -216,85 +218,85 @@ impl Calls {
     ) -> Plan {
         let mut known = std::mem::take(&mut self.members);
         let mut due = Vec::new();
-        let mut then = None;
+        let mut next_at = None;
         for member in members {
             let is_linked = links.contains(&member.name);
             let old = known.remove(&member.name);
-            let mut call = old.unwrap_or_else(|| self.first(&member, now, jitter));
-            call.update(&member, now, jitter);
+            let mut dial = old.unwrap_or_else(|| self.initial_state(&member, now, jitter));
+            dial.update(&member, now, jitter);
             if is_linked {
-                call.seen = now;
-                self.absent.refund(std::mem::take(&mut call.charged));
-                call.tried = Some(now);
+                dial.last_seen = now;
+                self.absent_budget.refund(std::mem::take(&mut dial.charged));
+                dial.last_attempt = Some(now);
             }
-            if call.is_linked && !is_linked && !call.is_under_way {
+            if dial.is_linked && !is_linked && !dial.is_active {
                 // The side that had dialled dials again.
-                call.due = now + jitter(self.patience);
-                call.backoff.reset();
+                dial.due = now + jitter(self.redial_delay);
+                dial.backoff.reset();
             }
-            if is_linked && !std::mem::replace(&mut call.was_ever_linked, true) {
-                self.strangers.give_back();
+            if is_linked && !std::mem::replace(&mut dial.was_ever_linked, true) {
+                self.first_dials.refund();
             }
-            call.is_linked = is_linked;
-            let needs_call = !is_linked && !call.is_under_way;
-            if needs_call && !member.addresses.is_empty() && !barred.contains(&member.name) {
-                if call.due <= now {
-                    call.is_under_way = true;
-                    due.push((call.due, member.clone()));
+            dial.is_linked = is_linked;
+            let needs_dial = !is_linked && !dial.is_active;
+            if needs_dial && !member.addresses.is_empty() && !barred.contains(&member.name) {
+                if dial.due <= now {
+                    dial.is_active = true;
+                    due.push((dial.due, member.clone()));
                 } else {
-                    then = Some(then.map_or(call.due, |then: Duration| then.min(call.due)));
+                    next_at = Some(next_at.map_or(dial.due, |then: Duration| then.min(dial.due)));
                 }
             }
-            self.members.insert(member.name, call);
+            self.members.insert(member.name, dial);
         }
         // Keep the attempts for members that the table no longer has, until they end.
-        let ending = known.into_iter().filter(|(_, call)| call.is_under_way);
+        let ending = known.into_iter().filter(|(_, dial)| dial.is_active);
         self.members.extend(ending);
         due.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
-        Plan { now: due.into_iter().map(|(_, member)| member).collect(), then }
+        Plan { dial_now: due.into_iter().map(|(_, member)| member).collect(), next_at }
     }
 
     /// Returns the schedule of a new member.
-    fn first(&self, member: &Member, now: Duration, jitter: Jitter<'_>) -> Call {
-        let head_start = if self.own < member.name { Duration::ZERO } else { HEAD_START };
-        let is_missed = member.state == MemberState::Missed;
-        Call {
+    fn initial_state(&self, member: &Member, now: Duration, jitter: Jitter<'_>) -> DialState {
+        let head_start = if self.local_name < member.name { Duration::ZERO } else { HEAD_START };
+        let is_unreachable = member.state == MemberState::Missed;
+        DialState {
             addresses: member.addresses.clone(),
-            is_missed,
-            seen: now,
-            tried: is_missed.then_some(now),
+            is_unreachable,
+            last_seen: now,
+            last_attempt: is_unreachable.then_some(now),
             charged: Duration::ZERO,
             is_linked: false,
             was_ever_linked: false,
-            is_under_way: false,
+            is_active: false,
             backoff: self.backoff,
-            due: now + head_start + jitter(shortest(self.backoff)),
+            due: now + head_start + jitter(initial_delay(self.backoff)),
         }
     }
 
     /// Returns the members whose attempt has not ended, and whether each had a link at the last plan.
     #[cfg(feature = "sim")]
-    pub(crate) fn under_way(&self) -> Vec<(String, bool)> {
-        let under_way = self.members.iter().filter(|(_, call)| call.is_under_way);
-        under_way.map(|(name, call)| (name.clone(), call.is_linked)).collect()
+    pub(crate) fn active_dials(&self) -> Vec<(String, bool)> {
+        let active = self.members.iter().filter(|(_, dial)| dial.is_active);
+        active.map(|(name, dial)| (name.clone(), dial.is_linked)).collect()
     }
 
     /// Records a failed attempt or the end of its link.
     pub(crate) fn ended(&mut self, name: &str, was_linked: bool, now: Duration, jitter: Jitter<'_>) {
-        let Some(call) = self.members.get_mut(name) else { return };
-        call.is_under_way = false;
-        call.is_linked = false;
+        let Some(dial) = self.members.get_mut(name) else { return };
+        dial.is_active = false;
+        dial.is_linked = false;
         if was_linked {
-            call.backoff.reset();
+            dial.backoff.reset();
         }
-        call.due = now + jitter(call.backoff.failed());
+        dial.due = now + jitter(dial.backoff.next_delay());
     }
 
     /// Makes all members due soon, because the network may work again.
     #[cfg(feature = "quic")]
     pub(crate) fn retry_now(&mut self, now: Duration, jitter: Jitter<'_>) {
-        for call in self.members.values_mut() {
-            call.retry_now(now, jitter);
+        for dial in self.members.values_mut() {
+            dial.retry_now(now, jitter);
         }
     }
 }
@@ -303,14 +305,14 @@ impl Calls {
 ///
 /// The side that dialled closes a link. It waits first, so that a briefly unreachable member keeps its links. A node
 /// with many links also closes incoming ones, so it always has capacity for new members that know only this node.
-pub(crate) fn spare_link_ends(
+pub(crate) fn spare_link_deadline(
     since: Duration,
     has_dialled: bool,
     links: usize,
     config: &Config,
 ) -> Option<Duration> {
     if links > config.max_peers / 2 {
-        return Some(since.saturating_add(config.missed_after.min(CROWDED)));
+        return Some(since.saturating_add(config.missed_after.min(CROWDED_LINGER)));
     }
     has_dialled.then(|| since.saturating_add(config.missed_after))
 }
@@ -321,16 +323,21 @@ mod tests {
 
     const MIN: Duration = Duration::from_millis(100);
     const MAX: Duration = Duration::from_millis(800);
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const REDIAL_DELAY: Duration = Duration::from_secs(5);
 
-    fn calls(own: &str) -> Calls {
+    fn calls(own: &str) -> DialSchedule {
         let mut config = Config::new("c");
-        (config.name, config.missed_after) = (own.to_owned(), 2 * PATIENCE);
-        Calls::new(&config, Backoff::new(MIN, MAX))
+        (config.name, config.missed_after) = (own.to_owned(), 2 * REDIAL_DELAY);
+        DialSchedule::new(&config, Backoff::new(MIN, MAX))
     }
 
     /// Plans without jitter.
-    fn chosen(calls: &mut Calls, members: &[(&str, &str)], linked: &[&str], now: Duration) -> Vec<String> {
+    fn chosen(
+        calls: &mut DialSchedule,
+        members: &[(&str, &str)],
+        linked: &[&str],
+        now: Duration,
+    ) -> Vec<String> {
         let member = |(name, address): &(&str, &str)| Member {
             name: (*name).to_owned(),
             addresses: address.split_terminator(',').map(str::to_owned).collect(),
@@ -340,7 +347,7 @@ mod tests {
         let links = linked.iter().map(|name| (*name).to_owned()).collect();
         let barred = BTreeSet::from(["barred".to_owned()]);
         let plan = calls.plan(members.iter().map(member).collect(), &links, &barred, now, &mut |pause| pause);
-        plan.now.into_iter().map(|member| member.name).collect()
+        plan.dial_now.into_iter().map(|member| member.name).collect()
     }
 
     #[test]
@@ -358,12 +365,12 @@ mod tests {
         calls.ended("z", true, lost, &mut |pause| pause);
         assert!(chosen(&mut calls, &members, &[], lost).is_empty());
         assert_eq!(chosen(&mut calls, &members, &[], lost + MIN), ["z"]);
-        assert_eq!(chosen(&mut calls, &members, &[], lost + PATIENCE), ["a"]);
+        assert_eq!(chosen(&mut calls, &members, &[], lost + REDIAL_DELAY), ["a"]);
     }
 
     #[test]
     fn absent_members_share_one_budget_which_prefers_the_latest_loss() {
-        let mut calls = Calls::new(&Config::new("c"), Backoff::new(MIN, Duration::from_secs(30)));
+        let mut calls = DialSchedule::new(&Config::new("c"), Backoff::new(MIN, Duration::from_secs(30)));
         let mut counts = BTreeMap::<String, u32>::new();
         for second in 0..7_200 {
             let now = Duration::from_secs(second);
@@ -374,7 +381,9 @@ mod tests {
                 state: if at % 2 == 0 { MemberState::Missed } else { MemberState::Here },
                 has_stopped: false,
             });
-            for member in calls.plan(members.collect(), &[].into(), &[].into(), now, &mut |pause| pause).now {
+            for member in
+                calls.plan(members.collect(), &[].into(), &[].into(), now, &mut |pause| pause).dial_now
+            {
                 calls.ended(&member.name, false, now, &mut |pause| pause);
                 *counts.entry(member.name).or_default() += u32::from(second >= 3_600);
             }

@@ -18,20 +18,20 @@ const RINGS: u64 = 4;
 /// The other members in the order of each ring, as seen from one node.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Rings {
-    places: BTreeSet<RingPosition>,
+    positions: BTreeSet<RingPosition>,
 }
 
 /// The number of a ring, the distance from this node to a member on it, and the member's name.
 type RingPosition = (u64, u64, Arc<str>);
 
 impl Rings {
-    pub(in crate::proto) fn insert(&mut self, own: &str, name: &str) {
-        self.places.extend(places(own, name));
+    pub(in crate::proto) fn insert(&mut self, local: &str, name: &str) {
+        self.positions.extend(positions(local, name));
     }
 
-    pub(in crate::proto) fn remove(&mut self, own: &str, name: &str) {
-        for place in places(own, name) {
-            self.places.remove(&place);
+    pub(in crate::proto) fn remove(&mut self, local: &str, name: &str) {
+        for position in positions(local, name) {
+            self.positions.remove(&position);
         }
     }
 
@@ -42,40 +42,42 @@ impl Rings {
     /// are neighbours.
     pub(in crate::proto) fn neighbours(
         &self,
-        least: usize,
-        answers: impl Fn(&str) -> bool,
+        min_reachable: usize,
+        is_reachable: impl Fn(&str) -> bool,
     ) -> BTreeSet<&str> {
         let mut chosen = BTreeSet::new();
         for ring in 0..RINGS {
-            let ways: [&mut dyn Iterator<Item = &str>; 2] =
+            let directions: [&mut dyn Iterator<Item = &str>; 2] =
                 [&mut self.ring(ring), &mut self.ring(ring).rev()];
-            for way in ways {
-                for name in way {
+            for direction in directions {
+                for name in direction {
                     chosen.insert(name);
-                    if answers(name) {
+                    if is_reachable(name) {
                         break;
                     }
                 }
             }
         }
-        let mut answering = chosen.iter().filter(|name| answers(name)).count();
+        let mut reachable = chosen.iter().filter(|name| is_reachable(name)).count();
         for name in self.ring(0) {
-            if answering >= least {
+            if reachable >= min_reachable {
                 break;
             }
-            answering += usize::from(chosen.insert(name) && answers(name));
+            reachable += usize::from(chosen.insert(name) && is_reachable(name));
         }
         chosen
     }
 
     fn ring(&self, ring: u64) -> impl DoubleEndedIterator<Item = &str> {
-        self.places.range((ring, 0, Arc::default())..(ring + 1, 0, Arc::default())).map(|(.., name)| &**name)
+        self.positions
+            .range((ring, 0, Arc::default())..(ring + 1, 0, Arc::default()))
+            .map(|(.., name)| &**name)
     }
 }
 
-fn places(own: &str, name: &str) -> impl Iterator<Item = RingPosition> {
+fn positions(local: &str, name: &str) -> impl Iterator<Item = RingPosition> {
     let shared: Arc<str> = name.into();
-    (0..RINGS).map(move |ring| (ring, hash(ring, name).wrapping_sub(hash(ring, own)), shared.clone()))
+    (0..RINGS).map(move |ring| (ring, hash(ring, name).wrapping_sub(hash(ring, local)), shared.clone()))
 }
 
 fn hash(ring: u64, name: &str) -> u64 {

@@ -10,27 +10,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::mux::PROBE_LIFE;
+use super::mux::PROBE_TTL;
 use crate::proto::digest::{Digest, FENCE, Key, Range};
 use crate::proto::status::PeerStatus;
-use crate::proto::tombstones::twin;
+use crate::proto::tombstones::paired_key;
 
 /// The maximum number of ranges that one comparison requests. A million documents need a sixteenth of it.
-const MAX_ASKED: usize = 1 << 20;
+const MAX_REQUESTED: usize = 1 << 20;
 /// The maximum number of deferred documents that a host tracks. It accepts no more documents than that from its peers.
 const MAX_DEFERRED: usize = 1 << 20;
 /// If no missing document arrives for this long, the hosts compare again. The peer may have forgotten the document.
-pub(super) const STALLED: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The documents that one peer lacks, and those that this host lacks. It outlives a link.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// Documents with data that the peer has not acknowledged.
-    unconfirmed: BTreeMap<Key, Lag>,
+    unacked: BTreeMap<Key, Lag>,
     /// The entries of `unacked` from before the running comparison.
-    earlier: BTreeMap<Key, Lag>,
+    earlier_unacked: BTreeMap<Key, Lag>,
     /// The lag that the previous incarnation stored, without document names. It counts until the first comparison.
-    recalled: TotalLag,
+    stored_lag: TotalLag,
     /// Documents of which the peer's store lacked data when their engines were last connected.
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
@@ -49,17 +49,17 @@ pub(crate) struct Backlog {
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
     /// The time at which `missing` last changed, or a chunk of a new document arrived.
-    progressed: Duration,
+    last_progress: Duration,
     /// The ranges whose digests this host has received or requested.
-    asked: BTreeSet<(u8, u32)>,
+    requested: BTreeSet<(u8, u32)>,
     /// The number of fences without a response. `None` until the first fence is sent.
     fences: Option<usize>,
     /// The time of the first fence.
-    begun: Option<Duration>,
+    started_at: Option<Duration>,
     /// The end of the last pause of the process during this comparison.
     resumed: Option<Duration>,
     /// Recent probe results, by the prefix of the probed range.
-    probed: BTreeMap<u32, Probed>,
+    probed: BTreeMap<u32, ProbeResult>,
     /// Missing documents whose substream the peer has closed as absent. Only a further probe shows whether it still has them.
     interrupted: BTreeSet<Key>,
     /// Whether the access rule has changed since the start of the comparison.
@@ -80,11 +80,11 @@ pub(crate) enum Freshness {
 
 /// The result of a probe.
 #[derive(Debug)]
-struct Probed {
-    sent: Duration,
-    answered: Duration,
+struct ProbeResult {
+    sent_at: Duration,
+    received_at: Duration,
     /// The keys of which the peer may still have more.
-    lacked: Vec<Key>,
+    missing: Vec<Key>,
 }
 
 /// The data of one document that a peer has not acknowledged.
@@ -94,7 +94,7 @@ struct Lag {
     /// The number of unacknowledged updates, or at least one while that number is unknown.
     updates: u64,
     /// Whether the peer rejects the document, so that waiting does not help.
-    is_refused: bool,
+    is_rejected: bool,
     /// Whether the comparison at the start of the link found this lag.
     is_old: bool,
 }
@@ -128,8 +128,8 @@ pub(crate) struct TotalLag {
 
 impl Backlog {
     /// Returns the backlog of a peer that had this lag when the host started.
-    pub(crate) fn recalled(lag: TotalLag) -> Self {
-        Self { recalled: lag, ..Self::default() }
+    pub(crate) fn from_stored_lag(lag: TotalLag) -> Self {
+        Self { stored_lag: lag, ..Self::default() }
     }
 
     /// Continues on a new link.
@@ -145,18 +145,18 @@ impl Backlog {
 
     /// Forgets the last comparison. The ages of unacknowledged changes stay.
     pub(super) fn compare_again(&mut self) {
-        let mut earlier = std::mem::take(&mut self.earlier);
-        earlier.append(&mut self.unconfirmed);
+        let mut earlier = std::mem::take(&mut self.earlier_unacked);
+        earlier.append(&mut self.unacked);
         let unstored = std::mem::take(&mut self.unstored);
         let mut earlier_new = std::mem::take(&mut self.earlier_new);
         earlier_new.append(&mut self.new);
         *self = Self {
-            earlier,
+            earlier_unacked: earlier,
             earlier_new,
             unstored,
             deferred: std::mem::take(&mut self.deferred),
             tombstones: std::mem::take(&mut self.tombstones),
-            recalled: self.recalled,
+            stored_lag: self.stored_lag,
             found_new: self.found_new,
             is_final: self.is_final,
             ..Self::default()
@@ -164,50 +164,53 @@ impl Backlog {
     }
 
     /// Returns whether to request the peer's digests of a range. Returns `true` at most once for each range.
-    pub(super) fn ask(&mut self, range: Range) -> bool {
-        let has_room = self.asked.len() < MAX_ASKED;
-        !self.is_compared() && range != FENCE && has_room && self.asked.insert((range.depth, range.prefix))
+    pub(super) fn try_request(&mut self, range: Range) -> bool {
+        let has_capacity = self.requested.len() < MAX_REQUESTED;
+        !self.is_compared()
+            && range != FENCE
+            && has_capacity
+            && self.requested.insert((range.depth, range.prefix))
     }
 
     pub(super) fn fence_sent(&mut self, now: Duration) {
-        self.begun.get_or_insert(now);
+        self.started_at.get_or_insert(now);
         *self.fences.get_or_insert(0) += 1;
     }
 
-    pub(super) fn fence_answered(&mut self) {
+    pub(super) fn fence_acked(&mut self) {
         self.fences = self.fences.map(|fences| fences.saturating_sub(1));
         if self.is_compared() {
-            self.earlier.clear();
+            self.earlier_unacked.clear();
             self.earlier_new.clear();
-            self.asked.clear();
-            self.recalled = TotalLag::default();
+            self.requested.clear();
+            self.stored_lag = TotalLag::default();
         }
     }
 
     /// Records that the peer may lack data of a document.
-    pub(super) fn peer_lacks(&mut self, key: Key, now: Duration) {
+    pub(super) fn mark_peer_behind(&mut self, key: Key, now: Duration) {
         let is_comparing = !self.is_compared();
         let lag = self.lag_of(key, now);
-        lag.is_refused = false;
+        lag.is_rejected = false;
         lag.is_old |= is_comparing;
     }
 
     /// Returns whether the peer may lack data of a document from before the link.
     pub(super) fn lacks_old(&self, key: &Key) -> bool {
-        !self.is_compared() || self.unconfirmed.get(key).is_some_and(|lag| lag.is_old)
+        !self.is_compared() || self.unacked.get(key).is_some_and(|lag| lag.is_old)
     }
 
     /// Records that this host may lack some or all data of a document.
-    pub(super) fn host_lacks(&mut self, key: Key, now: Duration) {
+    pub(super) fn mark_missing(&mut self, key: Key, now: Duration) {
         if !self.is_compared() {
             self.missing.insert(key);
-            self.progressed = now;
+            self.last_progress = now;
         }
     }
 
     /// Records documents that this host lacks entirely. Returns whether they are the first such documents from this
     /// peer.
-    pub(super) fn note_new(&mut self, keys: &[Key]) -> bool {
+    pub(super) fn record_new(&mut self, keys: &[Key]) -> bool {
         if self.is_compared() || keys.is_empty() {
             return false;
         }
@@ -218,13 +221,13 @@ impl Backlog {
     }
 
     /// Records the result of a probe.
-    pub(super) fn probe_answered(&mut self, range: Range, sent: Duration, lacked: Vec<Key>, now: Duration) {
-        self.interrupted.retain(|key| !range.contains(key) || lacked.contains(key));
-        self.probed.insert(range.prefix, Probed { sent, answered: now, lacked });
+    pub(super) fn record_probe(&mut self, range: Range, sent_at: Duration, missing: Vec<Key>, now: Duration) {
+        self.interrupted.retain(|key| !range.contains(key) || missing.contains(key));
+        self.probed.insert(range.prefix, ProbeResult { sent_at, received_at: now, missing });
     }
 
     pub(super) fn forget_probes(&mut self, now: Duration) {
-        self.probed.retain(|_, probe| now < probe.answered + PROBE_LIFE);
+        self.probed.retain(|_, probe| now < probe.received_at + PROBE_TTL);
     }
 
     /// Records that the peer has closed a substream as absent. A peer also does that for a copy that survives a
@@ -233,19 +236,19 @@ impl Backlog {
     pub(super) fn closed_as_absent(&mut self, key: Key) {
         if !self.interrupted.remove(&key) && self.freshness(&key, None, None) == Freshness::Stale {
             self.interrupted.insert(key);
-            self.probed.remove(&Range::around(&key).prefix);
+            self.probed.remove(&Range::containing(&key).prefix);
         }
     }
 
     /// Records the end of a process pause, which invalidates all probe results.
-    pub(super) fn note_pause(&mut self, resumed: Option<Duration>) {
+    pub(super) fn record_pause(&mut self, resumed: Option<Duration>) {
         self.resumed = resumed;
         self.probed.clear();
     }
 
     /// Returns whether a pause that ended at this time is new to this link.
     pub(super) fn predates(&self, resumed: Option<Duration>) -> bool {
-        self.begun.max(self.resumed) < resumed
+        self.started_at.max(self.resumed) < resumed
     }
 
     /// Compares a name with its state on the peer at `since`, or else at the start of the link. Knowledge from before the end
@@ -259,14 +262,14 @@ impl Backlog {
         if self.predates(resumed) {
             return Freshness::Unknown;
         }
-        let keys = [*key, twin(*key)];
+        let keys = [*key, paired_key(*key)];
         let is_missing = keys.iter().any(|key| self.is_missing(key)) || self.interrupted.contains(key);
-        if since.is_none() && self.is_compared() && self.begun >= resumed && !is_missing {
+        if since.is_none() && self.is_compared() && self.started_at >= resumed && !is_missing {
             return Freshness::Current;
         }
-        let probe = self.probed.get(&Range::around(key).prefix);
-        match probe.filter(|probe| Some(probe.sent) >= since.max(resumed)) {
-            Some(probe) if keys.iter().any(|key| probe.lacked.contains(key)) => Freshness::Stale,
+        let probe = self.probed.get(&Range::containing(key).prefix);
+        match probe.filter(|probe| Some(probe.sent_at) >= since.max(resumed)) {
+            Some(probe) if keys.iter().any(|key| probe.missing.contains(key)) => Freshness::Stale,
             Some(_) => Freshness::Current,
             None if is_missing => Freshness::Stale,
             None => Freshness::Unknown,
@@ -274,7 +277,7 @@ impl Backlog {
     }
 
     pub(super) fn chunk_arrived(&mut self, at: Duration) {
-        self.progressed = self.progressed.max(at);
+        self.last_progress = self.last_progress.max(at);
     }
 
     /// Records that one of the hosts had no memory for a document.
@@ -298,22 +301,23 @@ impl Backlog {
     }
 
     /// Records new updates of a document whose engine is not connected to the peer.
-    pub(crate) fn changed(&mut self, key: Key, updates: u64, now: Duration) {
+    pub(crate) fn record_updates(&mut self, key: Key, updates: u64, now: Duration) {
         if !self.is_final {
-            let known = self.unconfirmed.get(&key).or(self.earlier.get(&key)).map_or(0, |lag| lag.updates);
+            let known =
+                self.unacked.get(&key).or(self.earlier_unacked.get(&key)).map_or(0, |lag| lag.updates);
             self.lag_of(key, now).updates = known + updates;
         }
     }
 
     /// Updates the lag of a document from its engine's status of the peer.
-    pub(super) fn measured(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
+    pub(super) fn update_lag(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
         if has_all {
             self.interrupted.remove(&key);
-            self.received(&key, now);
+            self.mark_received(&key, now);
         }
         let updates = peer.lag_updates.unwrap_or(1);
         if updates == 0 {
-            self.delivered(&key);
+            self.mark_delivered(&key);
         } else if !self.is_final || self.lacks(&key) {
             let lag = self.lag_of(key, now);
             lag.updates = updates;
@@ -327,7 +331,7 @@ impl Backlog {
     }
 
     /// Records whether the peer's store has a document. A peer receives data before it stores it.
-    pub(crate) fn stored(&mut self, key: Key, is_stored: bool) {
+    pub(crate) fn set_stored(&mut self, key: Key, is_stored: bool) {
         if is_stored {
             self.unstored.remove(&key);
         } else if !self.is_final || self.lacks(&key) {
@@ -336,20 +340,20 @@ impl Backlog {
     }
 
     /// Records that both hosts have the same state of a document.
-    pub(crate) fn equal(&mut self, key: &Key, now: Duration) {
-        self.delivered(key);
-        self.received(key, now);
+    pub(crate) fn mark_equal(&mut self, key: &Key, now: Duration) {
+        self.mark_delivered(key);
+        self.mark_received(key, now);
     }
 
     /// Records that one of the hosts no longer has a document.
     pub(crate) fn forget(&mut self, key: &Key, now: Duration) {
-        self.equal(key, now);
+        self.mark_equal(key, now);
         self.unstored.remove(key);
     }
 
     /// Records that both hosts have deleted a document. The key stays deferred, because a re-created document of that
     /// name can be waiting.
-    pub(super) fn deleted(&mut self, key: &Key, now: Duration) {
+    pub(super) fn mark_deleted(&mut self, key: &Key, now: Duration) {
         self.interrupted.remove(key);
         let deferred = self.deferred.remove_entry(key);
         self.forget(key, now);
@@ -357,26 +361,26 @@ impl Backlog {
     }
 
     /// Records that this host has dropped its copy of a document. The peer can have a re-created document of that name.
-    pub(super) fn dropped(&mut self, key: &Key) {
-        self.delivered(key);
+    pub(super) fn mark_dropped(&mut self, key: &Key) {
+        self.mark_delivered(key);
         self.unstored.remove(key);
     }
 
     /// Records that the hosts do not exchange a document, or only in one direction.
-    pub(super) fn refused(&mut self, key: &Key, now: Duration) {
-        self.received(key, now);
+    pub(super) fn mark_rejected(&mut self, key: &Key, now: Duration) {
+        self.mark_received(key, now);
         if self.unstored.remove(key) {
             self.lag_of(*key, now);
         }
-        if let Some(lag) = self.unconfirmed.get_mut(key) {
-            lag.is_refused = true;
+        if let Some(lag) = self.unacked.get_mut(key) {
+            lag.is_rejected = true;
         }
     }
 
     /// Records that the exchange of a document has failed. The hosts retry later.
-    pub(super) fn failed(&mut self, key: &Key, now: Duration) {
+    pub(super) fn mark_failed(&mut self, key: &Key, now: Duration) {
         let is_missing = self.missing.contains(key) || self.failed.get(key) == Some(&true);
-        self.refused(key, now);
+        self.mark_rejected(key, now);
         self.failed.insert(*key, is_missing);
     }
 
@@ -415,12 +419,12 @@ impl Backlog {
     }
 
     /// Records that the peer keeps no tombstones.
-    pub(super) fn tombstones_refused(&mut self) {
+    pub(super) fn disable_tombstones(&mut self) {
         self.tombstones = TombstoneLag::default();
     }
 
     /// Records that the peer has stored the tombstones up to this flush number.
-    pub(super) fn flushed(&mut self, number: u64) {
+    pub(super) fn record_flush(&mut self, number: u64) {
         let lag = &mut self.tombstones;
         if number > lag.flushed {
             lag.flushed = number;
@@ -447,12 +451,13 @@ impl Backlog {
 
     /// Returns the missing documents if none has arrived for a long time.
     pub(super) fn overdue(&self, now: Duration) -> Option<&BTreeSet<Key>> {
-        let is_overdue = self.is_compared() && !self.missing.is_empty() && now >= self.progressed + STALLED;
+        let is_overdue =
+            self.is_compared() && !self.missing.is_empty() && now >= self.last_progress + STALL_TIMEOUT;
         is_overdue.then_some(&self.missing)
     }
 
     /// Gives up the [overdue](Self::overdue) documents, and returns them.
-    pub(super) fn stalled(&mut self, now: Duration) -> Option<BTreeSet<Key>> {
+    pub(super) fn take_overdue(&mut self, now: Duration) -> Option<BTreeSet<Key>> {
         self.overdue(now)?;
         Some(std::mem::take(&mut self.missing))
     }
@@ -465,7 +470,7 @@ impl Backlog {
     /// Returns whether either side can still lack data from before the link.
     #[cfg(feature = "quic")]
     pub(crate) fn is_catching_up(&self) -> bool {
-        !self.is_compared() || !self.missing.is_empty() || self.unconfirmed.values().any(|lag| lag.is_old)
+        !self.is_compared() || !self.missing.is_empty() || self.unacked.values().any(|lag| lag.is_old)
     }
 
     /// Returns the number of documents that the comparison found, and that have not arrived yet.
@@ -498,12 +503,12 @@ impl Backlog {
         self.new.contains(key)
     }
 
-    pub(crate) fn begun(&self) -> Option<Duration> {
-        self.begun
+    pub(crate) fn started_at(&self) -> Option<Duration> {
+        self.started_at
     }
 
-    pub(crate) fn progressed(&self) -> Duration {
-        self.progressed
+    pub(crate) fn last_progress(&self) -> Duration {
+        self.last_progress
     }
 
     pub(crate) fn missing_keys(&self) -> impl Iterator<Item = Key> {
@@ -527,7 +532,7 @@ impl Backlog {
 
     /// Returns whether a probe has found a document, and it has not arrived since.
     pub(crate) fn is_found(&self, key: &Key) -> bool {
-        self.probed.get(&Range::around(key).prefix).is_some_and(|probe| probe.lacked.contains(key))
+        self.probed.get(&Range::containing(key).prefix).is_some_and(|probe| probe.missing.contains(key))
     }
 
     /// Returns whether a document was missing when its exchange failed.
@@ -556,7 +561,7 @@ impl Backlog {
 
     /// Returns the documents that the peer lacks and accepts.
     pub(super) fn awaited(&self) -> impl Iterator<Item = Key> {
-        self.unconfirmed.iter().filter(|(_, lag)| !lag.is_refused).map(|(key, _)| *key)
+        self.unacked.iter().filter(|(_, lag)| !lag.is_rejected).map(|(key, _)| *key)
     }
 
     /// Returns whether the peer may have a tombstone in memory only.
@@ -579,7 +584,7 @@ impl Backlog {
 
     /// Returns whether the peer is known to lack data of a document.
     pub(crate) fn lacks(&self, key: &Key) -> bool {
-        self.unconfirmed.contains_key(key) || self.earlier.contains_key(key)
+        self.unacked.contains_key(key) || self.earlier_unacked.contains_key(key)
     }
 
     /// Returns the documents that the peer may have in memory only.
@@ -588,43 +593,47 @@ impl Backlog {
     }
 
     pub(crate) fn total(&self, now: Duration) -> TotalLag {
-        let lags = || self.unconfirmed.values().chain(self.earlier.values());
+        let lags = || self.unacked.values().chain(self.earlier_unacked.values());
         // A document in the stored lag may have changed again, so the number of documents is a lower bound.
-        let recalled_age = self.recalled.age.map(|age| age.saturating_add(now));
+        let stored_age = self.stored_lag.age.map(|age| age.saturating_add(now));
         let tombstones = &self.tombstones.unstored;
         let documents = lags().count() + tombstones.keys().filter(|key| !self.lacks(key)).count();
         let updates = lags().map(|lag| lag.updates).chain([tombstones.len() as u64]);
         let oldest = lags().map(|lag| lag.since).chain(tombstones.values().map(|(since, _)| *since)).min();
         TotalLag {
-            documents: documents.max(self.recalled.documents),
-            updates: updates.fold(self.recalled.updates, u64::saturating_add),
-            age: oldest.map(|since| now.saturating_sub(since)).max(recalled_age),
+            documents: documents.max(self.stored_lag.documents),
+            updates: updates.fold(self.stored_lag.updates, u64::saturating_add),
+            age: oldest.map(|since| now.saturating_sub(since)).max(stored_age),
         }
     }
 
     fn lag_of(&mut self, key: Key, now: Duration) -> &mut Lag {
-        let is_refused = self.failed.contains_key(&key);
-        let new =
-            self.earlier.remove(&key).unwrap_or(Lag { since: now, updates: 1, is_refused, is_old: false });
-        self.unconfirmed.entry(key).or_insert(new)
+        let is_rejected = self.failed.contains_key(&key);
+        let new = self.earlier_unacked.remove(&key).unwrap_or(Lag {
+            since: now,
+            updates: 1,
+            is_rejected,
+            is_old: false,
+        });
+        self.unacked.entry(key).or_insert(new)
     }
 
     /// Records that the peer has all local data of a document.
-    pub(super) fn delivered(&mut self, key: &Key) {
-        self.unconfirmed.remove(key);
-        self.earlier.remove(key);
+    pub(super) fn mark_delivered(&mut self, key: &Key) {
+        self.unacked.remove(key);
+        self.earlier_unacked.remove(key);
     }
 
-    fn received(&mut self, key: &Key, now: Duration) {
+    fn mark_received(&mut self, key: &Key, now: Duration) {
         self.failed.remove(key);
         self.deferred.remove(key);
         self.new_arrived(key);
-        if let Some(probe) = self.probed.get_mut(&Range::around(key).prefix) {
-            probe.lacked.retain(|other| other != key);
+        if let Some(probe) = self.probed.get_mut(&Range::containing(key).prefix) {
+            probe.missing.retain(|other| other != key);
         }
         if self.missing.remove(key) {
             self.arrived += 1;
-            self.progressed = now;
+            self.last_progress = now;
         }
     }
 }

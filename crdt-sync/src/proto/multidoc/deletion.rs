@@ -6,13 +6,13 @@
 //! A host pushes a changed tombstone to all its peers. The comparison finds any missed tombstones, as it does for
 //! documents.
 
-use super::mux::{CloseReason, Report, Terms};
+use super::mux::{CloseReason, Terms, TombstoneReport};
 use super::policy::{self, LinkContext, tombstone_report};
 use crate::proto::digest::Key;
-use crate::proto::tombstones::twin;
+use crate::proto::tombstones::paired_key;
 
 /// Returns whether the peer's terms name the same deletions as this host, so that a substream may begin.
-pub(crate) fn agrees(link: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
+pub(crate) fn has_same_deletions(link: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
     let key = link.key_of(name);
     !link.mux(|mux| mux.shares_deletions())
         || link.tombstones(|tombstones| tombstones.record(&key).deletions_hash()) == theirs.deletions
@@ -24,7 +24,7 @@ pub(crate) fn decline(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
     let report = tombstone_report(link, key, Some(name));
     link.mux(|mux| {
-        mux.report(report);
+        mux.send_tombstone(report);
         mux.close(name, CloseReason::Later);
     });
     policy::tombstone_sent(link, key);
@@ -32,13 +32,13 @@ pub(crate) fn decline(link: &mut impl LinkContext, name: &str) {
 
 /// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others, and an
 /// expedited document overtakes the tombstones of the comparison.
-pub(crate) fn begun(link: &mut impl LinkContext, name: &str) {
+pub(crate) fn on_substream_open(link: &mut impl LinkContext, name: &str) {
     let report = tombstone_report(link, link.key_of(name), Some(name));
     let may_lack =
         link.mux(|mux| !mux.keeps_all() || mux.peer_keeps_all() != Some(true) || mux.is_expedited(name));
     if report.record.has_expiry() && may_lack {
         let key = report.key;
-        link.mux(|mux| mux.report(report));
+        link.mux(|mux| mux.send_tombstone(report));
         policy::tombstone_sent(link, key);
     }
 }
@@ -52,24 +52,27 @@ pub(crate) fn interrupt(link: &mut impl LinkContext, name: &str) {
 
 /// Sends a changed tombstone, and adds it to the backlog. After a new deletion, continues the exchange of a copy that has
 /// survived. Call it once for each change and link.
-pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, has_deletion: bool) {
+pub(crate) fn propagate(link: &mut impl LinkContext, key: Key, name: Option<&str>, has_deletion: bool) {
     let report = tombstone_report(link, key, name);
     let now = link.now();
     if has_deletion && !report.has_document {
         // A peer that keeps all documents and tombstones announces when it has dropped its own copy.
-        let reports =
+        let peer_confirms =
             link.mux(|mux| mux.shares_deletions() && mux.keeps_all() && mux.peer_keeps_all() == Some(true));
-        link.backlog(|backlog| if reports { backlog.dropped(&key) } else { backlog.forget(&key, now) });
+        link.backlog(
+            |backlog| if peer_confirms { backlog.mark_dropped(&key) } else { backlog.forget(&key, now) },
+        );
     }
     // The comparison of a new link has not begun.
     let Some(keeps_all) = link.mux(|mux| mux.peer_keeps_all()) else { return };
-    let is_old = link.backlog(|backlog| backlog.is_compared()) && !link.mux(|mux| mux.shares_deletions());
-    let takes = name.map_or(keeps_all, |name| link.may_see(name) && link.mux(|mux| mux.peer_takes(name)));
-    if takes && !is_old {
+    let is_legacy = link.backlog(|backlog| backlog.is_compared()) && !link.mux(|mux| mux.shares_deletions());
+    let is_accepted =
+        name.map_or(keeps_all, |name| link.may_see(name) && link.mux(|mux| mux.peer_accepts(name)));
+    if is_accepted && !is_legacy {
         let flush = link.mux(|mux| {
             match name {
-                Some(_) => mux.report(report),
-                None => mux.owe(key),
+                Some(_) => mux.send_tombstone(report),
+                None => mux.queue_tombstone(key),
             }
             mux.next_flush()
         });
@@ -77,7 +80,7 @@ pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, 
     } else {
         link.backlog(|backlog| backlog.tombstone_withheld(&key));
     }
-    if takes
+    if is_accepted
         && has_deletion
         && let Some(name) = name
     {
@@ -87,22 +90,22 @@ pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, 
 
 /// Updates the backlog and responds after a peer's tombstone was processed. `is_merged` is whether the peer was
 /// permitted to send it.
-pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: bool) {
+pub(crate) fn on_received(link: &mut impl LinkContext, theirs: &TombstoneReport, is_merged: bool) {
     let key = theirs.key;
     let now = link.now();
     let name = theirs.name.clone().or_else(|| link.name_of(&key));
     let ours = tombstone_report(link, key, theirs.name.as_deref());
     link.backlog(|backlog| {
-        backlog.equal(&twin(key), now);
+        backlog.mark_equal(&paired_key(key), now);
         if !theirs.has_document && !ours.has_document {
-            backlog.deleted(&key, now);
+            backlog.mark_deleted(&key, now);
         }
     });
     if !is_merged {
         return;
     }
     if ours.record != theirs.record {
-        link.mux(|mux| mux.report(ours));
+        link.mux(|mux| mux.send_tombstone(ours));
     }
     policy::tombstone_sent(link, key);
     // The peer closes a substream without checking its terms, so it may have closed the substream of a re-created

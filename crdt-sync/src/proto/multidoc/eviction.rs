@@ -9,14 +9,14 @@ use crate::proto::config::Config;
 use crate::proto::machine::Machine;
 
 /// The interval between two searches for idle documents.
-pub(crate) const SWEEP: Duration = Duration::from_millis(200);
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 /// A substream of a document that no program uses ends after this time without changes.
-const COMPARED_IDLE: Duration = Duration::from_secs(1);
+const UNUSED_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The idle timeout of a document without a handle while the memory is full. It also applies to a document that was
 /// opened for a single use.
 pub(crate) const FULL_IDLE: Duration = Duration::from_secs(1);
 /// How long an idle substream waits until both stores have the document, so that its close confirms a durable copy.
-const STORE_PATIENCE: Duration = Duration::from_secs(10);
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the hello of a substream. It is long because the hello can queue behind thousands of other
 /// documents, and the link detects a dead peer by itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -48,9 +48,9 @@ pub(crate) struct Usage {
     /// The time without an access, an update or a new peer.
     pub(crate) idle: Duration,
     /// The idle time after which a document that the application has used is evicted.
-    pub(crate) rest_after: Duration,
+    pub(crate) evict_after: Duration,
     /// Whether a program has read or written it since it was loaded.
-    pub(crate) was_visited: bool,
+    pub(crate) was_accessed: bool,
     /// Whether the program has opened it only for single uses, such as an import.
     pub(crate) was_used_once: bool,
     pub(crate) has_handles: bool,
@@ -69,7 +69,7 @@ pub(crate) struct Usage {
 
 /// The links on which a host opens a substream after an input of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum OfferScope {
     Nobody,
     /// The peers that have the document.
     Holders,
@@ -80,22 +80,22 @@ pub(crate) enum Reach {
 impl Usage {
     /// Returns whether to close a substream. `is_used` tells whether a program on either side uses the document.
     pub(crate) fn closes(&self, is_used: bool) -> bool {
-        let is_idle =
-            self.idle >= self.patience() || !is_used && (self.is_full || self.idle >= COMPARED_IDLE);
-        self.is_settled && is_idle && (self.is_stored || self.idle >= STORE_PATIENCE)
+        let is_idle = self.idle >= self.idle_timeout()
+            || !is_used && (self.is_full || self.idle >= UNUSED_IDLE_TIMEOUT);
+        self.is_settled && is_idle && (self.is_stored || self.idle >= STORE_TIMEOUT)
     }
 
     /// Returns whether to evict the document, as soon as the store has all of it.
     pub(crate) fn evicts(&self) -> bool {
         // A document that no program has used was only compared.
-        let is_recent = self.was_visited && self.idle < self.patience();
+        let is_recent = self.was_accessed && self.idle < self.idle_timeout();
         !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy && !self.awaits_donor()
     }
 
     /// Returns whether the document's substreams only wait for its [idle timeout](Self::idle_timeout).
     #[cfg(feature = "quic")]
-    pub(crate) fn has_silent_peers(&self) -> bool {
-        self.is_settled && self.is_stored && self.idle < self.patience()
+    pub(crate) fn has_idle_peers(&self) -> bool {
+        self.is_settled && self.is_stored && self.idle < self.idle_timeout()
     }
 
     /// Returns whether the document stays loaded for its buffered chunks. Otherwise a state transfer would never
@@ -105,9 +105,9 @@ impl Usage {
     }
 
     /// Returns how long the document may be idle before it is evicted.
-    pub(crate) fn patience(&self) -> Duration {
-        let leaves_early = (self.is_full || self.was_used_once) && !self.has_handles;
-        if leaves_early { self.rest_after.min(FULL_IDLE) } else { self.rest_after }
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        let evicts_early = (self.is_full || self.was_used_once) && !self.has_handles;
+        if evicts_early { self.evict_after.min(FULL_IDLE) } else { self.evict_after }
     }
 }
 
@@ -116,7 +116,7 @@ impl Usage {
 #[derive(Debug, Default)]
 pub(crate) struct Overflow {
     /// The bytes that the last attempt has left in memory.
-    pub(crate) left: usize,
+    pub(crate) remaining: usize,
 }
 
 #[cfg(feature = "quic")]
@@ -124,8 +124,8 @@ impl Overflow {
     /// Returns whether to attempt an eviction. An attempt scans all loaded documents and can fail, so the next one
     /// waits until usage has grown by an eighth of the limit.
     pub(crate) fn is_due(&mut self, bytes: usize, limit: usize) -> bool {
-        self.left = self.left.min(bytes);
-        bytes > limit && bytes - self.left > limit / 8
+        self.remaining = self.remaining.min(bytes);
+        bytes > limit && bytes - self.remaining > limit / 8
     }
 
     /// Selects the least recently used documents to evict, until an eighth of the limit is free. Each candidate has its
@@ -147,14 +147,14 @@ impl Overflow {
     }
 }
 
-impl Reach {
+impl OfferScope {
     /// Chooses the scope from the engine's state:
     ///
     /// - `has_changes`: a peer without a substream lacks a change.
     /// - `seeks_members`: the engine waits for linked members.
     /// - `lacks_peers`: a write lacked escrow rights, which idle hosts grant on a new substream.
-    pub(crate) fn of(is_news: bool, seeks_members: bool, lacks_peers: bool) -> Self {
-        match (lacks_peers, is_news || seeks_members) {
+    pub(crate) fn new(has_changes: bool, seeks_members: bool, lacks_peers: bool) -> Self {
+        match (lacks_peers, has_changes || seeks_members) {
             (true, _) => Self::Everybody,
             (false, true) => Self::Holders,
             (false, false) => Self::Nobody,
@@ -182,11 +182,11 @@ pub(crate) fn is_full_for_peers(used: usize, limit: usize, only_for_peers: impl 
 ///
 /// # Errors
 /// Returns the close reason to send to the peer.
-pub(crate) fn admit(is_known: bool, room: Capacity) -> Result<(), CloseReason<'static>> {
-    if !is_known && !room.keeps_all {
+pub(crate) fn admit(is_known: bool, capacity: Capacity) -> Result<(), CloseReason<'static>> {
+    if !is_known && !capacity.keeps_all {
         return Err(CloseReason::Absent);
     }
-    if room.is_full || !is_known && room.documents >= MAX_DOCUMENTS {
+    if capacity.is_full || !is_known && capacity.documents >= MAX_DOCUMENTS {
         return Err(CloseReason::Later);
     }
     Ok(())
@@ -224,8 +224,8 @@ mod tests {
     fn a_document_for_a_single_use_leaves_early_unless_it_is_open() {
         let usual = Usage {
             idle: FULL_IDLE,
-            rest_after: 30 * FULL_IDLE,
-            was_visited: true,
+            evict_after: 30 * FULL_IDLE,
+            was_accessed: true,
             was_used_once: false,
             has_handles: false,
             has_peers: false,

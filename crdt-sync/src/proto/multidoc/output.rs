@@ -1,13 +1,13 @@
 //! Picks the next frames for the stream of the named documents. The driver and the simulator both call this (I17).
 
-use super::mux::{Next, in_frame};
+use super::mux::{Next, wrap_frame};
 use super::policy::{LinkContext, tombstone_report};
 
 /// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
 /// millisecond under its lock.
-pub(crate) const FRAME: usize = 16 << 10;
+pub(crate) const FRAME_BYTES: usize = 16 << 10;
 /// The bytes that a document may send in one turn, not counting the turn's last frame.
-const SMALL_FRAMES: usize = 1 << 10;
+const TURN_BYTES: usize = 1 << 10;
 
 /// Passes the frames of one turn to `send`. Returns `false` if nothing is pending. Call this only while the stream has
 /// capacity, because a buffered frame can no longer be overtaken. `budget` is the preferred size of a frame.
@@ -25,22 +25,22 @@ pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: im
             let last = link.output(&peer, |engine, id, now| {
                 if let Some(datagram) = engine.poll_datagram(id, now) {
                     bytes += datagram.len();
-                    send(in_frame(number, &datagram, true));
+                    send(wrap_frame(number, &datagram, true));
                 }
-                let was_asking = engine.is_asking(id);
+                let had_request = engine.has_vector_request(id);
                 loop {
                     let frame = engine.poll_transmit(id, budget, now)?;
                     // The data after a version vector request must not inherit that request's priority, so it needs its
                     // own turn.
-                    if bytes + frame.len() > SMALL_FRAMES || was_asking && !engine.is_asking(id) {
+                    if bytes + frame.len() > TURN_BYTES || had_request && !engine.has_vector_request(id) {
                         return Some(frame);
                     }
                     bytes += frame.len();
-                    send(in_frame(number, &frame, false));
+                    send(wrap_frame(number, &frame, false));
                 }
             });
             if let Some(frame) = link.mux(|mux| mux.end_turn(&name, bytes, last, budget)) {
-                send(in_frame(number, &frame, false));
+                send(wrap_frame(number, &frame, false));
             }
         }
     }

@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::comparison::{compare_all, fence, handle_digests, handle_ranges, open_differing};
-use super::backlog::{Backlog, STALLED};
+use self::comparison::{compare_all, handle_digests, handle_ranges, open_differing, send_fence};
+use super::backlog::{Backlog, STALL_TIMEOUT};
 use super::mux::notes::Note;
-use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, Report, Terms};
+use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, Terms, TombstoneReport};
 use crate::proto::digest::{Digest, Key, Range};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
@@ -83,23 +83,23 @@ pub(crate) enum Action<'a, P> {
     /// Report the peer's error, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
     /// Call [`apply_metadata`](crate::proto::duties::links::apply_metadata) before the next frame.
-    Learn(News),
+    Apply(Metadata),
     /// Call [`ack_sync`](crate::proto::duties::expiry::ack_sync).
     Sync(u64),
 }
 
 /// The content of a frame that concerns the whole host.
-pub(crate) enum News {
+pub(crate) enum Metadata {
     Horizon(Horizon),
     Members(Vec<String>),
-    Tombstone(Report),
+    Tombstone(TombstoneReport),
     Note(Times),
 }
 
 /// Data for an engine.
 pub(crate) enum Payload<'a> {
     Frame(&'a [u8]),
-    Long(Vec<u8>),
+    Reassembled(Vec<u8>),
     Early(Vec<u8>),
     Datagram(&'a [u8]),
 }
@@ -113,7 +113,7 @@ impl Payload<'_> {
     pub(crate) fn deliver(&self, engine: &mut Machine, peer: PeerId, now: Now) -> Result<(), PeerError> {
         match self {
             Self::Frame(bytes) => engine.handle_frame(peer, bytes, now),
-            Self::Long(bytes) => engine.handle_frame(peer, bytes, now),
+            Self::Reassembled(bytes) => engine.handle_frame(peer, bytes, now),
             Self::Early(bytes) => {
                 engine.handle_early(peer, bytes, now);
                 Ok(())
@@ -134,9 +134,9 @@ pub(crate) fn handle<'a, H: LinkContext>(
     match link.mux(|mux| mux.handle(frame))? {
         MuxEvent::Nothing => {
             let flushed = link.mux(|mux| mux.flushed());
-            link.backlog(|backlog| backlog.flushed(flushed));
+            link.backlog(|backlog| backlog.record_flush(flushed));
         }
-        MuxEvent::Greeted => greet(link),
+        MuxEvent::Hello => on_hello(link),
         MuxEvent::Ranges(ranges) => handle_ranges(link, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(link, range, &digests),
         MuxEvent::Want(keys) => {
@@ -146,34 +146,34 @@ pub(crate) fn handle<'a, H: LinkContext>(
         }
         MuxEvent::Note(note) => {
             let now = Now { mono: link.now(), wall_ms: link.wall_ms() };
-            let times = if let Note::Standing(theirs) = &note { theirs.times } else { Times::default() };
+            let times = if let Note::Status(theirs) = &note { theirs.times } else { Times::default() };
             link.mux(|mux| mux.notes.receive(note, now));
-            return Ok(Action::Learn(News::Note(times)));
+            return Ok(Action::Apply(Metadata::Note(times)));
         }
-        MuxEvent::Deletes(theirs) => {
-            greet_deleter(link);
-            return Ok(Action::Learn(News::Horizon(theirs)));
+        MuxEvent::KeepsTombstones(theirs) => {
+            on_tombstone_support(link);
+            return Ok(Action::Apply(Metadata::Horizon(theirs)));
         }
-        MuxEvent::Horizon(theirs) => return Ok(Action::Learn(News::Horizon(theirs))),
-        MuxEvent::Members(names) => return Ok(Action::Learn(News::Members(names))),
+        MuxEvent::Horizon(theirs) => return Ok(Action::Apply(Metadata::Horizon(theirs))),
+        MuxEvent::Members(names) => return Ok(Action::Apply(Metadata::Members(names))),
         MuxEvent::Tombstone(report) => {
             if report.name.as_ref().is_some_and(|name| link.key_of(name) != report.key) {
                 return Err(FrameError::Value.into());
             }
-            return Ok(Action::Learn(News::Tombstone(report)));
+            return Ok(Action::Apply(Metadata::Tombstone(report)));
         }
         MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
-        MuxEvent::Asked(name, theirs) => {
+        MuxEvent::Opened(name, theirs) => {
             // The substream of a document in use can arrive before its digest.
             let key = link.key_of(&name);
-            if link.name_of(&key).is_none() && are_both_keepers(link) {
-                note_new(link, &[key]);
+            if link.name_of(&key).is_none() && both_keep_all(link) {
+                record_new(link, &[key]);
             }
-            note_request(link, &name);
+            record_open(link, &name);
             return Ok(Action::Attach(name, theirs));
         }
         MuxEvent::Frame(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Frame(bytes))),
-        MuxEvent::Long(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Long(bytes))),
+        MuxEvent::Reassembled(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Reassembled(bytes))),
         MuxEvent::Early(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Early(bytes))),
         MuxEvent::Datagram(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Datagram(bytes))),
         MuxEvent::Ended(name, peer, reason) => {
@@ -197,10 +197,10 @@ pub(crate) fn open(link: &mut impl LinkContext, name: &str) {
 /// substream for a read would only load the document on the peer.
 pub(crate) fn open_for_use(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
-    let is_level =
+    let is_in_sync =
         link.backlog(|backlog| backlog.is_compared() && !backlog.is_expected(&key) && !backlog.lacks(&key));
     // A running substream must learn of the use, or it would end after a second.
-    if !is_level || !are_both_keepers(link) || link.mux(|mux| mux.is_open(name)) {
+    if !is_in_sync || !both_keep_all(link) || link.mux(|mux| mux.is_open(name)) {
         open(link, name);
     }
 }
@@ -213,13 +213,13 @@ pub(crate) fn access_changed(link: &mut impl LinkContext) {
 
 /// Compares all documents again, if both hosts keep all.
 fn compare_again(link: &mut impl LinkContext) {
-    if link.backlog(|backlog| backlog.is_compared()) && are_both_keepers(link) {
+    if link.backlog(|backlog| backlog.is_compared()) && both_keep_all(link) {
         link.backlog(Backlog::compare_again);
         compare_all(link);
     }
 }
 
-fn are_both_keepers(link: &mut impl LinkContext) -> bool {
+fn both_keep_all(link: &mut impl LinkContext) -> bool {
     link.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
 }
 
@@ -227,7 +227,7 @@ fn are_both_keepers(link: &mut impl LinkContext) -> bool {
 pub(crate) fn expedite(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
     let now = link.now();
-    if link.may_see(name) && (are_both_keepers(link) || link.mux(|mux| mux.is_open(name))) {
+    if link.may_see(name) && (both_keep_all(link) || link.mux(|mux| mux.is_open(name))) {
         let has_document = link.name_of(&key).is_some();
         link.mux(|mux| mux.fetch(name, key, has_document, now));
     }
@@ -241,12 +241,12 @@ pub(crate) fn open_for_copy<H: LinkContext>(
     early_data: impl FnOnce(&H) -> Option<Vec<u8>>,
 ) {
     let Some(terms) = link.terms(name) else { return };
-    let unanswered = link.mux(|mux| {
+    let pending = link.mux(|mux| {
         mux.open(name, terms);
-        mux.hurry(name);
-        mux.unanswered(name)
+        mux.prioritise(name);
+        mux.pending_open(name)
     });
-    if let Some(number) = unanswered
+    if let Some(number) = pending
         && let Some(bytes) = early_data(link)
         && let Some(terms) = link.terms(name)
     {
@@ -255,9 +255,9 @@ pub(crate) fn open_for_copy<H: LinkContext>(
 }
 
 /// Opens a substream for a changed document, if the peer has the document.
-pub(crate) fn changed(link: &mut impl LinkContext, name: &str) {
+pub(crate) fn on_change(link: &mut impl LinkContext, name: &str) {
     if let Some(terms) = link.terms(name) {
-        link.mux(|mux| mux.changed(name, terms));
+        link.mux(|mux| mux.open_if_shared(name, terms));
     }
 }
 
@@ -283,7 +283,7 @@ pub(crate) fn connect<'a, H: LinkContext>(
             engine.connected(peer, name, now);
         }
         engine.measure_link(peer, activity);
-        engine.share_link(peer, has_other_donors);
+        engine.mark_substream(peer, has_other_donors);
     }
 }
 
@@ -302,15 +302,15 @@ pub(crate) fn close_idle(link: &mut impl LinkContext, name: &str, state: u64) ->
 pub(crate) fn track(
     link: &mut impl LinkContext,
     name: &str,
-    news: u64,
+    new_updates: u64,
     measured: Option<(PeerStatus, bool)>,
 ) {
     let key = link.key_of(name);
     let now = link.now();
     if let Some((peer, has_all)) = measured {
-        link.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
-    } else if news > 0 && link.mux(|mux| mux.peer_takes(name)) && link.terms(name).is_some() {
-        link.backlog(|backlog| backlog.changed(key, news, now));
+        link.backlog(|backlog| backlog.update_lag(key, &peer, has_all, now));
+    } else if new_updates > 0 && link.mux(|mux| mux.peer_accepts(name)) && link.terms(name).is_some() {
+        link.backlog(|backlog| backlog.record_updates(key, new_updates, now));
     }
 }
 
@@ -318,7 +318,7 @@ pub(crate) fn track(
 ///
 /// This also clears stale entries. A host records a change with some delay, and by then a comparison can have found the
 /// documents equal without naming them.
-pub(crate) fn pursue(link: &mut impl LinkContext) {
+pub(crate) fn drain_backlog(link: &mut impl LinkContext) {
     if !link.backlog(|backlog| backlog.is_compared()) {
         return;
     }
@@ -329,7 +329,7 @@ pub(crate) fn pursue(link: &mut impl LinkContext) {
     for key in link.backlog(|backlog| backlog.awaited().collect::<Vec<_>>()) {
         match link.name_of(&key).and_then(|name| Some((link.terms(&name)?, name))) {
             Some((terms, name)) => link.mux(|mux| mux.open(&name, terms)),
-            None => link.backlog(|backlog| backlog.delivered(&key)),
+            None => link.backlog(|backlog| backlog.mark_delivered(&key)),
         }
     }
 }
@@ -339,7 +339,7 @@ fn flush_tombstones(link: &mut impl LinkContext) {
     if link.backlog(|backlog| backlog.needs_flush()) {
         let now = link.now();
         for key in link.backlog(|backlog| backlog.unsent()) {
-            link.mux(|mux| mux.owe(key));
+            link.mux(|mux| mux.queue_tombstone(key));
             if let Some(flush) = link.mux(|mux| mux.next_flush()) {
                 link.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
             }
@@ -350,10 +350,10 @@ fn flush_tombstones(link: &mut impl LinkContext) {
 }
 
 /// Returns this host's tombstone of a document, which can be empty.
-pub(super) fn tombstone_report(link: &impl LinkContext, key: Key, name: Option<&str>) -> Report {
+pub(super) fn tombstone_report(link: &impl LinkContext, key: Key, name: Option<&str>) -> TombstoneReport {
     let has_document = link.name_of(&key).is_some_and(|name| link.terms(&name).is_some());
     let record = link.tombstones(|tombstones| tombstones.record(&key));
-    Report { key, name: name.map(str::to_owned), has_document, record }
+    TombstoneReport { key, name: name.map(str::to_owned), has_document, record }
 }
 
 /// Records that the peer has a tombstone in memory, or is about to receive it.
@@ -367,24 +367,25 @@ pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
 
 /// Drains the backlog, and compares the documents again if missing ones do not arrive. Call this about once a second.
 pub(crate) fn tick(link: &mut impl LinkContext) {
-    pursue(link);
+    drain_backlog(link);
     forget_purged(link);
     probe_deleted(link);
     follow_transfers(link);
     let now = link.now();
     link.mux(|mux| mux.forget_probes(now));
     link.backlog(|backlog| backlog.forget_probes(now));
-    if link.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(link, now) {
+    if link.mux(|mux| now < mux.activity.received.last_progress() + STALL_TIMEOUT) && is_receiving(link, now)
+    {
         return;
     }
-    let Some(missing) = link.backlog(|backlog| backlog.stalled(now)) else { return };
-    if are_both_keepers(link) {
+    let Some(missing) = link.backlog(|backlog| backlog.take_overdue(now)) else { return };
+    if both_keep_all(link) {
         return compare_again(link);
     }
-    fence(link);
+    send_fence(link);
     for key in missing {
         if link.name_of(&key).is_some_and(|name| link.mux(|mux| mux.is_open(&name))) {
-            link.backlog(|backlog| backlog.host_lacks(key, now));
+            link.backlog(|backlog| backlog.mark_missing(key, now));
         }
     }
 }
@@ -392,7 +393,7 @@ pub(crate) fn tick(link: &mut impl LinkContext) {
 /// Counts the chunks of new documents as progress. Otherwise a host would stop waiting for a large one on a slow link.
 fn follow_transfers(link: &mut impl LinkContext) {
     let now = link.now();
-    if link.backlog(|backlog| now < backlog.progressed() + LONG_TRANSFER || !backlog.lacks_new()) {
+    if link.backlog(|backlog| now < backlog.last_progress() + LONG_TRANSFER || !backlog.lacks_new()) {
         return;
     }
     for name in link.loaded() {
@@ -418,9 +419,9 @@ fn is_receiving(link: &mut impl LinkContext, now: Duration) -> bool {
 pub(crate) fn renew_comparison(link: &mut impl LinkContext, resumed: Option<Duration>) {
     if link.backlog(|backlog| backlog.predates(resumed)) {
         restart_substreams(link);
-        link.backlog(|backlog| backlog.note_pause(resumed));
+        link.backlog(|backlog| backlog.record_pause(resumed));
     }
-    let is_outdated = link.backlog(|backlog| backlog.begun() < resumed || backlog.has_new_access);
+    let is_outdated = link.backlog(|backlog| backlog.started_at() < resumed || backlog.has_new_access);
     if link.backlog(|backlog| backlog.is_compared())
         && (link.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {
@@ -431,7 +432,7 @@ pub(crate) fn renew_comparison(link: &mut impl LinkContext, resumed: Option<Dura
 /// Closes all substreams with another host after a pause, because their engines would take an old version vector of the peer for
 /// its present one. Those of differing documents open again.
 fn restart_substreams(link: &mut impl LinkContext) {
-    if !are_both_keepers(link) {
+    if !both_keep_all(link) {
         return;
     }
     for (name, _) in link.mux(|mux| mux.substreams()) {
@@ -455,10 +456,10 @@ fn probe_deleted(link: &mut impl LinkContext) {
 
 /// Removes purged tombstones from the backlog, so that they do not accumulate.
 fn forget_purged(link: &mut impl LinkContext) {
-    let most = 2 * link.tombstones(Tombstones::len);
+    let limit = 2 * link.tombstones(Tombstones::len);
     let stored = link.backlog(|backlog| {
         let stored = backlog.stored_tombstones();
-        if stored.len() > most { stored.clone() } else { BTreeSet::new() }
+        if stored.len() > limit { stored.clone() } else { BTreeSet::new() }
     });
     for key in stored {
         if !link.tombstones(|tombstones| tombstones.contains(&key)) {
@@ -468,7 +469,7 @@ fn forget_purged(link: &mut impl LinkContext) {
 }
 
 /// Starts to compare the documents of the two hosts.
-fn greet(link: &mut impl LinkContext) {
+fn on_hello(link: &mut impl LinkContext) {
     if link.tombstones(Tombstones::is_enabled) {
         let ours = link.tombstones(Tombstones::horizon);
         link.mux(|mux| mux.announce_deletions(ours));
@@ -482,10 +483,10 @@ fn greet(link: &mut impl LinkContext) {
         link.mux(|mux| (mux.keeps_all(), mux.peer_keeps_all(), mux.has_dialled()));
     if !keeps_all {
         let digests = link.digests(Range::ALL.keys());
-        link.mux(|mux| mux.tell(&digests));
-        fence(link);
+        link.mux(|mux| mux.send_digests(&digests));
+        send_fence(link);
     } else if theirs == Some(false) {
-        fence(link);
+        send_fence(link);
     } else if dialled {
         compare_all(link);
     }
@@ -499,18 +500,18 @@ fn greet(link: &mut impl LinkContext) {
 
 /// Sends the member list to a peer that has announced tombstone support. A host that keeps only some documents also
 /// sends the digests of its tombstones.
-fn greet_deleter(link: &mut impl LinkContext) {
+fn on_tombstone_support(link: &mut impl LinkContext) {
     let members = link.tombstones(|tombstones| tombstones.host_record().members());
-    link.mux(|mux| mux.tell_members(members));
+    link.mux(|mux| mux.send_members(members));
     if !link.mux(|mux| mux.keeps_all()) {
         let digests = link.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));
-        link.mux(|mux| mux.tell(&digests));
+        link.mux(|mux| mux.send_digests(&digests));
     }
 }
 
 /// Records documents of the peer that this host lacks entirely.
-fn note_new(link: &mut impl LinkContext, keys: &[Key]) {
-    if link.backlog(|backlog| backlog.note_new(keys)) {
+fn record_new(link: &mut impl LinkContext, keys: &[Key]) {
+    if link.backlog(|backlog| backlog.record_new(keys)) {
         // The store must record a join before it gets the first document.
         link.review_host();
     }
@@ -518,7 +519,7 @@ fn note_new(link: &mut impl LinkContext, keys: &[Key]) {
 
 /// Records a difference when the peer opens a substream. A host that keeps only some documents gets no digests, so this
 /// is its only signal.
-fn note_request(link: &mut impl LinkContext, name: &str) {
+fn record_open(link: &mut impl LinkContext, name: &str) {
     if link.mux(|mux| mux.keeps_all())
         || link.backlog(|backlog| backlog.is_compared())
         || link.terms(name).is_none()
@@ -528,8 +529,8 @@ fn note_request(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
     let now = link.now();
     link.backlog(|backlog| {
-        backlog.peer_lacks(key, now);
-        backlog.host_lacks(key, now);
+        backlog.mark_peer_behind(key, now);
+        backlog.mark_missing(key, now);
     });
 }
 
@@ -554,7 +555,7 @@ fn handle_close<'a, H: LinkContext>(
     } else if reason == CloseReason::Absent {
         link.backlog(|backlog| backlog.closed_as_absent(key));
     }
-    link.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
+    link.mux(|mux| mux.finish_close(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
     let Some(state) = state else {
         if reason == CloseReason::Later {
             // The peer offers the document again. Deferred documents of this host need the timer.
@@ -577,10 +578,12 @@ fn handle_close<'a, H: LinkContext>(
             open(link, &name);
             return Action::Nothing;
         }
-        CloseReason::Absent if !link.mux(|mux| mux.peer_takes(&name)) || link.terms(&name).is_none() => {
+        CloseReason::Absent if !link.mux(|mux| mux.peer_accepts(&name)) || link.terms(&name).is_none() => {
             link.backlog(|backlog| backlog.forget(&key, now));
         }
-        CloseReason::Idle(_) | CloseReason::Absent => link.backlog(|backlog| backlog.refused(&key, now)),
+        CloseReason::Idle(_) | CloseReason::Absent => {
+            link.backlog(|backlog| backlog.mark_rejected(&key, now))
+        }
         CloseReason::Later => {
             if let Some(terms) = link.terms(&name) {
                 link.mux(|mux| mux.defer(&name, terms));
@@ -588,7 +591,7 @@ fn handle_close<'a, H: LinkContext>(
             return Action::Resume;
         }
         CloseReason::Fault(text) => {
-            link.backlog(|backlog| backlog.failed(&key, now));
+            link.backlog(|backlog| backlog.mark_failed(&key, now));
             // Only the rejected side retries.
             return if text.is_empty() { Action::Nothing } else { Action::Retry(name, text) };
         }
@@ -602,7 +605,7 @@ fn watch_from(link: &mut impl LinkContext, name: &str, state: u64) {
     link.watch(name);
     // An update that came before this line opens no substream by itself.
     if link.state_of(name) != Some(state) {
-        changed(link, name);
+        on_change(link, name);
     }
 }
 

@@ -5,39 +5,39 @@ use crdt_core::codec::Shape;
 use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
-    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS,
-    TAKES_GROUPS, Tag,
+    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNTYPED, IncarnationTag,
+    KEEPS_ROSTER, MAYBE_INCOMPLETE, PARKS, PER_LINK_LIMITS, PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS,
+    REWINDS, VALIDATES_CHANGES, VALIDATES_GROUPS,
 };
 
 /// The features of a peer, as far as this node can use them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::proto) struct Capabilities {
     /// Whether the peer accepts updates from this node. False if this node is a read-only client there.
-    pub(in crate::proto) takes_updates: bool,
+    pub(in crate::proto) accepts_updates: bool,
     /// Whether the peer is a host that validates this client's changes.
-    pub(in crate::proto) checks_changes: bool,
+    pub(in crate::proto) validates_changes: bool,
     /// Whether it also accepts groups of changes. A host of 0.1.2 does not.
-    pub(in crate::proto) checks_groups: bool,
+    pub(in crate::proto) validates_groups: bool,
     /// Whether the peer is a client here and a member elsewhere. It may treat this node as a client too.
     pub(in crate::proto) is_attached_node: bool,
     /// Whether the peer has announced that it may have lost data.
-    pub(in crate::proto) is_unsure: bool,
+    pub(in crate::proto) may_be_incomplete: bool,
     /// Whether the peer requests a flush before it waits for this node's store, and accepts such requests.
-    pub(in crate::proto) asks_to_save: bool,
+    pub(in crate::proto) requests_flush: bool,
     /// Whether it accepts updates merged into one.
-    pub(in crate::proto) takes_groups: bool,
+    pub(in crate::proto) accepts_groups: bool,
     /// Whether both nodes use version 6 of the document format.
-    pub(in crate::proto) takes_v6: bool,
+    pub(in crate::proto) accepts_v6: bool,
     /// Whether it keeps the document without its type.
     pub(in crate::proto) is_untyped: bool,
     /// Whether it only keeps the member list, and has no document.
     pub(in crate::proto) has_no_document: bool,
     /// Whether the peer supports separate limits for each link. Nodes of the first release reject a peer with different
     /// limits.
-    pub(in crate::proto) limits_each_link: bool,
+    pub(in crate::proto) per_link_limits: bool,
     /// Whether it exchanges long vectors by their differences.
-    pub(in crate::proto) takes_buckets: bool,
+    pub(in crate::proto) accepts_buckets: bool,
     /// Whether it is a member that parks updates. Nodes up to version 0.1.5 do not.
     pub(in crate::proto) parks: bool,
     /// Whether it is a member that sends and serves pulls. Nodes up to version 0.1.6 do not.
@@ -45,7 +45,7 @@ pub(in crate::proto) struct Capabilities {
     /// Whether the peer is a member that accepts a state transfer in place of the log. A frozen node does not. Nodes up
     /// to version 0.1.5 do not always announce that they are frozen, and those up to 0.1.4 expose fragments during a
     /// transfer.
-    pub(in crate::proto) takes_states: bool,
+    pub(in crate::proto) accepts_states: bool,
     /// Whether the peer rewinds on request. Nodes and browser clients up to version 0.1.5 do not.
     pub(in crate::proto) rewinds: bool,
     /// Whether it is a member that gives and takes replica ids.
@@ -53,46 +53,47 @@ pub(in crate::proto) struct Capabilities {
     /// The random value of the peer's incarnation, as in the member list.
     pub(in crate::proto) incarnation: [u8; 4],
     /// Its name in confirmations, if it is a member that takes part in them.
-    pub(in crate::proto) tag: Option<Tag>,
+    pub(in crate::proto) tag: Option<IncarnationTag>,
 }
 
 impl Capabilities {
     /// Returns the defaults until the hello arrives. The peer counts as a receiver, so that a document does not look
     /// delivered too early.
     pub(super) fn before_hello() -> Self {
-        Self { takes_updates: true, ..Self::default() }
+        Self { accepts_updates: true, ..Self::default() }
     }
 
     /// Parses a hello. `v6_shape` is the type of this node's document, if that uses version 6 of the format.
-    pub(in crate::proto) fn of(
+    pub(in crate::proto) fn from_hello(
         hello: &Hello,
         peer: &Peer,
         v6_shape: Option<&Shape>,
         offers_changes: bool,
     ) -> Self {
-        debug_assert!(!peer.is_greeted(), "a connection has one hello");
+        debug_assert!(!peer.is_hello_accepted(), "a connection has one hello");
         let has = |feature: u64| hello.features & feature != 0;
         Self {
-            takes_updates: !has(READ_ONLY),
-            checks_changes: has(CHECKS_CHANGES) && offers_changes,
-            checks_groups: has(CHECKS_GROUPS),
+            accepts_updates: !has(READ_ONLY),
+            validates_changes: has(VALIDATES_CHANGES) && offers_changes,
+            validates_groups: has(VALIDATES_GROUPS),
             is_attached_node: CAN_BE_MEMBER && !peer.is_member() && has(KEEPS_ROSTER),
-            is_unsure: has(IS_UNSURE),
+            may_be_incomplete: has(MAYBE_INCOMPLETE),
             // A validated client waits for each response, and a response waits for the store.
-            asks_to_save: has(ASKS_TO_SAVE) && peer.checked.is_none(),
-            takes_groups: has(TAKES_GROUPS),
-            takes_v6: v6_shape.is_some_and(|shape| hello.takes_v6(shape)),
+            requests_flush: has(REQUESTS_SAVE) && peer.validation.is_none(),
+            accepts_groups: has(ACCEPTS_GROUPS),
+            accepts_v6: v6_shape.is_some_and(|shape| hello.accepts_v6(shape)),
             is_untyped: has(IS_UNTYPED),
             has_no_document: has(HAS_NO_DOCUMENT),
-            limits_each_link: has(LIMITS_EACH_LINK),
-            takes_buckets: has(TAKES_BUCKETS),
+            per_link_limits: has(PER_LINK_LIMITS),
+            accepts_buckets: has(ACCEPTS_BUCKETS),
             parks: CAN_BE_MEMBER && peer.is_member() && has(PARKS),
             pulls: CAN_BE_MEMBER && peer.is_member() && has(PULLS),
-            takes_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
+            accepts_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
             rewinds: has(REWINDS),
             reuses_ids: peer.is_member() && has(REUSES_IDS),
             incarnation: std::array::from_fn(|at| hello.nonce[at]),
-            tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
+            tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS))
+                .then(|| IncarnationTag::from_nonce(hello.nonce)),
         }
     }
 }

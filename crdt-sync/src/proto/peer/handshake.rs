@@ -33,7 +33,7 @@ pub(in crate::proto) enum Phase {
     /// This node has rejected the peer, and no longer sends or accepts anything on this connection.
     Failed {
         /// Whether the connection was live before. The application then expects an event at its end.
-        was_greeted: bool,
+        was_live: bool,
     },
 }
 
@@ -41,27 +41,27 @@ pub(in crate::proto) enum Phase {
 #[derive(Debug)]
 pub(in crate::proto) struct Handshake {
     /// The limits that this node announces in its hello.
-    told_limits: PeerLimits,
+    announced_limits: PeerLimits,
     /// The features with which this node offers to compare the types, or 0.
     shape_features: u64,
     /// Whether the peer's type fits, and the store has yet to record this node's type for that reason.
     confirms_type: bool,
     /// Whether this node's vector did not fit into its hello, and has not been sent in a response yet.
-    owes_vector: bool,
+    is_vector_unsent: bool,
     /// The vector whose buckets this node has sent, until the peer responds.
-    hashed: Option<Arc<CausalContext>>,
+    hashed_vector: Option<Arc<CausalContext>>,
     /// Whether this node has accepted updates of the peer before its hello.
     has_early_data: bool,
 }
 
 impl Handshake {
-    pub(in crate::proto) fn new(told_limits: PeerLimits, shape_features: u64) -> Self {
+    pub(in crate::proto) fn new(announced_limits: PeerLimits, shape_features: u64) -> Self {
         Self {
-            told_limits,
+            announced_limits,
             shape_features,
             confirms_type: false,
-            owes_vector: false,
-            hashed: None,
+            is_vector_unsent: false,
+            hashed_vector: None,
             has_early_data: false,
         }
     }
@@ -90,26 +90,26 @@ impl Handshake {
 
     /// Notes that the hello of this node has only a sample of its vector.
     pub(in crate::proto) fn defer_vector(&mut self) {
-        self.owes_vector = true;
+        self.is_vector_unsent = true;
     }
 
     /// Notes that the peer has got the whole vector of this node.
     pub(in crate::proto) fn vector_sent(&mut self) {
-        self.owes_vector = false;
+        self.is_vector_unsent = false;
     }
 
     /// Keeps the vector whose buckets were sent, because the response lists only the differences from it.
     pub(in crate::proto) fn buckets_sent(&mut self, vector: Arc<CausalContext>) {
-        self.hashed = Some(vector);
+        self.hashed_vector = Some(vector);
     }
 
     /// Takes the vector whose buckets were sent. Returns `None` if no response is expected.
     pub(in crate::proto) fn take_hashed_vector(&mut self) -> Option<Arc<CausalContext>> {
-        self.hashed.take()
+        self.hashed_vector.take()
     }
 
-    pub(in crate::proto) fn told_limits(&self) -> PeerLimits {
-        self.told_limits
+    pub(in crate::proto) fn announced_limits(&self) -> PeerLimits {
+        self.announced_limits
     }
 
     pub(in crate::proto) fn shape_features(&self) -> u64 {
@@ -125,13 +125,13 @@ impl Handshake {
         self.confirms_type
     }
 
-    pub(in crate::proto) fn owes_vector(&self) -> bool {
-        self.owes_vector
+    pub(in crate::proto) fn is_vector_unsent(&self) -> bool {
+        self.is_vector_unsent
     }
 
     /// Returns whether acks may be sent before the peer's hello has arrived.
-    pub(super) fn allows_early_report(&self) -> bool {
-        self.has_early_data && !self.owes_vector
+    pub(super) fn allows_early_ack(&self) -> bool {
+        self.has_early_data && !self.is_vector_unsent
     }
 }
 
@@ -151,7 +151,7 @@ impl Peer {
 
     /// Ends all traffic on this connection.
     pub(in crate::proto) fn fail(&mut self) {
-        self.phase = Phase::Failed { was_greeted: self.is_greeted() };
+        self.phase = Phase::Failed { was_live: self.is_hello_accepted() };
     }
 
     pub(in crate::proto) fn is_live(&self) -> bool {
@@ -163,8 +163,8 @@ impl Peer {
     }
 
     /// Returns whether this node has accepted the hello of the peer, even if the connection has failed since.
-    pub(in crate::proto) fn is_greeted(&self) -> bool {
-        matches!(self.phase, Phase::Live { .. } | Phase::Failed { was_greeted: true })
+    pub(in crate::proto) fn is_hello_accepted(&self) -> bool {
+        matches!(self.phase, Phase::Live { .. } | Phase::Failed { was_live: true })
     }
 
     /// Returns whether the peer is live, and this node has only a sample of its vector.

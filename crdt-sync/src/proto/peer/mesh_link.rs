@@ -12,10 +12,10 @@ use crate::proto::log::Log;
 
 /// How long to wait for a confirmation of durability. Stores batch updates for two seconds by default, and two
 /// durability rounds fit into this time.
-const STORE_PATIENCE: Duration = Duration::from_secs(7);
+const DURABLE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// A query is retried after this time, because a frozen peer with a full buffer does not respond.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const QUERY_RETRY: Duration = Duration::from_secs(10);
 
 /// The state of acks and confirmations on one link of a mesh.
 #[derive(Debug, Default)]
@@ -24,9 +24,9 @@ pub(in crate::proto) struct MeshLink {
     /// are durable here.
     pub(in crate::proto) awaited: CausalContext,
     /// The time of the peer's last full ack. A missing ack for a later update does not mean that the peer lacks it.
-    pub(in crate::proto) answered_at: Duration,
+    pub(in crate::proto) responded_at: Duration,
     /// The time of the outstanding query about an overdue update.
-    pub(in crate::proto) asked_at: Option<Duration>,
+    pub(in crate::proto) queried_at: Option<Duration>,
     /// Whether the peer has missed a round, and has sent no ack since.
     pub(in crate::proto) is_silent: bool,
     /// Whether the peer lacked the updates of the last round of each level.
@@ -50,44 +50,46 @@ impl Peer {
         self.mesh_link().is_some_and(|link| link.awaited.is_empty())
             && self.relay.holds_all_copies()
             && !self.gap
-            && self.gathers_until.is_none()
-            && self.reports.late_report_due().is_none()
+            && self.batch_until.is_none()
+            && self.acks.delayed_ack_due().is_none()
             && self.intake.parked_since().is_none()
             && !self.wants_transfer(applied)
     }
 
     /// Returns when to query a mesh peer's version vector, unless a confirmation comes first.
-    pub(in crate::proto) fn question_due(
+    pub(in crate::proto) fn query_due(
         &mut self,
         log: &Log,
         held: &CausalContext,
-        patience: Duration,
+        timeout: Duration,
         now: Duration,
     ) -> Option<Duration> {
         // A peer with a gap sends its ack after its state transfer.
         if self.mesh_link().is_none() || self.gap {
             return None;
         }
-        self.advance_reported(log);
+        self.advance_acked(log);
         let link = self.mesh.as_mut()?;
-        link.unstored.take_if(|(updates, _)| self.holdings.kept().is_superset(updates));
-        if link.unstored.is_none() && !self.holdings.is_volatile() {
-            let updates = held.difference(self.holdings.kept());
-            link.unstored = (!updates.is_empty()).then_some((updates, now + STORE_PATIENCE));
+        link.unstored.take_if(|(updates, _)| self.updates.replicated().is_superset(updates));
+        if link.unstored.is_none() && !self.updates.is_volatile() {
+            let updates = held.difference(self.updates.replicated());
+            link.unstored = (!updates.is_empty()).then_some((updates, now + DURABLE_TIMEOUT));
         }
-        let overdue = log.get(self.reported).map(|(update, _)| update.at.max(link.answered_at) + patience);
+        let overdue =
+            log.get(self.acked).map(|(update, _)| update.applied_at.max(link.responded_at) + timeout);
         let unapplied = overdue.map(|due| due.max(self.relay.resumes_at().unwrap_or_default()));
         let unstored = link.unstored.as_ref().map(|(_, due)| *due);
         let due = unapplied.into_iter().chain(unstored).min()?;
-        Some(link.asked_at.map_or(due, |asked| due.max(asked + ASK_AGAIN)))
+        Some(link.queried_at.map_or(due, |queried_at| due.max(queried_at + QUERY_RETRY)))
     }
 
     /// Returns whether this is a mesh peer that is known to have all updates applied up to `time`.
     pub(in crate::proto) fn is_confirmed_until(&mut self, log: &Log, time: Duration) -> bool {
-        if self.mesh_link().is_none() || self.gap || self.vector_follows() || self.holdings.is_asked() {
+        if self.mesh_link().is_none() || self.gap || self.vector_follows() || self.updates.has_open_request()
+        {
             return false;
         }
-        self.advance_reported(log);
-        log.get(self.reported).is_none_or(|(update, _)| update.at > time)
+        self.advance_acked(log);
+        log.get(self.acked).is_none_or(|(update, _)| update.applied_at > time)
     }
 }

@@ -21,7 +21,7 @@ pub(in crate::proto) struct Meter {
 /// the network.
 const DEPTH: Duration = Duration::from_secs(1);
 /// This many bytes count as one more frame.
-const UNIT: usize = 4096;
+const BYTES_PER_FRAME: usize = 4096;
 
 impl Meter {
     /// Counts a frame. Returns whether the bucket has been full for too long.
@@ -29,7 +29,7 @@ impl Meter {
         if self.bucket.debt(now) <= DEPTH / 2 {
             self.full_since = None;
         }
-        let frames = u32::try_from(1 + bytes / UNIT).unwrap_or(u32::MAX);
+        let frames = u32::try_from(1 + bytes / BYTES_PER_FRAME).unwrap_or(u32::MAX);
         let cost = Duration::from_secs(1) / config.max_chatter * frames;
         self.bucket.charge(cost, now);
         if self.pause(now).is_none() {
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(meter.pause(SECOND), None);
         assert!(!meter.count(10, SECOND, &config));
         assert_eq!(meter.pause(SECOND), Some(SECOND / 100));
-        assert!(!meter.count(9 * UNIT, SECOND, &config), "ten more");
+        assert!(!meter.count(9 * BYTES_PER_FRAME, SECOND, &config), "ten more");
         assert_eq!(meter.pause(SECOND), Some(SECOND / 100 * 11));
         assert_eq!(meter.pause(2 * SECOND), None);
     }

@@ -35,8 +35,8 @@ const GROUP: u8 = 0;
 
 impl Record {
     pub(super) fn new(index: u64, update: &Update<'_>) -> Self {
-        let Update { number, bytes, .. } = *update;
-        let bytes = update.group.map_or_else(|| bytes.into(), |numbers| group_bytes(numbers, bytes));
+        let Update { id: number, bytes, .. } = *update;
+        let bytes = update.group.map_or_else(|| bytes.into(), |ids| group_bytes(ids, bytes));
         Self { index, number, bytes }
     }
 
@@ -48,11 +48,11 @@ impl Record {
     }
 }
 
-fn group_bytes(numbers: &CausalContext, bytes: &[u8]) -> Arc<[u8]> {
-    let mut to = Writer::default();
-    to.u8(GROUP);
-    group::write(numbers, bytes, &mut to);
-    to.finish().into()
+fn group_bytes(ids: &CausalContext, bytes: &[u8]) -> Arc<[u8]> {
+    let mut writer = Writer::default();
+    writer.u8(GROUP);
+    group::write(ids, bytes, &mut writer);
+    writer.finish().into()
 }
 
 /// Data for a store, from [`Engine::poll_persist`](crate::proto::Engine::poll_persist). The store must write all of

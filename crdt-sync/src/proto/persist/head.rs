@@ -30,23 +30,23 @@ const OLD_LIMIT: usize = 16_384;
 
 /// The metadata of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::proto) struct Head {
+pub(in crate::proto) struct Header {
     /// The number of updates that were applied before the snapshot.
     pub(in crate::proto) end: Position,
     pub(in crate::proto) updates: CausalContext,
     /// Updates of which the document may have only parts.
-    pub(in crate::proto) parts: CausalContext,
+    pub(in crate::proto) fragments: CausalContext,
     /// Whether the pieces and the records can be in version 6 of the document format.
     pub(in crate::proto) uses_v6: bool,
 }
 
 /// A header whose version is supported. Its vectors can be read only after the document.
-pub(in crate::proto) struct Opened<'a> {
+pub(in crate::proto) struct HeaderReader<'a> {
     version: u8,
     rest: Reader<'a>,
 }
 
-impl Head {
+impl Header {
     /// Encodes the header. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
         let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
@@ -55,28 +55,31 @@ impl Head {
     }
 
     fn encode_as(&self, version: u8, seen: &CausalContext, config: &Config) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.u8(version);
-        to.bytes(config.cluster.as_bytes());
-        to.number(self.end);
+        let mut writer = Writer::default();
+        writer.u8(version);
+        writer.bytes(config.cluster.as_bytes());
+        writer.number(self.end);
         let mut counted = CausalContext::default();
         if version == WITH_COUNTS {
-            to.count(seen.replicas());
+            writer.count(seen.replicas());
             for (id, _) in seen.iter() {
-                let whole = self.updates.get(id).filter(|numbers| numbers.runs() == 1);
-                let count = whole.map_or(0, |numbers| numbers.prefix());
-                to.number(count);
+                let contiguous = self.updates.get(id).filter(|seqs| seqs.runs() == 1);
+                let count = contiguous.map_or(0, |seqs| seqs.prefix());
+                writer.number(count);
                 counted.insert_range(id, 1, count);
             }
         }
-        vector::encode(&self.updates.difference(&counted), &mut to);
-        vector::encode(&self.parts, &mut to);
-        to.finish()
+        vector::encode(&self.updates.difference(&counted), &mut writer);
+        vector::encode(&self.fragments, &mut writer);
+        writer.finish()
     }
 
     /// Checks the version and the cluster name, and returns a reader for the rest of the header.
-    pub(in crate::proto) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<Opened<'a>, RecoverError> {
-        let (cluster, opened) = Self::begin(bytes)?;
+    pub(in crate::proto) fn open<'a>(
+        bytes: &'a [u8],
+        config: &Config,
+    ) -> Result<HeaderReader<'a>, RecoverError> {
+        let (cluster, opened) = Self::read_prefix(bytes)?;
         if cluster != config.cluster {
             return Err(RecoverError::OtherCluster { found: cluster.to_owned() });
         }
@@ -84,43 +87,43 @@ impl Head {
     }
 
     /// Returns the name of the cluster, and a reader for the rest of the header.
-    pub(super) fn begin(bytes: &[u8]) -> Result<(&str, Opened<'_>), RecoverError> {
+    pub(super) fn read_prefix(bytes: &[u8]) -> Result<(&str, HeaderReader<'_>), RecoverError> {
         let mut rest = Reader::new(bytes);
         let version = rest.u8().map_err(corrupt)?;
         if !(WITH_IDS..=WITH_V6).contains(&version) {
             return Err(RecoverError::Version { found: version });
         }
         let cluster = rest.str().map_err(corrupt)?;
-        Ok((cluster, Opened { version, rest }))
+        Ok((cluster, HeaderReader { version, rest }))
     }
 }
 
-impl Opened<'_> {
+impl HeaderReader<'_> {
     /// Reads the rest of the header. `seen` has the dots of the document in the snapshot.
-    pub(in crate::proto) fn read(mut self, seen: &CausalContext) -> Result<Head, RecoverError> {
-        let head = self.read_all(seen).map_err(corrupt)?;
+    pub(in crate::proto) fn read(mut self, seen: &CausalContext) -> Result<Header, RecoverError> {
+        let header = self.read_all(seen).map_err(corrupt)?;
         self.rest.finish().map_err(corrupt)?;
-        Ok(head)
+        Ok(header)
     }
 
-    fn read_all(&mut self, seen: &CausalContext) -> Result<Head, FrameError> {
-        let from = &mut self.rest;
-        let end = from.number()?;
+    fn read_all(&mut self, seen: &CausalContext) -> Result<Header, FrameError> {
+        let reader = &mut self.rest;
+        let end = reader.number()?;
         let mut updates = CausalContext::default();
         if self.version == WITH_COUNTS {
-            if from.number()? != seen.replicas() as u64 {
+            if reader.number()? != seen.replicas() as u64 {
                 return Err(FrameError::Value);
             }
             for (id, _) in seen.iter() {
-                let count = from.number()?;
+                let count = reader.number()?;
                 if count > Dot::MAX_SEQ {
                     return Err(FrameError::Order);
                 }
                 updates.insert_range(id, 1, count);
             }
         }
-        updates.union_with(&vector::read(from)?);
-        Ok(Head { end, updates, parts: vector::read(from)?, uses_v6: self.version == WITH_V6 })
+        updates.union_with(&vector::read(reader)?);
+        Ok(Header { end, updates, fragments: vector::read(reader)?, uses_v6: self.version == WITH_V6 })
     }
 }
 
@@ -143,14 +146,18 @@ mod tests {
     fn a_head_comes_back_in_both_versions() {
         let updates = dots(&[(1, 1), (1, 2), (2, 1), (2, 3), (3, 1), (5, 2)]);
         let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
-        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]), uses_v6: false };
+        let head = Header { end: 7, updates, fragments: dots(&[(4, 1)]), uses_v6: false };
         let config = Config { max_replicas: 1, ..Config::new("c") };
         assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "the first release can read it");
         for version in [WITH_IDS, WITH_COUNTS] {
             let bytes = head.encode_as(version, &seen, &config);
-            let read = |seen| Head::open(&bytes, &config).and_then(|head| head.read(seen));
+            let read = |seen| Header::open(&bytes, &config).and_then(|head| head.read(seen));
             assert_eq!((bytes[0], read(&seen).as_ref()), (version, Ok(&head)));
-            assert_eq!(read(&head.parts).is_err(), version == WITH_COUNTS, "a document with other replicas");
+            assert_eq!(
+                read(&head.fragments).is_err(),
+                version == WITH_COUNTS,
+                "a document with other replicas"
+            );
         }
     }
 }

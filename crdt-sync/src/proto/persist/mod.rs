@@ -28,7 +28,7 @@ use std::sync::Arc;
 use crdt_core::clock::CausalContext;
 
 pub use self::batch::{Batch, Record, Snapshot, Stored};
-pub(super) use self::head::Head;
+pub(super) use self::head::Header;
 use super::config::{CAN_BE_MEMBER, Config};
 use super::log::{Log, Position, Update};
 use super::wire::vector;
@@ -123,7 +123,7 @@ struct CompletedSnapshot {
 /// A snapshot whose pieces have all been produced.
 #[derive(Debug)]
 pub(super) struct FinishedSnapshot {
-    pub(super) head: Head,
+    pub(super) header: Header,
     /// The value of `generation` when the snapshot began.
     pub(super) generation: u64,
     /// The size of its pieces in bytes.
@@ -136,7 +136,7 @@ pub(super) struct Content {
     /// The size of the snapshot.
     pub(super) state_bytes: usize,
     /// The size of the records that are newer than the snapshot.
-    pub(super) later_bytes: usize,
+    pub(super) record_bytes: usize,
     pub(super) uses_v6: bool,
 }
 
@@ -156,7 +156,7 @@ impl Disk {
             // Each incarnation counts its generations from 0. An empty store needs a snapshot first.
             snapshot_generation: stored.is_some().then_some(0),
             snapshot_bytes: content.state_bytes,
-            record_bytes: content.later_bytes,
+            record_bytes: content.record_bytes,
             record_bytes_before_snapshot: 0,
             peak_live_entries: 0,
             uses_v6: content.uses_v6,
@@ -191,7 +191,7 @@ impl Disk {
         // which they build, such as a booking without its ledger (I15).
         let has_base = self.snapshot_generation == Some(generation);
         // Before `unmerged_start`, the log has dropped or merged its updates, and so has no record for each index.
-        has_base && self.cursor >= log.start_as_came()
+        has_base && self.cursor >= log.unmerged_start()
     }
 
     /// Completes the batch that has the last piece of a snapshot. Returns further records for it, and the index of
@@ -204,12 +204,12 @@ impl Disk {
         config: &Config,
     ) -> Option<(Vec<Record>, u64)> {
         let batch = self.in_flight.as_mut()?;
-        let head = &snapshot.head;
+        let header = &snapshot.header;
 
         // Writes went on while the pieces were produced. If the log has dropped one that is neither in the snapshot
         // nor in a record, no later record could follow this snapshot.
-        let covered_end = batch.cursor.max(head.end);
-        if log.start_as_came() > covered_end {
+        let covered_end = batch.cursor.max(header.end);
+        if log.unmerged_start() > covered_end {
             return None;
         }
 
@@ -217,23 +217,23 @@ impl Disk {
         // transfer has ended meanwhile, the rest may build on it, and waits for the next snapshot.
         let end = if snapshot.generation == generation { log.end() } else { covered_end };
         let (records, record_bytes) = read_records(log, batch.cursor..end, usize::MAX, &mut batch.updates);
-        batch.updates.union_with(&head.updates);
+        batch.updates.union_with(&header.updates);
         batch.cursor = end;
         batch.record_bytes += record_bytes;
-        if CAN_BE_MEMBER && log.end() == head.end {
+        if CAN_BE_MEMBER && log.end() == header.end {
             // The snapshot includes these records, so they are no reason for the next one.
             batch.record_bytes = 0;
         }
         batch.snapshot = Some(CompletedSnapshot {
             generation: snapshot.generation,
             bytes: snapshot.bytes,
-            uses_v6: head.uses_v6,
+            uses_v6: header.uses_v6,
         });
 
         // After a return to the old format, no earlier record may stay, because it can be in the compact one.
-        let leaves_v6 = self.uses_v6 && !head.uses_v6;
-        let keep_from = if leaves_v6 { head.end } else { first_kept_record(log, head.end, config) };
-        debug_assert!(keep_from <= head.end, "each record that is newer than the snapshot stays");
+        let leaves_v6 = self.uses_v6 && !header.uses_v6;
+        let keep_from = if leaves_v6 { header.end } else { first_kept_record(log, header.end, config) };
+        debug_assert!(keep_from <= header.end, "each record that is newer than the snapshot stays");
         // The store never gets the records between its cursor and `keep_from`. That matters if this batch fails.
         batch.skips_records = keep_from > self.cursor;
         Some((records, keep_from))
@@ -328,12 +328,12 @@ impl Disk {
     }
 
     /// Notes that a snapshot starts.
-    pub(super) fn begins_snapshot(&mut self) {
+    pub(super) fn snapshot_started(&mut self) {
         self.record_bytes_before_snapshot = self.record_bytes;
     }
 
     /// Notes that a snapshot could not be completed.
-    pub(super) fn missed_snapshot(&mut self, log: &Log) {
+    pub(super) fn snapshot_failed(&mut self, log: &Log) {
         self.next_snapshot = match self.next_snapshot {
             // In one pass, no write comes between the pieces.
             NextSnapshot::InPieces => NextSnapshot::InOnePass,
@@ -372,7 +372,7 @@ impl Disk {
         // A peer can name any ids, so the set needs a limit (I16). A forgotten update is only stored a little later.
         if self.wanted.runs() > MAX_WANTED_RUNS {
             let limit = MAX_WANTED_RUNS as u64;
-            self.wanted = vector::shortened(mem::take(&mut self.wanted), limit, limit);
+            self.wanted = vector::truncated(mem::take(&mut self.wanted), limit, limit);
         }
     }
 
@@ -420,19 +420,19 @@ impl Disk {
 
     /// Returns whether the store lacks one of the latest updates, and another node wrote it. A peer that does not
     /// [ask](Self::request_flush_of) for writes may be waiting for that update.
-    pub(super) fn lacks_others(&self, log: &Log) -> bool {
+    pub(super) fn lacks_remote_updates(&self, log: &Log) -> bool {
         let first_examined = log.end().saturating_sub(EXAMINED_UPDATES).max(self.cursor);
-        log.since(first_examined).any(|update| !update.own)
+        log.since(first_examined).any(|update| !update.is_local)
     }
 
     /// Returns whether the updates that the store lacks do not fill a batch. If `is_local_only`, this node must have
     /// written all of them.
-    pub(super) fn may_gather(&self, log: &Log, is_own_only: bool, config: &Config) -> bool {
-        let mut room = config.store_batch_bytes;
+    pub(super) fn may_delay_batch(&self, log: &Log, is_local_only: bool, config: &Config) -> bool {
+        let mut budget = config.store_batch_bytes;
         log.since(self.cursor).all(|update| {
-            room = room.saturating_sub(update.cost());
-            let may_wait = update.own || !is_own_only;
-            may_wait && room > 0
+            budget = budget.saturating_sub(update.cost());
+            let may_wait = update.is_local || !is_local_only;
+            may_wait && budget > 0
         })
     }
 }
@@ -485,14 +485,14 @@ impl Disk {
 /// Records from before the snapshot only serve peers after a restart. The store keeps the latest few, for peers that
 /// were just behind. Others get a state transfer.
 fn first_kept_record(log: &Log, snapshot_end: Position, config: &Config) -> Position {
-    let mut room = (config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
+    let mut budget = (config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
     let mut first = snapshot_end;
     // Merged updates can reach back further, but the store has or had their original updates.
-    while first > log.start_as_came()
+    while first > log.unmerged_start()
         && let Some((previous, _)) = log.get(first - 1)
-        && previous.cost() <= room
+        && previous.cost() <= budget
     {
-        room -= previous.cost();
+        budget -= previous.cost();
         first -= 1;
     }
     first
@@ -507,7 +507,7 @@ fn read_records(
     ids: &mut CausalContext,
 ) -> (Vec<Record>, usize) {
     // If the log has dropped or merged the beginning of the range, the caller has a snapshot with those updates.
-    let first = range.start.max(log.start_as_came());
+    let first = range.start.max(log.unmerged_start());
     let count = usize::try_from(range.end.saturating_sub(first)).unwrap_or(usize::MAX);
 
     let mut updates: Vec<Update<'_>> = Vec::new();

@@ -4,7 +4,7 @@ use crdt_core::clock::CausalContext;
 
 use crate::proto::config::Config;
 use crate::proto::document::Document;
-use crate::proto::frame::group::{self, MAX_NUMBERS};
+use crate::proto::frame::group::{self, MAX_UPDATES};
 use crate::proto::log::{Group, Log, Position, Update};
 use crate::proto::wire::{Reader, Writer};
 
@@ -27,7 +27,7 @@ pub(in crate::proto) struct Compaction {
 const MAX_BYTES: usize = 64 << 10;
 /// A group must be smaller than its members by at least this factor. Merging takes about a microsecond per
 /// update, a third of the remaining cost of a forwarded update. A smaller saving is not worth it.
-const LEAST_SAVING: usize = 3;
+const MIN_SAVING: usize = 3;
 /// After this many failures, the backoff stops growing. One update in 64 is then tried.
 const MAX_FAILURES: u32 = 6;
 
@@ -35,8 +35,8 @@ impl Compaction {
     /// Returns whether the log is full and more than half of it is not compacted. Recent updates stay single,
     /// because peers may need them one by one.
     pub(in crate::proto) fn is_due(&self, log: &Log, config: &Config) -> bool {
-        let full = log.bytes() > config.log_bytes && log.bytes_as_came() > config.log_bytes / 2;
-        full && log.start_as_came() >= self.not_before
+        let full = log.bytes() > config.log_bytes && log.unmerged_bytes() > config.log_bytes / 2;
+        full && log.unmerged_start() >= self.not_before
     }
 
     /// Replaces the oldest updates before a position by groups, until the log is no longer full. Stops if
@@ -50,11 +50,11 @@ impl Compaction {
     ) -> u64 {
         let mut joined = 0;
         let mut bytes = 0;
-        while joined < MAX_NUMBERS && bytes < MAX_BYTES && self.is_due(log, config) {
-            let before_step = log.bytes_as_came();
+        while joined < MAX_UPDATES && bytes < MAX_BYTES && self.is_due(log, config) {
+            let before_step = log.unmerged_bytes();
             let Some(group) = self.step(log, before, document, config) else { break };
             joined += group;
-            bytes += before_step - log.bytes_as_came();
+            bytes += before_step - log.unmerged_bytes();
         }
         joined
     }
@@ -68,14 +68,14 @@ impl Compaction {
         document: &dyn Document,
         config: &Config,
     ) -> Option<u64> {
-        let start = log.start_as_came();
-        let members = if start < before { oldest(log, config.log_bytes / 4) } else { Vec::new() };
+        let start = log.unmerged_start();
+        let members = if start < before { oldest_members(log, config.log_bytes / 4) } else { Vec::new() };
         let count = members.len();
         if count == 0 || start + count as u64 >= before {
             return None;
         }
         let group = match &members[..] {
-            [single] => Some(alone(single)),
+            [single] => Some(singleton_group(single)),
             _ => join(&members, document, config),
         };
         let Some(group) = group else {
@@ -84,7 +84,7 @@ impl Compaction {
             return None;
         };
         self.failures = 0;
-        let joined = group.numbers.len();
+        let joined = group.ids.len();
         log.replace(count, group);
         Some(joined)
     }
@@ -92,16 +92,16 @@ impl Compaction {
 
 /// Returns the oldest single updates, as many as fit into one group and one run. A large update is returned
 /// alone, because a group with it would save almost nothing.
-fn oldest(log: &Log, most_bytes: usize) -> Vec<Update<'_>> {
-    let most_bytes = most_bytes.min(MAX_BYTES);
+fn oldest_members(log: &Log, max_bytes: usize) -> Vec<Update<'_>> {
+    let max_bytes = max_bytes.min(MAX_BYTES);
     let mut members = Vec::new();
-    let mut numbers = 0;
+    let mut id_count = 0;
     let mut bytes = 0;
-    for update in log.since(log.start_as_came()) {
-        let is_large = update.cost() > most_bytes / 8;
-        numbers += update.count();
+    for update in log.since(log.unmerged_start()) {
+        let is_large = update.cost() > max_bytes / 8;
+        id_count += update.count();
         bytes += update.cost();
-        let fits = numbers <= MAX_NUMBERS && bytes <= most_bytes && !is_large;
+        let fits = id_count <= MAX_UPDATES && bytes <= max_bytes && !is_large;
         if !fits && !members.is_empty() {
             break;
         }
@@ -114,10 +114,10 @@ fn oldest(log: &Log, most_bytes: usize) -> Vec<Update<'_>> {
 }
 
 /// Returns a group with this update only.
-fn alone(update: &Update<'_>) -> Group {
-    let mut numbers = CausalContext::default();
-    update.add_to(&mut numbers);
-    Group { numbers, bytes: update.bytes.into(), at: update.at, own: update.own }
+fn singleton_group(update: &Update<'_>) -> Group {
+    let mut ids = CausalContext::default();
+    update.add_to(&mut ids);
+    Group { ids, bytes: update.bytes.into(), applied_at: update.applied_at, is_local: update.is_local }
 }
 
 /// Returns a group with exactly the changes of these updates. Returns `None` if it saves too little or
@@ -125,22 +125,22 @@ fn alone(update: &Update<'_>) -> Group {
 fn join(members: &[Update<'_>], document: &dyn Document, config: &Config) -> Option<Group> {
     let deltas: Vec<&[u8]> = members.iter().map(|member| member.bytes).collect();
     let bytes = document.join(&deltas, &config.update_limits())?.into();
-    let mut numbers = CausalContext::default();
+    let mut ids = CausalContext::default();
     for member in members {
-        member.add_to(&mut numbers);
+        member.add_to(&mut ids);
     }
-    let own = members.iter().all(|member| member.own);
-    let group = Group { numbers, bytes, at: members.first()?.at, own };
+    let is_local = members.iter().all(|member| member.is_local);
+    let group = Group { ids, bytes, applied_at: members.first()?.applied_at, is_local };
     let cost: usize = members.iter().map(Update::cost).sum();
-    let pays = group.as_update().cost() <= cost / LEAST_SAVING;
-    (pays && is_takeable(&group, document, config)).then_some(group)
+    let saves_enough = group.as_update().cost() <= cost / MIN_SAVING;
+    (saves_enough && is_within_limits(&group, document, config)).then_some(group)
 }
 
 /// Returns whether the group is within the limits of this node. Each member is, but the whole group may
 /// exceed them.
-fn is_takeable(group: &Group, document: &dyn Document, config: &Config) -> bool {
+fn is_within_limits(group: &Group, document: &dyn Document, config: &Config) -> bool {
     let mut body = Writer::default();
-    group::write(&group.numbers, &group.bytes, &mut body);
+    group::write(&group.ids, &group.bytes, &mut body);
     let checked = document.check(&group.bytes, &config.update_limits());
     group::decode(Reader::new(&body.finish()), config).is_ok() && checked.is_ok()
 }

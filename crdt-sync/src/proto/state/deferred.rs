@@ -14,7 +14,7 @@ use crate::proto::peer_id::PeerId;
 /// The deferred updates of a frozen node. They are the end of its log.
 pub(super) struct Frozen {
     /// Everything in the log before this position is applied, and everything after it is deferred.
-    from: Position,
+    applied_end: Position,
     /// All applied and deferred updates.
     held: Arc<CausalContext>,
     /// The senders of the deferred updates, in the order of the log.
@@ -27,7 +27,7 @@ pub(super) struct Frozen {
 
 /// The oldest deferred update.
 pub(in crate::proto) struct DeferredUpdate {
-    pub(in crate::proto) number: Dot,
+    pub(in crate::proto) id: Dot,
     /// The ids of all its members, if it consists of merged updates.
     pub(in crate::proto) group: Option<CausalContext>,
     pub(in crate::proto) from: PeerId,
@@ -39,9 +39,9 @@ impl State {
     /// Starts to defer updates.
     pub(in crate::proto) fn freeze(&mut self) {
         if self.frozen.is_none() {
-            let from = self.log.end();
+            let applied_end = self.log.end();
             let held = self.applied.clone();
-            self.frozen = Some(Frozen { from, held, senders: VecDeque::new(), bytes: 0, full: false });
+            self.frozen = Some(Frozen { applied_end, held, senders: VecDeque::new(), bytes: 0, full: false });
         }
     }
 
@@ -53,9 +53,9 @@ impl State {
 
     /// Defers a new update, and appends it to the log. Returns `false`, and ignores the update, once the deferred
     /// updates would exceed `capacity` bytes.
-    pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, room: usize) -> bool {
+    pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, capacity: usize) -> bool {
         let Some(frozen) = &mut self.frozen else { return false };
-        frozen.full |= frozen.bytes.saturating_add(update.cost()) > room;
+        frozen.full |= frozen.bytes.saturating_add(update.cost()) > capacity;
         if frozen.full {
             return false;
         }
@@ -70,26 +70,26 @@ impl State {
     pub(in crate::proto) fn stage_deferred(&mut self, config: &Config) -> Option<DeferredUpdate> {
         let frozen = self.frozen.as_ref()?;
         let from = *frozen.senders.front()?;
-        let (update, _) = self.log.get(frozen.from)?;
+        let (update, _) = self.log.get(frozen.applied_end)?;
         let staged = self.doc.stage(update.bytes, &config.update_limits());
         staged.expect("a deferred update was decoded when it arrived");
-        let number = update.number;
+        let id = update.id;
         let group = update.group.cloned();
         let cost = update.cost();
-        Some(DeferredUpdate { number, group, from, cost })
+        Some(DeferredUpdate { id, group, from, cost })
     }
 
     /// Applies the oldest deferred update, which must be staged.
-    pub(in crate::proto) fn apply_deferred(&mut self, held: &DeferredUpdate) {
+    pub(in crate::proto) fn apply_deferred(&mut self, deferred: &DeferredUpdate) {
         self.merge_staged();
         let applied = Arc::make_mut(&mut self.applied);
-        match &held.group {
-            Some(numbers) => applied.union_with(numbers),
-            None => applied.insert(held.number),
+        match &deferred.group {
+            Some(ids) => applied.union_with(ids),
+            None => applied.insert(deferred.id),
         };
         if let Some(frozen) = &mut self.frozen {
-            frozen.from += 1;
-            frozen.bytes -= held.cost;
+            frozen.applied_end += 1;
+            frozen.bytes -= deferred.cost;
             frozen.senders.pop_front();
         }
         self.vector_changed();
@@ -108,7 +108,7 @@ impl State {
     }
 
     /// Returns the number of deferred updates and their size in bytes.
-    pub(in crate::proto) fn waiting(&self) -> (usize, usize) {
+    pub(in crate::proto) fn deferred_usage(&self) -> (usize, usize) {
         self.frozen.as_ref().map_or((0, 0), |frozen| (frozen.senders.len(), frozen.bytes))
     }
 
@@ -123,6 +123,6 @@ impl State {
 
     /// Returns the end of the applied updates in the log. Later updates are deferred.
     pub(in crate::proto) fn applied_end(&self) -> Position {
-        self.frozen.as_ref().map_or(self.log.end(), |frozen| frozen.from)
+        self.frozen.as_ref().map_or(self.log.end(), |frozen| frozen.applied_end)
     }
 }

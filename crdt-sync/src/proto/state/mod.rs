@@ -35,17 +35,17 @@ use crdt_core::{Dot, Replica, ReplicaId};
 use self::compaction::Compaction;
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
-use self::writer::Wall;
+use self::writer::WallClock;
 pub(crate) use self::writer::Writer;
 use super::config::{CAN_BE_MEMBER, Config};
 use super::document::{Document, is_v6};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
-use super::peer::disconnected::Own;
+use super::peer::disconnected::LocalUpdates;
 use super::peer_id::PeerId;
-use super::persist::snapshot::Saving;
-use super::time::{Now, Steps};
+use super::persist::snapshot::SnapshotWriter;
+use super::time::{ClockStepDetector, Now};
 use super::transfer::receiver::DonorState;
 use super::transfer::sender::OutgoingTransfer;
 use super::wire::vector::{self, Packing};
@@ -67,19 +67,19 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     compaction: Compaction,
     /// Applied updates that the log has dropped or never had. A peer that lacks one needs a state transfer. Some
     /// may still be in the log, merged into a group.
-    lost: CausalContext,
+    not_in_log: CausalContext,
     /// Grows whenever a state transfer brings data that the log lacks. The store and the peers remember the value,
     /// and so notice that the log no longer suffices for them.
     generation: u64,
     /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such
     /// *fragments*.
-    parts: CausalContext,
+    fragments: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
     outgoing_transfers: Vec<(PeerId, OutgoingTransfer)>,
     /// The size of the largest chunk in a state transfer to a peer, in bytes.
     largest_chunk: usize,
     /// The snapshot that is on its way to the store.
-    saving: Option<Saving>,
+    saving: Option<SnapshotWriter>,
     has_store: bool,
     /// The bytes of a large first write, while they are the whole document. The next snapshot uses them in place of
     /// the document, so any other merge must clear them.
@@ -88,8 +88,8 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     frozen: Option<Frozen>,
     /// `None` until this incarnation needs a replica id (I7).
     writer: Option<Writer>,
-    wall: Wall,
-    clock_steps: Steps,
+    wall: WallClock,
+    clock_steps: ClockStepDetector,
     /// How far the wall clock has stepped back, until this is reported.
     unreported_step: Option<Duration>,
     /// The largest timestamp seen that is within the allowed clock skew.
@@ -108,9 +108,9 @@ impl<D> State<D> {
             cached_hash: None,
             log: Log::default(),
             compaction: Compaction::default(),
-            lost: CausalContext::default(),
+            not_in_log: CausalContext::default(),
             generation: 0,
-            parts: CausalContext::default(),
+            fragments: CausalContext::default(),
             outgoing_transfers: Vec::new(),
             largest_chunk: 0,
             saving: None,
@@ -118,8 +118,8 @@ impl<D> State<D> {
             only_update: None,
             frozen: None,
             writer: None,
-            wall: Wall::default(),
-            clock_steps: Steps::default(),
+            wall: WallClock::default(),
+            clock_steps: ClockStepDetector::default(),
             unreported_step: None,
             highest_stamp: Stamp::default(),
             doc,
@@ -138,7 +138,7 @@ impl<D: ?Sized> State<D> {
     }
 
     /// Returns the document and the writing replica. Call [`ensure_writer`](State::ensure_writer) first.
-    pub(super) fn writing(&mut self) -> (&mut D, &mut Replica) {
+    pub(super) fn doc_and_replica(&mut self) -> (&mut D, &mut Replica) {
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
         (&mut self.doc, &mut writer.replica)
     }
@@ -163,7 +163,7 @@ impl State {
         // of all nodes would keep a gap there.
         let bytes = encode_update(&self.doc, max_bytes, config)?;
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
-        let number = Dot::new(writer.replica.id(), writer.next_seq);
+        let id = Dot::new(writer.replica.id(), writer.next_seq);
         writer.next_seq += 1;
 
         // A large update in the compact format, such as an import, has two shortcuts. The second one depends on the
@@ -177,14 +177,14 @@ impl State {
         if is_large {
             self.doc.merge_encoded(&bytes);
         }
-        self.commit(Update { number, group: None, bytes: &bytes, at: now.mono, own: true });
+        self.commit(Update { id, group: None, bytes: &bytes, applied_at: now.mono, is_local: true });
 
         // Second shortcut: an update of this size makes a snapshot due, which need not encode the same content
         // again. This must follow `commit`, which clears the field.
         if is_whole_document && self.has_store && bytes.len() > config.store_log_bytes {
             self.only_update = Some(bytes);
         }
-        Ok(Some(number))
+        Ok(Some(id))
     }
 
     /// Decodes a delta of a peer, and stages it in place of the previous one.
@@ -222,9 +222,9 @@ impl State {
         let has_changed = self.doc.merge_pending();
 
         // The donor's fragments are now in this document too, unless this node has the whole updates already.
-        self.parts.union_with(&donor.parts);
+        self.fragments.union_with(&donor.parts);
         self.vector_changed();
-        self.claim(&donor.updates);
+        self.mark_applied(&donor.updates);
 
         // A transfer that repairs a divergence brings entries and no new update, and these need a snapshot too. A
         // mere fragment causes none, so that the store keeps the state without it. If the rest of the fragment never
@@ -236,7 +236,7 @@ impl State {
     }
 
     /// Marks these updates as applied. The document must have got their content from a whole state.
-    pub(super) fn claim(&mut self, updates: &CausalContext) {
+    pub(super) fn mark_applied(&mut self, updates: &CausalContext) {
         let new_updates = updates.difference(&self.applied);
         if new_updates.is_empty() {
             return;
@@ -245,7 +245,7 @@ impl State {
 
         // A state has no single updates for the log. So peers can get the new ones only by a state transfer, and
         // the store only by a snapshot.
-        self.lost.union_with(&new_updates);
+        self.not_in_log.union_with(&new_updates);
         self.generation += 1;
         self.vector_changed();
     }
@@ -283,8 +283,8 @@ impl State {
         self.cached_hash = None;
 
         // A fragment has become whole when all its updates are applied.
-        if !self.parts.is_empty() && self.applied.is_superset(&self.parts) {
-            self.parts = CausalContext::default();
+        if !self.fragments.is_empty() && self.applied.is_superset(&self.fragments) {
+            self.fragments = CausalContext::default();
         }
     }
 
@@ -306,7 +306,7 @@ impl State {
     /// Drops the oldest update or group, and returns how many updates that is. Ask [`may_trim`](Self::may_trim)
     /// first.
     pub(super) fn trim(&mut self, limit: usize) -> Option<u64> {
-        let dropped = self.log.trim(limit, &mut self.lost);
+        let dropped = self.log.trim(limit, &mut self.not_in_log);
         debug_assert!(self.log.start() <= self.applied_end(), "deferred updates stay in the log");
         dropped
     }
@@ -331,15 +331,15 @@ impl State {
             return false;
         }
         // The set of ids stays the same, so its hash stays valid.
-        self.packing.turn(Arc::make_mut(&mut self.applied));
-        self.pack_lost();
+        self.packing.pack(Arc::make_mut(&mut self.applied));
+        self.pack_not_in_log();
         self.share_held();
         true
     }
 
-    fn pack_lost(&mut self) {
-        if Packing::is_worthwhile(&self.lost) {
-            self.lost.pack(&|_, _| true);
+    fn pack_not_in_log(&mut self) {
+        if Packing::is_worthwhile(&self.not_in_log) {
+            self.not_in_log.pack(&|_, _| true);
         }
     }
 }
@@ -369,14 +369,14 @@ impl State {
 
     /// Returns the updates that this peer can get only by a state transfer, if it lacks them.
     pub(super) fn beyond_log(&self, peer: &Peer) -> CausalContext {
-        let mut beyond_log = self.lost.clone();
+        let mut beyond_log = self.not_in_log.clone();
         // The log has these, but the node has chosen a state transfer for them.
         beyond_log.union_with(&peer.skipped);
 
         // A peer with lower limits rejects some updates of the log (I13). Other peers need no scan.
         if peer.is_limited() {
             for update in self.log.since(self.log.start()) {
-                if !peer.takes_update(&update) {
+                if !peer.accepts_update(&update) {
                     update.add_to(&mut beyond_log);
                 }
             }
@@ -385,8 +385,13 @@ impl State {
     }
 
     /// Returns the data from which the lag of a disconnected peer is computed.
-    pub(super) fn own(&self) -> Own<'_> {
-        Own { held: self.held(), log: &self.log, lost: &self.lost, generation: self.generation }
+    pub(super) fn local_updates(&self) -> LocalUpdates<'_> {
+        LocalUpdates {
+            held: self.held(),
+            log: &self.log,
+            not_in_log: &self.not_in_log,
+            generation: self.generation,
+        }
     }
 
     pub(super) fn log(&self) -> &Log {
@@ -394,8 +399,8 @@ impl State {
     }
 
     /// Returns the applied updates that the log has dropped or never had.
-    pub(super) fn lost(&self) -> &CausalContext {
-        &self.lost
+    pub(super) fn not_in_log(&self) -> &CausalContext {
+        &self.not_in_log
     }
 
     /// Returns a number that grows whenever a state transfer brings data that the log lacks.
@@ -405,7 +410,7 @@ impl State {
 
     /// Returns whether the document may have parts of updates that are not applied.
     pub(super) fn has_old_fragment(&self) -> bool {
-        !self.parts.is_empty()
+        !self.fragments.is_empty()
     }
 
     /// Returns the id under which this incarnation writes, if it has one yet.

@@ -26,7 +26,7 @@ use super::State;
 use crate::proto::config::Config;
 use crate::proto::error::RecoverError;
 use crate::proto::log::{Log, Position, Update};
-use crate::proto::persist::{Content, Head, Record};
+use crate::proto::persist::{Content, Header, Record};
 use crate::proto::time::Now;
 
 /// Early records leave the log in batches of this many, so that the log can use its memory for a while.
@@ -58,7 +58,7 @@ impl State {
         let mut records = records.peekable();
         let first_index = records.peek().map(|record| record.index);
 
-        let Some(head_bytes) = pieces.next() else {
+        let Some(header_bytes) = pieces.next() else {
             // A store gets no record without a snapshot, so records alone mean that data is missing.
             if first_index.is_some() {
                 return Err(corrupt("records without a state"));
@@ -67,17 +67,17 @@ impl State {
         };
 
         // The version and the cluster are checked before any piece, so that a foreign store is not called damaged.
-        let opened_head = Head::open(&head_bytes, config)?;
-        let mut state_bytes = head_bytes.len();
+        let header_reader = Header::open(&header_bytes, config)?;
+        let mut state_bytes = header_bytes.len();
         for piece in pieces {
             self.merge_stored(&piece, now, config)?;
             state_bytes += piece.len();
         }
 
         // The vectors in the header can refer to the replica ids of the document, so they are read after the pieces.
-        let head = opened_head.read(&self.doc.context())?;
+        let head = header_reader.read(&self.doc.context())?;
         self.applied = Arc::new(head.updates);
-        self.parts = head.parts;
+        self.fragments = head.fragments;
 
         // New updates must continue the indices of the store, so the log takes over its positions.
         // Only a damaged store has a gap between `head.end` and its first record, and this is not checked. The vector
@@ -91,16 +91,16 @@ impl State {
 
         // Pack before the replay: each new id would move half of a long unpacked vector.
         self.pack();
-        let later_bytes = self.replay_all(records, early, head.end, now, config)?;
+        let record_bytes = self.replay_all(records, early, head.end, now, config)?;
 
         // Otherwise new updates would get indices before the snapshot's end, and the next start would not merge them.
         if self.log.end() < head.end {
             return Err(corrupt("records are missing at the end"));
         }
 
-        self.find_lost();
+        self.compute_not_in_log();
         self.vector_changed();
-        Ok(Some(Content { state_bytes, later_bytes, uses_v6: head.uses_v6 }))
+        Ok(Some(Content { state_bytes, record_bytes, uses_v6: head.uses_v6 }))
     }
 
     /// Replays the records in their order, and keeps all except the first `early` ones in the log. Returns the size
@@ -113,14 +113,14 @@ impl State {
         now: Now,
         config: &Config,
     ) -> Result<usize, RecoverError> {
-        let mut later_bytes = 0;
+        let mut record_bytes = 0;
         for (replayed, record) in (1..).zip(records) {
             self.replay(&record, snapshot_end, now, config)?;
             self.pack();
 
             // Older records are no reason for the next snapshot, because the last one includes them.
             if record.index >= snapshot_end {
-                later_bytes += record.bytes.len();
+                record_bytes += record.bytes.len();
             }
 
             // The records can be far larger than the log may be. If all stayed until the end, a start would need
@@ -131,7 +131,7 @@ impl State {
                 self.log = Log::starting_at(self.log.end());
             }
         }
-        Ok(later_bytes)
+        Ok(record_bytes)
     }
 
     /// Appends a record to the log, and applies it unless the snapshot includes it.
@@ -145,11 +145,11 @@ impl State {
         // The record of a group has the ids of its updates before the delta.
         let decoded_group = record.group()?;
         let (group, bytes) = match &decoded_group {
-            Some((numbers, delta)) => (Some(numbers), *delta),
+            Some((ids, delta)) => (Some(ids), *delta),
             None => (None, &record.bytes[..]),
         };
         // No stored update counts as local, because an earlier incarnation was another writer.
-        let update = Update { number: record.number, group, bytes, at: now.mono, own: false };
+        let update = Update { id: record.number, group, bytes, applied_at: now.mono, is_local: false };
 
         if record.index != self.log.end() {
             return Err(corrupt("records are missing"));
@@ -185,20 +185,20 @@ impl State {
 
     /// Computes which applied updates the log lacks. Without them, the node would offer no state transfer to a peer
     /// that needs one.
-    fn find_lost(&mut self) {
+    fn compute_not_in_log(&mut self) {
         let mut logged = CausalContext::default();
         // Single ids are added at once, because each new replica would otherwise move a part of the vector.
         let mut single_ids = Vec::new();
         for update in self.log.since(0) {
             match update.group {
-                Some(numbers) => _ = logged.union_with(numbers),
-                None => single_ids.push(update.number),
+                Some(ids) => _ = logged.union_with(ids),
+                None => single_ids.push(update.id),
             }
         }
         logged.union_with(&single_ids.into_iter().collect());
 
-        self.lost = self.applied.difference(&logged);
-        self.pack_lost();
+        self.not_in_log = self.applied.difference(&logged);
+        self.pack_not_in_log();
     }
 }
 

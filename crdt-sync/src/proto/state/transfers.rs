@@ -9,8 +9,8 @@ use super::State;
 use crate::proto::config::Config;
 use crate::proto::document::MaxChunk;
 use crate::proto::peer_id::PeerId;
-use crate::proto::persist::Head;
-use crate::proto::persist::snapshot::{Saved, Saving};
+use crate::proto::persist::Header;
+use crate::proto::persist::snapshot::{SnapshotStep, SnapshotWriter};
 use crate::proto::time::Now;
 use crate::proto::transfer::sender::{OutgoingTransfer, Start};
 
@@ -20,7 +20,7 @@ const ENTRY_COST: usize = 32;
 /// Transfers to peers.
 impl State {
     /// Starts a state transfer to a peer. An earlier one to the same peer is dropped.
-    pub(in crate::proto) fn give(
+    pub(in crate::proto) fn start_outgoing(
         &mut self,
         peer: PeerId,
         id: u64,
@@ -28,11 +28,11 @@ impl State {
         now: Now,
         config: &Config,
     ) {
-        self.stop_giving(peer);
+        self.stop_outgoing(peer);
         let start = Start {
             id,
             updates: CausalContext::clone(&self.applied),
-            parts: self.parts.clone(),
+            parts: self.fragments.clone(),
             unseen: receiver.difference(&self.doc.context()),
             deadline: now.mono + config.walk_timeout,
             pin: self.applied_end(),
@@ -43,27 +43,32 @@ impl State {
     }
 
     /// Returns whether the chunks of the whole state fit the peer, and have less than `limit` bytes. The work is linear in that limit.
-    pub(in crate::proto) fn is_smaller(&mut self, limit: usize, chunks: MaxChunk, config: &Config) -> bool {
+    pub(in crate::proto) fn is_smaller_than(
+        &mut self,
+        limit: usize,
+        chunks: MaxChunk,
+        config: &Config,
+    ) -> bool {
         if self.doc.live_len() > limit / ENTRY_COST {
             return false;
         }
         let transfer = self.doc.begin_transfer(&CausalContext::default(), 0, chunks);
-        let mut room = limit;
-        while room > 0
+        let mut budget = limit;
+        while budget > 0
             && let Some(chunk) = self.doc.next_chunk(transfer, config.walk_entries, config.batch_bytes)
         {
-            room = match chunk {
-                Ok(chunk) if chunks.fits(&chunk) => room.saturating_sub(chunk.bytes.len()),
+            budget = match chunk {
+                Ok(chunk) if chunks.fits(&chunk) => budget.saturating_sub(chunk.bytes.len()),
                 _ => 0,
             };
         }
         self.doc.end_transfer(transfer);
-        room > 0
+        budget > 0
     }
 
-    pub(in crate::proto) fn stop_giving(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
-        let at = self.outgoing_transfers.iter().position(|(to, _)| *to == peer)?;
-        let (_, outgoing) = self.outgoing_transfers.remove(at);
+    pub(in crate::proto) fn stop_outgoing(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
+        let index = self.outgoing_transfers.iter().position(|(to, _)| *to == peer)?;
+        let (_, outgoing) = self.outgoing_transfers.remove(index);
         outgoing.end(&mut self.doc);
         Some(outgoing)
     }
@@ -104,17 +109,17 @@ impl State {
     }
 
     /// Handles a peer's response to a *compare* frame of its state transfer.
-    pub(in crate::proto) fn answered(
+    pub(in crate::proto) fn handle_compared(
         &mut self,
         (peer, id): (PeerId, u64),
         (index, differing): (u64, &[Span]),
         now: Now,
         config: &Config,
     ) {
-        let mut given = self.outgoing_transfers.iter_mut();
-        if let Some((_, outgoing)) = given.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
+        let mut transfers = self.outgoing_transfers.iter_mut();
+        if let Some((_, outgoing)) = transfers.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
             outgoing.deadline = now.mono + config.walk_timeout;
-            outgoing.handle_answer(&mut self.doc, index, differing, config);
+            outgoing.handle_response(&mut self.doc, index, differing, config);
         }
     }
 }
@@ -122,33 +127,36 @@ impl State {
 /// Snapshots for the store.
 impl State {
     /// Starts a snapshot of the current state.
-    pub(in crate::proto) fn save(&mut self, config: &Config) {
+    pub(in crate::proto) fn start_snapshot(&mut self, config: &Config) {
         let updates = CausalContext::clone(&self.applied);
-        let parts = self.parts.clone();
-        let head = Head { end: self.applied_end(), updates, parts, uses_v6: self.doc.uses_v6() };
+        let parts = self.fragments.clone();
+        let header =
+            Header { end: self.applied_end(), updates, fragments: parts, uses_v6: self.doc.uses_v6() };
         self.stop_saving();
         let encoded = self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.generation, config));
+        self.saving = Some(SnapshotWriter::begin(&mut self.doc, (header, encoded), self.generation, config));
     }
 
     /// Returns whether the updates in the log alone give this state.
     pub(in crate::proto) fn is_all_in_log(&self) -> bool {
-        let has_all = self.log.start_as_came() == 0 && self.lost.is_empty() && self.parts.is_empty();
+        let has_all =
+            self.log.unmerged_start() == 0 && self.not_in_log.is_empty() && self.fragments.is_empty();
         has_all && self.generation == 0 && self.frozen.is_none()
     }
 
     /// Starts a snapshot of the empty state before the first update. The log then follows it as records.
-    pub(in crate::proto) fn save_empty(&mut self, config: &Config) {
+    pub(in crate::proto) fn start_empty_snapshot(&mut self, config: &Config) {
         debug_assert!(self.is_all_in_log());
-        let head = Head {
+        let header = Header {
             end: 0,
             updates: CausalContext::default(),
-            parts: CausalContext::default(),
+            fragments: CausalContext::default(),
             uses_v6: self.doc.uses_v6(),
         };
         self.stop_saving();
         self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.generation, config));
+        self.saving =
+            Some(SnapshotWriter::begin(&mut self.doc, (header, Some(Vec::new())), self.generation, config));
     }
 
     pub(in crate::proto) fn is_saving(&self) -> bool {
@@ -156,15 +164,15 @@ impl State {
     }
 
     /// Returns the next piece of the snapshot. Any other result ends the snapshot.
-    pub(in crate::proto) fn next_saved(&mut self, config: &Config) -> Saved {
+    pub(in crate::proto) fn next_snapshot_step(&mut self, config: &Config) -> SnapshotStep {
         if let Some(piece) = self.saving.as_mut().and_then(|saving| saving.next(&mut self.doc, config)) {
-            return Saved::Piece(piece);
+            return SnapshotStep::Piece(piece);
         }
         self.stop_saving()
     }
 
-    pub(in crate::proto) fn stop_saving(&mut self) -> Saved {
-        self.saving.take().map_or(Saved::Missed, |saving| saving.end(&mut self.doc))
+    pub(in crate::proto) fn stop_saving(&mut self) -> SnapshotStep {
+        self.saving.take().map_or(SnapshotStep::Failed, |saving| saving.end(&mut self.doc))
     }
 }
 
@@ -180,15 +188,15 @@ mod tests {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
         let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
         let state: &mut State = &mut typed;
-        let most = MaxChunk { bytes: 1024, entries: 1024, uses_v6: false, is_for_guest: false };
+        let max_chunk = MaxChunk { bytes: 1024, entries: 1024, uses_v6: false, is_for_client: false };
         for id in [1, 2] {
-            state.give(peer, id, (&nothing, most), Now::default(), &config);
-            state.save(&config);
+            state.start_outgoing(peer, id, (&nothing, max_chunk), Now::default(), &config);
+            state.start_snapshot(&config);
         }
         assert_eq!(typed.doc().transfers(), 2, "one to the peer and one to the store");
         let state: &mut State = &mut typed;
-        assert!(state.stop_giving(peer).is_some());
-        while let Saved::Piece(_) = state.next_saved(&config) {}
+        assert!(state.stop_outgoing(peer).is_some());
+        while let SnapshotStep::Piece(_) = state.next_snapshot_step(&config) {}
         assert_eq!(typed.doc().transfers(), 0);
     }
 }

@@ -23,14 +23,14 @@ pub(crate) struct Writer {
     pub(super) next_seq: u64,
     /// The sequence number of the last dot that was issued before `replica` was created, as after a clock step or a
     /// handoff.
-    given: u64,
+    last_issued_dot: u64,
 }
 
 /// The wall time of the last input.
 #[derive(Clone, Default)]
-pub(super) struct Wall(Arc<AtomicU64>);
+pub(super) struct WallClock(Arc<AtomicU64>);
 
-impl Clock for Wall {
+impl Clock for WallClock {
     fn now_millis(&mut self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -40,7 +40,7 @@ impl State {
     /// Makes sure that there is a replica id for writes. `id` is called before the first write. It is also
     /// called if a member claims to know updates of the current id that this node has not written. New
     /// updates under that id would count as known, and they would be lost.
-    pub(in crate::proto) fn ready_writer(
+    pub(in crate::proto) fn ensure_writer(
         &mut self,
         id: impl FnOnce() -> ReplicaId,
         now: Now,
@@ -48,7 +48,7 @@ impl State {
     ) {
         self.read_clock(now, config);
         self.wall.0.store(now.wall_ms, Ordering::Relaxed);
-        self.writer.take_if(|writer| writer.is_claimed(&self.doc));
+        self.writer.take_if(|writer| writer.has_foreign_dots(&self.doc));
         self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest_stamp));
     }
 
@@ -59,17 +59,17 @@ impl State {
 
     /// Gives up the right to write, for a handoff.
     pub(in crate::proto) fn release_id(&mut self) -> Option<SpareId> {
-        self.writer.take().map(|writer| writer.progress())
+        self.writer.take().map(|writer| writer.to_spare_id())
     }
 
     /// Returns the [rank](SpareId::rank) of the id under which this node writes, or 0.
     pub(in crate::proto) fn id_rank(&self) -> u8 {
-        self.writer.as_ref().map_or(0, |writer| writer.progress().rank())
+        self.writer.as_ref().map_or(0, |writer| writer.to_spare_id().rank())
     }
 
     /// Keeps the ids for which this node has exactly the updates and dots that their last owner announced. A rejected
     /// edit can leave a gap in the dots, and a new writer would then continue no counter entry.
-    pub(in crate::proto) fn continuable(&self, mut ids: Vec<SpareId>) -> Vec<SpareId> {
+    pub(in crate::proto) fn filter_reusable(&self, mut ids: Vec<SpareId>) -> Vec<SpareId> {
         if ids.is_empty() {
             return ids;
         }
@@ -90,8 +90,8 @@ impl State {
     pub(in crate::proto) fn resume(&mut self, mut writer: Writer) -> bool {
         let id = writer.replica.id();
         let last = self.applied.get(id).map_or(0, Intervals::max);
-        let has_all =
-            last + 1 == writer.next_seq && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
+        let has_all = last + 1 == writer.next_seq
+            && self.doc.last_seen(id) == writer.replica.last().max(writer.last_issued_dot);
         if has_all {
             writer.restart_clock(self.wall.clone(), self.highest_stamp);
             self.writer = Some(writer);
@@ -115,11 +115,11 @@ impl State {
         self.read_clock(now, config);
         let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let bound = now.wall_ms.saturating_add(drift);
-        let mut worst = None;
+        let mut max_skew = None;
         let highest = &mut self.highest_stamp;
         stamps(&mut self.doc, &mut |stamp| {
             if stamp.millis() > bound {
-                worst = worst.max(Some(stamp.millis() - now.wall_ms));
+                max_skew = max_skew.max(Some(stamp.millis() - now.wall_ms));
             } else {
                 *highest = stamp.max(*highest);
             }
@@ -127,7 +127,7 @@ impl State {
         if let Some(writer) = &mut self.writer {
             writer.replica.observe(self.highest_stamp);
         }
-        worst.map(Duration::from_millis)
+        max_skew.map(Duration::from_millis)
     }
 
     /// Follows the wall clock if it has stepped back by more than the allowed clock skew. Otherwise all later writes
@@ -150,35 +150,39 @@ impl State {
 
 impl From<SpareId> for Writer {
     fn from(spare: SpareId) -> Self {
-        Self { replica: Replica::new(spare.id), next_seq: spare.last_update + 1, given: spare.last_dot }
+        Self {
+            replica: Replica::new(spare.id),
+            next_seq: spare.last_update + 1,
+            last_issued_dot: spare.last_dot,
+        }
     }
 }
 
 impl Writer {
-    fn progress(&self) -> SpareId {
+    fn to_spare_id(&self) -> SpareId {
         SpareId {
             id: self.replica.id(),
             last_update: self.next_seq - 1,
-            last_dot: self.replica.last().max(self.given),
+            last_dot: self.replica.last().max(self.last_issued_dot),
         }
     }
 
-    fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
+    fn new(id: ReplicaId, wall: WallClock, highest: Stamp) -> Self {
         let mut replica = Replica::with_clock(id, wall);
         replica.observe(highest);
-        Self { replica, next_seq: 1, given: 0 }
+        Self { replica, next_seq: 1, last_issued_dot: 0 }
     }
 
     /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
     /// every dot of this replica.
-    fn restart_clock(&mut self, wall: Wall, highest: Stamp) {
-        self.given = self.given.max(self.replica.last());
+    fn restart_clock(&mut self, wall: WallClock, highest: Stamp) {
+        self.last_issued_dot = self.last_issued_dot.max(self.replica.last());
         self.replica = Replica::with_clock(self.replica.id(), wall);
         self.replica.observe(highest);
     }
 
     /// Returns whether the document has seen dots of this replica that it never created.
-    fn is_claimed(&self, doc: &dyn Document) -> bool {
-        doc.last_seen(self.replica.id()) > self.replica.last().max(self.given)
+    fn has_foreign_dots(&self, doc: &dyn Document) -> bool {
+        doc.last_seen(self.replica.id()) > self.replica.last().max(self.last_issued_dot)
     }
 }

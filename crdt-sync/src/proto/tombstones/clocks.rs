@@ -21,7 +21,7 @@ pub(crate) fn offset(wall_ms: u64, now: Now) -> i64 {
 }
 
 impl Clocks {
-    pub(crate) fn note(&mut self, member: &str, offset: i64) {
+    pub(crate) fn record(&mut self, member: &str, offset: i64) {
         if self.by_name.get(member) != Some(&offset) {
             self.by_name.insert(member.to_owned(), offset);
             self.sort();
@@ -40,12 +40,12 @@ impl Clocks {
     }
 
     /// Returns the lower median of all clocks. With one wrong clock among two or more, it is not in the future.
-    pub(super) fn early(&self, now: Now) -> u64 {
+    pub(super) fn lower_median(&self, now: Now) -> u64 {
         self.ranked(self.sorted.len() / 2, now)
     }
 
     /// Returns the upper median of all clocks. With one wrong clock among two or more, it is not in the past.
-    pub(super) fn late(&self, now: Now) -> u64 {
+    pub(super) fn upper_median(&self, now: Now) -> u64 {
         self.ranked(self.sorted.len().div_ceil(2), now)
     }
 
@@ -55,11 +55,12 @@ impl Clocks {
 
     /// Returns the time at index `rank` among all clocks in ascending order, including the local one.
     fn ranked(&self, rank: usize, now: Now) -> u64 {
-        let own = offset(now.wall_ms, now);
-        let least = rank.checked_sub(1).map_or(i64::MIN, |before| self.sorted[before]);
+        let local = offset(now.wall_ms, now);
+        let lower = rank.checked_sub(1).map_or(i64::MIN, |before| self.sorted[before]);
         // `sorted` lacks the local clock. Clamping it between its two possible neighbours has the effect of inserting
         // it.
-        let ahead = own.clamp(least, self.sorted.get(rank).copied().unwrap_or(i64::MAX)).saturating_sub(own);
+        let ahead =
+            local.clamp(lower, self.sorted.get(rank).copied().unwrap_or(i64::MAX)).saturating_sub(local);
         if ahead.unsigned_abs() < TOLERANCE_MS {
             now.wall_ms
         } else {
@@ -80,13 +81,13 @@ mod tests {
     use super::*;
 
     /// Returns both medians a minute after the peers have announced their clocks. Times are in seconds.
-    fn medians(own: u64, others: &[u64]) -> (u64, u64) {
+    fn medians(local: u64, others: &[u64]) -> (u64, u64) {
         let mut clocks = Clocks::default();
         for (at, time) in others.iter().enumerate() {
-            clocks.note(&at.to_string(), offset((time - 60) * 1_000, Now::default()));
+            clocks.record(&at.to_string(), offset((time - 60) * 1_000, Now::default()));
         }
-        let now = Now { mono: Duration::from_secs(60), wall_ms: own * 1_000 };
-        (clocks.early(now) / 1_000, clocks.late(now) / 1_000)
+        let now = Now { mono: Duration::from_secs(60), wall_ms: local * 1_000 };
+        (clocks.lower_median(now) / 1_000, clocks.upper_median(now) / 1_000)
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub(super) const MAX_MEMBERS: usize = 4_096;
 pub(super) const FLAGS: &str = "\0m";
 pub(super) const AGREED: &str = "\0t";
 const ADMITTED: &str = "\0s";
-const NEVER_SURE: &str = "\0n";
+const NEVER_COMPLETE: &str = "\0n";
 const JOINING: &str = "\0j";
 
 /// The facts about a host and its cluster that must outlast a restart, and that belong to no document.
@@ -25,7 +25,7 @@ pub(crate) struct HostRecord {
     /// Whether `members` has changes that were not sent to the peers yet.
     has_new_members: bool,
     /// Whether the host was ever complete with this store, or with the store that it was copied from.
-    was_sure: bool,
+    was_complete: bool,
     /// Whether the store was never complete, and has only some of the documents of a join.
     is_joining: bool,
     /// The epoch in which the stored data permits the host to take escrow shares.
@@ -37,7 +37,7 @@ pub(crate) struct HostRecord {
 impl HostRecord {
     /// Restores the record from its [stored entries](Self::stored_entries). Skips unknown tags.
     pub(super) fn restore(&mut self, entries: Vec<String>) {
-        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.was_complete = !entries.iter().any(|entry| entry == NEVER_COMPLETE);
         self.is_joining = entries.iter().any(|entry| entry == JOINING);
         self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
         self.add_members(entries);
@@ -72,12 +72,12 @@ impl HostRecord {
     }
 
     /// Records that all data that made the host complete is durable.
-    pub(crate) fn note_sure(&mut self) {
-        self.is_changed |= !std::mem::replace(&mut self.was_sure, true);
+    pub(crate) fn mark_complete(&mut self) {
+        self.is_changed |= !std::mem::replace(&mut self.was_complete, true);
     }
 
     pub(crate) fn begin_join(&mut self) {
-        if !self.was_sure {
+        if !self.was_complete {
             self.is_changed |= !std::mem::replace(&mut self.is_joining, true);
         }
     }
@@ -91,7 +91,7 @@ impl HostRecord {
     }
 
     /// Records that the next batch for the store includes this record.
-    pub(super) fn note_saved(&mut self) {
+    pub(super) fn mark_saved(&mut self) {
         self.is_changed = false;
     }
 
@@ -99,8 +99,8 @@ impl HostRecord {
         self.is_changed
     }
 
-    pub(crate) fn was_sure(&self) -> bool {
-        self.was_sure
+    pub(crate) fn was_complete(&self) -> bool {
+        self.was_complete
     }
 
     pub(crate) fn is_joining(&self) -> bool {
@@ -149,8 +149,8 @@ impl HostRecord {
     /// Returns the entries for the store. The members come last, because an overlong list is truncated.
     pub(super) fn stored_entries(&self) -> Vec<String> {
         let mut entries = Vec::new();
-        if !self.was_sure {
-            entries.push(NEVER_SURE.to_owned());
+        if !self.was_complete {
+            entries.push(NEVER_COMPLETE.to_owned());
         }
         if self.is_joining {
             entries.push(JOINING.to_owned());
@@ -171,7 +171,7 @@ impl MemberFlags {
     /// The member keeps tombstones.
     pub(crate) const DELETES: Self = Self(1);
     /// The member supports the guarantees of version 0.1.3 and later.
-    pub(crate) const PROMISES: Self = Self(2);
+    pub(crate) const GUARANTEES: Self = Self(2);
     /// The member has run as a device, which keeps only the documents that it opens.
     pub(crate) const DEVICE: Self = Self(4);
     /// The member has run as a server, which keeps all documents. This overrides `DEVICE`.
@@ -194,17 +194,17 @@ impl MemberFlags {
     }
 }
 
-pub(in crate::proto) fn write_members(names: &[String], to: &mut Writer) {
+pub(in crate::proto) fn write_members(names: &[String], writer: &mut Writer) {
     for name in names {
-        to.bytes(name.as_bytes());
+        writer.bytes(name.as_bytes());
     }
 }
 
 /// Reads names to the end of the input.
-pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
+pub(in crate::proto) fn read_members(reader: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
     let mut names = Vec::new();
-    while !from.is_empty() {
-        let name = from.str()?;
+    while !reader.is_empty() {
+        let name = reader.str()?;
         if name.len() > usize::from(u8::MAX) || names.len() == MAX_MEMBERS {
             return Err(FrameError::Value);
         }

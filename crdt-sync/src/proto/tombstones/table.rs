@@ -30,14 +30,14 @@ use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer};
 
 /// The key of the header record, which has the watermarks and the host record.
-pub(crate) const HEAD: Key = [0; 16];
+pub(crate) const HEADER_KEY: Key = [0; 16];
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
 /// An agreed time this far ahead of all clocks must have come from two wrong ones, and is reset.
 const IMPLAUSIBLE_MS: u64 = 3_600_000;
 
 /// Maps a document's key to the key of its tombstone in a comparison, and back. Both keys fall into the same range.
-pub(crate) fn twin(mut key: Key) -> Key {
+pub(crate) fn paired_key(mut key: Key) -> Key {
     key[15] ^= 1;
     key
 }
@@ -83,7 +83,7 @@ pub(crate) struct Tombstones {
     /// Whether the store of the host keeps tombstones. Otherwise the host acts like one of version 0.1.1.
     is_enabled: bool,
     /// The minimum lifetime of a tombstone.
-    keep_ms: u64,
+    retention_ms: u64,
     /// The encoded tombstones, by the [`paired_key`] of their documents.
     records: BTreeMap<Key, Box<[u8]>>,
     /// The deadlines, each with the key of its document.
@@ -98,11 +98,11 @@ pub(crate) struct Tombstones {
     trusts_clocks: bool,
     times: Times,
     /// Whether the store had no covered time at startup. It then inherits the earliest one of its sources.
-    inherits: bool,
+    inherits_age: bool,
     /// Shares the row at [`HEADER_KEY`] with `times`, so one lock guards both.
     host_record: HostRecord,
     /// Whether the store has a header record.
-    has_head: bool,
+    has_header: bool,
     /// Whether the stored header lacks a change of `times`.
     are_times_changed: bool,
 }
@@ -140,7 +140,7 @@ impl Horizon {
 
 /// The permission to purge, obtained when all members have acknowledged a sync.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Purge {
+pub(crate) struct PurgePermit {
     /// The times that all members have stored.
     stored: Times,
     time_ms: u64,
@@ -165,17 +165,17 @@ impl Change {
 
 impl Tombstones {
     /// Rebuilds the table from the rows of a store.
-    pub(crate) fn recover(rows: Vec<(Key, Vec<u8>)>, keep: Duration) -> Result<Self, FrameError> {
-        let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let mut tombstones = Self { is_enabled: true, keep_ms, ..Self::default() };
+    pub(crate) fn recover(rows: Vec<(Key, Vec<u8>)>, retention: Duration) -> Result<Self, FrameError> {
+        let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
+        let mut tombstones = Self { is_enabled: true, retention_ms, ..Self::default() };
         for (key, bytes) in rows {
-            if key == HEAD {
-                tombstones.read_head(&bytes)?;
+            if key == HEADER_KEY {
+                tombstones.read_header(&bytes)?;
             } else {
                 tombstones.replace(key, &Tombstone::default(), &Tombstone::decode(&bytes)?);
             }
         }
-        tombstones.inherits = tombstones.times.covered_ms == 0;
+        tombstones.inherits_age = tombstones.times.covered_ms == 0;
         Ok(tombstones)
     }
 
@@ -196,13 +196,13 @@ impl Tombstones {
 
     /// Returns whether the store must write the [header](HEADER_KEY). A host that has never had named documents writes
     /// none.
-    pub(crate) fn take_head_change(&mut self, has_documents: bool) -> bool {
+    pub(crate) fn take_header_change(&mut self, has_documents: bool) -> bool {
         let is_changed = self.are_times_changed || self.host_record.is_changed();
-        let is_due = self.is_enabled && is_changed && (self.has_head || self.len() > 0 || has_documents);
+        let is_due = self.is_enabled && is_changed && (self.has_header || self.len() > 0 || has_documents);
         if is_due {
-            self.has_head = true;
+            self.has_header = true;
             self.are_times_changed = false;
-            self.host_record.note_saved();
+            self.host_record.mark_saved();
         }
         is_due
     }
@@ -213,11 +213,15 @@ impl Tombstones {
 
     /// Checks and records a peer's horizon. Returns this host's new horizon if its store has inherited the age of the
     /// peer's.
-    pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
+    pub(crate) fn record_horizon(
+        &mut self,
+        peer: &str,
+        theirs: Horizon,
+    ) -> Result<Option<Horizon>, PeerError> {
         self.horizon().check(theirs)?;
         self.host_record.add_member(peer, MemberFlags::DELETES);
         let mut times = self.times;
-        if self.inherits && theirs.covered_ms > 0 {
+        if self.inherits_age && theirs.covered_ms > 0 {
             // The documents of this peer can arrive, so this store is as old as that one.
             let is_older = times.covered_ms == 0 || theirs.covered_ms < times.covered_ms;
             if is_older {
@@ -241,12 +245,12 @@ impl Tombstones {
     }
 
     /// Advances the covered time to now, assuming that the store has all deletions so far.
-    pub(crate) fn note_contact(&mut self, now: Now) {
-        self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
+    pub(crate) fn record_contact(&mut self, now: Now) {
+        self.adopt(Times { covered_ms: self.earliest_now(now), ..Times::default() });
     }
 
     /// Records the current clocks of linked members, and drops the clocks of names that fail `is_member`.
-    pub(crate) fn note_clocks<'a>(
+    pub(crate) fn record_clocks<'a>(
         &mut self,
         linked: impl Iterator<Item = (&'a String, i64)>,
         is_member: impl Fn(&str) -> bool,
@@ -255,7 +259,7 @@ impl Tombstones {
     ) {
         self.trusts_clocks = false;
         for (name, clock) in linked {
-            self.clocks.note(name, clock);
+            self.clocks.record(name, clock);
             self.trusts_clocks = is_server;
         }
         self.clocks.retain(is_member);
@@ -267,47 +271,50 @@ impl Tombstones {
 
     /// Gives a store its first covered time before a backup. A copy without one would be mistaken for a new store,
     /// however old it is.
-    pub(crate) fn cover_backup(&mut self, now: Now) {
+    pub(crate) fn ensure_covered_time(&mut self, now: Now) {
         if self.times.covered_ms == 0 {
             // The members have not sent acks, so a recent deletion can be missing.
             let covered_ms =
-                self.early(now).saturating_sub(self.keep_ms / 2).max(self.times.purged_ms).max(1);
+                self.earliest_now(now).saturating_sub(self.retention_ms / 2).max(self.times.purged_ms).max(1);
             self.adopt(Times { covered_ms, ..Times::default() });
         }
     }
 
     /// Gives a store its first covered time once its host is complete, so that each backup has one.
-    pub(crate) fn begin_to_cover(&mut self, now: Now) {
-        self.cover_backup(now);
-        self.inherits = false;
+    pub(crate) fn start_coverage(&mut self, now: Now) {
+        self.ensure_covered_time(now);
+        self.inherits_age = false;
     }
 
     /// Advances the agreed time by the linked clocks. Returns the watermarks for a sync request, and the time to
     /// compare deadlines with. Without another clock, that is the local time, and it is not sent to peers.
-    pub(crate) fn agree(&mut self, linked: &Clocks, is_sure: bool, now: Now) -> (Times, u64) {
-        let time_ms = linked.early(now).max(self.times.agreed_ms);
+    pub(crate) fn agree_on_time(&mut self, linked: &Clocks, is_complete: bool, now: Now) -> (Times, u64) {
+        let time_ms = linked.lower_median(now).max(self.times.agreed_ms);
         if !linked.is_empty() {
             self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
         }
         // A possibly incomplete host can lack the deletions that its sources have covered.
-        let times =
-            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } };
+        let times = if is_complete {
+            self.times
+        } else {
+            Times { agreed_ms: self.times.agreed_ms, ..Times::default() }
+        };
         (times, time_ms)
     }
 
     /// Advances the covered time and permits a purge. Call this after all members have stored these times.
-    pub(crate) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> Purge {
+    pub(crate) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> PurgePermit {
         if !is_alone || self.times.covered_ms > 0 {
             self.adopt(Times { covered_ms: time_ms, ..Times::default() });
         }
         let all = Times { agreed_ms: time_ms, covered_ms: time_ms, purged_ms: time_ms };
-        Purge { stored: if is_alone { all } else { stored }, time_ms }
+        PurgePermit { stored: if is_alone { all } else { stored }, time_ms }
     }
 
     /// Removes a [purge candidate](Self::purge_candidates), or advances the purged time so that the next purge can.
     /// Returns whether the tombstone is gone. Call this only if the host has no document of the name, not even in its
     /// store.
-    pub(crate) fn purge(&mut self, key: Key, purge: Purge) -> bool {
+    pub(crate) fn purge(&mut self, key: Key, purge: PurgePermit) -> bool {
         let old = self.record(&key);
         if old.latest() <= purge.stored.covered_ms {
             self.adopt(Times { purged_ms: old.latest(), ..Times::default() });
@@ -321,9 +328,14 @@ impl Tombstones {
 
     /// Scans one batch of tombstones. Returns the document keys of those past their retention, and the start of the
     /// next batch.
-    pub(crate) fn old(&self, from: Bound<Key>, purge: Purge) -> (Vec<Key>, Option<Bound<Key>>) {
+    pub(crate) fn purge_candidates(
+        &self,
+        from: Bound<Key>,
+        purge: PurgePermit,
+    ) -> (Vec<Key>, Option<Bound<Key>>) {
         let step = || self.records.range((from, Bound::Unbounded)).take(PURGE_STEP).map(|(key, _)| *key);
-        let old = step().map(twin).filter(|key| self.is_old(self.record(key).changed_ms(), purge.time_ms));
+        let old =
+            step().map(paired_key).filter(|key| self.is_old(self.record(key).changed_ms(), purge.time_ms));
         (old.collect(), step().last().map(Bound::Excluded))
     }
 
@@ -334,7 +346,7 @@ impl Tombstones {
         if self.is_due(&key, self.times.agreed_ms) || after.is_some() && self.is_behind(now) {
             return None;
         }
-        let now_ms = self.stamp(now);
+        let now_ms = self.next_timestamp(now);
         let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
         let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
         self.update(key, |record| record.expire(deadline, now_ms))
@@ -347,14 +359,14 @@ impl Tombstones {
     }
 
     /// Returns the time for a new deletion or deadline. It is not in the past, and after all covered times.
-    pub(crate) fn stamp(&self, now: Now) -> u64 {
-        let own = if self.trusts_clocks { 0 } else { now.wall_ms };
-        self.clocks.late(now).max(own).max(self.times.agreed_ms.saturating_add(1))
+    pub(crate) fn next_timestamp(&self, now: Now) -> u64 {
+        let local = if self.trusts_clocks { 0 } else { now.wall_ms };
+        self.clocks.upper_median(now).max(local).max(self.times.agreed_ms.saturating_add(1))
     }
 
     /// Returns a lower bound of the cluster time. The host hides documents that have expired by then.
-    pub(crate) fn early(&self, now: Now) -> u64 {
-        self.clocks.early(now).max(self.times.agreed_ms)
+    pub(crate) fn earliest_now(&self, now: Now) -> u64 {
+        self.clocks.lower_median(now).max(self.times.agreed_ms)
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -371,8 +383,8 @@ impl Tombstones {
         &self.host_record
     }
 
-    pub(crate) fn keep(&self) -> Duration {
-        Duration::from_millis(self.keep_ms)
+    pub(crate) fn retention(&self) -> Duration {
+        Duration::from_millis(self.retention_ms)
     }
 
     pub(crate) fn purged_ms(&self) -> u64 {
@@ -388,28 +400,28 @@ impl Tombstones {
     }
 
     pub(crate) fn contains(&self, key: &Key) -> bool {
-        self.records.contains_key(&twin(*key))
+        self.records.contains_key(&paired_key(*key))
     }
 
     /// Returns the tombstone of a document. It is empty if there is none.
     pub(crate) fn record(&self, key: &Key) -> Tombstone {
-        let bytes = self.records.get(&twin(*key));
+        let bytes = self.records.get(&paired_key(*key));
         bytes.map(|bytes| Tombstone::decode(bytes).expect("this host has encoded it")).unwrap_or_default()
     }
 
     /// Returns the row of a document, or of [`HEADER_KEY`], for the store.
     pub(crate) fn row(&self, key: &Key) -> Option<Vec<u8>> {
-        if *key != HEAD {
-            return self.records.get(&twin(*key)).map(|bytes| bytes.to_vec());
+        if *key != HEADER_KEY {
+            return self.records.get(&paired_key(*key)).map(|bytes| bytes.to_vec());
         }
-        let mut to = Writer::default();
-        to.number(self.times.purged_ms);
-        to.number(self.times.covered_ms);
+        let mut writer = Writer::default();
+        writer.number(self.times.purged_ms);
+        writer.number(self.times.covered_ms);
         let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
         entries.extend(self.host_record.stored_entries());
         entries.truncate(MAX_MEMBERS);
-        write_members(&entries, &mut to);
-        Some(to.finish())
+        write_members(&entries, &mut writer);
+        Some(writer.finish())
     }
 
     /// Returns the digests of the tombstones in a range of a comparison, sorted.
@@ -460,7 +472,7 @@ impl Tombstones {
 
     /// Returns whether a replica that gets no tombstones has a deleted copy. `mark` is from its last link. `present` is
     /// the lineage of this host's copy.
-    pub(crate) fn refuses(
+    pub(crate) fn is_deleted_copy(
         &self,
         key: &Key,
         (copy, mark): (&Lineage, DeletionMark),
@@ -478,22 +490,22 @@ impl Tombstones {
     }
 
     fn is_old(&self, time_ms: u64, now_ms: u64) -> bool {
-        time_ms.saturating_add(self.keep_ms) < now_ms
+        time_ms.saturating_add(self.retention_ms) < now_ms
     }
 
     fn set_times(&mut self, times: Times) {
         self.are_times_changed |= std::mem::replace(&mut self.times, times) != times;
     }
 
-    fn read_head(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
-        let mut from = Reader::new(bytes);
-        self.times.purged_ms = from.number()?;
-        self.times.covered_ms = from.number()?;
-        let entries = read_members(&mut from)?;
+    fn read_header(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
+        let mut reader = Reader::new(bytes);
+        self.times.purged_ms = reader.number()?;
+        self.times.covered_ms = reader.number()?;
+        let entries = read_members(&mut reader)?;
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
         self.host_record.restore(entries);
-        self.has_head = true;
+        self.has_header = true;
         Ok(())
     }
 
@@ -509,9 +521,9 @@ impl Tombstones {
             self.deadlines.insert((deadline, key));
         }
         if *new == Tombstone::default() {
-            self.records.remove(&twin(key));
+            self.records.remove(&paired_key(key));
         } else {
-            self.records.insert(twin(key), new.encode().into());
+            self.records.insert(paired_key(key), new.encode().into());
         }
     }
 }
@@ -538,7 +550,8 @@ mod tests {
     fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {
         let mut table = Tombstones::default();
         table.host_record.add_members([format!("{FLAGS}A{AGREED}99"), format!("{FLAGS}Aoslo")]);
-        let again = Tombstones::recover(vec![(HEAD, table.row(&HEAD).unwrap())], Duration::ZERO).unwrap();
+        let again =
+            Tombstones::recover(vec![(HEADER_KEY, table.row(&HEADER_KEY).unwrap())], Duration::ZERO).unwrap();
         assert_eq!((again.times.agreed_ms, again.host_record.members()), (0, vec!["oslo".to_owned()]));
     }
 }

@@ -23,7 +23,7 @@ const MAX_WRITERS: usize = 256;
 /// The greatest time, in milliseconds since 1970. As a deadline, it means never.
 pub(crate) const NEVER: u64 = (1 << 48) - 1;
 /// Deadlines from this time on, such as [`NEVER`], are keyed by this offset plus the time of their write.
-const FAR: u64 = 1 << 47;
+const FAR_FUTURE: u64 = 1 << 47;
 
 /// The deletions and the expiry of one name. Two records merge in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ struct Deletion {
 struct Expiry {
     after: u64,
     /// Deadlines with keys up to this value have been overwritten.
-    seen: u64,
+    overwritten: u64,
     /// The concurrent deadlines, of which the latest wins. Each is keyed by its own time, but at least just after
     /// `overwritten`.
     deadlines: BTreeMap<u64, u64>,
@@ -72,10 +72,10 @@ impl Tombstone {
     /// Overwrites all known deadlines. Of the deadlines that this host has not seen, it overwrites only earlier ones,
     /// because the record cannot list them.
     pub(crate) fn expire(&mut self, deadline_ms: u64, now_ms: u64) {
-        let seen = self.last_expiry();
-        let filed = if deadline_ms < FAR { deadline_ms } else { FAR + now_ms % FAR };
-        let deadlines = BTreeMap::from([(filed.clamp(next(seen), NEVER), deadline_ms.min(NEVER))]);
-        self.expiry = Some(Expiry { after: self.latest(), seen, deadlines });
+        let overwritten = self.last_expiry();
+        let key = if deadline_ms < FAR_FUTURE { deadline_ms } else { FAR_FUTURE + now_ms % FAR_FUTURE };
+        let deadlines = BTreeMap::from([(key.clamp(next(overwritten), NEVER), deadline_ms.min(NEVER))]);
+        self.expiry = Some(Expiry { after: self.latest(), overwritten, deadlines });
         self.trim();
     }
 
@@ -83,14 +83,14 @@ impl Tombstone {
     ///
     /// All members have stored the deletions up to `purged_ms`. So if one side lacks such a deletion, it has purged it, and
     /// its deadline and its later deletions belong to later documents.
-    pub(crate) fn absorb(&mut self, other: &Self, purged_ms: u64) {
+    pub(crate) fn merge_remote(&mut self, other: &Self, purged_ms: u64) {
         let mut other = other.clone();
         self.follow_purged(&other, purged_ms);
         other.follow_purged(self, purged_ms);
         let ours = self.expiry.clone();
         self.merge(&other);
         for lost in ours.iter().chain(&other.expiry) {
-            let is_current = !self.is_beyond(lost.after);
+            let is_current = !self.is_deleted_after(lost.after);
             if is_current
                 && let Some(kept) = &mut self.expiry
                 && lost.after < kept.after
@@ -132,7 +132,7 @@ impl Tombstone {
 
     /// Returns whether a copy is deleted. `known` is the latest deletion timestamp that its host knew before.
     pub(crate) fn buries(&self, copy: &Lineage, known: u64) -> bool {
-        let may_hide_writers = known < self.floor || copy.is_partial && self.is_beyond(known);
+        let may_hide_writers = known < self.floor || copy.is_partial && self.is_deleted_after(known);
         self.lists_a_writer(copy) || !copy.is_empty() && may_hide_writers
     }
 
@@ -158,7 +158,7 @@ impl Tombstone {
     /// Compares this record with one whose latest timestamp is `known`. Returns `Greater` if the other record's
     /// document has been deleted since.
     pub(crate) fn compare(&self, known: u64) -> Ordering {
-        if self.is_beyond(known) {
+        if self.is_deleted_after(known) {
             Ordering::Greater
         } else if known == 0 || self.deletions.contains_key(&known) {
             Ordering::Equal
@@ -177,7 +177,7 @@ impl Tombstone {
 
     /// Returns the time of the last change, or the deadline if that is later.
     pub(crate) fn changed_ms(&self) -> u64 {
-        self.latest().max(self.last_expiry() % FAR)
+        self.latest().max(self.last_expiry() % FAR_FUTURE)
     }
 
     /// Returns a hash of the deletions, or 0 if there are none. The expiry has no effect on it.
@@ -185,45 +185,47 @@ impl Tombstone {
         if self.deletions.is_empty() {
             return 0;
         }
-        let mut to = Writer::default();
-        self.write_deletions(&mut to);
-        SipHasher24::new().hash(&to.finish()).max(1)
+        let mut writer = Writer::default();
+        self.write_deletions(&mut writer);
+        SipHasher24::new().hash(&writer.finish()).max(1)
     }
 
     /// Returns the canonical bytes. `docs/internals/store-format.md` has the layout.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = Writer::default();
-        self.write_deletions(&mut to);
+        let mut writer = Writer::default();
+        self.write_deletions(&mut writer);
         if let Some(expiry) = &self.expiry {
-            to.number(expiry.after);
-            to.number(expiry.seen);
-            to.count(expiry.deadlines.len());
-            for (set, deadline) in &expiry.deadlines {
-                to.number(*set);
-                to.number(*deadline);
+            writer.number(expiry.after);
+            writer.number(expiry.overwritten);
+            writer.count(expiry.deadlines.len());
+            for (key, deadline) in &expiry.deadlines {
+                writer.number(*key);
+                writer.number(*deadline);
             }
         }
-        to.finish()
+        writer.finish()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
-        let mut from = Reader::new(bytes);
-        let mut record = Self { floor: up_to(&mut from, NEVER)?, ..Self::default() };
-        for _ in 0..up_to(&mut from, MAX_DELETIONS as u64)? {
-            let stamp = up_to(&mut from, NEVER)?;
-            let after = up_to(&mut from, NEVER)?;
-            let count = up_to(&mut from, MAX_WRITERS as u64)?;
-            let writers = (0..count).map(|_| from.array().map(u64::from_le_bytes));
+        let mut reader = Reader::new(bytes);
+        let mut record = Self { floor: read_max(&mut reader, NEVER)?, ..Self::default() };
+        for _ in 0..read_max(&mut reader, MAX_DELETIONS as u64)? {
+            let stamp = read_max(&mut reader, NEVER)?;
+            let after = read_max(&mut reader, NEVER)?;
+            let count = read_max(&mut reader, MAX_WRITERS as u64)?;
+            let writers = (0..count).map(|_| reader.array().map(u64::from_le_bytes));
             record.deletions.insert(stamp, Deletion { after, writers: writers.collect::<Result<_, _>>()? });
         }
-        if !from.is_empty() {
-            let after = up_to(&mut from, NEVER)?;
-            let seen = up_to(&mut from, NEVER)?;
-            let count = up_to(&mut from, MAX_DELETIONS as u64)?;
-            let deadlines = (0..count).map(|_| Ok((up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?)));
-            record.expiry = Some(Expiry { after, seen, deadlines: deadlines.collect::<Result<_, _>>()? });
+        if !reader.is_empty() {
+            let after = read_max(&mut reader, NEVER)?;
+            let overwritten = read_max(&mut reader, NEVER)?;
+            let count = read_max(&mut reader, MAX_DELETIONS as u64)?;
+            let deadlines =
+                (0..count).map(|_| Ok((read_max(&mut reader, NEVER)?, read_max(&mut reader, NEVER)?)));
+            record.expiry =
+                Some(Expiry { after, overwritten, deadlines: deadlines.collect::<Result<_, _>>()? });
         }
-        from.finish()?;
+        reader.finish()?;
         record.trim();
         Ok(record)
     }
@@ -242,7 +244,7 @@ impl Tombstone {
     }
 
     /// Returns whether a host that knew this timestamp has deleted the name again.
-    fn is_beyond(&self, known: u64) -> bool {
+    fn is_deleted_after(&self, known: u64) -> bool {
         known < self.floor || self.deletions.values().any(|deletion| deletion.after >= known)
     }
 
@@ -258,12 +260,12 @@ impl Tombstone {
             self.floor = self.floor.max(next(oldest.after));
         }
         for deletion in self.deletions.values_mut() {
-            if let Some(cut) = deletion.writers.iter().nth(MAX_WRITERS).copied() {
-                deletion.writers.retain(|writer| *writer < cut);
+            if let Some(first_dropped) = deletion.writers.iter().nth(MAX_WRITERS).copied() {
+                deletion.writers.retain(|writer| *writer < first_dropped);
                 self.floor = self.floor.max(next(deletion.after));
             }
         }
-        if self.expiry.as_ref().is_some_and(|expiry| self.is_beyond(expiry.after)) {
+        if self.expiry.as_ref().is_some_and(|expiry| self.is_deleted_after(expiry.after)) {
             self.expiry = None;
         }
     }
@@ -275,12 +277,12 @@ impl Expiry {
             Ordering::Less => self.clone_from(other),
             Ordering::Greater => {}
             Ordering::Equal => {
-                self.seen = self.seen.max(other.seen);
-                for (set, theirs) in &other.deadlines {
-                    let ours = self.deadlines.entry(*set).or_default();
+                self.overwritten = self.overwritten.max(other.overwritten);
+                for (key, theirs) in &other.deadlines {
+                    let ours = self.deadlines.entry(*key).or_default();
                     *ours = (*theirs).max(*ours);
                 }
-                self.deadlines.retain(|set, _| *set > self.seen);
+                self.deadlines.retain(|key, _| *key > self.overwritten);
                 while self.deadlines.len() > MAX_DELETIONS {
                     self.deadlines.pop_first();
                 }
@@ -293,9 +295,9 @@ fn next(time_ms: u64) -> u64 {
     (time_ms + 1).min(NEVER)
 }
 
-fn up_to(from: &mut Reader<'_>, most: u64) -> Result<u64, FrameError> {
-    let number = from.number()?;
-    if number <= most { Ok(number) } else { Err(FrameError::Value) }
+fn read_max(reader: &mut Reader<'_>, max: u64) -> Result<u64, FrameError> {
+    let number = reader.number()?;
+    if number <= max { Ok(number) } else { Err(FrameError::Value) }
 }
 
 #[cfg(test)]

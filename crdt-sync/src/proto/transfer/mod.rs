@@ -4,6 +4,6 @@
 //! - `receiver`: the incoming transfer
 //! - `sender`: one outgoing transfer
 
-pub(super) mod places;
+pub(super) mod admission;
 pub(super) mod receiver;
 pub(super) mod sender;

@@ -19,14 +19,14 @@ use std::time::Duration;
 use crdt_core::Past;
 use crdt_core::clock::CausalContext;
 
-use super::places::GuestPlaces;
+use super::admission::ClientSlots;
 use crate::proto::config::Config;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
 
 /// The maximum number of comparisons in one transfer. Each one at least halves the differing range, and no state has
 /// 2⁶⁴ blocks. More would be useless, and each one costs a scan of the document.
-const MAX_QUESTIONS: u32 = 64;
+const MAX_COMPARISONS: u32 = 64;
 
 /// After this many frames, a transfer that fails still counts as progress.
 pub(super) const MIN_PROGRESS_FRAMES: u64 = 16;
@@ -57,7 +57,7 @@ pub(in crate::proto) struct Receiver {
     /// The donor of the last interrupted transfer. Another donor gets the next request.
     pub(in crate::proto) stalled_donor: Option<PeerId>,
     /// The client replicas, such as browsers, that want a transfer from this node.
-    pub(in crate::proto) guest_places: GuestPlaces,
+    pub(in crate::proto) client_slots: ClientSlots,
 }
 
 /// A state transfer that was requested or is running.
@@ -95,7 +95,7 @@ struct Progress {
     /// The index that the next *chunk* or *compare* frame must have.
     next_index: u64,
     /// The number of *compare* frames so far.
-    questions: u32,
+    comparisons: u32,
     /// The received pieces of the current chunk. Empty between two chunks.
     partial_chunk: Vec<u8>,
 }
@@ -136,13 +136,13 @@ pub(in crate::proto) enum Step {
     /// The transfer is complete.
     Complete(DonorState),
     /// A frame is missing, or the donor has sent too many *compare* frames. The caller must stop the transfer.
-    Cut,
+    Interrupted,
 }
 
 /// The lifecycle of a transfer, from the request to the end.
 impl Receiver {
     /// Prepares the request of a transfer from `donor`. Returns the id of the transfer.
-    pub(in crate::proto) fn ask(&mut self, donor: PeerId, now: Duration, config: &Config) -> u64 {
+    pub(in crate::proto) fn prepare_request(&mut self, donor: PeerId, now: Duration, config: &Config) -> u64 {
         debug_assert!(self.transfer.is_none(), "a node receives one transfer at a time");
         self.last_id += 1;
         self.transfer = Some(Box::new(Incoming {
@@ -157,7 +157,7 @@ impl Receiver {
     }
 
     /// Notes that the request with this id was sent with this causal context.
-    pub(in crate::proto) fn requested(&mut self, id: u64, sent: &CausalContext) {
+    pub(in crate::proto) fn request_sent(&mut self, id: u64, sent: &CausalContext) {
         // The request may have waited for its link so long that a newer transfer has replaced it.
         if let Some(transfer) = &mut self.transfer
             && transfer.id == id
@@ -187,7 +187,7 @@ impl Receiver {
             donor_state,
             common: Past::new(common.clone(), transfer.id),
             next_index: 0,
-            questions: 0,
+            comparisons: 0,
             partial_chunk: Vec::new(),
         });
         transfer.deadline = now + config.walk_timeout.min(transfer.short_timeout);
@@ -231,7 +231,7 @@ impl Receiver {
 
     /// Handles a *compare* frame. Returns the dots over which the caller computes its response, or the step that
     /// results instead.
-    pub(in crate::proto) fn question(
+    pub(in crate::proto) fn compare(
         &mut self,
         key: TransferKey,
         index: u64,
@@ -239,9 +239,9 @@ impl Receiver {
         config: &Config,
     ) -> Result<&Past, Step> {
         let progress = self.accept_frame(key, index, now, config)?;
-        progress.questions += 1;
-        if progress.questions > MAX_QUESTIONS {
-            return Err(Step::Cut);
+        progress.comparisons += 1;
+        if progress.comparisons > MAX_COMPARISONS {
+            return Err(Step::Interrupted);
         }
         Ok(&progress.common)
     }
@@ -249,19 +249,23 @@ impl Receiver {
     /// Handles *end*, which has the number of *chunk* and *compare* frames that the donor has sent.
     pub(in crate::proto) fn end(&mut self, key: TransferKey, sent_frames: u64) -> Step {
         let Some(transfer) = self.current(key) else { return Step::Nothing };
-        let Some(progress) = transfer.take_progress() else { return Step::Cut };
+        let Some(progress) = transfer.take_progress() else { return Step::Interrupted };
 
         // No later index reveals the loss of the last frames, so only their number does.
         let has_all_frames = progress.next_index == sent_frames;
         // Pieces without a last one were never decoded, so their entries are not among the pending ones.
         let has_whole_chunks = progress.partial_chunk.is_empty();
-        if has_all_frames && has_whole_chunks { Step::Complete(progress.donor_state) } else { Step::Cut }
+        if has_all_frames && has_whole_chunks {
+            Step::Complete(progress.donor_state)
+        } else {
+            Step::Interrupted
+        }
     }
 
     /// Forgets the transfer, but not the pending chunks. No other one is requested before `backoff` has passed.
-    pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
+    pub(in crate::proto) fn stop(&mut self, now: Duration, backoff: Duration) {
         self.transfer = None;
-        self.not_before = now + pause;
+        self.not_before = now + backoff;
     }
 
     /// Counts a *chunk* or *compare* frame if it is the next one of the running transfer. Otherwise returns the
@@ -276,7 +280,7 @@ impl Receiver {
         // Frames of a transfer that this node has given up can still be on their way.
         let Some(transfer) = self.current(key) else { return Err(Step::Nothing) };
         // If the transfer is not running yet, *begin* was lost, and with it the donor's version vector.
-        let Phase::Running(progress) = &mut transfer.phase else { return Err(Step::Cut) };
+        let Phase::Running(progress) = &mut transfer.phase else { return Err(Step::Interrupted) };
 
         // A duplicate must not add its piece to the chunk a second time.
         if index < progress.next_index {
@@ -284,7 +288,7 @@ impl Receiver {
         }
         // The donor repeats no frame, so a gap never closes.
         if index > progress.next_index {
-            return Err(Step::Cut);
+            return Err(Step::Interrupted);
         }
 
         // Only a new frame counts as progress, and so gives the donor more time.
@@ -345,7 +349,7 @@ impl Receiver {
     }
 
     /// Returns whether a transfer may be requested now.
-    pub(in crate::proto) fn is_free(&self, now: Duration) -> bool {
+    pub(in crate::proto) fn may_request(&self, now: Duration) -> bool {
         self.transfer.is_none() && now >= self.not_before
     }
 
@@ -408,7 +412,7 @@ mod tests {
 
     fn begun() -> (Receiver, Config, u64) {
         let (mut receiver, config) = (Receiver::default(), Config::new("c"));
-        let id = receiver.ask(DONOR, Duration::ZERO, &config);
+        let id = receiver.prepare_request(DONOR, Duration::ZERO, &config);
         assert!(begin(&mut receiver, id));
         (receiver, config, id)
     }
@@ -429,13 +433,13 @@ mod tests {
     #[test]
     fn a_gap_or_an_early_end_cuts_a_transfer() {
         let (mut receiver, _, id) = begun();
-        assert_eq!(chunk(&mut receiver, id, 1, true), Step::Cut, "index 0 is missing");
+        assert_eq!(chunk(&mut receiver, id, 1, true), Step::Interrupted, "index 0 is missing");
         let (mut receiver, _, id) = begun();
         chunk(&mut receiver, id, 0, true);
-        assert_eq!(receiver.end((DONOR, id), 2), Step::Cut, "one is missing at the end");
+        assert_eq!(receiver.end((DONOR, id), 2), Step::Interrupted, "one is missing at the end");
         let (mut receiver, _, id) = begun();
         chunk(&mut receiver, id, 0, false);
-        assert_eq!(receiver.end((DONOR, id), 1), Step::Cut, "half a chunk");
+        assert_eq!(receiver.end((DONOR, id), 1), Step::Interrupted, "half a chunk");
     }
 
     #[test]
@@ -449,8 +453,8 @@ mod tests {
     #[test]
     fn chunks_before_the_beginning_cut_a_transfer() {
         let (mut receiver, config) = (Receiver::default(), Config::new("c"));
-        let id = receiver.ask(DONOR, Duration::ZERO, &config);
-        assert_eq!(chunk(&mut receiver, id, 0, true), Step::Cut);
+        let id = receiver.prepare_request(DONOR, Duration::ZERO, &config);
+        assert_eq!(chunk(&mut receiver, id, 0, true), Step::Interrupted);
     }
 
     #[test]
@@ -479,8 +483,8 @@ mod tests {
         assert_eq!(receiver.due(|| false), Some(config.walk_timeout));
         receiver.stop(Duration::from_secs(3), config.walk_retry);
         assert_eq!(receiver.donor(), None);
-        assert!(!receiver.is_free(Duration::from_secs(3)));
-        assert!(receiver.is_free(Duration::from_secs(3) + config.walk_retry));
+        assert!(!receiver.may_request(Duration::from_secs(3)));
+        assert!(receiver.may_request(Duration::from_secs(3) + config.walk_retry));
         assert_eq!(receiver.due(|| true), Some(Duration::from_secs(3) + config.walk_retry));
         assert_eq!(receiver.due(|| false), None);
     }

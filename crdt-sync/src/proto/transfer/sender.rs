@@ -49,7 +49,7 @@ pub(in crate::proto) struct OutgoingTransfer {
     /// Dots that the receiver had seen and the document had not. *Begin* takes them.
     unseen: CausalContext,
     /// The ranges for the next *compare* frame. Empty while a response is outstanding, and after the last comparison.
-    next_question: Vec<Span>,
+    next_comparison: Vec<Span>,
     /// The log keeps all updates from this position on. They are newer than the start and are sent after the
     /// transfer.
     pub(in crate::proto) pin: Position,
@@ -72,7 +72,7 @@ pub(in crate::proto) struct OutgoingTransfer {
     /// The index of the next *chunk* or *compare* frame, which is also the number of those sent so far.
     next_index: u64,
     /// The index of the *compare* frame whose response is outstanding.
-    open_question: Option<u64>,
+    open_comparison: Option<u64>,
 }
 
 /// The state of the donor at the start, and the receiver's limits. [`OutgoingTransfer`] explains the fields.
@@ -109,7 +109,7 @@ impl OutgoingTransfer {
         // The id is the salt of the hashes, so that a collision does not repeat in the next transfer. The response must
         // fit into one frame, which limits the number of ranges.
         let max_ranges = config.walk_ranges.min(max_spans(config));
-        let first_question = doc.compare(handle, start.id, max_ranges);
+        let first_comparison = doc.compare(handle, start.id, max_ranges);
 
         Self {
             handle,
@@ -117,7 +117,7 @@ impl OutgoingTransfer {
             updates: start.updates,
             parts: start.parts,
             unseen: start.unseen,
-            next_question: first_question,
+            next_comparison: first_comparison,
             pin: start.pin,
             deadline: start.deadline,
             limits: start.limits,
@@ -128,7 +128,7 @@ impl OutgoingTransfer {
             chunk: Vec::new(),
             sent_bytes: 0,
             next_index: 0,
-            open_question: None,
+            open_comparison: None,
         }
     }
 
@@ -149,7 +149,7 @@ impl OutgoingTransfer {
         }
 
         // A comparison precedes further chunks, so that these can travel during its round trip.
-        if !self.next_question.is_empty() {
+        if !self.next_comparison.is_empty() {
             return Some(self.compare_frame());
         }
 
@@ -165,14 +165,14 @@ impl OutgoingTransfer {
 
         // This check follows the loading, because the new chunk may be the one that the receiver would reject.
         // A document that has kept too many removed entries still has these to send, so that failure gets here too.
-        if self.is_overflown(doc) {
+        if self.has_overflowed(doc) {
             return None;
         }
         Some(self.chunk_frame(budget, config))
     }
 
     /// Processes the response to the *compare* frame with this index, and prepares the next comparison.
-    pub(in crate::proto) fn handle_answer(
+    pub(in crate::proto) fn handle_response(
         &mut self,
         doc: &mut dyn Document,
         index: u64,
@@ -180,13 +180,14 @@ impl OutgoingTransfer {
         config: &Config,
     ) {
         // A late duplicate would pass for the response to a newer comparison, whose differences would then be missed.
-        if self.open_question != Some(index) {
+        if self.open_comparison != Some(index) {
             return;
         }
-        self.open_question = None;
+        self.open_comparison = None;
 
         // The result is empty if no range is divided further, which ends the comparison.
-        self.next_question = doc.narrow(self.handle, differing, config.transfer_pieces(), max_spans(config));
+        self.next_comparison =
+            doc.narrow(self.handle, differing, config.transfer_fanout(), max_spans(config));
     }
 
     /// Ends the transfer in the document, which then frees its data.
@@ -196,8 +197,8 @@ impl OutgoingTransfer {
 
     /// Returns whether the transfer has failed: a chunk is larger than the receiver accepts, or more entries were
     /// removed than the document may keep for it.
-    pub(in crate::proto) fn is_overflown(&self, doc: &dyn Document) -> bool {
-        self.too_large.is_some() || doc.is_overflown(self.handle)
+    pub(in crate::proto) fn has_overflowed(&self, doc: &dyn Document) -> bool {
+        self.too_large.is_some() || doc.has_overflowed(self.handle)
     }
 
     /// Returns the size in bytes of a chunk that is larger than the receiver accepts.
@@ -211,8 +212,8 @@ impl OutgoingTransfer {
     }
 
     /// Returns whether the response to the last *compare* frame is outstanding.
-    pub(in crate::proto) fn awaits_answer(&self) -> bool {
-        self.open_question.is_some()
+    pub(in crate::proto) fn awaits_response(&self) -> bool {
+        self.open_comparison.is_some()
     }
 
     /// Returns whether the first frame was sent.
@@ -238,10 +239,10 @@ impl OutgoingTransfer {
 
     /// Asks the receiver which of the prepared ranges differ.
     fn compare_frame(&mut self) -> Vec<u8> {
-        debug_assert!(self.open_question.is_none(), "only an answer leads to a further question");
+        debug_assert!(self.open_comparison.is_none(), "only an answer leads to a further question");
         let index = self.take_index();
-        self.open_question = Some(index);
-        let spans = mem::take(&mut self.next_question);
+        self.open_comparison = Some(index);
+        let spans = mem::take(&mut self.next_comparison);
         Frame::Compare { id: self.id, index, spans }.encode()
     }
 
@@ -251,9 +252,9 @@ impl OutgoingTransfer {
         let index = self.take_index();
 
         // A piece has at least one byte. Otherwise a small budget would give empty frames forever.
-        let room = budget.min(config.max_frame).saturating_sub(MAX_CHUNK_HEADER).max(1);
+        let capacity = budget.min(config.max_frame).saturating_sub(MAX_CHUNK_HEADER).max(1);
         let unsent = &self.chunk[self.sent_bytes..];
-        let piece = &unsent[..unsent.len().min(room)];
+        let piece = &unsent[..unsent.len().min(capacity)];
         self.sent_bytes += piece.len();
 
         // The receiver joins the pieces, and decodes the chunk when it sees this flag.
@@ -262,7 +263,7 @@ impl OutgoingTransfer {
     }
 
     fn end_frame(&mut self) -> Vec<u8> {
-        debug_assert!(self.next_question.is_empty(), "all questions were sent");
+        debug_assert!(self.next_comparison.is_empty(), "all questions were sent");
         self.stage = Stage::Ended;
 
         // No later index would reveal the loss of the last frames, so the receiver needs their number.

@@ -73,9 +73,9 @@ impl From<Vec<u8>> for Writer {
 /// Appends a frame to the bytes of a stream: its length, then the frame.
 #[cfg(feature = "quic")]
 pub(crate) fn put_frame(frame: &[u8], stream: &mut Vec<u8>) {
-    let mut to = Writer::from(std::mem::take(stream));
-    to.bytes(frame);
-    *stream = to.finish();
+    let mut writer = Writer::from(std::mem::take(stream));
+    writer.bytes(frame);
+    *stream = writer.finish();
 }
 
 /// Returns the number of bytes that [`Writer::number`] writes.
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_round_trip_in_the_length_foretold() {
+    fn numbers_round_trip_with_the_predicted_length() {
         let edges = (0..64).flat_map(|bit| [(1u64 << bit) - 1, 1 << bit, u64::MAX >> bit]);
         for number in edges {
             let mut writer = Writer::default();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_has_one_form() {
+    fn non_canonical_numbers_are_rejected() {
         for bytes in [&[0x80, 0x00][..], &[0xff, 0x80, 0x00], &[0x80; 11]] {
             assert_eq!(Reader::new(bytes).number(), Err(FrameError::Number), "{bytes:x?}");
         }
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_input_is_refused_before_anything_is_taken() {
+    fn a_length_beyond_the_input_is_rejected() {
         let mut writer = Writer::default();
         writer.number(u64::MAX);
         assert_eq!(Reader::new(&writer.finish()).bytes(), Err(FrameError::Truncated));

@@ -34,26 +34,26 @@ impl Rows {
         self.bytes.len()
     }
 
-    pub(in crate::proto) fn write(self, to: &mut Writer) {
-        to.count(self.count);
-        to.raw(&self.bytes.finish());
+    pub(in crate::proto) fn write(self, writer: &mut Writer) {
+        writer.count(self.count);
+        writer.raw(&self.bytes.finish());
     }
 }
 
 /// Calls `visit` for every row, until a call fails.
 pub(in crate::proto) fn read(
-    from: &mut Reader<'_>,
-    mut each: impl FnMut(&[u8]) -> Result<(), FrameError>,
+    reader: &mut Reader<'_>,
+    mut visit: impl FnMut(&[u8]) -> Result<(), FrameError>,
 ) -> Result<(), FrameError> {
     let mut row = Vec::new();
-    for _ in 0..from.number()? {
-        let shared = usize::from(from.u8()?);
+    for _ in 0..reader.number()? {
+        let shared = usize::from(reader.u8()?);
         if shared > row.len().min(MAX_SHARED) {
             return Err(FrameError::Value);
         }
         row.truncate(shared);
-        row.extend_from_slice(from.bytes()?);
-        each(&row)?;
+        row.extend_from_slice(reader.bytes()?);
+        visit(&row)?;
     }
     Ok(())
 }
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_back_and_omit_their_common_beginning() {
+    fn rows_round_trip_and_omit_shared_prefixes() {
         let written = [b"node-10".to_vec(), b"node-11".to_vec(), b"no".to_vec(), vec![7; 100], vec![7; 100]];
         let (mut rows, mut frame) = (Rows::default(), Writer::default());
         written.iter().for_each(|row| rows.push(row.clone()));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_cannot_take_over_more_than_the_last_one_has() {
+    fn a_prefix_longer_than_the_previous_row_is_rejected() {
         assert_eq!(all(b"\x02\x00\x01a\x02\x00"), Err(FrameError::Value));
     }
 }

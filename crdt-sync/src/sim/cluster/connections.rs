@@ -2,20 +2,20 @@
 
 use crdt_core::codec::Wire;
 
-use super::{Cluster, Happening};
+use super::{Cluster, ScheduledEvent};
 use crate::proto::PeerId;
-use crate::sim::chance::Chance;
-use crate::sim::network::{Link, between};
+use crate::sim::network::{Link, random_duration};
+use crate::sim::rng::RngStream;
 
 impl<T: Wire> Cluster<T> {
     /// Schedules a connection for every pair of nodes that may have one and has none.
     pub(super) fn connect_all(&mut self) {
-        for place in 0..self.graph.pairs().len() {
-            let pair = self.graph.pairs()[place];
+        for index in 0..self.graph.pairs().len() {
+            let pair = self.graph.pairs()[index];
             if !self.links.contains_key(&pair) && self.may_connect(pair) {
-                let delay = between(self.config.reconnect, &mut self.draws(Chance::Reconnect, pair));
+                let delay = random_duration(self.config.reconnect, &mut self.rng(RngStream::Reconnect, pair));
                 let at = self.now + delay;
-                self.plan(at, Happening::Connect { pair, side: 0 });
+                self.schedule(at, ScheduledEvent::Connect { pair, side: 0 });
             }
         }
     }
@@ -30,7 +30,7 @@ impl<T: Wire> Cluster<T> {
             return;
         }
         let is_full = |node| self.graph.neighbours(node).len() >= self.config.engine.max_peers;
-        if self.is_free && (is_full(pair.0) || is_full(pair.1)) {
+        if self.has_dynamic_links && (is_full(pair.0) || is_full(pair.1)) {
             // The node dials again when it next polls its member list.
             return;
         }
@@ -38,14 +38,14 @@ impl<T: Wire> Cluster<T> {
         self.traffic.connections += 1;
         let epoch = self.connections;
         let sides = [PeerId(2 * epoch), PeerId(2 * epoch + 1)];
-        let rng = self.draws(Chance::Link, pair);
+        let rng = self.rng(RngStream::Link, pair);
         self.links.insert(pair, Link::new(epoch, sides, side, rng));
-        if self.is_free {
+        if self.has_dynamic_links {
             self.graph.link(pair);
         }
-        self.trace.note(self.now, pair.0, b'l', &(pair.1 as u64).to_le_bytes());
+        self.trace.record(self.now, pair.0, b'l', &(pair.1 as u64).to_le_bytes());
         for (node, other, peer) in [(pair.0, pair.1, sides[0]), (pair.1, pair.0, sides[1])] {
-            let now = self.time(node);
+            let now = self.node_time(node);
             if let Some(engine) = &mut self.nodes[node].engine {
                 engine.connected(peer, &format!("node-{other}"), now);
             }
@@ -58,16 +58,16 @@ impl<T: Wire> Cluster<T> {
     }
 
     /// Notifies one side that its connection has ended. Once both sides are notified, they may reconnect.
-    pub(super) fn notice(&mut self, pair: (usize, usize), epoch: u64, side: usize) {
+    pub(super) fn notify_disconnect(&mut self, pair: (usize, usize), epoch: u64, side: usize) {
         let node = if side == 0 { pair.0 } else { pair.1 };
-        let now = self.time(node);
+        let now = self.node_time(node);
         let Some(link) = self.links.get_mut(&pair).filter(|link| link.epoch == epoch) else { return };
         let Some(peer) = link.sides[side].take() else { return };
-        let both = link.sides == [None, None];
-        self.trace.note(self.now, node, b'n', &peer.0.to_le_bytes());
-        if both {
+        let both_notified = link.sides == [None, None];
+        self.trace.record(self.now, node, b'n', &peer.0.to_le_bytes());
+        if both_notified {
             self.links.remove(&pair);
-            if self.is_free {
+            if self.has_dynamic_links {
                 self.graph.unlink(pair);
             }
             self.connect_all();

@@ -3,10 +3,10 @@
 use crdt_core::codec::Wire;
 use rand::RngExt;
 
-use super::{Cluster, Happening};
+use super::{Cluster, ScheduledEvent};
 use crate::proto::{Batch, Config, Engine, Now, RecoverError};
-use crate::sim::chance::Chance;
-use crate::sim::network::between;
+use crate::sim::network::random_duration;
+use crate::sim::rng::RngStream;
 use crate::store::{DiskFault, FaultyStore, Store, inherit};
 
 /// Recovers an engine from a disk as the driver does, including the membership list and the escrow rights of earlier
@@ -41,7 +41,7 @@ impl<T: Wire> Cluster<T> {
             return false;
         }
         state.disk = Some(disk);
-        self.trace.note(self.now, node, b'r', &[]);
+        self.trace.record(self.now, node, b'r', &[]);
         true
     }
 
@@ -62,17 +62,17 @@ impl<T: Wire> Cluster<T> {
 
     /// Starts to write the next batch of the engine, if there is one.
     pub(super) fn persist(&mut self, node: usize, engine: &mut Engine<T>) {
-        if let Some(writes) = self.config.disk
+        if let Some(latency) = self.config.disk
             && let Some(batch) = engine.poll_persist()
         {
-            let at = self.now + between(writes, &mut self.draws(Chance::Disk, (node, node)));
-            self.plan(at, Happening::Stored { node, batch });
+            let at = self.now + random_duration(latency, &mut self.rng(RngStream::Disk, (node, node)));
+            self.schedule(at, ScheduledEvent::Stored { node, batch });
         }
     }
 
     /// Commits a batch to the disk, and passes the result to the engine.
-    pub(super) fn stored(&mut self, node: usize, batch: &Batch) {
-        let now = self.time(node);
+    pub(super) fn finish_write(&mut self, node: usize, batch: &Batch) {
+        let now = self.node_time(node);
         let state = &mut self.nodes[node];
         let Some(disk) = &mut state.disk else { return };
         let Some(engine) = &mut state.engine else { return };
@@ -80,21 +80,21 @@ impl<T: Wire> Cluster<T> {
             Ok(()) => engine.persisted(now),
             Err(_) => engine.persist_failed(now),
         }
-        self.trace.note(self.now, node, b'p', &(batch.records.len() as u64).to_le_bytes());
+        self.trace.record(self.now, node, b'p', &(batch.records.len() as u64).to_le_bytes());
         self.pump(node);
     }
 
     /// Interrupts the disk write of a crashed node. The batch is either committed or lost, at random.
-    pub(super) fn interrupt(&mut self, node: usize) {
-        let key = self.agenda.iter().find_map(|(key, happening)| match happening {
-            Happening::Stored { node: writer, .. } if *writer == node => Some(*key),
+    pub(super) fn interrupt_write(&mut self, node: usize) {
+        let key = self.queue.iter().find_map(|(key, event)| match event {
+            ScheduledEvent::Stored { node: writer, .. } if *writer == node => Some(*key),
             _ => None,
         });
-        let Some(Happening::Stored { batch, .. }) = key.and_then(|key| self.agenda.remove(&key)) else {
+        let Some(ScheduledEvent::Stored { batch, .. }) = key.and_then(|key| self.queue.remove(&key)) else {
             return;
         };
-        let lands = self.draws(Chance::Crash, (node, node)).random_bool(0.5);
-        if lands && let Some(disk) = &mut self.nodes[node].disk {
+        let is_committed = self.rng(RngStream::Crash, (node, node)).random_bool(0.5);
+        if is_committed && let Some(disk) = &mut self.nodes[node].disk {
             // A failing disk stores nothing.
             let _ = disk.commit(&batch);
         }

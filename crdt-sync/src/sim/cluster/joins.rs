@@ -36,7 +36,7 @@ impl<T: Wire> Cluster<T> {
         let state = &mut self.nodes[node];
         let Some(engine) = &mut state.engine else { return };
         let join = Join::new(engine.machine(), self.config.nodes > 1);
-        engine.machine().set_sure(join.has_ended());
+        engine.machine().set_complete(join.has_ended());
         state.joiner = Joiner { join, started: self.now };
         self.pump(node);
     }

@@ -13,21 +13,21 @@ impl<T: Wire> Cluster<T> {
     /// forwards or backwards.
     pub fn set_clock(&mut self, node: usize, ahead: Duration) {
         if let Some(state) = self.nodes.get_mut(node) {
-            state.ahead = ahead;
+            state.clock_offset = ahead;
             let millis = u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX);
-            self.trace.note(self.now, node, b't', &millis.to_le_bytes());
+            self.trace.record(self.now, node, b't', &millis.to_le_bytes());
         }
     }
 
     /// Retires a member on a running node, see [`Engine::retire`](crate::proto::Engine::retire). Nodes need
     /// [names](crate::sim::SimConfig::names). Returns whether the node accepted it.
     pub fn retire(&mut self, node: usize, member: usize, gone: GoneForGood) -> bool {
-        let now = self.time(node);
+        let now = self.node_time(node);
         let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) else {
             return false;
         };
         let is_retired = engine.retire(&format!("node-{member}"), gone, now).is_ok();
-        self.trace.note(self.now, node, b'g', &(member as u64).to_le_bytes());
+        self.trace.record(self.now, node, b'g', &(member as u64).to_le_bytes());
         self.pump(node);
         is_retired
     }
@@ -49,28 +49,28 @@ impl<T: Wire> Cluster<T> {
             let Some(link) = self.links.get(&pair).filter(|link| link.alive) else { continue };
             let side = usize::from(other > node);
             let epoch = link.epoch;
-            let now = self.time(other);
+            let now = self.node_time(other);
             if let Some((engine, peer)) = self.nodes[other].engine.as_mut().zip(link.sides[side]) {
                 engine.machine().peer_stopped(peer, now);
             }
             self.cut(node, other);
-            self.notice(pair, epoch, side);
+            self.notify_disconnect(pair, epoch, side);
         }
         self.crash(node);
     }
 
     /// Freezes a running node. It defers the updates of other nodes until it is thawed or starts again.
     pub fn freeze(&mut self, node: usize) {
-        let now = self.time(node);
+        let now = self.node_time(node);
         let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) else { return };
         engine.freeze(now);
-        self.trace.note(self.now, node, b'z', &[]);
+        self.trace.record(self.now, node, b'z', &[]);
         self.pump(node);
     }
 
     /// Thaws a node. It applies all deferred updates.
     pub fn thaw(&mut self, node: usize) {
-        let now = self.time(node);
+        let now = self.node_time(node);
         while self
             .nodes
             .get_mut(node)
@@ -80,7 +80,7 @@ impl<T: Wire> Cluster<T> {
             self.pump(node);
         }
         if node < self.nodes.len() {
-            self.trace.note(self.now, node, b'u', &[]);
+            self.trace.record(self.now, node, b'u', &[]);
             self.pump(node);
         }
     }

@@ -12,23 +12,23 @@ use crate::proto::keepers::view::ClusterView;
 #[doc(hidden)]
 impl<T: Wire> Hosts<T> {
     pub fn check_absence(&mut self, host: usize, check: &mut AbsenceCheck) -> Result<(), Silent> {
-        self.act(host, |host| check.poll(host))
+        self.drive(host, |host| check.poll(host))
     }
 
     pub fn begin_attempt(&mut self, host: usize, check: &mut AbsenceCheck) {
-        self.act(host, |host| check.begin_attempt(host));
+        self.drive(host, |host| check.begin_attempt(host));
     }
 
     pub fn check_copies(&mut self, host: usize, name: &str, count: usize) -> Result<(), (usize, Silent)> {
-        self.act(host, |host| absence::check_copies(host, name, count))
+        self.drive(host, |host| absence::check_copies(host, name, count))
     }
 
     pub fn look_up(&mut self, host: usize, lookup: &mut Lookup<'_>) -> Result<(), Silent> {
-        self.act(host, |host| lookup.poll(host))
+        self.drive(host, |host| lookup.poll(host))
     }
 
     pub fn coverage(&mut self, host: usize, prefix: &str) -> Coverage {
-        self.act(host, |host| coverage(host, prefix))
+        self.drive(host, |host| coverage(host, prefix))
     }
 
     pub fn may_report_missing(&mut self, host: usize) -> bool {
@@ -36,18 +36,18 @@ impl<T: Wire> Hosts<T> {
     }
 
     pub fn may_report_missing_of(&mut self, host: usize, name: &str) -> bool {
-        self.act(host, |host| absence::may_report_missing_of(host, name))
+        self.drive(host, |host| absence::may_report_not_found(host, name))
     }
 
     pub fn is_isolated(&mut self, host: usize, name: &str) -> bool {
-        self.act(host, |host| absence::is_isolated(host, name))
+        self.drive(host, |host| absence::is_isolated(host, name))
     }
 
     pub fn obstacles(&mut self, host: usize) -> Vec<(String, Obstacle)> {
-        self.act(host, |host| absence::obstacles(&ClusterView::of(host)))
+        self.drive(host, |host| absence::obstacles(&ClusterView::capture(host)))
     }
 
     pub fn all_take_shares(&mut self, host: usize) -> bool {
-        self.act(host, |host| ClusterView::of(host).all_take_shares())
+        self.drive(host, |host| ClusterView::capture(host).all_take_shares())
     }
 }

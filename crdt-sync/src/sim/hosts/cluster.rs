@@ -8,7 +8,7 @@ use crdt_core::codec::Wire;
 use super::disk::{HostDisk, NameRecord};
 use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
-use super::{Flying, Hosts};
+use super::{Hosts, InFlightFrame};
 use crate::proto::digest::key_of;
 use crate::proto::duties::{deletions, expiry};
 use crate::proto::keepers::view::ClusterView;
@@ -128,7 +128,7 @@ impl<T: Wire> Hosts<T> {
     /// # Errors
     /// Never with the default configuration of the engine.
     pub fn cluster(config: &HostsConfig, seed: u64) -> Result<Self, SimError> {
-        Self::of((0..config.hosts).map(|at| Settings::whole(at, config)), seed)
+        Self::from_settings((0..config.hosts).map(|at| Settings::clustered(at, config)), seed)
     }
 
     /// Returns the next queued event. If there is none, runs until one occurs or [`elapsed`](Self::elapsed) reaches
@@ -156,7 +156,7 @@ impl<T: Wire> Hosts<T> {
     /// Sets the clock skew of a host in milliseconds. The skew persists across restarts.
     pub fn set_clock(&mut self, host: usize, ahead_ms: i64) {
         let host = &mut self.hosts[host];
-        host.duties.has_news |= std::mem::replace(&mut host.settings.ahead_ms, ahead_ms) != ahead_ms;
+        host.tasks.needs_review |= std::mem::replace(&mut host.settings.clock_skew_ms, ahead_ms) != ahead_ms;
     }
 
     /// Edits a document like [`write`](Self::write), but writes nothing if the closure fails.
@@ -169,7 +169,7 @@ impl<T: Wire> Hosts<T> {
         name: &str,
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
     ) -> Result<Result<R, E>, SimError> {
-        match self.act(host, |host| host.write(name, |machine, now| machine.try_update(now, None, edit)))? {
+        match self.drive(host, |host| host.write(name, |machine, now| machine.try_update(now, None, edit)))? {
             Ok(written) => Ok(Ok(written.value)),
             Err(TryUpdateError::Closure(error)) => Ok(Err(error)),
             Err(TryUpdateError::Update(error)) => Err(error.into()),
@@ -178,18 +178,18 @@ impl<T: Wire> Hosts<T> {
 
     /// Sets the TTL of a document, or clears it with `None`. Returns whether the host accepted the change.
     pub fn expire(&mut self, host: usize, name: &str, after: Option<Duration>) -> bool {
-        self.act(host, |host| host.is_up && run(deletions::expire(host, name, after)))
+        self.drive(host, |host| host.is_up && run(deletions::expire(host, name, after)))
     }
 
     /// Returns whether a host hides a name because it has expired.
     pub fn is_expired(&mut self, host: usize, name: &str) -> bool {
-        self.act(host, |host| expiry::is_expired(host, name))
+        self.drive(host, |host| expiry::is_expired(host, name))
     }
 
     /// Syncs with the replica hosts of an expired name and then removes its document, as a host does before it reuses
     /// the name.
     pub fn reap(&mut self, host: usize, name: &str) {
-        self.act(host, |host| host.reap(name));
+        self.drive(host, |host| host.reap(name));
     }
 
     /// Starts to sync with the replica hosts of `name`, or with all members for `None`. Returns an id that
@@ -197,7 +197,7 @@ impl<T: Wire> Hosts<T> {
     pub fn catch_up(&mut self, host: usize, name: Option<&str>) -> u64 {
         self.last_wait += 1;
         let number = self.last_wait;
-        self.act(host, |host| host.catch_up(number, name));
+        self.drive(host, |host| host.catch_up(number, name));
         number
     }
 
@@ -212,19 +212,19 @@ impl<T: Wire> Hosts<T> {
         if !self.is_up(host) {
             return None;
         }
-        Some(self.act(host, |host| host.review().state))
+        Some(self.drive(host, |host| host.review().state))
     }
 
     /// Returns whether a host runs, and has the documents that it needs to serve.
     pub fn is_ready(&mut self, host: usize) -> bool {
-        self.is_up(host) && self.act(host, Host::is_ready)
+        self.is_up(host) && self.drive(host, Host::is_ready)
     }
 
     /// Returns whether a host's data for a name is known to be complete. Requests with an idempotency key or a TTL
     /// require that.
     #[doc(alias = "is_complete")]
     pub fn is_sure(&mut self, host: usize, name: &str) -> bool {
-        self.is_up(host) && self.act(host, |host| host.is_sure(name))
+        self.is_up(host) && self.drive(host, |host| host.is_complete(name))
     }
 
     /// Returns whether a loaded document is [partial](crate::proto::Engine::is_partial).
@@ -251,7 +251,7 @@ impl<T: Wire> Hosts<T> {
     /// Returns whether a host knows that all members have this version.
     #[doc(hidden)]
     pub fn all_keep_promises(&mut self, host: usize) -> bool {
-        self.act(host, |host| ClusterView::of(host).all_keep_promises())
+        self.drive(host, |host| ClusterView::capture(host).all_support_guarantees())
     }
 
     /// Crashes a host. It loses all data that is not on disk, and stays down until its [`restart`](Self::restart).
@@ -273,9 +273,9 @@ impl<T: Wire> Hosts<T> {
 
     /// Resumes a frozen host. It first reads the frames that arrived in the meantime.
     pub fn thaw(&mut self, host: usize) {
-        for Flying { from, stream, frame, .. } in self.frozen.remove(&host).unwrap_or_default() {
+        for InFlightFrame { from, stream, frame, .. } in self.frozen.remove(&host).unwrap_or_default() {
             if self.hosts[host].links.contains_key(&from) {
-                self.act(host, |host| host.link_context(from).handle(stream, &frame));
+                self.drive(host, |host| host.link_context(from).handle(stream, &frame));
             }
         }
     }
@@ -283,7 +283,7 @@ impl<T: Wire> Hosts<T> {
     /// Begins a graceful shutdown, which ends with [`HostEvent::Stopped`].
     pub fn stop(&mut self, host: usize) {
         if self.is_up(host) {
-            self.act(host, Host::stop);
+            self.drive(host, Host::stop);
         }
     }
 
@@ -291,7 +291,7 @@ impl<T: Wire> Hosts<T> {
     pub fn place(&mut self, host: usize, placement: Placement) {
         self.hosts[host].settings.placement = placement;
         if self.is_up(host) {
-            self.act(host, Host::place);
+            self.drive(host, Host::apply_placement);
         }
     }
 
@@ -299,7 +299,7 @@ impl<T: Wire> Hosts<T> {
     /// out after a minute.
     pub fn reclaim(&mut self, host: usize) {
         if self.is_up(host) {
-            self.act(host, Host::reclaim);
+            self.drive(host, Host::reclaim);
         }
     }
 
@@ -308,7 +308,7 @@ impl<T: Wire> Hosts<T> {
         if !self.is_up(host) {
             return None;
         }
-        self.act(host, Host::back_up)
+        self.drive(host, Host::back_up)
     }
 
     /// Crashes a host, and replaces its disk with an empty one.
@@ -348,6 +348,6 @@ impl<T: Wire> Hosts<T> {
     #[must_use]
     pub fn record(&self, host: usize, name: &str) -> NameRecord {
         let host = &self.hosts[host];
-        NameRecord::of(&host.tombstones.record(&key_of(&host.config.cluster, name)))
+        NameRecord::from_tombstone(&host.tombstones.record(&key_of(&host.config.cluster, name)))
     }
 }

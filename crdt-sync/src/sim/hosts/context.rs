@@ -4,49 +4,49 @@ use std::time::Duration;
 
 use crdt_core::codec::Wire;
 
-use super::disk::{CLUSTER, FAULTLESS};
-use super::host::{Host, name_of_host};
+use super::disk::{CLUSTER, NO_DISK_FAULTS};
+use super::host::{Host, host_name};
 use crate::proto::digest::{Key, key_of};
 use crate::proto::duties::moves::MoveTask;
-use crate::proto::keepers::bootstrap::Origin;
-use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
-use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
+use crate::proto::keepers::bootstrap::StoreOrigin;
+use crate::proto::keepers::completeness::{Completeness, HISTORY_KEY, Startup};
+use crate::proto::keepers::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
-use crate::proto::tombstones::{HEAD, Tombstones};
+use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::proto::{Now, PeerId};
 
 /// How long a host waits after startup for the first link to each configured peer.
-pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<T: Wire> Host<T> {
     /// Loads the tombstones, and determines whether the data on disk is known to be complete.
     pub(super) fn recover(&mut self) {
-        let mut rows = self.disk.rows();
-        let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);
+        let mut rows = self.disk.tombstone_rows();
+        let history = rows.iter().position(|(key, _)| *key == HISTORY_KEY).map(|at| rows.swap_remove(at).1);
         let history = history.unwrap_or_default();
-        self.tombstones = Tombstones::recover(rows, self.settings.keep_tombstones).expect(FAULTLESS);
+        self.tombstones = Tombstones::recover(rows, self.settings.keep_tombstones).expect(NO_DISK_FAULTS);
         let is_confirmed = self.disk.is_confirmed && !self.keys.is_empty();
         if is_confirmed {
-            self.tombstones.host_record_mut().note_sure();
+            self.tombstones.host_record_mut().mark_complete();
         }
-        self.completeness = Completeness::new(Start {
+        self.completeness = Completeness::new(Startup {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
             placement: self.settings.placement.clone(),
             history: Some(&history),
-            origin: Origin {
+            origin: StoreOrigin {
                 is_empty: self.keys.is_empty(),
                 is_confirmed,
-                was_sure: self.tombstones.host_record().was_sure(),
+                was_confirmed: self.tombstones.host_record().was_complete(),
                 is_joining: self.tombstones.host_record().is_joining(),
                 must_join: self.settings.is_replaced,
             },
-            ..Start::default()
+            ..Startup::default()
         });
         self.moves = Some(MoveTask::new(history));
-        self.root.set_sure(is_confirmed);
-        self.duties.review.is_confirmed = is_confirmed;
+        self.root.set_complete(is_confirmed);
+        self.tasks.review.is_confirmed = is_confirmed;
     }
 }
 
@@ -63,8 +63,8 @@ impl<T: Wire> HostContext for Host<T> {
 
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
         let result = change(&mut self.tombstones);
-        if self.tombstones.take_head_change(self.settings.keeps_all) {
-            self.save(HEAD);
+        if self.tombstones.take_header_change(self.settings.keeps_all) {
+            self.save(HEADER_KEY);
         }
         result
     }
@@ -93,8 +93,8 @@ impl<T: Wire> HostContext for Host<T> {
     }
 
     fn each_lost_link(&mut self, mut each: impl FnMut(&str, &mut Backlog)) {
-        for (peer, backlog) in &mut self.absent {
-            each(&name_of_host(*peer), backlog);
+        for (peer, backlog) in &mut self.disconnected {
+            each(&host_name(*peer), backlog);
         }
     }
 
@@ -102,20 +102,20 @@ impl<T: Wire> HostContext for Host<T> {
         Host::offer(self, name);
     }
 
-    fn dialling(&self) -> Dialling {
+    fn dialling(&self) -> DialStatus {
         let peers = self.settings.peers.as_deref().unwrap_or_default();
         let unreached =
-            peers.iter().filter(|at| !self.links.contains_key(at) && !self.absent.contains_key(at));
-        Dialling {
-            unreached: unreached.copied().map(name_of_host).collect(),
-            unlinked: self.absent.keys().copied().map(name_of_host).collect(),
-            awaits_peers: self.now.mono < HANDSHAKE && self.links.len() < peers.len(),
-            is_rejected: self.duties.is_rejected,
+            peers.iter().filter(|at| !self.links.contains_key(at) && !self.disconnected.contains_key(at));
+        DialStatus {
+            unreached: unreached.copied().map(host_name).collect(),
+            unlinked: self.disconnected.keys().copied().map(host_name).collect(),
+            awaits_peers: self.now.mono < HANDSHAKE_TIMEOUT && self.links.len() < peers.len(),
+            is_rejected: self.tasks.is_rejected,
         }
     }
 
     fn may_write(&self, member: &str, _: &str) -> bool {
-        self.settings.readers.iter().all(|reader| name_of_host(*reader) != member)
+        self.settings.readers.iter().all(|reader| host_name(*reader) != member)
     }
 
     fn key_of(&self, name: &str) -> Key {

@@ -17,7 +17,7 @@ use crate::proto::{Batch, Config, Now};
 use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, TombstoneRow};
 
 pub(super) const CLUSTER: &str = "simulated";
-pub(super) const FAULTLESS: &str = "a disk without faults";
+pub(super) const NO_DISK_FAULTS: &str = "a disk without faults";
 
 /// The disk of one of the [`Hosts`](super::Hosts), or a backup. A clone is a backup, and inherits no escrow rights.
 pub struct HostDisk<T> {
@@ -38,7 +38,7 @@ pub struct NameRecord {
 }
 
 impl NameRecord {
-    pub(super) fn of(record: &Tombstone) -> Self {
+    pub(super) fn from_tombstone(record: &Tombstone) -> Self {
         let deadline_ms =
             record.has_expiry().then(|| record.deadline().filter(|at| *at < NEVER).unwrap_or(u64::MAX));
         Self { deletions: record.stamps().collect(), deadline_ms }
@@ -68,11 +68,11 @@ impl<T: Wire> HostDisk<T> {
     }
 
     pub(super) fn documents(&self) -> BTreeMap<String, DocumentInfo> {
-        self.store.clone().documents().expect(FAULTLESS).unwrap_or_default()
+        self.store.clone().documents().expect(NO_DISK_FAULTS).unwrap_or_default()
     }
 
-    pub(super) fn rows(&self) -> Vec<TombstoneRow> {
-        self.store.clone().tombstones().expect(FAULTLESS).unwrap_or_default()
+    pub(super) fn tombstone_rows(&self) -> Vec<TombstoneRow> {
+        self.store.clone().tombstones().expect(NO_DISK_FAULTS).unwrap_or_default()
     }
 
     /// Reads a stored document. Returns `None` if it is missing or unreadable.
@@ -83,7 +83,7 @@ impl<T: Wire> HostDisk<T> {
         let config = named_config(&Config::new(CLUSTER));
         let now = Now::default();
         let mut machine = Machine::<Typed<T>>::named(config, [0; 32], now, false).ok()?;
-        machine.any_mut().recover_from(now, self.store.clone().load_document(name).ok()?).ok()?;
+        machine.erased_mut().recover_from(now, self.store.clone().load_document(name).ok()?).ok()?;
         Some(read(machine.doc()))
     }
 
@@ -91,8 +91,10 @@ impl<T: Wire> HostDisk<T> {
     #[must_use]
     pub fn record(&self, name: &str) -> NameRecord {
         let key = key_of(CLUSTER, name);
-        let row = self.rows().into_iter().find(|(other, _)| *other == key);
-        NameRecord::of(&row.and_then(|(_, bytes)| Tombstone::decode(&bytes).ok()).unwrap_or_default())
+        let row = self.tombstone_rows().into_iter().find(|(other, _)| *other == key);
+        NameRecord::from_tombstone(
+            &row.and_then(|(_, bytes)| Tombstone::decode(&bytes).ok()).unwrap_or_default(),
+        )
     }
 
     /// Returns the documents without the identity and the age of their host, as `crdt-host restore --as-new` does.
@@ -101,19 +103,21 @@ impl<T: Wire> HostDisk<T> {
         let mut copy = self.clone();
         let documents = self.documents();
         let mut rows = DeletionBatch::default();
-        for (key, _) in self.rows() {
-            let is_of_document = documents.keys().any(|name| key_of(CLUSTER, name) == key);
-            if !is_of_document {
+        for (key, _) in self.tombstone_rows() {
+            let has_document = documents.keys().any(|name| key_of(CLUSTER, name) == key);
+            if !has_document {
                 rows.tombstones.insert(key, None);
             }
         }
-        copy.store.commit_deletions(&rows).expect(FAULTLESS);
-        let only = |members| Batch { members: Some(members), ..Batch::default() };
-        copy.store.commit(&only(Vec::new())).expect(FAULTLESS);
+        copy.store.commit_deletions(&rows).expect(NO_DISK_FAULTS);
+        let members_batch = |members| Batch { members: Some(members), ..Batch::default() };
+        copy.store.commit(&members_batch(Vec::new())).expect(NO_DISK_FAULTS);
         for (name, info) in documents {
             let members =
-                disown_roster(&copy.store.document_members(&name).expect(FAULTLESS)).unwrap_or_default();
-            copy.store.commit_documents(&[NamedBatch::new(name, info, only(members))]).expect(FAULTLESS);
+                disown_roster(&copy.store.document_members(&name).expect(NO_DISK_FAULTS)).unwrap_or_default();
+            copy.store
+                .commit_documents(&[NamedBatch::new(name, info, members_batch(members))])
+                .expect(NO_DISK_FAULTS);
         }
         copy
     }

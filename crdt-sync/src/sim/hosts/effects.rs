@@ -7,12 +7,12 @@ use crdt_core::Doc;
 use crdt_core::codec::{Limits, Wire};
 
 use super::cluster::HostEvent;
-use super::disk::FAULTLESS;
-use super::host::{Host, name_of_host};
+use super::disk::NO_DISK_FAULTS;
+use super::host::{Host, host_name};
 use crate::proto::digest::Key;
 use crate::proto::duties::drain;
 use crate::proto::duties::effects::{HostEffects, Outcome};
-use crate::proto::keepers::completeness::HISTORY;
+use crate::proto::keepers::completeness::HISTORY_KEY;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::lookup::is_awaited;
 use crate::proto::machine::Machine;
@@ -28,8 +28,8 @@ use crate::store::Store;
 pub(super) const IN_MEMORY: &str = "a document in use stays in memory";
 
 /// Runs one step of a background task to completion. Simulated effects never suspend, so one poll is enough.
-pub(super) fn run<R>(duty: impl Future<Output = R>) -> R {
-    match std::pin::pin!(duty).poll(&mut Context::from_waker(Waker::noop())) {
+pub(super) fn run<R>(task: impl Future<Output = R>) -> R {
+    match std::pin::pin!(task).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
         Poll::Pending => unreachable!("no simulated effect waits"),
     }
@@ -47,11 +47,11 @@ impl<T: Wire> HostEffects for Host<T> {
     type Error = SimError;
 
     fn is_stopping(&self) -> bool {
-        self.duties.is_stopping
+        self.tasks.is_stopping
     }
 
     fn report(&mut self, outcome: Outcome<'_, SimError>) {
-        let host = self.settings.at;
+        let host = self.settings.index;
         match outcome {
             Outcome::Expired((name, had_document)) => {
                 let removed = if had_document { self.removed.take() } else { None };
@@ -63,7 +63,7 @@ impl<T: Wire> HostEffects for Host<T> {
                 self.events.push(HostEvent::Expired { host, name, doc: Box::new(doc), stamp });
             }
             Outcome::Purged => self.events.push(HostEvent::Purged { host }),
-            Outcome::NotLoaded(name, error) => unreachable!("{FAULTLESS} has lost {name}: {error}"),
+            Outcome::NotLoaded(name, error) => unreachable!("{NO_DISK_FAULTS} has lost {name}: {error}"),
             Outcome::Leaving(..) => {}
         }
     }
@@ -94,12 +94,12 @@ impl<T: Wire> HostEffects for Host<T> {
         Host::link_context(self, *link)
     }
 
-    fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
-        let mut absent = std::mem::take(&mut self.absent);
+    fn each_disconnected(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
+        let mut absent = std::mem::take(&mut self.disconnected);
         for (peer, backlog) in &mut absent {
-            each(self, &name_of_host(*peer), backlog);
+            each(self, &host_name(*peer), backlog);
         }
-        self.absent = absent;
+        self.disconnected = absent;
     }
 
     fn names(&self) -> Vec<String> {
@@ -120,7 +120,7 @@ impl<T: Wire> HostEffects for Host<T> {
             let is_full = self.is_full() && !is_awaited(self, name);
             admit(self.has(name), Capacity { keeps_all, documents: self.keys.len(), is_full })?;
         }
-        Ok(self.load(name).expect(FAULTLESS))
+        Ok(self.load(name).expect(NO_DISK_FAULTS))
     }
 
     async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<Arc<str>, SimError> {
@@ -143,8 +143,8 @@ impl<T: Wire> HostEffects for Host<T> {
         Host::track(self, document);
     }
 
-    fn opened(&self, document: &Arc<str>) -> Option<u64> {
-        self.loaded.get(&**document).filter(|loaded| !loaded.is_open).map(|loaded| loaded.visits)
+    fn open_count(&self, document: &Arc<str>) -> Option<u64> {
+        self.loaded.get(&**document).filter(|loaded| !loaded.is_open).map(|loaded| loaded.open_count)
     }
 
     fn bury(&self, document: &Arc<str>, test: impl FnOnce(&Machine, bool) -> bool) -> bool {
@@ -167,13 +167,14 @@ impl<T: Wire> HostEffects for Host<T> {
             return Err(document);
         }
         let key = self.key_of(&document);
-        let backlogs = self.links.values_mut().map(|link| &mut link.backlog).chain(self.absent.values_mut());
+        let backlogs =
+            self.links.values_mut().map(|link| &mut link.backlog).chain(self.disconnected.values_mut());
         for backlog in backlogs {
             backlog.forget(&key, self.now.mono);
         }
         self.remove(&document);
-        self.disk.store.forget_document(&document).expect(FAULTLESS);
-        self.events.push(HostEvent::HandedOver { host: self.settings.at, name: document.to_string() });
+        self.disk.store.forget_document(&document).expect(NO_DISK_FAULTS);
+        self.events.push(HostEvent::HandedOver { host: self.settings.index, name: document.to_string() });
         Ok(())
     }
 
@@ -185,7 +186,7 @@ impl<T: Wire> HostEffects for Host<T> {
     }
 
     fn save_history(&mut self, row: Option<Vec<u8>>) {
-        self.unsaved.tombstones.insert(HISTORY, row);
+        self.unsaved.tombstones.insert(HISTORY_KEY, row);
     }
 
     async fn stored(&self, document: &Arc<str>, token: &Token) -> bool {
@@ -197,7 +198,7 @@ impl<T: Wire> HostEffects for Host<T> {
     }
 
     async fn stored_with_rights(&mut self) -> Result<Vec<String>, SimError> {
-        Ok(self.disk.store.documents_with_starts().expect(FAULTLESS))
+        Ok(self.disk.store.documents_with_starts().expect(NO_DISK_FAULTS))
     }
 
     async fn commit_tombstones(&mut self) -> bool {

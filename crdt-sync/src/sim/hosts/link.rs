@@ -8,17 +8,17 @@ use crdt_core::codec::Wire;
 
 use super::disk::CLUSTER;
 use super::effects::run;
-use super::host::{Host, name_of_host};
+use super::host::{Host, host_name};
 use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::links::learn;
+use crate::proto::duties::links::apply_metadata;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::deletion;
 use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
 use crate::proto::multidoc::output::take_turn;
-use crate::proto::multidoc::policy::{self, Action, LinkContext, News, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::multidoc::policy::{self, Action, LinkContext, Metadata, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Now, PeerError, PeerId};
 
@@ -41,7 +41,7 @@ pub(super) struct Link {
     /// Frames that an engine has produced, waiting to be sent.
     outbox: VecDeque<(Stream, Vec<u8>)>,
     /// The number of a *sync* request whose response waits for the next commit.
-    pub(super) sync: Option<u64>,
+    pub(super) pending_sync: Option<u64>,
     /// Whether the peer has restricted this host to read-only access.
     is_read_only: bool,
     resume_at: Option<Duration>,
@@ -55,10 +55,10 @@ pub(super) struct HostLink<'a, T: Wire> {
 }
 
 impl<T: Wire> Host<T> {
-    pub(super) fn linked(&mut self, to: usize, dialled: bool) {
-        let name = name_of_host(to);
+    pub(super) fn on_connected(&mut self, to: usize, dialled: bool) {
+        let name = host_name(to);
         let peer = self.new_peer();
-        let mut backlog = self.absent.remove(&to).unwrap_or_default();
+        let mut backlog = self.disconnected.remove(&to).unwrap_or_default();
         backlog.restart();
         let link = Link {
             name: name.clone(),
@@ -67,14 +67,14 @@ impl<T: Wire> Host<T> {
             mux: Mux::new(dialled, self.settings.keeps_all, self.config.max_frame),
             backlog,
             outbox: VecDeque::new(),
-            sync: None,
+            pending_sync: None,
             is_read_only: false,
             resume_at: None,
             retries: Vec::new(),
         };
         let activity = link.mux.activity.clone();
         self.links.insert(to, link);
-        if self.is_whole() {
+        if self.is_clustered() {
             self.input_root(|root, now| {
                 root.connected(peer, &name, now);
                 root.measure_link(peer, activity);
@@ -83,15 +83,15 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    pub(super) fn unlinked(&mut self, to: usize) {
+    pub(super) fn on_disconnected(&mut self, to: usize) {
         let Some(mut link) = self.links.remove(&to) else { return };
-        for peer in link.mux.unlinked() {
+        for peer in link.mux.reset() {
             self.disconnect(peer);
         }
-        if self.is_whole() {
+        if self.is_clustered() {
             self.input_root(|root, now| root.disconnected(link.peer, now));
-            self.absent.insert(to, link.backlog);
-            self.duties.has_news = true;
+            self.disconnected.insert(to, link.backlog);
+            self.tasks.needs_review = true;
             self.poll_soon();
         }
     }
@@ -152,17 +152,17 @@ impl<T: Wire> HostLink<'_, T> {
         let peer = self.link().peer;
         let now = self.now();
         self.link().mux.activity.received.add(frame.len(), || now);
-        let taken = match stream {
+        let result = match stream {
             Stream::Roster => self.host.input_root(|root, now| root.handle_frame(peer, frame, now)),
             Stream::Datagram => self.host.input_root(|root, now| root.handle_datagram(peer, frame, now)),
             Stream::Documents => policy::handle(self, frame).and_then(|action| self.perform(action)),
         };
-        if let Err(PeerError::OutdatedStore { is_ours }) = taken {
-            self.host.outdated = Some(if is_ours { self.host.settings.at } else { self.to });
+        if let Err(PeerError::OutdatedStore { is_ours }) = result {
+            self.host.outdated = Some(if is_ours { self.host.settings.index } else { self.to });
             return self.host.closed.push(self.to);
         }
-        assert!(taken.is_ok(), "{} refuses a frame of host {}: {taken:?}", self.host.name, self.to);
-        self.host.duties.has_news |= stream != Stream::Datagram;
+        assert!(result.is_ok(), "{} refuses a frame of host {}: {result:?}", self.host.name, self.to);
+        self.host.tasks.needs_review |= stream != Stream::Datagram;
         self.host.poll_soon();
     }
 
@@ -170,18 +170,19 @@ impl<T: Wire> HostLink<'_, T> {
         let now = self.host.now.mono;
         match action {
             Action::Nothing => {}
-            Action::Attach(name, theirs) => self.attach(&name, theirs),
+            Action::Attach(name, remote_terms) => self.attach(&name, remote_terms),
             Action::Deliver(peer, payload) => {
                 let Some((_, name)) = self.host.substreams.get(&peer).cloned() else { return Ok(()) };
                 self.host.confirmations += u64::from(payload.is_confirmation());
-                let taken = self.host.input(&name, |machine, now| payload.deliver(machine, peer, now));
-                assert!(matches!(taken, None | Some(Ok(()))), "a frame about {name} is refused: {taken:?}");
+                let result = self.host.input(&name, |machine, now| payload.deliver(machine, peer, now));
+                assert!(matches!(result, None | Some(Ok(()))), "a frame about {name} is refused: {result:?}");
             }
             Action::Resume => _ = self.link().resume_at.get_or_insert(now + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now + RETRY_AFTER, name.to_string())),
             Action::Sync(number) => self.host.sync(self.to, number),
-            Action::Learn(News::Horizon(_) | News::Members(_) | News::Note(_)) if !self.host.is_whole() => {}
-            Action::Learn(news) => run(learn(self.host, &self.to, &news))?,
+            Action::Apply(Metadata::Horizon(_) | Metadata::Members(_) | Metadata::Note(_))
+                if !self.host.is_clustered() => {}
+            Action::Apply(news) => run(apply_metadata(self.host, &self.to, &news))?,
         }
         Ok(())
     }
@@ -200,13 +201,13 @@ impl<T: Wire> HostLink<'_, T> {
         policy::tick(self);
     }
 
-    pub(super) fn track(&mut self, name: &str, news: u64) {
+    pub(super) fn track(&mut self, name: &str, new_updates: u64) {
         let peer = self.link().mux.engine(name).copied();
-        let measured = peer.and_then(|peer| self.host.engine(name)?.standing(peer, self.host.now.mono));
+        let measured = peer.and_then(|peer| self.host.engine(name)?.sync_status(peer, self.host.now.mono));
         if let Some(peer) = peer {
             self.track_store(name, peer);
         }
-        policy::track(self, name, news, measured);
+        policy::track(self, name, new_updates, measured);
     }
 
     /// Records whether the peer has stored a document durably.
@@ -215,21 +216,21 @@ impl<T: Wire> HostLink<'_, T> {
             self.host.engine(name).and_then(|engine| engine.has_stored(peer, engine.vector()))
         {
             let key = self.key_of(name);
-            self.link().backlog.stored(key, is_stored);
+            self.link().backlog.set_stored(key, is_stored);
         }
     }
 
-    fn attach(&mut self, name: &str, theirs: Terms) {
+    fn attach(&mut self, name: &str, remote_terms: Terms) {
         let host = &*self.host;
         let key = self.key_of(name);
         let link = &host.links[&self.to];
-        if !host.completeness.exchanges(&link.name, &link.mux.notes, name, host.has(name)) {
+        if !host.completeness.allows_substream(&link.name, &link.mux.notes, name, host.has(name)) {
             let now = host.now.mono;
             self.link().backlog.forget(&key, now);
             self.link().mux.close(name, CloseReason::Absent);
             return;
         }
-        if !deletion::agrees(self, name, theirs) {
+        if !deletion::has_same_deletions(self, name, remote_terms) {
             return deletion::decline(self, name);
         }
         if let Err(reason) = run(self.host.find_or_load(name)) {
@@ -237,15 +238,15 @@ impl<T: Wire> HostLink<'_, T> {
             return;
         }
         let peer = self.host.new_peer();
-        let Some(terms) = self.own_terms(name) else { return };
-        self.link().is_read_only = theirs.is_read_only;
+        let Some(terms) = self.local_terms(name) else { return };
+        self.link().is_read_only = remote_terms.is_read_only;
         if self.link().mux.begin(name, terms, peer) {
             self.host.substreams.insert(peer, (self.to, name.to_owned()));
-            deletion::begun(self, name);
-            let other = self.link().name.clone();
-            let connect = policy::connect(self, name, (peer, &other), terms);
-            let is_equal = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
-            let takes_share = is_equal && self.peer_holds(name);
+            deletion::on_substream_open(self, name);
+            let peer_name = self.link().name.clone();
+            let connect = policy::connect(self, name, (peer, &peer_name), terms);
+            let has_same_role = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
+            let takes_share = has_same_role && self.peer_holds(name);
             self.host.input(name, |machine, now| {
                 connect(machine, now);
                 if !takes_share {
@@ -256,7 +257,7 @@ impl<T: Wire> HostLink<'_, T> {
     }
 
     /// Returns this side's terms for a substream, whether or not the name is placed on the peer.
-    fn own_terms(&self, name: &str) -> Option<Terms> {
+    fn local_terms(&self, name: &str) -> Option<Terms> {
         let is_used = self.host.is_open(name);
         let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
         let is_read_only = self.host.settings.readers.contains(&self.to);
@@ -273,7 +274,7 @@ impl<T: Wire> HostLink<'_, T> {
     }
 
     /// Closes the substream of a document, as if the engine had rejected a frame.
-    pub(super) fn refuse(&mut self, name: &str) -> bool {
+    pub(super) fn reject(&mut self, name: &str) -> bool {
         let reason = CloseReason::Fault("a simulated fault");
         let Some(peer) = self.link().mux.release(name, reason) else { return false };
         self.host.disconnect(peer);
@@ -329,7 +330,7 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
     }
 
     fn terms(&self, name: &str) -> Option<Terms> {
-        let terms = self.own_terms(name)?;
+        let terms = self.local_terms(name)?;
         self.may_see(name).then_some(terms)
     }
 
@@ -353,8 +354,8 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
         take: impl FnOnce(&mut Machine, PeerId, Now) -> Option<R>,
     ) -> Option<R> {
         let loaded = self.host.loaded.get_mut(&self.host.substreams.get(peer)?.1)?;
-        let output = take(loaded.machine.any_mut(), *peer, self.host.now);
-        loaded.due = loaded.machine.any().poll_timeout();
+        let output = take(loaded.machine.erased_mut(), *peer, self.host.now);
+        loaded.due = loaded.machine.erased().poll_timeout();
         output
     }
 
@@ -367,7 +368,7 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
     }
 
     fn review_host(&mut self) {
-        if self.host.is_whole() {
+        if self.host.is_clustered() {
             self.host.review();
         }
     }
@@ -377,7 +378,7 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
         if self.host.engine(name).is_none_or(|engine| engine.state_hash() == state) {
             let key = self.key_of(name);
             let now = self.host.now.mono;
-            self.link().backlog.equal(&key, now);
+            self.link().backlog.mark_equal(&key, now);
         }
     }
 }

@@ -41,29 +41,30 @@ impl Backup {
     }
 
     fn restore_new_at(&self, path: &Path, prefixes: &[&str]) -> Result<(), StoreError> {
-        let keys = self.keys(prefixes).map_err(|fault| StoreError::new(&self.place, fault))?;
-        let made = create(path, &mut |_, new| {
-            let mut is_taken = false;
+        let keys = self.tombstone_keys(prefixes).map_err(|fault| StoreError::new(&self.location, fault))?;
+        let result = create(path, &mut |_, new| {
+            let mut is_included = false;
             let keys = &keys;
             let entries = self.source.entries().filter_map(move |entry| {
-                entry.and_then(|entry| select(entry, &mut is_taken, prefixes, keys)).transpose()
+                entry.and_then(|entry| select(entry, &mut is_included, prefixes, keys)).transpose()
             });
             import(Box::new(entries), new)
         });
-        made.map_err(|fault| StoreError::new(path.display().to_string(), fault))
+        result.map_err(|fault| StoreError::new(path.display().to_string(), fault))
     }
 
     /// Returns the tombstone keys of the selected documents.
-    fn keys(&self, prefixes: &[&str]) -> Result<BTreeSet<Key>, StoreFault> {
+    fn tombstone_keys(&self, prefixes: &[&str]) -> Result<BTreeSet<Key>, StoreFault> {
         let mut names = Vec::new();
         let mut cluster = None;
         for entry in self.source.entries() {
             match entry? {
-                Entry::Document { name, .. } if !name.is_empty() && is_chosen(&name, prefixes) => {
+                Entry::Document { name, .. } if !name.is_empty() && matches_prefix(&name, prefixes) => {
                     names.push(name)
                 }
-                Entry::Piece(head) if cluster.is_none() => {
-                    cluster = Stored { state: vec![head], ..Stored::default() }.cluster().map_err(bad)?;
+                Entry::Piece(header) if cluster.is_none() => {
+                    cluster =
+                        Stored { state: vec![header], ..Stored::default() }.cluster().map_err(bad_backup)?;
                 }
                 _ => {}
             }
@@ -81,34 +82,34 @@ impl Backup {
 /// Filters and rewrites an entry for the new store. `is_included` tracks whether the current document is restored.
 fn select(
     entry: Entry,
-    is_taken: &mut bool,
+    is_included: &mut bool,
     prefixes: &[&str],
     keys: &BTreeSet<Key>,
 ) -> Result<Option<Entry>, StoreFault> {
-    let stays = match &entry {
+    let keep = match &entry {
         Entry::Document { name, .. } => {
-            *is_taken = is_chosen(name, prefixes);
+            *is_included = matches_prefix(name, prefixes);
             // Each store has the document without a name.
-            *is_taken || name.is_empty()
+            *is_included || name.is_empty()
         }
-        Entry::Members(roster) if *is_taken => {
-            return Ok(Some(Entry::Members(disown_roster(roster).map_err(bad)?)));
+        Entry::Members(roster) if *is_included => {
+            return Ok(Some(Entry::Members(disown_roster(roster).map_err(bad_backup)?)));
         }
-        Entry::Piece(_) | Entry::Record(_) => *is_taken,
+        Entry::Piece(_) | Entry::Record(_) => *is_included,
         Entry::Members(_) => false,
         // The host uses these rows to find documents with bounded counters. They grant no escrow rights.
-        Entry::Start { document, .. } => is_chosen(document, prefixes),
+        Entry::Incarnation { document, .. } => matches_prefix(document, prefixes),
         // Drop the other rows: the age of the store, its placements, and old expiry times that could delete newer
         // documents.
         Entry::Tombstone((key, _)) => keys.contains(key),
     };
-    Ok(stays.then_some(entry))
+    Ok(keep.then_some(entry))
 }
 
-fn is_chosen(name: &str, prefixes: &[&str]) -> bool {
+fn matches_prefix(name: &str, prefixes: &[&str]) -> bool {
     prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
-fn bad(error: impl ToString) -> StoreFault {
+fn bad_backup(error: impl ToString) -> StoreFault {
     StoreFault::BadBackup { reason: error.to_string() }
 }

@@ -13,7 +13,7 @@ use siphasher::sip::SipHasher13;
 pub(in crate::store) const SIGNATURE: &[u8] = b"crdt-sync backup";
 const VERSION: u8 = 1;
 /// The largest payload of a block.
-const BLOCK: usize = 64 << 10;
+const MAX_PAYLOAD: usize = 64 << 10;
 /// The framing bytes of a block: the length and the checksum.
 const OVERHEAD: u64 = 12;
 
@@ -24,7 +24,7 @@ pub(in crate::store) fn is_backup(start: &[u8]) -> bool {
 
 /// Returns the size of a backup with this many bytes of entries.
 pub(super) fn size(payload: u64) -> u64 {
-    SIGNATURE.len() as u64 + 1 + payload + OVERHEAD * (payload.div_ceil(BLOCK as u64) + 1)
+    SIGNATURE.len() as u64 + 1 + payload + OVERHEAD * (payload.div_ceil(MAX_PAYLOAD as u64) + 1)
 }
 
 /// Computes a checksum keyed with that of the previous block. This chain detects missing, repeated and foreign blocks.
@@ -41,7 +41,7 @@ pub(super) fn invalid(reason: impl Into<String>) -> io::Error {
 
 /// Splits a byte stream into checksummed blocks.
 pub(super) struct BlockWriter<'a> {
-    to: &'a mut dyn Write,
+    writer: &'a mut dyn Write,
     progress: &'a mut dyn FnMut(u64),
     payload: Vec<u8>,
     checksum: u64,
@@ -49,15 +49,15 @@ pub(super) struct BlockWriter<'a> {
 }
 
 impl<'a> BlockWriter<'a> {
-    pub(super) fn new(to: &'a mut dyn Write, progress: &'a mut dyn FnMut(u64)) -> io::Result<Self> {
-        let start = [SIGNATURE, &[VERSION]].concat();
-        to.write_all(&start)?;
+    pub(super) fn new(writer: &'a mut dyn Write, progress: &'a mut dyn FnMut(u64)) -> io::Result<Self> {
+        let header = [SIGNATURE, &[VERSION]].concat();
+        writer.write_all(&header)?;
         Ok(Self {
-            to,
+            writer,
             progress,
-            payload: Vec::with_capacity(BLOCK),
+            payload: Vec::with_capacity(MAX_PAYLOAD),
             checksum: 0,
-            written: start.len() as u64,
+            written: header.len() as u64,
         })
     }
 
@@ -67,7 +67,7 @@ impl<'a> BlockWriter<'a> {
             self.write_block()?;
         }
         self.write_block()?;
-        self.to.flush()?;
+        self.writer.flush()?;
         Ok(self.written)
     }
 
@@ -75,7 +75,7 @@ impl<'a> BlockWriter<'a> {
         self.checksum = checksum(self.checksum, &self.payload);
         let length = (self.payload.len() as u32).to_le_bytes();
         let block = [&length[..], &self.payload, &self.checksum.to_le_bytes()].concat();
-        self.to.write_all(&block)?;
+        self.writer.write_all(&block)?;
         self.payload.clear();
         self.written += block.len() as u64;
         (self.progress)(self.written);
@@ -85,10 +85,10 @@ impl<'a> BlockWriter<'a> {
 
 impl Write for BlockWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.payload.len() == BLOCK {
+        if self.payload.len() == MAX_PAYLOAD {
             self.write_block()?;
         }
-        let taken = bytes.len().min(BLOCK - self.payload.len());
+        let taken = bytes.len().min(MAX_PAYLOAD - self.payload.len());
         self.payload.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }
@@ -101,7 +101,7 @@ impl Write for BlockWriter<'_> {
 
 /// Reads and verifies the payload of blocks. The stream must end with the empty block, without trailing data.
 pub(super) struct BlockReader<R> {
-    from: R,
+    reader: R,
     payload: io::Cursor<Vec<u8>>,
     checksum: u64,
     /// The position of the next block.
@@ -110,21 +110,21 @@ pub(super) struct BlockReader<R> {
 }
 
 impl<R: Read> BlockReader<R> {
-    pub(super) fn new(mut from: R) -> io::Result<Self> {
-        let mut start = [0; SIGNATURE.len() + 1];
-        from.read_exact(&mut start)?;
-        if !is_backup(&start) {
+    pub(super) fn new(mut reader: R) -> io::Result<Self> {
+        let mut header = [0; SIGNATURE.len() + 1];
+        reader.read_exact(&mut header)?;
+        if !is_backup(&header) {
             return Err(invalid("it has no signature"));
         }
-        let version = start[SIGNATURE.len()];
+        let version = header[SIGNATURE.len()];
         if version != VERSION {
             return Err(invalid(format!("its version is {version}, and this program reads {VERSION}")));
         }
         Ok(Self {
-            from,
+            reader,
             payload: io::Cursor::default(),
             checksum: 0,
-            offset: start.len() as u64,
+            offset: header.len() as u64,
             has_ended: false,
         })
     }
@@ -132,20 +132,20 @@ impl<R: Read> BlockReader<R> {
     fn read_block(&mut self) -> io::Result<()> {
         let offset = self.offset;
         let damaged = || invalid(format!("the block at byte {offset} is damaged"));
-        let length = u32::from_le_bytes(array(&mut self.from)?) as usize;
-        if length > BLOCK {
+        let length = u32::from_le_bytes(read_array(&mut self.reader)?) as usize;
+        if length > MAX_PAYLOAD {
             return Err(damaged());
         }
         let mut payload = vec![0; length];
-        self.from.read_exact(&mut payload)?;
+        self.reader.read_exact(&mut payload)?;
         self.checksum = checksum(self.checksum, &payload);
-        if u64::from_le_bytes(array(&mut self.from)?) != self.checksum {
+        if u64::from_le_bytes(read_array(&mut self.reader)?) != self.checksum {
             return Err(damaged());
         }
         self.payload = io::Cursor::new(payload);
         self.offset += length as u64 + OVERHEAD;
         self.has_ended = length == 0;
-        if self.has_ended && io::copy(&mut self.from.by_ref().take(1), &mut io::sink())? > 0 {
+        if self.has_ended && io::copy(&mut self.reader.by_ref().take(1), &mut io::sink())? > 0 {
             return Err(invalid(format!("other data follows its end at byte {}", self.offset)));
         }
         Ok(())
@@ -161,8 +161,8 @@ impl<R: Read> Read for BlockReader<R> {
     }
 }
 
-pub(super) fn array<const N: usize>(from: &mut dyn Read) -> io::Result<[u8; N]> {
+pub(super) fn read_array<const N: usize>(reader: &mut dyn Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    from.read_exact(&mut bytes)?;
+    reader.read_exact(&mut bytes)?;
     Ok(bytes)
 }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use crdt_core::ReplicaId;
 
-use super::blocks::{BlockReader, array, invalid};
+use super::blocks::{BlockReader, invalid, read_array};
 use crate::store::entry::{Entries, Entry};
 use crate::store::{DocumentInfo, StoreFault, root};
 
@@ -24,30 +24,30 @@ fn parts(entry: Entry) -> (u8, Vec<u8>, Vec<u8>) {
         Entry::Piece(piece) => (PIECE, Vec::new(), piece),
         Entry::Record(record) => (RECORD, record.index.to_le_bytes().into(), root::encode(&record)),
         Entry::Members(members) => (MEMBERS, Vec::new(), members),
-        Entry::Start { document, id } => (START, id.as_bytes().into(), document.into_bytes()),
+        Entry::Incarnation { document, id } => (START, id.as_bytes().into(), document.into_bytes()),
         Entry::Tombstone((key, bytes)) => (TOMBSTONE, key.into(), bytes),
     }
 }
 
 /// Writes an entry. Returns its size in bytes.
-pub(super) fn write(entry: Entry, to: &mut dyn Write) -> io::Result<u64> {
-    let (kind, head, rest) = parts(entry);
-    let length = u32::try_from(head.len() + rest.len()).map_err(io::Error::other)?;
-    for part in [&[kind][..], &length.to_le_bytes(), &head, &rest] {
-        to.write_all(part)?;
+pub(super) fn write(entry: Entry, writer: &mut dyn Write) -> io::Result<u64> {
+    let (kind, prefix, rest) = parts(entry);
+    let length = u32::try_from(prefix.len() + rest.len()).map_err(io::Error::other)?;
+    for part in [&[kind][..], &length.to_le_bytes(), &prefix, &rest] {
+        writer.write_all(part)?;
     }
     Ok(5 + u64::from(length))
 }
 
 /// Returns the entries of a backup. The first one is the document without a name, and the names ascend.
-pub(in crate::store) fn read<'a>(from: impl Read + 'a) -> Result<Entries<'a>, StoreFault> {
-    let mut blocks = BlockReader::new(from).map_err(fault)?;
-    let mut last = None;
-    let next = move || next(&mut blocks, &mut last).map_err(fault).transpose();
+pub(in crate::store) fn read<'a>(reader: impl Read + 'a) -> Result<Entries<'a>, StoreFault> {
+    let mut blocks = BlockReader::new(reader).map_err(read_error)?;
+    let mut last_name = None;
+    let next = move || read_entry(&mut blocks, &mut last_name).map_err(read_error).transpose();
     Ok(Box::new(std::iter::from_fn(next)))
 }
 
-fn fault(error: io::Error) -> StoreFault {
+fn read_error(error: io::Error) -> StoreFault {
     match error.kind() {
         ErrorKind::UnexpectedEof => StoreFault::BadBackup { reason: "it is cut short".to_owned() },
         ErrorKind::InvalidData => StoreFault::BadBackup { reason: error.to_string() },
@@ -56,23 +56,23 @@ fn fault(error: io::Error) -> StoreFault {
 }
 
 /// Reads the next entry. `last_name` is the previous document, for the order check.
-fn next(from: &mut dyn Read, last: &mut Option<String>) -> io::Result<Option<Entry>> {
+fn read_entry(reader: &mut dyn Read, last_name: &mut Option<String>) -> io::Result<Option<Entry>> {
     let mut kind = [0];
-    if from.read(&mut kind)? == 0 {
+    if reader.read(&mut kind)? == 0 {
         return Ok(None);
     }
-    let length = u32::from_le_bytes(array(from)?);
+    let length = u32::from_le_bytes(read_array(reader)?);
     let mut body = Vec::new();
-    if from.take(length.into()).read_to_end(&mut body)? < length as usize {
+    if reader.take(length.into()).read_to_end(&mut body)? < length as usize {
         return Err(ErrorKind::UnexpectedEof.into());
     }
     let [kind] = kind;
     let entry = decode(kind, body).ok_or_else(|| invalid(format!("an entry of kind {kind} is not valid")))?;
     let is_in_order = match &entry {
         Entry::Document { name, .. } => {
-            last.replace(name.clone()).map_or(name.is_empty(), |last| last < *name)
+            last_name.replace(name.clone()).map_or(name.is_empty(), |last| last < *name)
         }
-        _ => last.is_some(),
+        _ => last_name.is_some(),
     };
     if is_in_order { Ok(Some(entry)) } else { Err(invalid("its documents are not in order")) }
 }
@@ -94,7 +94,7 @@ fn decode(kind: u8, body: Vec<u8>) -> Option<Entry> {
         MEMBERS => Some(Entry::Members(body)),
         START => {
             let (id, document) = body.split_first_chunk()?;
-            Some(Entry::Start { document: text(document)?, id: ReplicaId::from_bytes(*id) })
+            Some(Entry::Incarnation { document: text(document)?, id: ReplicaId::from_bytes(*id) })
         }
         TOMBSTONE => body.split_first_chunk().map(|(key, bytes)| Entry::Tombstone((*key, bytes.to_vec()))),
         _ => None,

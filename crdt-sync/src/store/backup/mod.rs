@@ -51,19 +51,19 @@ use super::source::Source;
 /// ```
 #[must_use = "a backup does nothing until it is written"]
 pub struct Backup {
-    place: String,
+    location: String,
     source: Source,
 }
 
 impl fmt::Debug for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Backup").field("of", &self.place).finish_non_exhaustive()
+        f.debug_struct("Backup").field("of", &self.location).finish_non_exhaustive()
     }
 }
 
 impl Backup {
-    pub(super) fn new(place: String, source: Source) -> Self {
-        Self { place, source }
+    pub(super) fn new(location: String, source: Source) -> Self {
+        Self { location, source }
     }
 
     /// Returns the exact size of the backup in bytes, for a progress bar or a `Content-Length`. Each call reads all
@@ -73,7 +73,7 @@ impl Backup {
     ///
     /// If the store cannot be read.
     pub fn size(&self) -> Result<u64, StoreError> {
-        self.write_entries(&mut io::sink(), &self.place).map(blocks::size)
+        self.write_entries(&mut io::sink(), &self.location).map(blocks::size)
     }
 
     /// Writes the backup in blocks of 64 KiB, and flushes the writer. Returns its size in bytes. After each block,
@@ -83,8 +83,8 @@ impl Backup {
     ///
     /// If the store cannot be read, or the writer fails. The written bytes then lack the end mark, so no restore
     /// accepts them.
-    pub fn write_to(self, mut to: impl Write, mut progress: impl FnMut(u64)) -> Result<u64, StoreError> {
-        self.write(&mut to, "the receiver of the backup", &mut progress)
+    pub fn write_to(self, mut writer: impl Write, mut progress: impl FnMut(u64)) -> Result<u64, StoreError> {
+        self.write(&mut writer, "the receiver of the backup", &mut progress)
     }
 
     /// Writes the backup to a new file, like [`write_to`](Self::write_to), and returns when it is on the disk. On Unix,
@@ -98,32 +98,33 @@ impl Backup {
     }
 
     fn save_at(self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<u64, StoreError> {
-        let place = path.display().to_string();
-        let failed = |error: io::Error| StoreError::new(&place, (&error).into());
-        let mut part = PartFile::create(path).map_err(failed)?;
-        let size = self.write(&mut part.file, &place, progress)?;
-        part.finish().map(|()| size).map_err(failed)
+        let location = path.display().to_string();
+        let store_error = |error: io::Error| StoreError::new(&location, (&error).into());
+        let mut part = PartFile::create(path).map_err(store_error)?;
+        let size = self.write(&mut part.file, &location, progress)?;
+        part.finish().map(|()| size).map_err(store_error)
     }
 
     /// `location` names the writer in errors.
     fn write(
         self,
-        to: &mut dyn Write,
-        place: &str,
+        writer: &mut dyn Write,
+        location: &str,
         progress: &mut dyn FnMut(u64),
     ) -> Result<u64, StoreError> {
-        let failed = |error: io::Error| StoreError::new(place, (&error).into());
-        let mut blocks = BlockWriter::new(to, progress).map_err(failed)?;
-        self.write_entries(&mut blocks, place)?;
-        blocks.finish().map_err(failed)
+        let store_error = |error: io::Error| StoreError::new(location, (&error).into());
+        let mut blocks = BlockWriter::new(writer, progress).map_err(store_error)?;
+        self.write_entries(&mut blocks, location)?;
+        blocks.finish().map_err(store_error)
     }
 
     /// Writes all entries, and returns their size in bytes.
-    fn write_entries(&self, to: &mut dyn Write, place: &str) -> Result<u64, StoreError> {
+    fn write_entries(&self, writer: &mut dyn Write, location: &str) -> Result<u64, StoreError> {
         let mut size = 0;
         for entry in self.source.entries() {
-            let entry = entry.map_err(|fault| StoreError::new(&self.place, fault))?;
-            size += encoding::write(entry, to).map_err(|error| StoreError::new(place, (&error).into()))?;
+            let entry = entry.map_err(|fault| StoreError::new(&self.location, fault))?;
+            size +=
+                encoding::write(entry, writer).map_err(|error| StoreError::new(location, (&error).into()))?;
         }
         Ok(size)
     }

@@ -11,14 +11,14 @@ use redb::{Database, Error, WriteTransaction};
 use super::{SIGNATURE, encoding, is_backup};
 use crate::proto::{Batch, Snapshot};
 use crate::store::entry::{Entries, Entry};
-use crate::store::faults::{fault, guarded, opening, reading};
-use crate::store::file::{self, Fill, Found};
+use crate::store::faults::{catch_panic, db_error, open_error, redb_error};
+use crate::store::file::{self, FileKind, Fill};
 use crate::store::{
-    NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts, tombstones,
+    NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, incarnations, named, root, tombstones,
 };
 
 /// The number of bytes of one document that are buffered before a write to the database.
-const GATHERED: usize = 1 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
 
 impl RedbStore {
     /// Creates the file of a store from a [`Backup`](super::Backup), or from a copy of a store file, such as a backup of
@@ -38,8 +38,8 @@ impl RedbStore {
         mut progress: impl FnMut(u64),
     ) -> Result<(), StoreError> {
         let path = &file::absolute(path.as_ref());
-        let mut counted = Counted { from: &mut backup, read: 0, progress: &mut progress };
-        restore(&mut counted, path).map_err(|fault| match fault {
+        let mut reader = ProgressReader { inner: &mut backup, bytes_read: 0, progress: &mut progress };
+        restore(&mut reader, path).map_err(|fault| match fault {
             StoreFault::BadBackup { .. } => StoreError::new(format!("restoring {}", path.display()), fault),
             fault => StoreError::new(path.display().to_string(), fault),
         })
@@ -47,39 +47,39 @@ impl RedbStore {
 }
 
 /// A reader that reports its progress.
-struct Counted<'a> {
-    from: &'a mut dyn Read,
-    read: u64,
+struct ProgressReader<'a> {
+    inner: &'a mut dyn Read,
+    bytes_read: u64,
     progress: &'a mut dyn FnMut(u64),
 }
 
-impl Read for Counted<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let read = self.from.read(bytes)?;
+        let read = self.inner.read(bytes)?;
         if read > 0 {
-            self.read += read as u64;
-            (self.progress)(self.read);
+            self.bytes_read += read as u64;
+            (self.progress)(self.bytes_read);
         }
         Ok(read)
     }
 }
 
-fn restore(from: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
-    let mut start = Vec::new();
-    from.take(SIGNATURE.len() as u64).read_to_end(&mut start).map_err(|error| StoreFault::from(&error))?;
-    if start.is_empty() {
+fn restore(reader: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
+    let mut header = Vec::new();
+    reader.take(SIGNATURE.len() as u64).read_to_end(&mut header).map_err(|error| StoreFault::from(&error))?;
+    if header.is_empty() {
         return Err(StoreFault::BadBackup { reason: "it is empty".to_owned() });
     }
-    let mut from = start.as_slice().chain(from);
-    create(path, &mut |_, new| match is_backup(&start) {
-        true => import(encoding::read(&mut from)?, new),
-        false => copy_database(&mut from, new),
+    let mut reader = header.as_slice().chain(reader);
+    create(path, &mut |_, new| match is_backup(&header) {
+        true => import(encoding::read(&mut reader)?, new),
+        false => copy_database(&mut reader, new),
     })
 }
 
 /// Creates a file atomically. Fails if `path` already has data.
 pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
-    if file::replace(path, Found::Nothing, fill)? {
+    if file::replace(path, FileKind::Empty, fill)? {
         return Ok(());
     }
     let reason = "the file exists, and a restore replaces no data; move it away first".to_owned();
@@ -88,28 +88,28 @@ pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
 
 /// Replaces the backup at this path by a store with its content. After an error or a crash, the backup is still there.
 pub(in crate::store) fn import_in_place(path: &Path) -> Result<(), StoreFault> {
-    file::replace(path, Found::Backup, &mut |backup, new| import(encoding::read(backup)?, new)).map(drop)
+    file::replace(path, FileKind::Backup, &mut |backup, new| import(encoding::read(backup)?, new)).map(drop)
 }
 
-fn database_in(file: File) -> Result<Database, StoreFault> {
-    let backend = FileBackend::new(file).map_err(opening)?;
-    RedbOptions::default().database().create_with_backend(backend).map_err(opening)
+fn open_database(file: File) -> Result<Database, StoreFault> {
+    let backend = FileBackend::new(file).map_err(open_error)?;
+    RedbOptions::default().database().create_with_backend(backend).map_err(open_error)
 }
 
 /// Copies the file of a store, verifies it, and marks it as a copy.
-fn copy_database(from: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
-    io::copy(from, &mut new).map_err(|error| StoreFault::from(&error))?;
-    let marked = guarded(|| {
-        let database = database_in(new)?;
+fn copy_database(reader: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
+    io::copy(reader, &mut new).map_err(|error| StoreFault::from(&error))?;
+    let result = catch_panic(|| {
+        let database = open_database(new)?;
         let commits = root::check(&database)?;
         if root::journal(&database)?.is_some() {
             let reason = "its last writes are in its journal; make a backup of the two files".to_owned();
             return Err(StoreFault::BadBackup { reason });
         }
-        root::write(&database, &Batch::default(), commits, starts::disown)?;
-        database.close().map_err(opening)
+        root::write(&database, &Batch::default(), commits, incarnations::mark_as_copy)?;
+        database.close().map_err(open_error)
     });
-    marked.map_err(|fault| match fault {
+    result.map_err(|fault| match fault {
         StoreFault::NotAStore { reason } | StoreFault::Damaged { reason } => StoreFault::BadBackup { reason },
         fault => fault,
     })
@@ -117,21 +117,21 @@ fn copy_database(from: &mut dyn Read, mut new: File) -> Result<(), StoreFault> {
 
 /// Writes the entries to an empty file, in one transaction. The database moves its pages to the file as its cache fills.
 pub(super) fn import(entries: Entries<'_>, new: File) -> Result<(), StoreFault> {
-    let database = database_in(new)?;
-    let mut write = database.begin_write().map_err(reading)?;
+    let database = open_database(new)?;
+    let mut write = database.begin_write().map_err(db_error)?;
     write.set_two_phase_commit(true);
-    let mut document = Gathered::default();
+    let mut document = DocumentBuffer::default();
     for entry in entries {
-        document.add(entry?, &write).map_err(fault)?;
+        document.add(entry?, &write).map_err(redb_error)?;
     }
-    document.write(&write, true).map_err(fault)?;
-    write.commit().map_err(reading)?;
-    database.close().map_err(opening)
+    document.write(&write, true).map_err(redb_error)?;
+    write.commit().map_err(db_error)?;
+    database.close().map_err(open_error)
 }
 
 /// The entries of the current document that are not written yet.
 #[derive(Default)]
-struct Gathered {
+struct DocumentBuffer {
     document: NamedBatch,
     pieces: Vec<Vec<u8>>,
     /// Whether the document had any pieces so far.
@@ -139,7 +139,7 @@ struct Gathered {
     bytes: usize,
 }
 
-impl Gathered {
+impl DocumentBuffer {
     fn add(&mut self, entry: Entry, write: &WriteTransaction) -> Result<(), Error> {
         self.bytes += size_of::<Entry>();
         match entry {
@@ -157,10 +157,10 @@ impl Gathered {
                 self.document.batch.records.push(record);
             }
             Entry::Members(members) => self.document.batch.members = Some(members),
-            Entry::Start { document, id } => starts::list_of_original(write, &document, id)?,
+            Entry::Incarnation { document, id } => incarnations::register_from_backup(write, &document, id)?,
             Entry::Tombstone((key, bytes)) => tombstones::write(write, [(&key, &Some(bytes))])?,
         }
-        if self.bytes >= GATHERED { self.write(write, false) } else { Ok(()) }
+        if self.bytes >= BUFFER_BYTES { self.write(write, false) } else { Ok(()) }
     }
 
     fn write(&mut self, write: &WriteTransaction, is_last: bool) -> Result<(), Error> {
@@ -168,7 +168,7 @@ impl Gathered {
             Snapshot { first: false, pieces: mem::take(&mut self.pieces), keep_from: is_last.then_some(0) };
         self.document.batch.snapshot = self.has_state.then_some(snapshot);
         if self.document.name.is_empty() {
-            root::fill(write, &self.document.batch, 0)?;
+            root::write_batch(write, &self.document.batch, 0)?;
         } else {
             named::write(write, std::slice::from_ref(&self.document), root::encode)?;
         }

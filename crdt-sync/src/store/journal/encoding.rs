@@ -7,7 +7,7 @@ use crate::proto::{Batch, Record, Snapshot};
 use crate::store::{DocumentInfo, NamedBatch};
 
 /// The size of an entry header: epoch, checksum and length.
-const HEAD: usize = 20;
+const HEADER_LEN: usize = 20;
 
 const IS_STRUCT: u8 = 1;
 const HAS_MEMBERS: u8 = 2;
@@ -15,60 +15,60 @@ const HAS_PIECES: u8 = 4;
 const BEGINS_STATE: u8 = 8;
 const ENDS_STATE: u8 = 16;
 
-fn checksum(epoch: u64, at: usize, body: &[u8]) -> u64 {
-    SipHasher13::new_with_keys(epoch, at as u64).hash(body)
+fn checksum(epoch: u64, offset: usize, body: &[u8]) -> u64 {
+    SipHasher13::new_with_keys(epoch, offset as u64).hash(body)
 }
 
 /// Encodes the entry for a file offset. Returns `None` if it exceeds `capacity`.
-pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) -> Option<Vec<u8>> {
-    let mut to = Writer { bytes: vec![0; HEAD], room };
+pub(super) fn entry(batches: &[NamedBatch], epoch: u64, offset: usize, capacity: usize) -> Option<Vec<u8>> {
+    let mut writer = Writer { bytes: vec![0; HEADER_LEN], capacity };
     for batch in batches {
-        to.batch(batch)?;
+        writer.batch(batch)?;
     }
-    let (head, body) = to.bytes.split_at_mut(HEAD);
-    head[..8].copy_from_slice(&epoch.to_le_bytes());
-    head[8..16].copy_from_slice(&checksum(epoch, at, body).to_le_bytes());
-    head[16..].copy_from_slice(&u32::try_from(body.len()).ok()?.to_le_bytes());
-    (to.bytes.len() <= room).then_some(to.bytes)
+    let (header, body) = writer.bytes.split_at_mut(HEADER_LEN);
+    header[..8].copy_from_slice(&epoch.to_le_bytes());
+    header[8..16].copy_from_slice(&checksum(epoch, offset, body).to_le_bytes());
+    header[16..].copy_from_slice(&u32::try_from(body.len()).ok()?.to_le_bytes());
+    (writer.bytes.len() <= capacity).then_some(writer.bytes)
 }
 
 /// Decodes the batches of an epoch, starting at `offset`. The error is the offset of a corrupt entry.
 ///
 /// A crash can tear only the last entry, which was not acknowledged. So an invalid entry before a valid one means
 /// corruption.
-pub(super) fn read(file: &[u8], mut at: usize, epoch: u64) -> Result<Vec<NamedBatch>, usize> {
+pub(super) fn read(file: &[u8], mut offset: usize, epoch: u64) -> Result<Vec<NamedBatch>, usize> {
     let mut batches = Vec::new();
-    while let Some(body) = body_at(file, at, epoch) {
-        let mut from = Reader(body);
-        while !from.0.is_empty() {
-            batches.push(from.batch().ok_or(at)?);
+    while let Some(body) = body_at(file, offset, epoch) {
+        let mut reader = Reader(body);
+        while !reader.0.is_empty() {
+            batches.push(reader.batch().ok_or(offset)?);
         }
-        at += HEAD + body.len();
+        offset += HEADER_LEN + body.len();
     }
-    if (at..file.len()).any(|later| body_at(file, later, epoch).is_some()) {
-        return Err(at);
+    if (offset..file.len()).any(|later| body_at(file, later, epoch).is_some()) {
+        return Err(offset);
     }
     Ok(batches)
 }
 
 /// Returns the body of the entry at `offset`, if it is intact and belongs to this epoch.
-fn body_at(file: &[u8], at: usize, epoch: u64) -> Option<&[u8]> {
-    let mut from = Reader(&file[at..]);
-    if from.number()? != epoch {
+fn body_at(file: &[u8], offset: usize, epoch: u64) -> Option<&[u8]> {
+    let mut reader = Reader(&file[offset..]);
+    if reader.number()? != epoch {
         return None;
     }
-    let sum = from.number()?;
-    from.bytes().filter(|body| checksum(epoch, at, body) == sum)
+    let sum = reader.number()?;
+    reader.bytes().filter(|body| checksum(epoch, offset, body) == sum)
 }
 
 struct Writer {
     bytes: Vec<u8>,
-    room: usize,
+    capacity: usize,
 }
 
 impl Writer {
     fn raw(&mut self, bytes: &[u8]) -> Option<()> {
-        if self.bytes.len() + bytes.len() > self.room {
+        if self.bytes.len() + bytes.len() > self.capacity {
             return None;
         }
         self.bytes.extend_from_slice(bytes);

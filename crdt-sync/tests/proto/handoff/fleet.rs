@@ -76,10 +76,12 @@ pub(super) fn config(node: usize, reuses_ids: bool) -> Config {
 impl Fleet {
     /// Returns linked nodes. Each element says whether its node reuses ids.
     pub(super) fn new(reuses_ids: &[bool]) -> Self {
-        Self::of(reuses_ids.iter().enumerate().map(|(node, reuses)| config(node, *reuses)).collect())
+        Self::from_configs(
+            reuses_ids.iter().enumerate().map(|(node, reuses)| config(node, *reuses)).collect(),
+        )
     }
 
-    pub(super) fn of(configs: Vec<Config>) -> Self {
+    pub(super) fn from_configs(configs: Vec<Config>) -> Self {
         let mut fleet = Self::default();
         for config in configs {
             let node = fleet.start(config, Disk::default());
@@ -139,7 +141,7 @@ impl Fleet {
 /// Links and time.
 impl Fleet {
     pub(super) fn link(&mut self, a: usize, b: usize) {
-        if a == b || self.streams.iter().any(|stream| stream.leads(a, b)) {
+        if a == b || self.streams.iter().any(|stream| stream.connects(a, b)) {
             return;
         }
         self.serial += 1;
@@ -158,8 +160,8 @@ impl Fleet {
         }
     }
 
-    pub(super) fn cut(&mut self, a: usize, b: usize) {
-        self.close(|stream| stream.leads(a, b) || stream.leads(b, a));
+    pub(super) fn disconnect(&mut self, a: usize, b: usize) {
+        self.close(|stream| stream.connects(a, b) || stream.connects(b, a));
     }
 
     pub(super) fn close_half_open(&mut self) {
@@ -167,7 +169,7 @@ impl Fleet {
     }
 
     pub(super) fn stream(&mut self, from: usize, to: usize) -> &mut Stream {
-        self.streams.iter_mut().find(|stream| stream.leads(from, to)).expect("the nodes are linked")
+        self.streams.iter_mut().find(|stream| stream.connects(from, to)).expect("the nodes are linked")
     }
 
     /// Keeps the frames from these nodes to `to` in flight.
@@ -346,7 +348,7 @@ impl Fleet {
 }
 
 impl Stream {
-    fn leads(&self, from: usize, to: usize) -> bool {
+    fn connects(&self, from: usize, to: usize) -> bool {
         self.from == Some(from) && self.to == Some(to)
     }
 }

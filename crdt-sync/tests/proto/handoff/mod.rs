@@ -66,7 +66,7 @@ fn an_old_backup_continues_an_id_only_after_the_collected_removal() {
     fleet.remove(A, KEY);
     fleet.finish();
     fleet.restart(B, backup);
-    fleet.cut(A, C);
+    fleet.disconnect(A, C);
     fleet.link(B, C);
     // A frozen node defers the removal, so the grant overtakes it.
     fleet.nodes[B].engine.freeze(fleet.now);
@@ -88,7 +88,7 @@ fn the_grant_of_a_frozen_node_waits_for_its_deferred_updates() {
     }
     fleet.remove(A, KEY);
     fleet.run(1);
-    fleet.cut(A, C);
+    fleet.disconnect(A, C);
     fleet.link(B, C);
     fleet.leave(C);
     assert_eq!(fleet.id(B), None);
@@ -125,7 +125,7 @@ fn a_lost_grant_ends_its_id() {
     let (mut fleet, ids) = writers::<2>();
     leave_until_grant(&mut fleet, A, B);
     assert!(!fleet.nodes[A].engine.has_handed_off_ids());
-    fleet.cut(A, B);
+    fleet.disconnect(A, B);
     fleet.heal();
     fleet.redeploy(A);
     assert!(!ids.contains(&fleet.add(A, KEY)));
@@ -136,8 +136,8 @@ fn a_lost_grant_ends_its_id() {
 fn a_grant_whose_updates_are_lost_does_not_block_other_ids() {
     let (mut fleet, ids) = writers::<4>();
     fleet.restart(B, Disk::default());
-    fleet.cut(C, A);
-    fleet.cut(C, D);
+    fleet.disconnect(C, A);
+    fleet.disconnect(C, D);
     fleet.leave(D);
     fleet.link(B, C);
     fleet.run(1);
@@ -200,7 +200,7 @@ fn an_id_ends_if_a_rejected_edit_has_left_a_gap_in_its_dots() {
     for writes_again in [false, true] {
         let mut configs = vec![config(A, true), config(B, true)];
         configs[B].max_update_bytes = 1024;
-        let mut fleet = Fleet::of(configs);
+        let mut fleet = Fleet::from_configs(configs);
         let id = fleet.add(B, KEY);
         let rejected = fleet.nodes[B].engine.update(fleet.now, |app| {
             for key in 0..=u8::MAX {

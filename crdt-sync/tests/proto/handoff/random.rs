@@ -40,7 +40,7 @@ impl History {
         }
         let removes = rng.random_bool(0.7);
         Self {
-            fleet: Fleet::of(configs),
+            fleet: Fleet::from_configs(configs),
             rng,
             removes,
             backup: Disk::default(),
@@ -97,7 +97,7 @@ impl History {
             (0..self.fleet.nodes.len()).partition(|_| self.rng.random_bool(0.3));
         for a in left {
             for b in &right {
-                self.fleet.cut(a, *b);
+                self.fleet.disconnect(a, *b);
             }
         }
     }

@@ -17,7 +17,7 @@ fn remove_unseen(fleet: &mut Fleet) {
 
 /// Lets `B` confirm any stability round of `A`, restart without data, and continue the id of `C`. Only then does `C`
 /// get the removal.
-fn continue_after_agreeing(fleet: &mut Fleet) {
+fn continue_after_confirming(fleet: &mut Fleet) {
     fleet.run(ROUND);
     let id = fleet.id(C);
     fleet.restart_unnoticed(B, Disk::default());
@@ -55,7 +55,7 @@ fn a_member_that_restarts_empty_and_continues_an_id_revives_no_removed_sum() {
     for collector_reuses_ids in [true, false] {
         let mut fleet = Fleet::new(&[collector_reuses_ids, true, true]);
         remove_unseen(&mut fleet);
-        continue_after_agreeing(&mut fleet);
+        continue_after_confirming(&mut fleet);
     }
 }
 
@@ -64,7 +64,7 @@ fn a_member_that_restarts_empty_and_continues_an_id_revives_no_removed_sum() {
 fn a_grant_restarts_the_round_of_an_older_collector() {
     let mut fleet = Fleet::new(&[false, true, true]);
     for other in [B, C] {
-        fleet.cut(A, other);
+        fleet.disconnect(A, other);
         fleet.link(A, other);
         for (from, to) in [(A, other), (other, A)] {
             fleet.poll(from);
@@ -73,7 +73,7 @@ fn a_grant_restarts_the_round_of_an_older_collector() {
         }
     }
     remove_unseen(&mut fleet);
-    continue_after_agreeing(&mut fleet);
+    continue_after_confirming(&mut fleet);
 }
 
 /// `A` still has a link to the former incarnation of `C`, which has acknowledged the removal.
@@ -94,7 +94,7 @@ fn the_ack_of_a_dead_incarnation_does_not_count_for_its_successor() {
     fleet.step(|| true);
     fleet.stall(&[A, D], C);
     fleet.resume(A, D);
-    continue_after_agreeing(&mut fleet);
+    continue_after_confirming(&mut fleet);
 }
 
 /// Returns a fleet without the tombstone. An increment is in flight to `B` on the link of a dead incarnation.
@@ -103,7 +103,7 @@ fn with_increment_in_flight() -> Fleet {
     remove_unseen(&mut fleet);
 
     fleet.stall(&[C], B);
-    fleet.cut(A, C);
+    fleet.disconnect(A, C);
     fleet.add(C, KEY);
     fleet.settle();
     fleet.restart_unnoticed(C, Disk::default());
@@ -127,8 +127,8 @@ fn with_parked_increment() -> Fleet {
     fleet.add(D, KEY);
     fleet.settle();
     assert_eq!(fleet.sum(B, KEY), 1, "the increment is parked");
-    fleet.cut(A, D);
-    fleet.cut(C, D);
+    fleet.disconnect(A, D);
+    fleet.disconnect(C, D);
     fleet.restart_unnoticed(D, Disk::default());
     fleet.remove(A, KEY);
     fleet.link(A, D);

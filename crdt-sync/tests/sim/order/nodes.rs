@@ -32,7 +32,7 @@ const PLAN: Plan = Plan {
 };
 /// The nodes link before the plan begins.
 const START: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn pick<T: Copy>(rng: &mut SimRng, values: &[T]) -> T {
     values[rng.random_range(0..values.len())]
@@ -51,7 +51,7 @@ fn config(rng: &mut SimRng) -> SimConfig {
     config.detection = millis(pick(rng, &[100, 2_000]));
     config.reconnect = (millis(10), millis(500));
     config.frame_budget = pick(rng, &[60, 16 << 10]);
-    config.disk = pick(rng, &[None, Some(20), Some(300)]).map(|most| (millis(1), millis(most)));
+    config.disk = pick(rng, &[None, Some(20), Some(300)]).map(|max| (millis(1), millis(max)));
     let engine = &mut config.engine;
     engine.max_update_bytes = 1024;
     engine.log_bytes = pick(rng, &[1024, 6 << 10, 1 << 20]);
@@ -66,7 +66,7 @@ fn config(rng: &mut SimRng) -> SimConfig {
 
 /// The hard cases that the histories have reached.
 #[derive(Debug, Default)]
-struct Reached {
+struct Coverage {
     complete_transfers: u64,
     cut_transfers: u64,
     dropped_while_frozen: u64,
@@ -80,7 +80,7 @@ struct History<'a> {
     /// The coming acts, sorted by their times.
     acts: VecDeque<(Duration, Act)>,
     rng: SimRng,
-    reached: &'a mut Reached,
+    reached: &'a mut Coverage,
 }
 
 impl History<'_> {
@@ -202,13 +202,13 @@ impl History<'_> {
     }
 }
 
-fn play(seed: u64, reached: &mut Reached) -> Result<(), String> {
+fn play(seed: u64, reached: &mut Coverage) -> Result<(), String> {
     let mut rng = SimRng::seed_from_u64(seed);
     let cluster = Cluster::new(config(&mut rng), seed).expect("a valid configuration");
     let acts = PLAN.draw(cluster.len(), &mut rng).into_iter().map(|(at, act)| (START + at, act)).collect();
     let mut history =
         History { cluster, oracle: Oracle::default(), fingerprints: BTreeMap::new(), acts, rng, reached };
-    while !history.acts.is_empty() || !history.cluster.is_converged() && history.cluster.now() < PATIENCE {
+    while !history.acts.is_empty() || !history.cluster.is_converged() && history.cluster.now() < TIMEOUT {
         history.advance()?;
     }
     for (_, engine) in history.cluster.engines() {
@@ -219,16 +219,16 @@ fn play(seed: u64, reached: &mut Reached) -> Result<(), String> {
 
 #[test]
 fn no_node_shows_an_update_before_its_past() {
-    let mut reached = Reached::default();
+    let mut reached = Coverage::default();
     super::play_all(super::seeds(), |seed| play(seed, &mut reached));
     println!("{reached:?}");
-    let least = super::seeds().count() as u64 / 50;
-    assert!(reached.cut_transfers >= least, "{reached:?}");
-    assert!(reached.complete_transfers.min(reached.dropped_while_frozen) >= 20 * least, "{reached:?}");
+    let minimum = super::seeds().count() as u64 / 50;
+    assert!(reached.cut_transfers >= minimum, "{reached:?}");
+    assert!(reached.complete_transfers.min(reached.dropped_while_frozen) >= 20 * minimum, "{reached:?}");
 }
 
 /// A transfer begins after a sale and a further write of its donor. A second sale then holds that write back on the links.
 #[test]
 fn no_transfer_passes_on_a_write_that_waits_for_the_store() {
-    assert_eq!(play(18_466, &mut Reached::default()), Ok(()));
+    assert_eq!(play(18_466, &mut Coverage::default()), Ok(()));
 }

@@ -14,9 +14,9 @@ use super::client::Client;
 use super::oracle::{Broken, Verdict, number, read, require};
 
 /// On a working link, each request runs within this time.
-const LIMIT: Duration = Duration::from_secs(6);
+const MAX_WAIT: Duration = Duration::from_secs(6);
 /// The pause between two polls of a request, in milliseconds.
-const POLL: u64 = 20;
+const POLL_MS: u64 = 20;
 const REQUESTS: usize = 16;
 
 /// The way in which host 0 misses writes.
@@ -90,7 +90,7 @@ impl<'a> Ledger<'a> {
             Outage::ShortPause | Outage::LongPause => self.client.hosts.freeze(0),
         }
         if outage != Outage::ShortPause {
-            self.client.cut_off.insert(0);
+            self.client.partitioned.insert(0);
         }
         self.client.wait(0);
         self.note_bytes = note_bytes;
@@ -106,7 +106,7 @@ impl<'a> Ledger<'a> {
         self.client.wait(if outage == Outage::ShortPause { 6_000 } else { 12_000 });
         self.client.hosts.thaw(0);
         self.client.start(0);
-        self.client.cut_off.clear();
+        self.client.partitioned.clear();
         // After the other outages, the first request precedes the new link.
         if outage == Outage::Partition {
             self.client.wait(0);
@@ -131,7 +131,7 @@ impl<'a> Ledger<'a> {
             }
             for (host, name, begun, mut lookup) in std::mem::take(&mut waiting) {
                 require!(
-                    now - begun < LIMIT,
+                    now - begun < MAX_WAIT,
                     "P6: a request waits for other documents",
                     "{name} on host {host}"
                 );
@@ -149,7 +149,7 @@ impl<'a> Ledger<'a> {
                 let credit = self.client.rng.random_bool(0.7).then_some(seen.unwrap_or(0) + 1);
                 self.write(host, name, credit);
             }
-            self.client.wait(POLL);
+            self.client.wait(POLL_MS);
         }
         Ok(())
     }
@@ -173,11 +173,11 @@ impl<'a> Ledger<'a> {
     /// Returns the time after which a request may run on host 0, or `None` if it is rejected after ten seconds.
     fn latency(&mut self, name: &str, dependence: Dependence) -> Option<Duration> {
         let mut lookup = Lookup::new(name, dependence);
-        for waited in (0..10_000).step_by(POLL as usize) {
+        for waited in (0..10_000).step_by(POLL_MS as usize) {
             if self.client.hosts.look_up(0, &mut lookup).is_ok() {
                 return Some(Duration::from_millis(waited));
             }
-            self.client.wait(POLL);
+            self.client.wait(POLL_MS);
         }
         None
     }

@@ -14,19 +14,19 @@ use super::plan::Name;
 use super::world::stock_kinds;
 
 /// The timeout of a request, and the interval between its attempts, in milliseconds.
-const LIMIT: u64 = 10_000;
-const ATTEMPT: u64 = 100;
+const TIMEOUT_MS: u64 = 10_000;
+const RETRY_MS: u64 = 100;
 
 /// The hosts, and the true state of their links.
 pub(super) struct Client<'a> {
     pub(super) hosts: &'a mut Hosts<Json>,
     pub(super) members: Vec<usize>,
-    pub(super) cut_off: BTreeSet<usize>,
+    pub(super) partitioned: BTreeSet<usize>,
     pub(super) rng: SimRng,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Done,
     /// These members are unreachable. The response took this many milliseconds.
     Away(Vec<String>, u64),
@@ -35,13 +35,13 @@ pub(super) enum Answer {
 
 impl<'a> Client<'a> {
     pub(super) fn new(hosts: &'a mut Hosts<Json>, members: Vec<usize>, seed: u64) -> Self {
-        Self { hosts, members, cut_off: BTreeSet::new(), rng: SimRng::seed_from_u64(seed) }
+        Self { hosts, members, partitioned: BTreeSet::new(), rng: SimRng::seed_from_u64(seed) }
     }
 
     /// Links the hosts on each side of the partition, and lets time pass.
     pub(super) fn wait(&mut self, time: u64) {
         for (a, b) in self.members.iter().flat_map(|a| self.members.iter().map(move |b| (*a, *b))) {
-            let is_cut = self.cut_off.contains(&a) != self.cut_off.contains(&b);
+            let is_cut = self.partitioned.contains(&a) != self.partitioned.contains(&b);
             if is_cut { self.hosts.cut(a, b) } else { self.hosts.link(a, b) }
         }
         self.hosts.run_for(Duration::from_millis(time));
@@ -66,19 +66,19 @@ impl<'a> Client<'a> {
         (host, name): (usize, Name),
         need: Need,
         mut attempt: impl FnMut(&mut Self) -> bool,
-    ) -> Answer {
+    ) -> Response {
         let mut check = AbsenceCheck::new(name, need);
-        for time in (0..LIMIT).step_by(ATTEMPT as usize) {
+        for time in (0..TIMEOUT_MS).step_by(RETRY_MS as usize) {
             self.hosts.begin_attempt(host, &mut check);
             if attempt(self) {
-                return Answer::Done;
+                return Response::Done;
             }
             if let Err(away) = self.hosts.check_absence(host, &mut check) {
-                return Answer::Away(away.names, time);
+                return Response::Away(away.names, time);
             }
-            self.wait(ATTEMPT);
+            self.wait(RETRY_MS);
         }
-        Answer::Busy
+        Response::Busy
     }
 
     pub(super) fn edit(
@@ -116,7 +116,7 @@ impl<'a> Client<'a> {
         self.edit(host, name, |json| json.entry("seats")?.add(-units))
     }
 
-    pub(super) fn sell(&mut self, host: usize, name: Name, units: i64) -> Answer {
+    pub(super) fn sell(&mut self, host: usize, name: Name, units: i64) -> Response {
         self.call((host, name), Need::Rights, |client| client.sell_now(host, name, units))
     }
 
@@ -137,7 +137,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    pub(super) fn number(&self, host: usize, name: Name, at: &str) -> Option<i64> {
-        read(self.hosts, host, name, |json| json.pointer(at).map(|_| number(json, at))).flatten()
+    pub(super) fn number(&self, host: usize, name: Name, pointer: &str) -> Option<i64> {
+        read(self.hosts, host, name, |json| json.pointer(pointer).map(|_| number(json, pointer))).flatten()
     }
 }

@@ -19,19 +19,19 @@ const UNITS: i64 = 12;
 /// The first host has the last name.
 const FIRST: usize = 4;
 
-struct Life<'a> {
+struct Lifecycle<'a> {
     client: Client<'a>,
     deliveries: usize,
     sold: i64,
 }
 
-pub(super) fn live(seed: u64) -> Verdict {
+pub(super) fn play(seed: u64) -> Verdict {
     let mut hosts = Hosts::cluster(&HostsConfig::new(FIRST + 1), seed).expect("the default configuration");
     for host in 0..=FIRST {
         hosts.crash(host);
         hosts.set_peers(host, if host == FIRST { &[] } else { &[0, 1, 2] });
     }
-    let mut life = Life { client: Client::new(&mut hosts, Vec::new(), seed), deliveries: 0, sold: 0 };
+    let mut life = Lifecycle { client: Client::new(&mut hosts, Vec::new(), seed), deliveries: 0, sold: 0 };
     if life.client.rng.random_bool(0.6) {
         life.client.members = vec![FIRST];
         life.client.start(FIRST);
@@ -57,12 +57,12 @@ pub(super) fn live(seed: u64) -> Verdict {
     }
     life.stage("a replacement", outage == 2)?;
     for (stage, has_outage) in [("two hosts again", outage == 3), ("one host again", false)] {
-        let host = life.any();
+        let host = life.random_member();
         life.leave(host);
         life.client.hosts.retire(host);
         life.stage(stage, has_outage)?;
     }
-    let last = life.any();
+    let last = life.random_member();
     life.leave(last);
     life.client.hosts.move_disk(last, FIRST);
     life.client.members = vec![FIRST];
@@ -70,8 +70,8 @@ pub(super) fn live(seed: u64) -> Verdict {
     life.stage("the first name again", false)
 }
 
-impl Life<'_> {
-    fn any(&mut self) -> usize {
+impl Lifecycle<'_> {
+    fn random_member(&mut self) -> usize {
         self.client.members[self.client.rng.random_range(0..self.client.members.len())]
     }
 
@@ -84,9 +84,9 @@ impl Life<'_> {
 
     /// Stops a host whose last sales only one peer has.
     fn leave(&mut self, host: usize) {
-        self.client.cut_off = [host].into();
+        self.client.partitioned = [host].into();
         self.client.members.retain(|member| *member != host);
-        self.client.cut_off.extend(self.client.members.first());
+        self.client.partitioned.extend(self.client.members.first());
         self.client.members.iter().skip(1).for_each(|other| self.client.hosts.cut(host, *other));
         self.deliver(host, self.deliveries);
         self.client.wait(2_000);
@@ -100,26 +100,26 @@ impl Life<'_> {
         self.deliveries = self.deliveries.max(key + 1);
     }
 
-    fn left(&self) -> i64 {
+    fn units_left(&self) -> i64 {
         self.deliveries as i64 * UNITS - self.sold
     }
 
     fn trade(&mut self) -> Verdict {
         for _ in 0..12 {
-            let (host, other) = (self.any(), self.any());
+            let (host, other) = (self.random_member(), self.random_member());
             match self.client.rng.random_range(0..6) {
-                0 => self.client.cut_off = [host, other].into(),
-                1 => self.client.cut_off.clear(),
+                0 => self.client.partitioned = [host, other].into(),
+                1 => self.client.partitioned.clear(),
                 _ if !self.client.hosts.is_sure(host, SHELF) => {}
                 2 => self.deliver(host, self.deliveries),
                 3 | 4 => self.deliver(host, self.deliveries.saturating_sub(1)),
                 _ => self.sold += self.client.sell_all(&[host], SHELF),
             }
-            let most = [100, 400, 2_500][self.client.rng.random_range(0..3)];
-            let pause = self.client.rng.random_range(0..most);
+            let max_pause = [100, 400, 2_500][self.client.rng.random_range(0..3)];
+            let pause = self.client.rng.random_range(0..max_pause);
             self.client.wait(pause);
         }
-        require!(self.left() >= 0, "P2: a stock is oversold", "by {}", -self.left());
+        require!(self.units_left() >= 0, "P2: a stock is oversold", "by {}", -self.units_left());
         Ok(())
     }
 
@@ -129,8 +129,8 @@ impl Life<'_> {
     }
 
     fn judge(&mut self, has_outage: bool) -> Verdict {
-        let (members, host) = (self.client.members.clone(), self.any());
-        self.client.cut_off.clear();
+        let (members, host) = (self.client.members.clone(), self.random_member());
+        self.client.partitioned.clear();
         self.client.wait(4_000);
         let obstacles: Vec<_> = members.iter().flat_map(|host| self.client.hosts.obstacles(*host)).collect();
         let is_unstarted = |(name, why): &(String, Obstacle)| name == "host-2" && *why == Obstacle::Unreached;
@@ -145,8 +145,8 @@ impl Life<'_> {
             "P6: a document does not expire",
             "host {host}"
         );
-        self.client.sell_out(&members, SHELF, self.left())?;
-        self.sold += self.left();
+        self.client.sell_out(&members, SHELF, self.units_left())?;
+        self.sold += self.units_left();
         if has_outage { self.client.outage(&members).map(drop) } else { Ok(()) }
     }
 }

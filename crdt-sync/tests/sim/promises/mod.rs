@@ -72,7 +72,7 @@ fn play(plan: &Plan) -> (World, Verdict) {
     let steps = AssertUnwindSafe(|| {
         // The hosts connect first, as those of a new cluster do.
         world.judge()?;
-        world.story.clear();
+        world.trace.clear();
         plan.steps.iter().try_for_each(|step| world.perform(*step))?;
         if (0..plan.hosts).any(|host| world.hosts.confirmations(host) > 0) {
             world.oracle.count("meshes with confirmations");
@@ -109,7 +109,7 @@ fn shrink(mut plan: Plan, promise: &str) -> Plan {
 fn report(plan: &Plan) -> Option<String> {
     let (world, verdict) = play(plan);
     let Broken(promise, details) = verdict.err()?;
-    Some(format!("{plan:?}\n{}\nbroken: {promise}: {details}", world.story.join("\n")))
+    Some(format!("{plan:?}\n{}\nbroken: {promise}: {details}", world.trace.join("\n")))
 }
 
 fn seeds() -> std::vec::IntoIter<u64> {
@@ -128,8 +128,8 @@ fn play_all(seeds: impl Iterator<Item = u64>, plan_of: fn(u64) -> Plan) -> BTree
     let mut broken = BTreeMap::<_, Vec<u64>>::new();
     for seed in seeds {
         let (world, verdict) = play(&plan_of(seed));
-        for (what, count) in world.oracle.tally {
-            *tally.entry(what).or_default() += count;
+        for (event, count) in world.oracle.tally {
+            *tally.entry(event).or_default() += count;
         }
         if let Err(Broken(promise, _)) = verdict {
             broken.entry(promise).or_default().push(seed);
@@ -165,7 +165,7 @@ fn random_histories_of_one_to_seven_hosts_keep_all_promises() {
 #[test]
 fn random_lives_of_a_cluster_keep_all_promises() {
     let broken = seeds().filter(|seed| seed % 10 == 0).filter_map(|seed| {
-        let Broken(promise, details) = life::live(seed).err()?;
+        let Broken(promise, details) = life::play(seed).err()?;
         Some(format!("\nbroken: {promise}: {details}, seed {seed}"))
     });
     let broken: String = broken.collect();
@@ -173,22 +173,22 @@ fn random_lives_of_a_cluster_keep_all_promises() {
 }
 
 #[test]
-fn a_repeat_counts_once_while_a_host_joins() {
+fn a_retry_counts_once_while_a_host_joins() {
     for seed in [540, 920, 1080] {
-        life::live(seed).unwrap();
+        life::play(seed).unwrap();
     }
 }
 
 /// These histories retry a request in the first milliseconds of a link.
 #[test]
-fn a_repeat_counts_once_while_a_link_is_being_set_up() {
+fn a_retry_counts_once_while_a_link_is_being_set_up() {
     for seed in [3885, 5997, 6356] {
         assert_eq!(report(&Plan::random(seed)), None);
     }
 }
 
 #[test]
-fn a_repeat_counts_once_at_a_new_holder_without_documents() {
+fn a_retry_counts_once_at_a_new_replica_host_without_documents() {
     assert_eq!(report(&Plan::of_any_size(15816)), None);
 }
 

@@ -10,7 +10,7 @@ use crdt_core::Json;
 use crdt_core::json::{Kind, Reason, Value};
 use crdt_sync::sim::{HostDisk, Hosts};
 
-use super::plan::{ACCOUNTS, Body, DELIVERY, KEEP, Name, Request, STOCKS};
+use super::plan::{ACCOUNTS, Body, DELIVERY, Name, Request, STOCKS, TOMBSTONE_TTL};
 
 /// The maximum error, in milliseconds, of a clock that a host has read through a link.
 const TOLERANCE: u64 = 500;
@@ -39,7 +39,7 @@ pub(super) struct Run {
     /// The runs of the copy into which it was written.
     pub(super) basis: Runs,
     /// The deletions that its host knew.
-    pub(super) knew: BTreeSet<u64>,
+    pub(super) known_deletions: BTreeSet<u64>,
     /// Whether the run subtracted from a plain counter, because its host had no bounded counter yet.
     pub(super) is_stray: bool,
 }
@@ -95,7 +95,7 @@ pub(super) struct Oracle {
 }
 
 /// The state of one document on one host.
-pub(super) struct Share {
+pub(super) struct DocState {
     name: Name,
     runs: Runs,
     deadline: Option<u64>,
@@ -106,10 +106,15 @@ pub(super) fn runs_in(json: &Json) -> Runs {
     json.keys().filter_map(|key| key.parse().ok()).collect()
 }
 
-pub(super) fn read<R>(hosts: &Hosts<Json>, host: usize, name: &str, look: impl Fn(&Json) -> R) -> Option<R> {
+pub(super) fn read<R>(
+    hosts: &Hosts<Json>,
+    host: usize,
+    name: &str,
+    inspect: impl Fn(&Json) -> R,
+) -> Option<R> {
     match hosts.doc(host, name) {
-        Some(doc) => Some(look(doc)),
-        None if hosts.names(host).contains(&name) => hosts.disk(host).read(name, |doc| look(doc)),
+        Some(doc) => Some(inspect(doc)),
+        None if hosts.names(host).contains(&name) => hosts.disk(host).read(name, |doc| inspect(doc)),
         None => None,
     }
 }
@@ -122,8 +127,8 @@ pub(super) fn runs_on(disk: &HostDisk<Json>, name: Name) -> Runs {
     disk.read(name, |doc| runs_in(doc)).unwrap_or_default()
 }
 
-pub(super) fn number(json: &Json, at: &str) -> i64 {
-    match json.value_at(at) {
+pub(super) fn number(json: &Json, pointer: &str) -> i64 {
+    match json.value_at(pointer) {
         Some(Value::Number(number)) => number.as_integer().unwrap_or(0) as i64,
         _ => 0,
     }
@@ -133,8 +138,8 @@ pub(super) fn has_stock(json: &Json) -> bool {
     json.get("seats").and_then(Json::kind) == Some(Kind::Stock)
 }
 
-impl Share {
-    pub(super) fn of(hosts: &Hosts<Json>, host: usize, name: Name) -> Self {
+impl DocState {
+    pub(super) fn capture(hosts: &Hosts<Json>, host: usize, name: Name) -> Self {
         let record = hosts.record(host, name);
         Self {
             name,
@@ -151,23 +156,24 @@ impl Oracle {
         Self { is_upgraded, ..Self::default() }
     }
 
-    pub(super) fn count(&mut self, what: &'static str) {
-        *self.tally.entry(what).or_default() += 1;
+    pub(super) fn count(&mut self, event: &'static str) {
+        *self.tally.entry(event).or_default() += 1;
     }
 
     pub(super) fn next_run(&self) -> usize {
         self.runs.len()
     }
 
-    pub(super) fn ran(&mut self, host: usize, mut run: Run) -> Verdict {
+    pub(super) fn record_run(&mut self, host: usize, mut run: Run) -> Verdict {
         if !self.replaced.contains(&host) {
-            run.knew.extend(self.deletions_of(run.name).filter(|old| old.is_settled).map(|old| old.stamp));
+            run.known_deletions
+                .extend(self.deletions_of(run.name).filter(|old| old.is_settled).map(|old| old.stamp));
         }
         if let Some(request) = run.request {
             let is_first = |earlier: &Run| earlier.request.is_some_and(|earlier| earlier.key == request.key);
             self.count(if self.runs.iter().any(is_first) { "second runs" } else { "first runs" });
             if run.basis.is_empty() {
-                self.count(if run.knew.is_empty() {
+                self.count(if run.known_deletions.is_empty() {
                     "keyed first writes"
                 } else {
                     "keyed writes to a reused name"
@@ -176,12 +182,17 @@ impl Oracle {
         }
         let (name, basis) = (run.name, run.basis.clone());
         self.runs.push(run);
-        self.check_return(host, name, &basis)?;
+        self.check_resurrection(host, name, &basis)?;
         self.check_sales(name)
     }
 
     /// Records the deadline of the last run. `before` is the one that its host had.
-    pub(super) fn confirmed(&mut self, asked: u64, (before, stored): (u64, u64), is_blind: bool) -> Verdict {
+    pub(super) fn record_deadline(
+        &mut self,
+        asked: u64,
+        (before, stored): (u64, u64),
+        is_blind: bool,
+    ) -> Verdict {
         let run = self.runs.len() - 1;
         if stored < before {
             self.count("shortened deadlines");
@@ -198,7 +209,7 @@ impl Oracle {
         self.check_expiries()
     }
 
-    pub(super) fn deleted(
+    pub(super) fn record_deletion(
         &mut self,
         name: Name,
         runs: Runs,
@@ -218,15 +229,15 @@ impl Oracle {
     }
 
     /// Records a crash or the loss of a disk. `states` holds the host's documents just before.
-    pub(super) fn failed(&mut self, hosts: &Hosts<Json>, all: usize, shares: Vec<Share>) {
-        for Share { name, mut runs, deadline, .. } in shares {
-            for host in 0..all {
+    pub(super) fn record_failure(&mut self, hosts: &Hosts<Json>, host_count: usize, states: Vec<DocState>) {
+        for DocState { name, mut runs, deadline, .. } in states {
+            for host in 0..host_count {
                 if !runs.is_empty() {
                     runs = &runs - &runs_at(hosts, host, name);
                 }
             }
             self.lost.extend(runs);
-            let copies = (0..all).filter(|host| hosts.names(*host).contains(&name));
+            let copies = (0..host_count).filter(|host| hosts.names(*host).contains(&name));
             let left = copies.filter_map(|host| hosts.record(host, name).deadline_ms).max();
             for set in self.deadlines.iter_mut().filter(|set| self.runs[set.run].name == name) {
                 if left < Some(set.stored) && Some(set.stored) <= deadline {
@@ -237,14 +248,14 @@ impl Oracle {
     }
 
     /// Notes which disks have which deletions. `new` is a host that has just got another disk.
-    pub(super) fn look_at_disks(&mut self, hosts: &Hosts<Json>, all: usize, new: Option<usize>) {
+    pub(super) fn scan_disks(&mut self, hosts: &Hosts<Json>, host_count: usize, new: Option<usize>) {
         self.replaced.extend(new);
         for deletion in &mut self.deletions {
             deletion.witnesses.retain(|host| Some(*host) != new);
             let has =
                 |host: &usize| hosts.disk(*host).record(deletion.name).deletions.contains(&deletion.stamp);
             let found: Vec<usize> =
-                (0..all).filter(|host| !deletion.witnesses.contains(host)).filter(has).collect();
+                (0..host_count).filter(|host| !deletion.witnesses.contains(host)).filter(has).collect();
             deletion.witnesses.extend(found);
         }
     }
@@ -254,10 +265,10 @@ impl Oracle {
     }
 
     /// Records that all hosts have converged.
-    pub(super) fn met(&mut self, all: usize) {
+    pub(super) fn record_convergence(&mut self, host_count: usize) {
         self.replaced.clear();
         for deletion in self.deletions.iter_mut().filter(|deletion| !deletion.witnesses.is_empty()) {
-            (deletion.is_settled, deletion.witnesses) = (true, (0..all).collect());
+            (deletion.is_settled, deletion.witnesses) = (true, (0..host_count).collect());
         }
     }
 
@@ -269,12 +280,14 @@ impl Oracle {
     fn follows(&self, run: &Run, deletion: &Deletion) -> bool {
         let is_same =
             |known: &Deletion| deletion.expired.is_some() && !known.runs.is_disjoint(&deletion.runs);
-        run.knew.contains(&deletion.stamp)
-            || self.deletions_of(run.name).any(|known| run.knew.contains(&known.stamp) && is_same(known))
+        run.known_deletions.contains(&deletion.stamp)
+            || self
+                .deletions_of(run.name)
+                .any(|known| run.known_deletions.contains(&known.stamp) && is_same(known))
     }
 
     /// Returns those of these runs that are not lost, and that no deletion can have taken with it.
-    pub(super) fn lasting(&self, runs: &Runs) -> Runs {
+    pub(super) fn surviving(&self, runs: &Runs) -> Runs {
         let is_safe = |run: &Run| {
             self.deletions_of(run.name)
                 .all(|deletion| self.follows(run, deletion) && deletion.runs.is_disjoint(&self.accepted))
@@ -285,21 +298,21 @@ impl Oracle {
     }
 
     /// Returns the runs of the deletions that some disk has.
-    pub(super) fn buried(&self, name: Name, by: impl Fn(&BTreeSet<usize>) -> bool) -> Runs {
-        let known = self.deletions_of(name).filter(|deletion| by(&deletion.witnesses));
+    pub(super) fn buried(&self, name: Name, filter: impl Fn(&BTreeSet<usize>) -> bool) -> Runs {
+        let known = self.deletions_of(name).filter(|deletion| filter(&deletion.witnesses));
         &known.flat_map(|deletion| deletion.runs.clone()).collect::<Runs>() - &self.accepted
     }
 
     /// Returns the distinct requests among these runs.
-    fn requests(&self, runs: &Runs, which: impl Fn(&Run, Body) -> bool) -> BTreeSet<(u32, Body)> {
+    fn requests(&self, runs: &Runs, filter: impl Fn(&Run, Body) -> bool) -> BTreeSet<(u32, Body)> {
         let keyed = runs.iter().filter_map(|run| Some((&self.runs[*run], self.runs[*run].request?)));
         keyed
-            .filter(|(run, request)| which(run, request.body))
+            .filter(|(run, request)| filter(run, request.body))
             .map(|(_, request)| (request.key, request.body))
             .collect()
     }
 
-    fn all_of(&self, name: Name) -> Runs {
+    fn runs_of(&self, name: Name) -> Runs {
         (0..self.runs.len()).filter(|run| self.runs[*run].name == name).collect()
     }
 
@@ -311,7 +324,7 @@ impl Oracle {
     pub(super) fn creations(&self, name: Name) -> i64 {
         let is_first =
             |run: &usize| self.delivered(&[*run].into()) > 0 && self.delivered(&self.runs[*run].basis) == 0;
-        self.all_of(name).into_iter().filter(is_first).count() as i64
+        self.runs_of(name).into_iter().filter(is_first).count() as i64
     }
 
     pub(super) fn strays(&self, runs: &Runs) -> usize {
@@ -326,7 +339,7 @@ impl Oracle {
 /// The checks after each step.
 impl Oracle {
     fn check_sales(&self, name: Name) -> Verdict {
-        let all = self.all_of(name);
+        let all = self.runs_of(name);
         // `reclaim` sells those units again whose sale only a lost disk had.
         let (sold, delivered) = (self.sales(&(&all - &self.lost)).len() as i64, self.delivered(&all));
         require!(sold <= delivered, "P2: a stock is oversold", "{sold} of {delivered} units of {name}");
@@ -359,29 +372,30 @@ impl Oracle {
         Ok(())
     }
 
-    fn check_return(&self, host: usize, name: Name, shown: &Runs) -> Verdict {
-        let back = shown & &self.buried(name, |witnesses| witnesses.contains(&host));
+    fn check_resurrection(&self, host: usize, name: Name, shown: &Runs) -> Verdict {
+        let revived = shown & &self.buried(name, |witnesses| witnesses.contains(&host));
         require!(
-            back.is_empty(),
+            revived.is_empty(),
             "P5: a deleted document is back",
-            "host {host} has the runs {back:?} of {name}"
+            "host {host} has the runs {revived:?} of {name}"
         );
         Ok(())
     }
 
     /// Checks the claim of a host that other disks have all its data.
-    pub(super) fn check_copied(&self, disks: &[&HostDisk<Json>], share: &Share, now_ms: u64) -> Verdict {
-        let name = share.name;
-        let missing = disks.iter().fold(self.lasting(&share.runs), |runs, disk| &runs - &runs_on(disk, name));
+    pub(super) fn check_copied(&self, disks: &[&HostDisk<Json>], state: &DocState, now_ms: u64) -> Verdict {
+        let name = state.name;
+        let missing =
+            disks.iter().fold(self.surviving(&state.runs), |runs, disk| &runs - &runs_on(disk, name));
         require!(missing.is_empty(), "P4: a stop overlooks a write", "the runs {missing:?} of {name}");
         let records: Vec<_> = disks.iter().map(|disk| disk.record(name)).collect();
         // Peers may have purged an older one.
-        for stamp in share.deletions.iter().filter(|stamp| **stamp + KEEP > now_ms) {
+        for stamp in state.deletions.iter().filter(|stamp| **stamp + TOMBSTONE_TTL > now_ms) {
             let is_copied = records.iter().any(|record| record.deletions.contains(stamp));
             require!(is_copied, "P4: a stop overlooks a deletion", "{name}");
         }
-        if !self.lasting(&share.runs).is_empty() && !self.shortened.contains_key(name) {
-            let is_copied = records.iter().any(|record| record.deadline_ms >= share.deadline);
+        if !self.surviving(&state.runs).is_empty() && !self.shortened.contains_key(name) {
+            let is_copied = records.iter().any(|record| record.deadline_ms >= state.deadline);
             require!(is_copied, "P4: a stop overlooks a deadline", "{name}");
         }
         Ok(())
@@ -392,10 +406,10 @@ impl Oracle {
 impl Oracle {
     pub(super) fn judge(&mut self, name: Name, json: &Json) -> Verdict {
         let runs = runs_in(json);
-        let erased = &self.lasting(&self.all_of(name)) - &runs;
+        let erased = &self.surviving(&self.runs_of(name)) - &runs;
         require!(erased.is_empty(), "P3: a write is erased", "the runs {erased:?} of {name}");
-        let back = &runs & &self.buried(name, |witnesses| !witnesses.is_empty());
-        require!(back.is_empty(), "P5: a deleted document is back", "the runs {back:?} of {name}");
+        let revived = &runs & &self.buried(name, |witnesses| !witnesses.is_empty());
+        require!(revived.is_empty(), "P5: a deleted document is back", "the runs {revived:?} of {name}");
         if !self.is_one_history(&runs) {
             self.count("excused: a backup brought lost or deleted runs");
         } else if ACCOUNTS.contains(&name) {
@@ -466,9 +480,13 @@ impl Oracle {
         }
         require!(has_stock(json), "P2: a stock has become a counter", "{json}");
         let strays = self.strays(runs);
-        let due = (delivered - (sales.len() + strays) as i64).max(0);
+        let expected = (delivered - (sales.len() + strays) as i64).max(0);
         let units = number(json, "/seats");
-        require!(units == due, "P1: a change of a stock does not count once", "{units} units for {due}");
+        require!(
+            units == expected,
+            "P1: a change of a stock does not count once",
+            "{units} units for {expected}"
+        );
         let is_listed = conflicts(json, Reason::Unchecked) > 0;
         require!(is_listed != (strays == 0), "P2: wrong conflicts of a stock", "{strays} sales");
         (0..strays).for_each(|_| self.count("sales before their stock"));

@@ -7,7 +7,7 @@ use crdt_core::json::Value;
 use crdt_sync::proto::Need;
 use crdt_sync::sim::rand::RngExt;
 
-use super::client::{Answer, Client};
+use super::client::{Client, Response};
 use super::oracle::{Broken, Verdict, read, require};
 use super::plan::Name;
 
@@ -17,32 +17,32 @@ const PROFILE: Name = "p/profile";
 
 /// The replica hosts on one side of the outage, and those that they cannot reach.
 struct Side {
-    here: Vec<usize>,
-    away: Vec<usize>,
+    reachable: Vec<usize>,
+    unreachable: Vec<usize>,
 }
 
 impl Side {
-    fn check_refusal(&self, call: &str, answer: &Answer) -> Verdict {
+    fn check_rejection(&self, call: &str, response: &Response) -> Verdict {
         let are_named = |names: &[String]| {
             let has = |host: &usize| names.contains(&format!("host-{host}"));
-            self.away.iter().all(has) && !self.here.iter().any(has)
+            self.unreachable.iter().all(has) && !self.reachable.iter().any(has)
         };
-        let is_right = matches!(answer, Answer::Away(names, ..=1_000) if are_named(names));
+        let is_right = matches!(response, Response::Away(names, ..=1_000) if are_named(names));
         require!(
             is_right,
             "P6: an impossible call does not fail at once",
-            "{call} on {:?}: {answer:?}",
-            self.here
+            "{call} on {:?}: {response:?}",
+            self.reachable
         );
         Ok(())
     }
 
-    fn check_success(&self, call: &str, answer: &Answer) -> Verdict {
+    fn check_success(&self, call: &str, response: &Response) -> Verdict {
         require!(
-            *answer == Answer::Done,
+            *response == Response::Done,
             "P6: a possible call fails",
-            "{call} on {:?}: {answer:?}",
-            self.here
+            "{call} on {:?}: {response:?}",
+            self.reachable
         );
         Ok(())
     }
@@ -51,28 +51,28 @@ impl Side {
 impl Client<'_> {
     /// Stops, crashes or isolates one of at least two replica hosts. Returns the kind of the fault.
     pub(super) fn outage(&mut self, holders: &[usize]) -> Result<&'static str, Broken> {
-        let mut here = holders.to_vec();
-        here.rotate_left(self.rng.random_range(0..holders.len()));
-        let (gone, near) = (here.remove(0), here[0]);
-        self.edit(near, CART, |json| json.set_at("/tea", 1));
-        self.hosts.expire(near, CART, Some(Duration::from_secs(9)));
+        let mut survivors = holders.to_vec();
+        survivors.rotate_left(self.rng.random_range(0..holders.len()));
+        let (victim, survivor) = (survivors.remove(0), survivors[0]);
+        self.edit(survivor, CART, |json| json.set_at("/tea", 1));
+        self.hosts.expire(survivor, CART, Some(Duration::from_secs(9)));
         self.wait(3_000);
-        let mut sides = vec![Side { here: here.clone(), away: vec![gone] }];
+        let mut sides = vec![Side { reachable: survivors.clone(), unreachable: vec![victim] }];
         let fault =
             ["outages by a stop", "outages by a crash", "outages by a cut"][self.rng.random_range(0..3)];
         match fault {
-            "outages by a stop" => self.hosts.stop(gone),
-            "outages by a crash" => self.hosts.crash(gone),
+            "outages by a stop" => self.hosts.stop(victim),
+            "outages by a crash" => self.hosts.crash(victim),
             _ => {
-                self.cut_off.insert(gone);
-                sides.push(Side { here: vec![gone], away: here });
+                self.partitioned.insert(victim);
+                sides.push(Side { reachable: vec![victim], unreachable: survivors });
             }
         }
         self.wait(2_500);
-        let refusal = self.hosts.check_copies(near, CART, holders.len() - 1);
-        require!(refusal.is_ok(), "P6: a restart counts as an absence", "{refusal:?}");
+        let result = self.hosts.check_copies(survivor, CART, holders.len() - 1);
+        require!(result.is_ok(), "P6: a restart counts as an absence", "{result:?}");
         if self.rng.random_bool(0.2) {
-            self.hosts.restart(near).expect("a disk without faults");
+            self.hosts.restart(survivor).expect("a disk without faults");
         }
         self.wait(11_500);
         let units = [self.rng.random_range(1..12), self.rng.random_range(1..12)];
@@ -81,12 +81,13 @@ impl Client<'_> {
             self.check_calls(side, plan)?;
             left -= self.check_sales(side, units)?;
         }
-        self.check_return(gone)?;
+        self.check_rejoin(victim)?;
         self.sell_out(holders, EVENT, left)?;
-        let plan = self.number(near, PROFILE, "/plan");
+        let plan = self.number(survivor, PROFILE, "/plan");
         require!(plan == Some(2), "P3: a creation erases an edit", "{plan:?}");
-        let is_open =
-            |client: &Self| read(client.hosts, near, EVENT, |json| json.has_open_deliveries()) == Some(true);
+        let is_open = |client: &Self| {
+            read(client.hosts, survivor, EVENT, |json| json.has_open_deliveries()) == Some(true)
+        };
         let lacks_peer = holders.iter().any(|host| !self.hosts.obstacles(*host).is_empty());
         require!(
             lacks_peer || self.eventually(|client| !is_open(client)),
@@ -98,7 +99,7 @@ impl Client<'_> {
 
     /// `plan` is an edit of the profile that this side creates.
     fn check_calls(&mut self, side: &Side, plan: Option<i64>) -> Verdict {
-        let (host, last) = (side.here[0], side.here[side.here.len() - 1]);
+        let (host, last) = (side.reachable[0], side.reachable[side.reachable.len() - 1]);
         let is_ready = self.hosts.is_ready(host)
             && self.hosts.is_sure(host, PROFILE)
             && self.hosts.may_report_missing(host);
@@ -107,53 +108,56 @@ impl Client<'_> {
         self.edit(host, PROFILE, |json| json.set_at("/plan", plan.unwrap_or(1)));
         let has_write = |client: &mut Self| client.number(last, PROFILE, "/plan") == plan.or(Some(1));
         side.check_success("a session", &self.call((last, PROFILE), Need::Session, has_write))?;
-        let most = side.here.len() - 1;
+        let peers = side.reachable.len() - 1;
         let copies =
-            [most, most + 1].map(|count| self.hosts.check_copies(host, PROFILE, count).map_err(|it| it.0));
+            [peers, peers + 1].map(|count| self.hosts.check_copies(host, PROFILE, count).map_err(|it| it.0));
         let is_right =
-            copies == [Ok(()), Err(most)] && self.eventually(|it| it.hosts.copies(host, PROFILE) >= most);
-        require!(is_right, "P6: the copies are wrong", "{copies:?} on {:?}", side.here);
+            copies == [Ok(()), Err(peers)] && self.eventually(|it| it.hosts.copies(host, PROFILE) >= peers);
+        require!(is_right, "P6: the copies are wrong", "{copies:?} on {:?}", side.reachable);
         // The wait for `all` has its own oracle, and this session is one of the other side.
         for need in [Need::All, Need::Session] {
-            side.check_refusal(&format!("{need:?}"), &self.call((host, PROFILE), need, |_| false))?;
+            side.check_rejection(&format!("{need:?}"), &self.call((host, PROFILE), need, |_| false))?;
         }
         if self.hosts.is_expired(host, CART) {
             self.hosts.reap(host, CART);
-            let answer =
+            let response =
                 self.call((host, CART), Need::ExpiredName, |client| !client.hosts.is_expired(host, CART));
-            side.check_refusal("an expired name", &answer)?;
+            side.check_rejection("an expired name", &response)?;
         }
         Ok(())
     }
 
     /// Creates an event on each host, and retries a delivery there. Returns the number of sold units.
     fn check_sales(&mut self, side: &Side, units: [i64; 2]) -> Result<i64, Broken> {
-        for host in &side.here {
+        for host in &side.reachable {
             self.create(*host, EVENT, &Value::from([("seats", units[0])]));
             self.deliver(*host, EVENT, 0, units[1]);
         }
-        let (host, here, all) =
-            (side.here[0], side.here.len() as i64, (side.here.len() + side.away.len()) as i64);
+        let (host, here, all) = (
+            side.reachable[0],
+            side.reachable.len() as i64,
+            (side.reachable.len() + side.unreachable.len()) as i64,
+        );
         let mut sold = units.iter().map(|units| units * here / all).sum();
         side.check_success(&format!("a sale of {sold} of {units:?}"), &self.sell(host, EVENT, sold))?;
         // A simulated host looks at its documents once a second.
         self.wait(1_500);
         while sold < units.iter().sum() {
             match self.sell(host, EVENT, 1) {
-                Answer::Done => sold += 1,
-                refusal => {
-                    side.check_refusal("a sale", &refusal)?;
+                Response::Done => sold += 1,
+                rejection => {
+                    side.check_rejection("a sale", &rejection)?;
                     break;
                 }
             }
         }
-        let more = self.sell_all(&side.here, EVENT);
-        require!(more == 0, "P6: a sale overlooks units", "{more} on {:?}", side.here);
+        let more = self.sell_all(&side.reachable, EVENT);
+        require!(more == 0, "P6: a sale overlooks units", "{more} on {:?}", side.reachable);
         Ok(sold)
     }
 
-    fn check_return(&mut self, host: usize) -> Verdict {
-        self.cut_off.clear();
+    fn check_rejoin(&mut self, host: usize) -> Verdict {
+        self.partitioned.clear();
         self.start(host);
         for _ in 0..500 {
             if self.number(host, PROFILE, "/plan").is_some() {

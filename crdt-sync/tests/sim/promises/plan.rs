@@ -13,7 +13,7 @@ pub(super) const SESSIONS: [Name; 2] = ["p/session", "q/session"];
 /// The units of one delivery.
 pub(super) const DELIVERY: i64 = 6;
 /// The lifetime of a tombstone in milliseconds.
-pub(super) const KEEP: u64 = 12_000;
+pub(super) const TOMBSTONE_TTL: u64 = 12_000;
 /// A lifetime without an end.
 pub(super) const NEVER: u64 = u64::MAX;
 
@@ -94,14 +94,14 @@ pub(super) enum Body {
 
 /// A few steps that belong together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Theme {
+enum Scenario {
     Request,
-    Repeat,
-    RepeatApart,
+    Retry,
+    RetryPartitioned,
     CatchUp,
     Delete,
     Pause,
-    Mend,
+    Recover,
     Cut,
     Crash,
     Stop,
@@ -113,13 +113,13 @@ enum Theme {
     Reclaim,
 }
 
-const FAULTS: [Theme; 9] = {
-    use Theme::*;
+const FAULTS: [Scenario; 9] = {
+    use Scenario::*;
     [Cut, Crash, Stop, Wipe, Restore, Disaster, Clock, Move, Reclaim]
 };
 
 /// Each seed has its own subset of names and faults. An even mix misses races that need the same fault several times.
-struct Author {
+struct Generator {
     rng: SimRng,
     hosts: usize,
     wrong_clock: usize,
@@ -134,7 +134,7 @@ impl Plan {
     pub(super) fn random(seed: u64) -> Self {
         let mut rng = SimRng::seed_from_u64(seed);
         let hosts = [3, 3, 3, 3, 4, 4, 5][rng.random_range(0..7)];
-        let plan = Self::of(seed, hosts, rng);
+        let plan = Self::generate(seed, hosts, rng);
         if seed % 10 >= 8 { plan.on_slow_links() } else { plan }
     }
 
@@ -145,7 +145,7 @@ impl Plan {
         let only_host = rng.random_range(0..hosts);
         let has_one_entrance = rng.random_ratio(1, 3);
         let is_slow = rng.random_bool(0.5);
-        let mut plan = Self { only_host: Some(only_host), ..Self::of(seed, hosts, rng) };
+        let mut plan = Self { only_host: Some(only_host), ..Self::generate(seed, hosts, rng) };
         for step in plan.steps.iter_mut().filter(|_| has_one_entrance) {
             if let Step::Send(host, _)
             | Step::Write(host, ..)
@@ -163,7 +163,7 @@ impl Plan {
         if is_slow { plan.on_slow_links() } else { plan }
     }
 
-    fn of(seed: u64, hosts: usize, mut rng: SimRng) -> Self {
+    fn generate(seed: u64, hosts: usize, mut rng: SimRng) -> Self {
         let names = match rng.random_range(0..10) {
             0..3 => vec![ACCOUNTS[0]],
             3..5 => vec![STOCKS[0]],
@@ -173,19 +173,19 @@ impl Plan {
         };
         let lifetimes: [&[u64]; 3] =
             [&[3_000, 3_000, 9_000], &[6_000, 6_000, 6_000, 40_000], &[5_000, 5_000, NEVER]];
-        let mut themes = vec![Theme::Request; 5];
-        themes.extend([
-            Theme::Repeat,
-            Theme::RepeatApart,
-            Theme::RepeatApart,
-            Theme::CatchUp,
-            Theme::Pause,
-            Theme::Mend,
-            Theme::Mend,
+        let mut scenarios = vec![Scenario::Request; 5];
+        scenarios.extend([
+            Scenario::Retry,
+            Scenario::RetryPartitioned,
+            Scenario::RetryPartitioned,
+            Scenario::CatchUp,
+            Scenario::Pause,
+            Scenario::Recover,
+            Scenario::Recover,
         ]);
-        themes.extend(vec![Theme::Delete; rng.random_range(0..3)]);
-        themes.extend(FAULTS.into_iter().filter(|_| rng.random_bool(0.35)).flat_map(|fault| [fault; 2]));
-        let mut author = Author {
+        scenarios.extend(vec![Scenario::Delete; rng.random_range(0..3)]);
+        scenarios.extend(FAULTS.into_iter().filter(|_| rng.random_bool(0.35)).flat_map(|fault| [fault; 2]));
+        let mut generator = Generator {
             hosts,
             wrong_clock: rng.random_range(0..hosts),
             names,
@@ -195,73 +195,73 @@ impl Plan {
             steps: Vec::new(),
             rng,
         };
-        let holders = author.holders().filter(|_| author.rng.random_bool(0.5));
+        let holders = generator.holders().filter(|_| generator.rng.random_bool(0.5));
         for _ in 0..2 {
-            for _ in 0..author.rng.random_range(6..16) {
-                let theme = author.pick(&themes);
-                author.write(theme);
+            for _ in 0..generator.rng.random_range(6..16) {
+                let scenario = generator.pick(&scenarios);
+                generator.add_scenario(scenario);
             }
-            author.steps.push(Step::Judge);
+            generator.steps.push(Step::Judge);
         }
-        Self { seed, hosts, holders, only_host: None, steps: author.steps }
+        Self { seed, hosts, holders, only_host: None, steps: generator.steps }
     }
 }
 
-impl Author {
-    fn write(&mut self, theme: Theme) {
+impl Generator {
+    fn add_scenario(&mut self, scenario: Scenario) {
         let (host, name) = (self.host(), self.name());
         let other = (host + self.rng.random_range(1..self.hosts.max(2))) % self.hosts;
-        match theme {
-            Theme::Request => self.request(host, name),
-            Theme::Repeat => self.repeat(host, name),
-            Theme::RepeatApart => {
+        match scenario {
+            Scenario::Request => self.request(host, name),
+            Scenario::Retry => self.retry(host, name),
+            Scenario::RetryPartitioned => {
                 self.add(Step::Isolate(other));
                 self.request(host, name);
                 if self.rng.random_bool(0.4) {
                     self.request(host, name);
                 }
-                self.repeat(other, name);
+                self.retry(other, name);
                 self.maybe(0.4, Step::Wait(11_000));
                 self.maybe(0.7, Step::Heal);
             }
-            Theme::CatchUp => {
+            Scenario::CatchUp => {
                 self.request(host, name);
                 let name = Some(name).filter(|_| self.rng.random_bool(0.8));
                 self.add(Step::CatchUp(other, name));
             }
-            Theme::Delete if STOCKS.contains(&name) => self.request(host, name),
-            Theme::Delete => {
+            Scenario::Delete if STOCKS.contains(&name) => self.request(host, name),
+            Scenario::Delete => {
                 self.add(Step::Delete(host, name));
                 if self.rng.random_bool(0.5) {
-                    self.write(Theme::CatchUp);
+                    self.add_scenario(Scenario::CatchUp);
                 }
             }
-            Theme::Pause => self.maybe(1.0, Step::Wait(11_000)),
-            Theme::Mend => self.mend(),
+            Scenario::Pause => self.maybe(1.0, Step::Wait(11_000)),
+            Scenario::Recover => self.recover(),
             fault => self.fault(fault, host, other, name),
         }
     }
 
-    fn fault(&mut self, theme: Theme, host: usize, other: usize, name: Name) {
-        match theme {
-            Theme::Cut => {
+    fn fault(&mut self, scenario: Scenario, host: usize, other: usize, name: Name) {
+        match scenario {
+            Scenario::Cut => {
                 let cut = self.pick(&[Step::Cut(host, other), Step::Isolate(host)]);
                 self.add(cut);
             }
-            Theme::Crash | Theme::Stop => {
+            Scenario::Crash | Scenario::Stop => {
                 self.request(host, name);
                 if !STOCKS.contains(&name) {
                     self.maybe(0.2, Step::Delete(host, name));
                 }
-                self.add(if theme == Theme::Stop { Step::Stop(host) } else { Step::Crash(host) });
+                self.add(if scenario == Scenario::Stop { Step::Stop(host) } else { Step::Crash(host) });
                 self.maybe(0.7, Step::Start(host));
             }
-            Theme::Wipe => {
+            Scenario::Wipe => {
                 self.maybe(0.3, Step::Isolate(host));
                 self.add(Step::Wipe(host));
-                self.repeat(host, name);
+                self.retry(host, name);
             }
-            Theme::Restore => {
+            Scenario::Restore => {
                 let age = self.rng.random_range(0..2);
                 let steps = [
                     Step::BackUp(host),
@@ -272,13 +272,13 @@ impl Author {
                 steps.into_iter().for_each(|step| self.maybe(0.5, step));
                 self.maybe(0.1, Step::RestoreAsNew(host));
             }
-            Theme::Disaster => self.disaster(host, other, name),
-            Theme::Clock => {
+            Scenario::Disaster => self.disaster(host, other, name),
+            Scenario::Clock => {
                 let error = self.pick(&[0, 200_000, 200_000, -200_000, -200_000]);
                 self.add(Step::Clock(self.wrong_clock, error));
                 self.request(self.wrong_clock, name);
             }
-            Theme::Move => {
+            Scenario::Move => {
                 let holders = self.holders();
                 self.steps.push(Step::Move(holders));
                 (0..self.hosts).for_each(|host| self.maybe(0.75, Step::Place(host)));
@@ -293,7 +293,7 @@ impl Author {
         self.add(Step::BackUp(host));
         if !STOCKS.contains(&name) && self.rng.random_bool(0.7) {
             self.add(Step::Delete(host, name));
-            self.steps.push(Step::Wait(3 * KEEP));
+            self.steps.push(Step::Wait(3 * TOMBSTONE_TTL));
         }
         let rest = (0..self.hosts).filter(|third| ![host, other].contains(third));
         rest.for_each(|third| self.maybe(0.7, Step::Crash(third)));
@@ -301,7 +301,7 @@ impl Author {
         self.add(Step::Restore(host, 0));
     }
 
-    fn mend(&mut self) {
+    fn recover(&mut self) {
         self.maybe(0.8, Step::Heal);
         let starts: Vec<Step> = (0..self.hosts).map(Step::Start).collect();
         self.steps.extend(starts);
@@ -330,7 +330,7 @@ impl Author {
     }
 
     /// Sends one of the last requests again. A session is extended.
-    fn repeat(&mut self, host: usize, name: Name) {
+    fn retry(&mut self, host: usize, name: Name) {
         let recent: Vec<Request> =
             self.requests.iter().rev().filter(|sent| sent.name == name).take(2).copied().collect();
         let Some(mut request) = recent.choose(&mut self.rng).copied() else {
@@ -361,9 +361,9 @@ impl Author {
 
     /// A frame takes up to 50 ms. So the short pauses put the next step between any two frames of an exchange.
     fn pause(&mut self) {
-        let most = self.pick(&[0, 40, 150, 150, 500, 500, 1_500, 3_000]);
-        if most > 0 {
-            self.steps.push(Step::Wait(self.rng.random_range(1..=most)));
+        let max = self.pick(&[0, 40, 150, 150, 500, 500, 1_500, 3_000]);
+        if max > 0 {
+            self.steps.push(Step::Wait(self.rng.random_range(1..=max)));
         }
     }
 

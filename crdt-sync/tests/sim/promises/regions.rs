@@ -14,8 +14,8 @@ use super::oracle::{Broken, Verdict, read, require};
 /// No host has this document.
 const NEVER: &str = "never";
 /// The longest wait of a query or a creation on a ready host, and the pause between two attempts.
-const MOMENT: Duration = Duration::from_secs(4);
-const ATTEMPT: Duration = Duration::from_millis(40);
+const MAX_WAIT: Duration = Duration::from_secs(4);
+const RETRY_INTERVAL: Duration = Duration::from_millis(40);
 /// The uploads of one side need about 25 seconds at this speed.
 const UPLOADS: usize = 40;
 const BITS_PER_SECOND: u64 = 16_000;
@@ -28,14 +28,14 @@ pub(super) struct Visitor {
 }
 
 impl Visitor {
-    pub(super) fn of(host: usize) -> Self {
+    pub(super) fn new(host: usize) -> Self {
         Self { host, served_at: None }
     }
 
     pub(super) fn call(&mut self, hosts: &mut Hosts<Json>) -> Verdict {
         let now = hosts.elapsed();
         let waited = now - *self.served_at.get_or_insert(now);
-        if waited < ATTEMPT {
+        if waited < RETRY_INTERVAL {
             return Ok(());
         }
         let is_served = !hosts.is_ready(self.host)
@@ -43,13 +43,18 @@ impl Visitor {
         if is_served {
             self.served_at = Some(now);
         }
-        require!(is_served || waited <= MOMENT, "P6: a new link takes a call away", "on host {}", self.host);
+        require!(
+            is_served || waited <= MAX_WAIT,
+            "P6: a new link takes a call away",
+            "on host {}",
+            self.host
+        );
         Ok(())
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Return {
+enum Rejoin {
     /// A partition heals.
     Link,
     /// The link ends again during the transfer, and returns later.
@@ -63,7 +68,7 @@ fn random_long_transfers_delay_calls_briefly_and_mark_incomplete_answers() {
     for seed in super::seeds().filter(|seed| seed % 16 == 0) {
         let number = seed as usize / 16;
         let count = [2, 3, 4, 7][number % 4];
-        let kind = [Return::Link, Return::BriefLink, Return::Start][number % 3];
+        let kind = [Rejoin::Link, Rejoin::BriefLink, Rejoin::Start][number % 3];
         let mut hosts = Hosts::cluster(&HostsConfig::new(count), seed).expect("the default configuration");
         let mut client = Client::new(&mut hosts, (0..count).collect(), seed);
         if let Err(Broken(promise, details)) = long_transfer(&mut client, kind) {
@@ -73,13 +78,13 @@ fn random_long_transfers_delay_calls_briefly_and_mark_incomplete_answers() {
 }
 
 /// Host 0 is unreachable while uploads arrive on both sides, and rejoins on slow links.
-fn long_transfer(client: &mut Client<'_>, kind: Return) -> Verdict {
+fn long_transfer(client: &mut Client<'_>, kind: Rejoin) -> Verdict {
     client.edit(0, "old", |json| json.set(1));
     client.wait(6_000);
-    client.cut_off.insert(0);
+    client.partitioned.insert(0);
     client.wait(12_000);
     let mut uploads = client.upload(1);
-    if kind == Return::Start {
+    if kind == Rejoin::Start {
         client.hosts.crash(0);
     } else {
         uploads.extend(client.upload(0));
@@ -88,13 +93,13 @@ fn long_transfer(client: &mut Client<'_>, kind: Return) -> Verdict {
         client.hosts.set_speed(0, other, LinkSpeed::new(BITS_PER_SECOND, Duration::from_millis(80)));
     }
     client.start(0);
-    client.cut_off.clear();
+    client.partitioned.clear();
     client.wait(0);
-    let mut visitors: Vec<Visitor> = client.members.iter().copied().map(Visitor::of).collect();
+    let mut visitors: Vec<Visitor> = client.members.iter().copied().map(Visitor::new).collect();
     let mut marked = 0;
-    for look in 0..3_000 {
-        if kind == Return::BriefLink {
-            client.cut_off = (80..200).contains(&look).then_some(0).into_iter().collect();
+    for poll in 0..3_000 {
+        if kind == Rejoin::BriefLink {
+            client.partitioned = (80..200).contains(&poll).then_some(0).into_iter().collect();
         }
         client.wait(100);
         let mut are_all_complete = true;
@@ -114,7 +119,7 @@ fn long_transfer(client: &mut Client<'_>, kind: Return) -> Verdict {
         }
         if are_all_complete {
             // The survivors of a crash lack nothing.
-            require!(marked > 0 || kind == Return::Start, "progress: no answer is marked", "in {look} looks");
+            require!(marked > 0 || kind == Rejoin::Start, "progress: no answer is marked", "in {poll} looks");
             return Ok(());
         }
     }
@@ -139,18 +144,18 @@ impl Client<'_> {
 }
 
 #[test]
-fn a_total_has_a_mark_until_the_changes_of_a_cut_have_arrived() {
+fn coverage_is_incomplete_until_the_changes_from_a_partition_have_arrived() {
     let mut hosts = Hosts::cluster(&HostsConfig::new(3), 0).expect("the default configuration");
     let mut client = Client::new(&mut hosts, (0..3).collect(), 0);
     let names = client.upload(1);
     client.wait(6_000);
-    client.cut_off.insert(0);
+    client.partitioned.insert(0);
     client.wait(12_000);
     client.upload(1);
     for other in [1, 2] {
         client.hosts.set_speed(0, other, LinkSpeed::new(BITS_PER_SECOND, Duration::from_millis(80)));
     }
-    client.cut_off.clear();
+    client.partitioned.clear();
     client.wait(4_000);
     assert_eq!(client.hosts.coverage(0, ""), Coverage::Incomplete);
     assert!(client.eventually(|client| client.hosts.coverage(0, "").is_complete()));
@@ -161,7 +166,7 @@ fn a_total_has_a_mark_until_the_changes_of_a_cut_have_arrived() {
 }
 
 #[test]
-fn a_read_of_a_resting_document_sends_nothing_and_a_later_write_still_arrives() {
+fn a_read_of_an_evicted_document_sends_nothing_and_a_later_write_still_arrives() {
     let mut hosts = Hosts::cluster(&HostsConfig::new(3), 0).expect("the default configuration");
     let mut client = Client::new(&mut hosts, (0..3).collect(), 0);
     client.edit(0, "price", |json| json.set_at("/n", 1));

@@ -22,7 +22,7 @@ pub(super) const FAST: u64 = 100_000_000;
 /// The pause between two reads of all loaded documents.
 pub(super) const READ_EVERY: Duration = Duration::from_millis(20);
 const CHUNK_BYTES: usize = 100;
-const FILLINGS: [&str; 3] = ["first", "second", "third"];
+const PADDING_FIELDS: [&str; 3] = ["first", "second", "third"];
 
 impl Plan {
     /// Makes the links slow between the `Judge` steps, and breaks them during some pauses and rejoins.
@@ -58,7 +58,7 @@ pub(super) fn runs_with(json: &Json, kind: &str) -> Runs {
 }
 
 pub(super) fn fill(json: JsonEditor<'_>, run: usize, tokens: &Runs) -> Result<(), Error> {
-    for kind in FILLINGS {
+    for kind in PADDING_FIELDS {
         json.entry(&format!("{kind}{run}"))?.set("x".repeat(CHUNK_BYTES))?;
     }
     for token in tokens {
@@ -71,13 +71,9 @@ pub(super) fn fill(json: JsonEditor<'_>, run: usize, tokens: &Runs) -> Result<()
 
 fn check_value(json: &Json, host: usize, name: Name) -> Verdict {
     let runs = runs_in(json);
-    for kind in FILLINGS.into_iter().chain(["took"]) {
-        let halves = &runs ^ &runs_with(json, kind);
-        require!(
-            halves.is_empty(),
-            "a read lacks entries of an update",
-            "{halves:?} of {name} on host {host}"
-        );
+    for kind in PADDING_FIELDS.into_iter().chain(["took"]) {
+        let torn = &runs ^ &runs_with(json, kind);
+        require!(torn.is_empty(), "a read lacks entries of an update", "{torn:?} of {name} on host {host}");
     }
     let mut taken = BTreeSet::new();
     for run in &runs {
@@ -92,7 +88,7 @@ fn check_value(json: &Json, host: usize, name: Name) -> Verdict {
 
 impl World {
     pub(super) fn set_speed(&mut self, bits_per_second: u64) {
-        for b in 0..self.all {
+        for b in 0..self.host_count {
             for a in 0..b {
                 self.hosts.set_speed(a, b, LinkSpeed::new(bits_per_second, Duration::from_millis(40)));
             }
@@ -104,7 +100,7 @@ impl World {
             self.wait(20)?;
             let is_receiving =
                 |host: &usize| self.names.iter().any(|name| self.hosts.has_pending_chunks(*host, name));
-            if let Some(host) = (0..self.all).find(is_receiving) {
+            if let Some(host) = (0..self.host_count).find(is_receiving) {
                 self.oracle.count("cut transfers");
                 self.break_links(host);
                 break;
@@ -114,7 +110,7 @@ impl World {
     }
 
     pub(super) fn break_links(&mut self, host: usize) {
-        for other in 0..self.all {
+        for other in 0..self.host_count {
             self.hosts.cut(host, other);
         }
     }
@@ -124,7 +120,7 @@ impl World {
         if !self.has_small_chunks {
             return Ok(());
         }
-        for host in 0..self.all {
+        for host in 0..self.host_count {
             for name in &self.names {
                 let Some(doc) = self.hosts.doc(host, name) else { continue };
                 // Each host builds its own view of the same entries.

@@ -9,22 +9,22 @@ use crdt_sync::proto::{AbsenceCheck, Need, Placement};
 use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
 
 use super::oracle::{
-    Broken, ExpiryTime, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in,
+    Broken, DocState, ExpiryTime, Oracle, Run, Runs, Verdict, has_stock, read, require, runs_at, runs_in,
     runs_on,
 };
-use super::plan::{Body, DELIVERY, Holders, KEEP, NEVER, Name, Plan, Request, Step};
+use super::plan::{Body, DELIVERY, Holders, NEVER, Name, Plan, Request, Step, TOMBSTONE_TTL};
 use super::regions::Visitor;
 use super::whole;
 
 /// The pause between two attempts to dial.
 const REDIAL: u64 = 2_000;
 /// Hosts with a link of this age have exchanged clock readings.
-const GREETING: u64 = 400;
+const HANDSHAKE_MS: u64 = 400;
 
 pub(super) struct World {
     pub(super) hosts: Hosts<Json>,
     pub(super) oracle: Oracle,
-    pub(super) all: usize,
+    pub(super) host_count: usize,
     pub(super) names: BTreeSet<Name>,
     pub(super) placement: Placement,
     /// The placement that each host has read.
@@ -32,26 +32,26 @@ pub(super) struct World {
     cuts: BTreeSet<(usize, usize)>,
     backups: Vec<Vec<HostDisk<Json>>>,
     /// The host whose clock is behind, and the hosts that have had no link since their start.
-    behind: Option<usize>,
-    alone: BTreeSet<usize>,
+    slow_clock_host: Option<usize>,
+    never_linked: BTreeSet<usize>,
     /// The error of the one clock that can be wrong.
     clock_error_ms: i64,
     /// The hosts whose store a peer has rejected.
-    pub(super) refused: BTreeSet<usize>,
+    pub(super) rejected: BTreeSet<usize>,
     /// The pending catch-ups by their number, with the runs that must arrive and those that must disappear.
     pub(super) waits: BTreeMap<u64, Vec<(Name, Runs, Runs)>>,
     /// The data of each stopping host, and the hosts whose stop has found all of it elsewhere.
-    pub(super) stopping: BTreeMap<usize, Vec<Share>>,
+    pub(super) stopping: BTreeMap<usize, Vec<DocState>>,
     pub(super) drained: BTreeSet<usize>,
     /// For a host with a replaced disk, the runs that all other replica hosts had. The host needs them to be ready.
-    owed: BTreeMap<usize, Vec<(Name, Runs)>>,
+    required_runs: BTreeMap<usize, Vec<(Name, Runs)>>,
     /// For a host with a backup, the runs in it.
     restored: BTreeMap<usize, Runs>,
     pub(super) has_small_chunks: bool,
     /// The hosts with the fingerprints of their states that have passed the atomicity check.
     pub(super) whole_states: BTreeSet<(usize, u128)>,
     pub(super) visitor: Option<Visitor>,
-    pub(super) story: Vec<String>,
+    pub(super) trace: Vec<String>,
 }
 
 fn placement(holders: Holders) -> Placement {
@@ -81,7 +81,7 @@ impl World {
         let placement = placement(plan.holders);
         let mut config = HostsConfig::new(plan.hosts);
         config.placement = placement.clone();
-        config.keep_tombstones = Duration::from_millis(KEEP);
+        config.keep_tombstones = Duration::from_millis(TOMBSTONE_TTL);
         config.rest_after = Duration::from_secs([2, 2, 12][plan.seed as usize % 3]);
         let has_small_chunks = plan.steps.contains(&Step::SlowLinks);
         if has_small_chunks {
@@ -96,35 +96,35 @@ impl World {
         Self {
             hosts: Hosts::cluster(&config, plan.seed).expect("the default configuration"),
             oracle: Oracle::new(plan.seed % 4 != 3),
-            all: plan.hosts,
+            host_count: plan.hosts,
             names: plan.steps.iter().filter_map(named).collect(),
             placed: vec![placement.clone(); plan.hosts],
             placement,
             cuts: BTreeSet::new(),
             backups: vec![Vec::new(); plan.hosts],
-            behind: None,
-            alone: BTreeSet::new(),
+            slow_clock_host: None,
+            never_linked: BTreeSet::new(),
             clock_error_ms: 0,
-            refused: BTreeSet::new(),
+            rejected: BTreeSet::new(),
             waits: BTreeMap::new(),
             stopping: BTreeMap::new(),
             drained: BTreeSet::new(),
-            owed: BTreeMap::new(),
+            required_runs: BTreeMap::new(),
             restored: BTreeMap::new(),
             has_small_chunks,
             whole_states: BTreeSet::new(),
-            visitor: plan.only_host.map(Visitor::of),
-            story: Vec::new(),
+            visitor: plan.only_host.map(Visitor::new),
+            trace: Vec::new(),
         }
     }
 
-    pub(super) fn tell(&mut self, what: impl Into<String>) {
-        self.story.push(format!("{:>9.3} s  {}", self.hosts.elapsed().as_secs_f64(), what.into()));
+    pub(super) fn log(&mut self, message: impl Into<String>) {
+        self.trace.push(format!("{:>9.3} s  {}", self.hosts.elapsed().as_secs_f64(), message.into()));
     }
 
     pub(super) fn perform(&mut self, step: Step) -> Verdict {
         if !matches!(step, Step::Wait(_)) {
-            self.tell(format!("{step:?}"));
+            self.log(format!("{step:?}"));
         }
         match step {
             Step::Wait(time) => self.wait(time)?,
@@ -134,7 +134,7 @@ impl World {
             Step::Delete(host, name) => self.delete(host, name)?,
             Step::CatchUp(host, name) => self.catch_up(host, name),
             Step::Cut(a, b) => self.cut(a, b),
-            Step::Isolate(host) => (0..self.all).for_each(|other| self.cut(host, other)),
+            Step::Isolate(host) => (0..self.host_count).for_each(|other| self.cut(host, other)),
             Step::Heal => self.cuts.clear(),
             Step::SlowLinks => self.set_speed(whole::SLOW),
             Step::BreakLinks(host) => self.break_links(host),
@@ -147,7 +147,7 @@ impl World {
             Step::Restore(host, age) => self.restore(host, age, false),
             Step::RestoreAsNew(host) => self.restore(host, 0, true),
             Step::Clock(host, error) => {
-                self.behind = (error < 0).then_some(host);
+                self.slow_clock_host = (error < 0).then_some(host);
                 self.clock_error_ms = error;
                 self.hosts.set_clock(host, error);
             }
@@ -165,12 +165,13 @@ impl World {
     /// Lets time pass, in which the hosts dial each other.
     pub(super) fn wait(&mut self, mut time: u64) -> Verdict {
         while time > 0 {
-            let pairs: Vec<_> = (0..self.all).flat_map(|b| (0..b).map(move |a| (a, b))).collect();
+            let pairs: Vec<_> = (0..self.host_count).flat_map(|b| (0..b).map(move |a| (a, b))).collect();
             pairs.iter().filter(|pair| !self.cuts.contains(pair)).for_each(|(a, b)| self.hosts.link(*a, *b));
             let part = time.min(REDIAL);
             self.run_until(self.hosts.elapsed() + Duration::from_millis(part))?;
-            if part >= GREETING {
-                self.alone.retain(|host| !(0..self.all).any(|other| self.hosts.is_linked(*host, other)));
+            if part >= HANDSHAKE_MS {
+                self.never_linked
+                    .retain(|host| !(0..self.host_count).any(|other| self.hosts.is_linked(*host, other)));
             }
             time -= part;
         }
@@ -196,22 +197,22 @@ impl World {
         match event {
             HostEvent::Expired { host, name, doc, stamp } => {
                 let (name, runs) = (named(&name), runs_in(&doc));
-                self.tell(format!("  host {host} removes the runs {runs:?} of the expired {name}"));
+                self.log(format!("  host {host} removes the runs {runs:?} of the expired {name}"));
                 let time = ExpiryTime { true_ms: self.hosts.wall_ms(), clock_ms: self.deadline_clock_ms() };
-                return self.oracle.deleted(name, runs, stamp, Some(time));
+                return self.oracle.record_deletion(name, runs, stamp, Some(time));
             }
             HostEvent::HandedOver { host, name } => {
-                self.tell(format!("  host {host} has handed over {name}"));
+                self.log(format!("  host {host} has handed over {name}"));
                 self.oracle.count("handovers");
             }
             HostEvent::Purged { host } => {
-                self.tell(format!("  host {host} purges a tombstone"));
+                self.log(format!("  host {host} purges a tombstone"));
                 self.oracle.count("purges");
-                self.oracle.look_at_disks(&self.hosts, self.all, None);
+                self.oracle.scan_disks(&self.hosts, self.host_count, None);
             }
             HostEvent::Refused { host } => {
-                if self.refused.insert(host) {
-                    self.tell(format!("  the store of host {host} is refused"));
+                if self.rejected.insert(host) {
+                    self.log(format!("  the store of host {host} is refused"));
                     self.oracle.count("refused stores");
                 }
                 require!(
@@ -232,7 +233,7 @@ impl World {
     /// A single host has no second clock that could reveal an error, so its own clock counts. Two or more hosts must keep the
     /// true time, even during a network partition.
     fn deadline_clock_ms(&self) -> u64 {
-        let error_ms = if self.all == 1 { self.clock_error_ms } else { 0 };
+        let error_ms = if self.host_count == 1 { self.clock_error_ms } else { 0 };
         self.hosts.wall_ms().saturating_add_signed(error_ms)
     }
 
@@ -249,11 +250,11 @@ impl World {
 impl World {
     /// Returns whether a host accepts a write now. Idempotency keys and deadlines need a host that is known to be
     /// complete.
-    fn admits(&mut self, host: usize, name: Name, must_be_sure: bool) -> Result<bool, Broken> {
+    fn admits(&mut self, host: usize, name: Name, must_be_complete: bool) -> Result<bool, Broken> {
         if !self.serves(host, name) {
             return Ok(false);
         }
-        if must_be_sure && !self.hosts.is_sure(host, name) {
+        if must_be_complete && !self.hosts.is_sure(host, name) {
             self.oracle.count("requests to a host that is not sure");
             return Ok(false);
         }
@@ -291,10 +292,10 @@ impl World {
         }
         self.hosts.close(host, name);
         if result == Ok(true) {
-            self.tell(format!("  is run {number}, after {basis:?}"));
-            let knew = self.hosts.record(host, name).deletions.into_iter().collect();
+            self.log(format!("  is run {number}, after {basis:?}"));
+            let known_deletions = self.hosts.record(host, name).deletions.into_iter().collect();
             let is_stray = !had_stock && request.is_some_and(|request| request.body == Body::Subtract);
-            self.oracle.ran(host, Run { name, request, basis, knew, is_stray })?;
+            self.oracle.record_run(host, Run { name, request, basis, known_deletions, is_stray })?;
         }
         Ok(result)
     }
@@ -348,9 +349,10 @@ impl World {
         }
         let stored = deadline(&self.hosts);
         // A single host needs no excuse, because `now` is already the time of its clock.
-        let is_blind = self.all > 1 && self.behind == Some(host) && self.alone.contains(&host);
-        self.tell(format!("  its deadline is in {} ms", i128::from(stored) - i128::from(now)));
-        self.oracle.confirmed(now.saturating_add(lifetime), (before, stored), is_blind)
+        let is_blind =
+            self.host_count > 1 && self.slow_clock_host == Some(host) && self.never_linked.contains(&host);
+        self.log(format!("  its deadline is in {} ms", i128::from(stored) - i128::from(now)));
+        self.oracle.record_deadline(now.saturating_add(lifetime), (before, stored), is_blind)
     }
 
     fn delete(&mut self, host: usize, name: Name) -> Verdict {
@@ -358,9 +360,9 @@ impl World {
         if !self.serves(host, name) || !self.hosts.delete(host, name).expect("a disk without faults") {
             return Ok(());
         }
-        self.tell(format!("  deletes the runs {runs:?}"));
+        self.log(format!("  deletes the runs {runs:?}"));
         let stamp = self.hosts.record(host, name).deletions.last().copied().unwrap_or(0);
-        self.oracle.deleted(name, runs, stamp, None)
+        self.oracle.record_deletion(name, runs, stamp, None)
     }
 
     pub(super) fn catch_up(&mut self, host: usize, name: Option<Name>) {
@@ -369,10 +371,10 @@ impl World {
         if names.is_empty() {
             return;
         }
-        self.oracle.look_at_disks(&self.hosts, self.all, None);
+        self.oracle.scan_disks(&self.hosts, self.host_count, None);
         let expected = names.into_iter().map(|name| {
             let mut runs = Runs::new();
-            for other in 0..self.all {
+            for other in 0..self.host_count {
                 // Nobody can know that a host without the name has restored lost writes of it.
                 let unknown = self
                     .restored
@@ -389,7 +391,7 @@ impl World {
     }
 
     fn caught_up(&mut self, host: usize, number: u64) -> Verdict {
-        self.tell(format!("  host {host} has heard the keepers"));
+        self.log(format!("  host {host} has heard the keepers"));
         self.oracle.count("waits with success");
         for (name, wanted, deleted) in self.waits.remove(&number).unwrap_or_default() {
             // A host that no longer stores the document redirects the client to a replica host.
@@ -397,17 +399,17 @@ impl World {
                 continue;
             }
             let runs = runs_at(&self.hosts, host, name);
-            let missing = &self.oracle.lasting(&wanted) - &runs;
+            let missing = &self.oracle.surviving(&wanted) - &runs;
             require!(
                 missing.is_empty(),
                 "P4: a wait for the keepers misses a write",
                 "the runs {missing:?} of {name}"
             );
-            let back = &(&deleted & &self.oracle.buried(name, |witnesses| !witnesses.is_empty())) & &runs;
+            let revived = &(&deleted & &self.oracle.buried(name, |witnesses| !witnesses.is_empty())) & &runs;
             require!(
-                back.is_empty(),
+                revived.is_empty(),
                 "P4: a wait for the keepers misses a deletion",
-                "the runs {back:?} of {name}"
+                "the runs {revived:?} of {name}"
             );
         }
         Ok(())
@@ -421,43 +423,43 @@ impl World {
         self.hosts.cut(a, b);
     }
 
-    fn shares(&self, host: usize) -> Vec<Share> {
-        self.names.iter().map(|name| Share::of(&self.hosts, host, name)).collect()
+    fn doc_states(&self, host: usize) -> Vec<DocState> {
+        self.names.iter().map(|name| DocState::capture(&self.hosts, host, name)).collect()
     }
 
     fn crash(&mut self, host: usize) {
         if self.hosts.is_up(host) {
-            let shares = self.shares(host);
+            let states = self.doc_states(host);
             self.hosts.crash(host);
             self.stopping.remove(&host);
             self.oracle.count("crashes");
-            self.oracle.failed(&self.hosts, self.all, shares);
+            self.oracle.record_failure(&self.hosts, self.host_count, states);
         }
     }
 
     fn start(&mut self, host: usize) {
         if !self.hosts.is_up(host) {
             self.place(host);
-            self.alone.insert(host);
+            self.never_linked.insert(host);
             self.hosts.restart(host).expect("a disk without faults");
         }
     }
 
     fn stop(&mut self, host: usize) {
         if self.hosts.is_up(host) && !self.stopping.contains_key(&host) {
-            self.stopping.insert(host, self.shares(host));
+            self.stopping.insert(host, self.doc_states(host));
             self.hosts.stop(host);
         }
     }
 
     fn stopped(&mut self, host: usize, only_here: usize) -> Verdict {
-        self.tell(format!("  host {host} has stopped, with {only_here} only here"));
+        self.log(format!("  host {host} has stopped, with {only_here} only here"));
         self.oracle.count(if only_here == 0 {
             "stops with all data elsewhere"
         } else {
             "stops with data only here"
         });
-        let shares = self.stopping.remove(&host).unwrap_or_default();
+        let states = self.stopping.remove(&host).unwrap_or_default();
         if only_here > 0 {
             return Ok(());
         }
@@ -467,14 +469,14 @@ impl World {
             return Ok(());
         }
         let disks: Vec<_> =
-            (0..self.all).filter(|other| *other != host).map(|other| self.hosts.disk(other)).collect();
-        shares.iter().try_for_each(|share| self.oracle.check_copied(&disks, share, self.hosts.wall_ms()))
+            (0..self.host_count).filter(|other| *other != host).map(|other| self.hosts.disk(other)).collect();
+        states.iter().try_for_each(|state| self.oracle.check_copied(&disks, state, self.hosts.wall_ms()))
     }
 
     fn back_up(&mut self, host: usize) -> Verdict {
         let Some(backup) = self.hosts.back_up(host) else { return Ok(()) };
-        for (name, runs) in self.owed.get(&host).into_iter().flatten() {
-            let missing = &self.oracle.lasting(runs) - &runs_on(&backup, name);
+        for (name, runs) in self.required_runs.get(&host).into_iter().flatten() {
+            let missing = &self.oracle.surviving(runs) - &runs_on(&backup, name);
             require!(
                 missing.is_empty(),
                 "P4: a backup lacks the data of its host",
@@ -491,7 +493,7 @@ impl World {
             return;
         };
         let runs: Runs = self.names.iter().flat_map(|name| runs_on(&backup, name)).collect();
-        self.tell(format!("  the backup has the runs {runs:?}"));
+        self.log(format!("  the backup has the runs {runs:?}"));
         if as_new {
             self.oracle.accept(runs.clone());
         }
@@ -502,8 +504,8 @@ impl World {
 
     pub(super) fn replace(&mut self, host: usize, backup: Option<HostDisk<Json>>) {
         self.crash(host);
-        self.oracle.look_at_disks(&self.hosts, self.all, None);
-        let shares = self.shares(host);
+        self.oracle.scan_disks(&self.hosts, self.host_count, None);
+        let states = self.doc_states(host);
         match backup {
             Some(backup) => self.hosts.restore(host, &backup),
             None => {
@@ -511,20 +513,20 @@ impl World {
                 self.hosts.wipe(host);
             }
         }
-        self.oracle.failed(&self.hosts, self.all, shares);
-        self.oracle.look_at_disks(&self.hosts, self.all, Some(host));
-        self.refused.remove(&host);
+        self.oracle.record_failure(&self.hosts, self.host_count, states);
+        self.oracle.scan_disks(&self.hosts, self.host_count, Some(host));
+        self.rejected.remove(&host);
         self.start(host);
         if self.placed.iter().all(|placed| *placed == self.placement) {
             let common = |name: Name| {
-                let others = (0..self.all).filter(|other| *other != host && self.holds(*other, name));
+                let others = (0..self.host_count).filter(|other| *other != host && self.holds(*other, name));
                 others
                     .map(|other| runs_on(self.hosts.disk(other), name))
                     .reduce(|a, b| &a & &b)
                     .unwrap_or_default()
             };
             let held = self.names.iter().filter(|name| self.holds(host, name));
-            self.owed.insert(host, held.map(|name| (*name, common(name))).collect());
+            self.required_runs.insert(host, held.map(|name| (*name, common(name))).collect());
         }
     }
 
@@ -532,17 +534,18 @@ impl World {
         if self.placed[host] != self.placement {
             self.placed[host] = self.placement.clone();
             self.hosts.place(host, self.placement.clone());
-            self.owed.clear();
+            self.required_runs.clear();
         }
     }
 
     pub(super) fn check_readiness(&mut self) -> Verdict {
         let ready: BTreeMap<_, _>;
-        (ready, self.owed) =
-            std::mem::take(&mut self.owed).into_iter().partition(|(host, _)| self.hosts.is_ready(*host));
-        for (host, owed) in ready {
-            for (name, runs) in owed {
-                let missing = &self.oracle.lasting(&runs) - &runs_at(&self.hosts, host, name);
+        (ready, self.required_runs) = std::mem::take(&mut self.required_runs)
+            .into_iter()
+            .partition(|(host, _)| self.hosts.is_ready(*host));
+        for (host, required) in ready {
+            for (name, runs) in required {
+                let missing = &self.oracle.surviving(&runs) - &runs_at(&self.hosts, host, name);
                 require!(
                     missing.is_empty(),
                     "P4: a host is ready without its data",
@@ -554,18 +557,18 @@ impl World {
     }
 
     /// Ends all faults, and replaces each rejected store with an empty one.
-    pub(super) fn mend(&mut self) {
-        (self.cuts, self.behind) = Default::default();
+    pub(super) fn end_faults(&mut self) {
+        (self.cuts, self.slow_clock_host) = Default::default();
         self.clock_error_ms = 0;
         if self.has_small_chunks {
             self.set_speed(whole::FAST);
         }
-        for host in 0..self.all {
+        for host in 0..self.host_count {
             self.hosts.set_clock(host, 0);
             self.start(host);
             self.place(host);
-            if self.refused.contains(&host) {
-                self.tell(format!("  host {host} gets an empty disk"));
+            if self.rejected.contains(&host) {
+                self.log(format!("  host {host} gets an empty disk"));
                 self.replace(host, None);
             }
         }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_sync::sim::{Hosts, HostsConfig};
 
-use super::client::{Answer, Client};
+use super::client::{Client, Response};
 use super::oracle::number;
 use super::plan::Step::{self, *};
-use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
+use super::plan::{ACCOUNTS, Body, Holders, NEVER, Name, Plan, Request, SESSIONS, STOCKS, TOMBSTONE_TTL};
 use super::report;
 use super::world::stock_kinds;
 
@@ -18,7 +18,7 @@ const SESSION: Name = SESSIONS[0];
 const PAYMENT: Request = Request { name: ACCOUNT, key: 1, body: Body::Pay(100), spaces: 0 };
 const DELIVERY: Request = Request { name: STOCKS[0], key: 1, body: Body::Deliver, spaces: 0 };
 /// The hosts have purged a tombstone after this time.
-const PURGED: Step = Wait(3 * KEEP);
+const PURGED: Step = Wait(3 * TOMBSTONE_TTL);
 
 fn check(hosts: usize, holders: Holders, steps: &[Step]) {
     for seed in 0..6 {
@@ -55,16 +55,16 @@ fn a_host_that_has_missed_two_moves_asks_the_holder_in_between() {
 
 /// The replica hosts have dropped the receipt of the first execution, so they could not discount a second one.
 #[test]
-fn a_host_without_documents_repeats_no_request_of_a_line_that_it_has_gained() {
+fn an_empty_host_executes_no_retry_for_a_prefix_that_it_has_gained() {
     let before = [Send(0, PAYMENT), Wait(30_000), Move(Some([0b111; 2])), Crash(2)];
-    let repeat = [Wait(12_000), Send(2, PAYMENT)];
+    let retry = [Wait(12_000), Send(2, PAYMENT)];
     for start in [&[Start(2)][..], &[Isolate(2), Start(2)]] {
-        check(3, Some([0b011; 2]), &[&before, start, &repeat].concat());
+        check(3, Some([0b011; 2]), &[&before, start, &retry].concat());
     }
 }
 
 #[test]
-fn a_new_host_waits_only_for_the_line_that_its_peer_withholds() {
+fn a_new_host_waits_only_for_the_prefix_that_its_peer_withholds() {
     let mut config = HostsConfig::new(2);
     config.placement = "p/ = host-0 host-1".parse().unwrap();
     let mut hosts = Hosts::<Json>::cluster(&config, 0).unwrap();
@@ -87,7 +87,7 @@ fn a_new_host_waits_only_for_the_line_that_its_peer_withholds() {
 #[test]
 fn a_sliding_deadline_does_not_replace_a_longer_one_that_its_host_has_missed() {
     let write = |host, lifetime| Write(host, SESSION, Some(lifetime));
-    let apart = [
+    let partitioned = [
         Isolate(1),
         write(0, NEVER),
         Wait(100),
@@ -97,7 +97,7 @@ fn a_sliding_deadline_does_not_replace_a_longer_one_that_its_host_has_missed() {
         Heal,
         Wait(9_000),
     ];
-    check(3, None, &[&[write(0, 5_000), Wait(1_000)], &apart[..]].concat());
+    check(3, None, &[&[write(0, 5_000), Wait(1_000)], &partitioned[..]].concat());
 }
 
 #[test]
@@ -160,8 +160,8 @@ fn empty_hosts_do_not_carry_an_old_backup_to_the_others() {
 #[test]
 fn an_empty_host_waits_for_the_next_document_of_a_deleted_name() {
     let again = [Delete(0, ACCOUNT), Wait(1_000), Send(0, PAYMENT), Wait(1_000), Wipe(0)];
-    let looks = [Wait(100); 12];
-    check(3, None, &[&[Send(0, PAYMENT)], &again[..], &looks].concat());
+    let polls = [Wait(100); 12];
+    check(3, None, &[&[Send(0, PAYMENT)], &again[..], &polls].concat());
 }
 
 #[test]
@@ -184,12 +184,12 @@ fn held_units_leave_a_former_holder() {
 }
 
 #[test]
-fn held_units_of_an_earlier_start_move_without_reclaim() {
+fn held_units_of_an_earlier_incarnation_move_without_reclaim() {
     for seed in 0..12 {
         let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(3), seed).unwrap();
         let mut client = Client::new(&mut hosts, vec![0, 1, 2], seed);
         client.wait(2_000);
-        client.cut_off.insert(2);
+        client.partitioned.insert(2);
         client.wait(0);
         let (request, kinds) = (crdt_core::json::Request::new(b"key", &6.into()), stock_kinds());
         let delivered = client.hosts.try_write(2, STOCKS[0], |json| {
@@ -200,7 +200,7 @@ fn held_units_of_an_earlier_start_move_without_reclaim() {
         client.hosts.crash(2);
         (0..3).for_each(|host| client.hosts.place(host, "p/ = host-0 host-1".parse().unwrap()));
         client.start(2);
-        client.cut_off.clear();
+        client.partitioned.clear();
         client.wait(5_000);
         client.sell_out(&[0, 1], STOCKS[0], 6).unwrap();
     }
@@ -221,7 +221,7 @@ fn reclaim_leaves_the_units_of_a_former_holder_that_cannot_hand_over_yet() {
 }
 
 #[test]
-fn a_host_gets_its_share_of_a_stock_again_after_a_stop() {
+fn a_host_regains_its_escrow_share_after_a_graceful_restart() {
     let second = Request { key: 2, ..DELIVERY };
     for host in 0..3 {
         check(3, None, &[Send(0, DELIVERY), Send(0, second), Wait(4_000), Stop(host), Wait(3_000)]);
@@ -229,14 +229,14 @@ fn a_host_gets_its_share_of_a_stock_again_after_a_stop() {
 }
 
 #[test]
-fn a_host_that_starts_without_a_link_sells_and_counts_a_repeat_once() {
+fn a_host_that_starts_without_a_link_sells_and_counts_a_retry_once() {
     let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(3), 0).unwrap();
     let mut client = Client::new(&mut hosts, vec![0, 1, 2], 0);
-    client.cut_off.insert(2);
+    client.partitioned.insert(2);
     client.wait(7_000);
     [0, 2].into_iter().for_each(|host| client.deliver(host, STOCKS[0], 1, 10));
-    assert_eq!(client.sell(2, STOCKS[0], 4), Answer::Done);
-    client.cut_off.clear();
+    assert_eq!(client.sell(2, STOCKS[0], 4), Response::Done);
+    client.partitioned.clear();
     client.wait(5_000);
     assert_eq!(client.number(1, STOCKS[0], "/seats"), Some(6));
 }

@@ -9,7 +9,7 @@ use crdt_sync::proto::{Config, Engine, Event, Now, PeerId, Stored};
 pub(super) const CLUSTER: &str = "shop";
 pub(super) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// The preferred message size in bytes.
-pub(super) const MESSAGE: usize = 1200;
+pub(super) const MESSAGE_BYTES: usize = 1200;
 
 /// The id of a link, and the messages in flight in one direction.
 type Link = (PeerId, VecDeque<Vec<u8>>);
@@ -19,7 +19,7 @@ pub(super) struct Disk {
     stored: Stored,
     roster: Vec<u8>,
     /// Whether the store is empty or a copy, and still lacks the data of the other hosts.
-    pub(super) is_unsure: bool,
+    pub(super) may_be_incomplete: bool,
 }
 
 pub(super) struct Host {
@@ -40,7 +40,7 @@ pub(super) struct Cluster {
     links: BTreeMap<(usize, usize), Link>,
     /// Whether logs and chunks are so short that state transfers are frequent and take many messages.
     is_small: bool,
-    count: u64,
+    last_id: u64,
 }
 
 impl Cluster {
@@ -48,17 +48,17 @@ impl Cluster {
     pub(super) fn new(hosts: usize, is_small: bool) -> Self {
         let now = Now { mono: Duration::ZERO, wall_ms: 1_800_000_000_000 };
         let (voided, recent, links) = Default::default();
-        let mut cluster = Self { hosts: Vec::new(), now, voided, recent, links, is_small, count: 0 };
+        let mut cluster = Self { hosts: Vec::new(), now, voided, recent, links, is_small, last_id: 0 };
         (0..hosts).for_each(|_| cluster.add_host(Disk::default()));
         cluster.link_all();
-        while cluster.pass_all() {}
+        while cluster.deliver_all() {}
         cluster.hosts.iter_mut().for_each(|host| host.backup = host.disk.clone());
         cluster
     }
 
     pub(super) fn new_link(&mut self) -> PeerId {
-        self.count += 1;
-        PeerId(self.count)
+        self.last_id += 1;
+        PeerId(self.last_id)
     }
 
     pub(super) fn seed(&mut self) -> [u8; 32] {
@@ -81,7 +81,7 @@ impl Cluster {
         }
         let mut engine = Engine::recover(config, self.seed(), self.now, &disk.stored).unwrap();
         engine.recall(&disk.roster).unwrap();
-        if disk.is_unsure {
+        if disk.may_be_incomplete {
             engine.lose_certainty();
         }
         engine
@@ -89,7 +89,7 @@ impl Cluster {
 
     /// Starts a host again from its disk, without links.
     pub(super) fn restart(&mut self, host: usize) {
-        (0..self.hosts.len()).for_each(|other| self.cut(host, other));
+        (0..self.hosts.len()).for_each(|other| self.partition(host, other));
         let disk = self.hosts[host].disk.clone();
         (self.hosts[host].engine, self.hosts[host].is_disk_blocked) = (self.load(host, &disk), false);
     }
@@ -111,7 +111,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn cut(&mut self, one: usize, other: usize) {
+    pub(super) fn partition(&mut self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
             if let Some((link, _)) = self.links.remove(&(from, to)) {
                 self.hosts[from].engine.disconnected(link, self.now);
@@ -120,10 +120,12 @@ impl Cluster {
     }
 
     /// Queues all messages from one host to another, and delivers at most `limit`. Returns whether any was delivered.
-    pub(super) fn pass(&mut self, from: usize, to: usize, most: usize) -> bool {
+    pub(super) fn deliver(&mut self, from: usize, to: usize, limit: usize) -> bool {
         let Some((link, queue)) = self.links.get_mut(&(from, to)) else { return false };
-        queue.extend(std::iter::from_fn(|| self.hosts[from].engine.poll_message(*link, MESSAGE, self.now)));
-        let count = most.min(queue.len());
+        queue.extend(std::iter::from_fn(|| {
+            self.hosts[from].engine.poll_message(*link, MESSAGE_BYTES, self.now)
+        }));
+        let count = limit.min(queue.len());
         for message in queue.drain(..count) {
             self.hosts[to].engine.handle_message(*link, &message, self.now).unwrap();
             self.recent.truncate(15);
@@ -133,10 +135,10 @@ impl Cluster {
     }
 
     /// Lets each host store its data and send its messages. Returns whether a message has arrived.
-    pub(super) fn pass_all(&mut self) -> bool {
+    pub(super) fn deliver_all(&mut self) -> bool {
         (0..self.hosts.len()).for_each(|host| self.save(host));
         let links: Vec<_> = self.links.keys().copied().collect();
-        links.into_iter().fold(false, |is_busy, (from, to)| self.pass(from, to, usize::MAX) | is_busy)
+        links.into_iter().fold(false, |is_busy, (from, to)| self.deliver(from, to, usize::MAX) | is_busy)
     }
 
     pub(super) fn save(&mut self, host: usize) {
@@ -146,7 +148,7 @@ impl Cluster {
             disk.roster = batch.members.unwrap_or(std::mem::take(&mut disk.roster));
             engine.persisted(self.now);
         }
-        disk.is_unsure &= !(engine.check_sure() && engine.is_stored());
+        disk.may_be_incomplete &= !(engine.check_sure() && engine.is_stored());
         while let Some(event) = engine.poll_event() {
             if let Event::Voided { users, .. } = event {
                 self.voided.extend(users);
@@ -162,8 +164,8 @@ impl Cluster {
             host.engine.handle_timeout(self.now);
             ended.extend(std::iter::from_fn(|| host.engine.poll_refused()).map(|(link, _)| link));
         }
-        let cut = self.links.iter().filter(|(_, (link, _))| ended.contains(link)).map(|(ends, _)| *ends);
-        cut.collect::<Vec<_>>().into_iter().for_each(|(one, other)| self.cut(one, other));
+        let closed = self.links.iter().filter(|(_, (link, _))| ended.contains(link)).map(|(ends, _)| *ends);
+        closed.collect::<Vec<_>>().into_iter().for_each(|(one, other)| self.partition(one, other));
         ended
     }
 }

@@ -11,25 +11,25 @@ pub(super) const BAD: &str = "bad";
 pub(super) const ADMIN: &str = "admin";
 
 /// The paths that edits target. Most edits use the usual path for their kind, and the others change the kind at a path.
-const PLACES: [&str; 9] = ["/x", "/y", "/map/x", "/map", "/sum", "/text", "/list", "/list/0", "/list/1/x"];
+const PATHS: [&str; 9] = ["/x", "/y", "/map/x", "/map", "/sum", "/text", "/list", "/list/0", "/list/1/x"];
 
 #[derive(Clone, Debug)]
 pub(super) enum Edit {
     Set(&'static str, Value),
     Remove(&'static str),
     Add(&'static str, i64),
-    Type(&'static str, usize),
-    Erase(&'static str, usize),
+    InsertText(&'static str, usize),
+    RemoveText(&'static str, usize),
     Insert(&'static str, usize, Value),
     Move(&'static str, usize, usize),
-    Take(&'static str, usize),
+    RemoveItem(&'static str, usize),
     /// The closure fails after this edit.
     Failing(Box<Edit>),
 }
 
 impl Edit {
     pub(super) fn read(input: &mut Input<'_>) -> Self {
-        let (kind, other) = (input.below(32), input.pick(&PLACES));
+        let (kind, other) = (input.below(32), input.pick(&PATHS));
         let is_odd = input.one_in(8);
         let at = |usual| if is_odd { other } else { usual };
         match kind {
@@ -41,13 +41,13 @@ impl Edit {
             9..=11 => Self::Remove(other),
             12 => Self::Remove("/sum"),
             13..=17 => Self::Add(at("/sum"), input.pick(&[1, 2, 3, -1])),
-            18..=21 => Self::Type(at("/text"), input.below(16)),
-            22 | 23 => Self::Erase(at("/text"), input.below(16)),
+            18..=21 => Self::InsertText(at("/text"), input.below(16)),
+            22 | 23 => Self::RemoveText(at("/text"), input.below(16)),
             24..=26 => Self::Insert(at("/list"), input.below(4), value(input)),
             27 | 28 => Self::Move(at("/list"), input.below(4), input.below(4)),
-            29 => Self::Take(at("/list"), input.below(4)),
+            29 => Self::RemoveItem(at("/list"), input.below(4)),
             30 => Self::Set(other, long_string(input.byte()).into()),
-            _ => Self::Failing(Box::new(Self::Type("/text", 0))),
+            _ => Self::Failing(Box::new(Self::InsertText("/text", 0))),
         }
     }
 
@@ -56,10 +56,10 @@ impl Edit {
             Self::Set(at, value) => doc.set_at(at, value.clone()),
             Self::Remove(at) => doc.remove_at(at),
             Self::Add(at, amount) => doc.at(at)?.add(*amount),
-            Self::Type(at, index) => {
+            Self::InsertText(at, index) => {
                 doc.at(at)?.text().map(|text| text.insert(text.len().min(*index), "abü"))
             }
-            Self::Erase(at, index) => {
+            Self::RemoveText(at, index) => {
                 doc.at(at)?.text().map(|text| text.remove(text.len().min(*index)..text.len().min(index + 2)))
             }
             Self::Insert(at, index, value) => {
@@ -70,7 +70,7 @@ impl Edit {
                 let list = doc.at(at)?;
                 list.move_item(from % list.size().max(1), to % list.size().max(1))
             }
-            Self::Take(at, index) => doc.at(at)?.remove_item(*index),
+            Self::RemoveItem(at, index) => doc.at(at)?.remove_item(*index),
             Self::Failing(edit) => edit.run(doc).and(Err(Error::TooDeep)),
         }
     }

@@ -5,7 +5,7 @@ use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 use crdt_sync::proto::{Config, Engine, GuestKey, PeerId};
 
 use super::History;
-use super::cluster::{CLUSTER, MESSAGE, NAMES};
+use super::cluster::{CLUSTER, MESSAGE_BYTES, NAMES};
 use super::edits::{Edit, long_string};
 use super::input::Input;
 use super::oracle::checks;
@@ -20,7 +20,7 @@ type Messages<'a> = &'a mut dyn FnMut(&mut Engine<Json>, PeerId) -> Vec<Vec<u8>>
 
 /// The data that malicious clients keep from earlier steps.
 #[derive(Default)]
-pub(super) struct Memory {
+pub(super) struct AttackerState {
     /// An older copy of the document. Editing it reuses dots.
     old: Doc<Json>,
     last: (Vec<GuestKey>, Vec<u8>),
@@ -31,7 +31,7 @@ impl History {
         let (mut keys, mut bytes) = match input.below(16) {
             0 => return self.send_frames(host, input),
             1 => (vec![KEYS[0]], input.bytes()),
-            2 => self.memory.last.clone(),
+            2 => self.attacker.last.clone(),
             3 => {
                 let edit = Edit::read(input);
                 let initial =
@@ -43,18 +43,18 @@ impl History {
             _ => self.forge(host, input),
         };
         if input.one_in(4) {
-            input.damage(&mut bytes);
+            input.corrupt(&mut bytes);
         }
         if input.one_in(16) {
             keys = KEYS[input.below(4)..].to_vec();
         }
         let user = if keys == KEYS[2..] { input.pick(&FAULTY_USERS) } else { FAULTY_USERS[0] };
         if bytes.len() % 4 == 0 {
-            let (more_keys, last) = std::mem::take(&mut self.memory.last);
+            let (more_keys, last) = std::mem::take(&mut self.attacker.last);
             self.offer(host, FAULTY_USERS[0], &[more_keys, keys.clone()].concat(), &[&last, &bytes]);
         }
         self.offer(host, user, &keys, &[&bytes]);
-        self.memory.last = (keys, bytes);
+        self.attacker.last = (keys, bytes);
     }
 
     /// Equivocates: sends two different edits with the same dots to two hosts.
@@ -80,14 +80,14 @@ impl History {
         let source = if input.one_in(4) { input.below(self.cluster.hosts.len()) } else { host };
         let mut doc = self.cluster.hosts[source].engine.doc().clone();
         match input.below(8) {
-            6 => self.memory.old = doc.clone(),
-            7 => doc = self.memory.old.clone(),
+            6 => self.attacker.old = doc.clone(),
+            7 => doc = self.attacker.old.clone(),
             _ => {}
         }
         let (key, victim) = (input.pick(&KEYS), self.victim(&doc, input));
         let mut edit = Edit::read(input);
         if input.one_in(3) {
-            edit = self.foresee(&mut doc, victim, input).unwrap_or(edit);
+            edit = self.forge_future_writes(&mut doc, victim, input).unwrap_or(edit);
         }
         let id = if input.one_in(12) { victim } else { key.id() };
         let mut writer = self.writer(id, input.pick(&[0, 0, 0, 0, 0, 59_000, 60_000, 1 << 40]));
@@ -100,10 +100,15 @@ impl History {
     }
 
     /// Adds writes that a victim has not made yet. Returns an edit that affects them.
-    fn foresee(&self, doc: &mut Doc<Json>, victim: ReplicaId, input: &mut Input<'_>) -> Option<Edit> {
+    fn forge_future_writes(
+        &self,
+        doc: &mut Doc<Json>,
+        victim: ReplicaId,
+        input: &mut Input<'_>,
+    ) -> Option<Edit> {
         let (write, edit) = match input.below(4) {
             0 => (Edit::Add("/sum", 1 << 30), Some(Edit::Set("/sum", 7.into()))),
-            1 => (Edit::Type("/text", 0), Some(Edit::Remove("/text"))),
+            1 => (Edit::InsertText("/text", 0), Some(Edit::Remove("/text"))),
             2 => (Edit::Insert("/list", 0, 1.into()), Some(Edit::Set("/list/0", 2.into()))),
             _ => (Edit::read(input), None),
         };
@@ -130,11 +135,11 @@ impl History {
     fn offer(&mut self, host: usize, user: &str, keys: &[GuestKey], changes: &[&[u8]]) {
         let deltas: Vec<_> =
             changes.iter().map(|change| Delta::<Json>::decode(change, &Default::default())).collect();
-        self.story.push(format!("  {user} offers to {host}: {deltas:?}"));
+        self.trace.push(format!("  {user} offers to {host}: {deltas:?}"));
         let now = self.cluster.now;
-        self.visit(host, user, &mut |guest, link| {
-            guest.offer_group(link, keys, changes);
-            std::iter::from_fn(|| guest.poll_message(link, MESSAGE, now)).collect()
+        self.connect_and_send(host, user, &mut |client, link| {
+            client.offer_group(link, keys, changes);
+            std::iter::from_fn(|| client.poll_message(link, MESSAGE_BYTES, now)).collect()
         });
     }
 
@@ -145,30 +150,30 @@ impl History {
             let recent = self.cluster.recent.get(input.below(20)).cloned();
             let mut frame = recent.unwrap_or_else(|| input.bytes());
             if input.one_in(2) {
-                input.damage(&mut frame);
+                input.corrupt(&mut frame);
             }
             frames.push(frame);
         }
-        self.visit(host, FAULTY_USERS[0], &mut |_, _| frames.clone());
+        self.connect_and_send(host, FAULTY_USERS[0], &mut |_, _| frames.clone());
     }
 
     /// Opens a link, and sends the result of `messages` after the hellos. The oracle checks their effect.
-    fn visit(&mut self, host: usize, user: &str, messages: Messages<'_>) {
+    fn connect_and_send(&mut self, host: usize, user: &str, messages: Messages<'_>) {
         let (link, now) = (self.cluster.new_link(), self.cluster.now);
-        let mut guest = Engine::<Json>::new(Config::new(CLUSTER), self.cluster.seed(), now).unwrap();
-        guest.use_keys(true);
-        guest.connected(link, NAMES[host], now);
+        let mut client = Engine::<Json>::new(Config::new(CLUSTER), self.cluster.seed(), now).unwrap();
+        client.use_keys(true);
+        client.connected(link, NAMES[host], now);
         let engine = &mut self.cluster.hosts[host].engine;
         let before = engine.doc().clone();
         engine.connected_checked(link, user, checks(QUOTA), now);
-        engine.handle_message(link, &guest.poll_message(link, MESSAGE, now).unwrap(), now).unwrap();
-        guest.handle_message(link, &engine.poll_message(link, MESSAGE, now).unwrap(), now).unwrap();
-        for message in messages(&mut guest, link) {
+        engine.handle_message(link, &client.poll_message(link, MESSAGE_BYTES, now).unwrap(), now).unwrap();
+        client.handle_message(link, &engine.poll_message(link, MESSAGE_BYTES, now).unwrap(), now).unwrap();
+        for message in messages(&mut client, link) {
             let _ = engine.handle_message(link, &message, now);
-            while engine.poll_message(link, MESSAGE, now).is_some() {}
+            while engine.poll_message(link, MESSAGE_BYTES, now).is_some() {}
         }
         engine.disconnected(link, now);
-        self.oracle.admitted(&self.cluster, host, &before);
+        self.oracle.check_attack(&self.cluster, host, &before);
     }
 }
 

@@ -27,7 +27,7 @@ impl Input<'_> {
     }
 
     /// Corrupts one or two bytes. A delta ends with its entries, so half of the offsets count from the end.
-    pub(super) fn damage(&mut self, bytes: &mut Vec<u8>) {
+    pub(super) fn corrupt(&mut self, bytes: &mut Vec<u8>) {
         for _ in 0..=self.below(2) {
             let Some(last) = bytes.len().checked_sub(1) else { return };
             let at = self.below(bytes.len());

@@ -17,35 +17,35 @@ use crdt_core::{Doc, Json, Replica, ReplicaId};
 
 use self::cluster::{Cluster, Disk};
 use self::edits::{BAD, Edit};
-use self::faulty::Memory;
+use self::faulty::AttackerState;
 use self::input::Input;
 use self::oracle::{Oracle, entries, is_forbidden};
-use self::pages::{Page, USERS};
+use self::pages::{Tab, USERS};
 
 const MAX_STEPS: usize = 200;
 /// After the last step, all replicas must be equal and idle within this many seconds.
-const MAX_SETTLING: u64 = 400;
+const MAX_SETTLE_SECS: u64 = 400;
 /// The maximum number of message rounds while no time passes. More rounds indicate a livelock.
 const MAX_ROUNDS: usize = 2000;
 
 struct History {
     cluster: Cluster,
-    pages: Vec<Page>,
+    tabs: Vec<Tab>,
     oracle: Oracle,
-    memory: Memory,
+    attacker: AttackerState,
     bobs_quota: u64,
     /// The steps so far. A panic prints them.
-    story: Vec<String>,
+    trace: Vec<String>,
 }
 
 #[derive(Debug)]
 enum Step {
     EditHost(usize, Edit),
-    EditPage(usize, Edit),
+    EditTab(usize, Edit),
     Undo(usize),
     Misbehave(usize),
     /// Delivers at most this many messages from one host to another.
-    Pass(usize, usize, usize),
+    Deliver(usize, usize, usize),
     /// Delivers all messages from a tab, and at most this many to it.
     Exchange(usize, usize),
     /// Lets this many seconds pass, with working links and stores.
@@ -53,20 +53,20 @@ enum Step {
     /// Lets this many milliseconds pass without a message.
     Wait(u64),
     Link(usize, usize),
-    Cut(usize, usize),
+    Partition(usize, usize),
     Connect(usize, usize),
     Disconnect(usize),
     SaveHost(usize),
     ToggleDisk(usize),
     /// Begins or ends a tab's store transaction, with or without success.
-    SavePage(usize, bool),
+    SaveTab(usize, bool),
     Crash(usize),
     Backup(usize),
     /// Starts a host from its backup, or from an empty store.
     Restore(usize, bool),
     Close(usize, Option<usize>),
     SetClock(usize, u64),
-    Confuse(usize),
+    CorruptTab(usize),
 }
 
 /// Runs a history. Returns the number of malicious changes that hosts accepted, and the number of users in `Voided`
@@ -82,8 +82,8 @@ pub(crate) fn run(bytes: &[u8]) -> (usize, usize) {
             break;
         }
         let step = Step::read(&mut input, history.cluster.hosts.len());
-        history.story.push(format!("{step:?}").chars().take(100).collect());
-        history.take(step, &mut input);
+        history.trace.push(format!("{step:?}").chars().take(100).collect());
+        history.apply(step, &mut input);
     }
     history.settle();
     history.check();
@@ -93,32 +93,32 @@ pub(crate) fn run(bytes: &[u8]) -> (usize, usize) {
 
 impl Step {
     fn read(input: &mut Input<'_>, hosts: usize) -> Self {
-        let (kind, place) = (input.below(64), usize::from(input.byte()));
-        let (host, page) = (place % hosts, place / 3 % USERS.len());
-        let other = (host + 1 + place / 9 % (hosts - 1)) % hosts;
-        let most = [1, 2, 4, usize::MAX][place / 64];
+        let (kind, operand) = (input.below(64), usize::from(input.byte()));
+        let (host, tab) = (operand % hosts, operand / 3 % USERS.len());
+        let other = (host + 1 + operand / 9 % (hosts - 1)) % hosts;
+        let limit = [1, 2, 4, usize::MAX][operand / 64];
         match kind {
             0..=5 => Self::EditHost(host, Edit::read(input)),
-            6..=15 => Self::EditPage(page, Edit::read(input)),
-            16 => Self::Undo(page),
+            6..=15 => Self::EditTab(tab, Edit::read(input)),
+            16 => Self::Undo(tab),
             17..=26 => Self::Misbehave(host),
-            27..=31 => Self::Pass(host, other, most),
-            32..=37 => Self::Exchange(page, most),
+            27..=31 => Self::Deliver(host, other, limit),
+            32..=37 => Self::Exchange(tab, limit),
             38..=41 => Self::Run(input.pick(&[0, 0, 1, 3, 25])),
             42 => Self::Wait(input.pick(&[10, 300, 1500, 12_000])),
             43..=45 => Self::Link(host, other),
-            46 | 47 => Self::Cut(host, other),
-            48..=51 => Self::Connect(page, host),
-            52 => Self::Disconnect(page),
+            46 | 47 => Self::Partition(host, other),
+            48..=51 => Self::Connect(tab, host),
+            52 => Self::Disconnect(tab),
             53 => Self::SaveHost(host),
             54 => Self::ToggleDisk(host),
-            55..=57 => Self::SavePage(page, !input.one_in(4)),
+            55..=57 => Self::SaveTab(tab, !input.one_in(4)),
             58 => Self::Crash(host),
             59 => Self::Backup(host),
             60 => Self::Restore(host, input.one_in(3)),
-            61 | 62 => Self::Close(page, (page < 2 && input.one_in(2)).then(|| 1 - page)),
-            _ if place < 128 => Self::SetClock(page, input.pick(&[0, 30_000, 100_000])),
-            _ => Self::Confuse(page),
+            61 | 62 => Self::Close(tab, (tab < 2 && input.one_in(2)).then(|| 1 - tab)),
+            _ if operand < 128 => Self::SetClock(tab, input.pick(&[0, 30_000, 100_000])),
+            _ => Self::CorruptTab(tab),
         }
     }
 }
@@ -126,51 +126,52 @@ impl Step {
 impl History {
     fn new(input: &mut Input<'_>) -> Self {
         let mut cluster = Cluster::new(input.pick(&[2, 2, 3]), input.one_in(2));
-        let pages = USERS.iter().map(|_| Page::open(cluster.seed(), cluster.now, [].into())).collect();
-        let (oracle, memory, story) = Default::default();
+        let tabs = USERS.iter().map(|_| Tab::open(cluster.seed(), cluster.now, [].into())).collect();
+        let (oracle, attacker, trace) = Default::default();
         let bobs_quota = input.pick(&[u64::MAX, 1000]);
-        let mut history = Self { cluster, pages, oracle, memory, bobs_quota, story };
+        let mut history = Self { cluster, tabs, oracle, attacker, bobs_quota, trace };
         if !input.one_in(4) {
-            let edits = [Edit::Add("/sum", 1), Edit::Type("/text", 0), Edit::Insert("/list", 0, 0.into())];
+            let edits =
+                [Edit::Add("/sum", 1), Edit::InsertText("/text", 0), Edit::Insert("/list", 0, 0.into())];
             edits.iter().for_each(|edit| history.edit_host(0, edit));
         }
-        for page in (0..USERS.len()).filter(|_| !input.one_in(4)) {
-            history.connect(page, page % 2);
+        for tab in (0..USERS.len()).filter(|_| !input.one_in(4)) {
+            history.connect(tab, tab % 2);
         }
         history.run(1);
         history
     }
 
-    fn take(&mut self, step: Step, input: &mut Input<'_>) {
+    fn apply(&mut self, step: Step, input: &mut Input<'_>) {
         let hosts = &mut self.cluster.hosts;
         match step {
             Step::EditHost(host, edit) => self.edit_host(host, &edit),
-            Step::EditPage(page, edit) => self.edit_page(page, Some(&edit)),
-            Step::Undo(page) => self.edit_page(page, None),
+            Step::EditTab(tab, edit) => self.edit_tab(tab, Some(&edit)),
+            Step::Undo(tab) => self.edit_tab(tab, None),
             Step::Misbehave(host) => self.misbehave(host, input),
-            Step::Pass(from, to, most) => _ = self.cluster.pass(from, to, most),
-            Step::Exchange(page, most) => _ = self.exchange(page, most),
+            Step::Deliver(from, to, limit) => _ = self.cluster.deliver(from, to, limit),
+            Step::Exchange(tab, limit) => _ = self.exchange(tab, limit),
             Step::Run(seconds) => self.run(seconds),
             Step::Wait(millis) => self.wait(Duration::from_millis(millis)),
             Step::Link(one, other) => self.cluster.link(one, other),
-            Step::Cut(one, other) => self.cluster.cut(one, other),
-            Step::Connect(page, host) => self.connect(page, host),
-            Step::Disconnect(page) => self.disconnect(page),
+            Step::Partition(one, other) => self.cluster.partition(one, other),
+            Step::Connect(tab, host) => self.connect(tab, host),
+            Step::Disconnect(tab) => self.disconnect(tab),
             Step::SaveHost(host) => self.cluster.save(host),
             Step::ToggleDisk(host) => hosts[host].is_disk_blocked ^= true,
-            Step::SavePage(page, succeeds) => _ = self.pages[page].save(succeeds, self.cluster.now),
+            Step::SaveTab(tab, succeeds) => _ = self.tabs[tab].save(succeeds, self.cluster.now),
             Step::Crash(host) => self.restart(host),
             Step::Backup(host) => hosts[host].backup = hosts[host].disk.clone(),
             // The guarantees require at least one host whose store is complete.
-            Step::Restore(..) if hosts.iter().any(|host| host.disk.is_unsure) => {}
+            Step::Restore(..) if hosts.iter().any(|host| host.disk.may_be_incomplete) => {}
             Step::Restore(host, is_empty) => {
                 hosts[host].disk = if is_empty { Disk::default() } else { hosts[host].backup.clone() };
-                hosts[host].disk.is_unsure = true;
+                hosts[host].disk.may_be_incomplete = true;
                 self.restart(host);
             }
-            Step::Close(page, heir) => self.close(page, heir),
-            Step::SetClock(page, lead_ms) => self.pages[page].clock_lead_ms = lead_ms,
-            Step::Confuse(page) => self.confuse(page, input),
+            Step::Close(tab, successor) => self.close(tab, successor),
+            Step::SetClock(tab, lead_ms) => self.tabs[tab].clock_lead_ms = lead_ms,
+            Step::CorruptTab(tab) => self.corrupt_tab(tab, input),
         }
     }
 
@@ -178,49 +179,49 @@ impl History {
         let engine = &mut self.cluster.hosts[host].engine;
         let before = engine.doc().clone();
         if engine.try_update(self.cluster.now, |doc| edit.run(doc)).is_ok() {
-            self.oracle.wrote(None, &before, engine.doc().difference(&before));
+            self.oracle.record_write(None, &before, engine.doc().difference(&before));
         }
     }
 
     fn restart(&mut self, host: usize) {
-        for page in 0..self.pages.len() {
-            if self.pages[page].link.is_some_and(|(at, _)| at == host) {
-                self.disconnect(page);
+        for tab in 0..self.tabs.len() {
+            if self.tabs[tab].link.is_some_and(|(at, _)| at == host) {
+                self.disconnect(tab);
             }
         }
         self.cluster.restart(host);
-        self.oracle.restarted(&self.cluster);
+        self.oracle.record_restart(&self.cluster);
     }
 
     fn run(&mut self, seconds: usize) {
         for second in 0..=seconds {
             self.wait(Duration::from_secs(second.min(1) as u64));
-            let rounds = (0..MAX_ROUNDS).take_while(|_| self.pass_all()).count();
+            let rounds = (0..MAX_ROUNDS).take_while(|_| self.deliver_all()).count();
             assert!(rounds < MAX_ROUNDS, "the messages never end");
         }
     }
 
-    fn pass_all(&mut self) -> bool {
-        let mut is_busy = self.cluster.pass_all();
-        for page in 0..self.pages.len() {
-            is_busy |= self.exchange(page, usize::MAX);
-            while self.pages[page].save(true, self.cluster.now) {}
+    fn deliver_all(&mut self) -> bool {
+        let mut is_busy = self.cluster.deliver_all();
+        for tab in 0..self.tabs.len() {
+            is_busy |= self.exchange(tab, usize::MAX);
+            while self.tabs[tab].save(true, self.cluster.now) {}
         }
         is_busy
     }
 
     /// Repairs all links and stores, and waits until all replicas have converged and the tabs are idle.
     fn settle(&mut self) {
-        self.story.push("the end".to_owned());
+        self.trace.push("the end".to_owned());
         self.cluster.hosts.iter_mut().for_each(|host| host.is_disk_blocked = false);
         if std::mem::replace(&mut self.bobs_quota, u64::MAX) != u64::MAX {
             self.disconnect(2);
         }
-        for _ in 0..MAX_SETTLING / 5 {
+        for _ in 0..MAX_SETTLE_SECS / 5 {
             self.cluster.link_all();
-            for page in 0..self.pages.len() {
-                if self.pages[page].link.is_none() {
-                    self.connect(page, page % 2);
+            for tab in 0..self.tabs.len() {
+                if self.tabs[tab].link.is_none() {
+                    self.connect(tab, tab % 2);
                 }
             }
             self.run(5);
@@ -236,11 +237,11 @@ impl History {
         for (index, host) in self.cluster.hosts.iter().enumerate() {
             if host.engine.fingerprint() != first.fingerprint() || host.engine.vector() != first.vector() {
                 return Some(format!("host {index} differs"));
-            } else if host.disk.is_unsure {
+            } else if host.disk.may_be_incomplete {
                 return Some(format!("host {index} waits for data"));
             }
         }
-        self.pages.iter().enumerate().find_map(|(index, Page { client, store, .. })| {
+        self.tabs.iter().enumerate().find_map(|(index, Tab { client, store, .. })| {
             let state = (client.unsent(), client.waiting(), client.is_current());
             let has_outbox = store.keys().any(|key| key.starts_with("outbox/0"));
             let is_equal = entries(client.doc()) == entries(first.doc());
@@ -261,9 +262,9 @@ impl History {
             let disk = self.cluster.hosts[host].disk.clone();
             compare(self.cluster.load(host, &disk).doc(), "the store of a host");
         }
-        for page in &self.pages {
-            compare(page.client.doc(), "a page");
-            let stored = Page::open(self.cluster.seed(), self.cluster.now, page.store.clone());
+        for tab in &self.tabs {
+            compare(tab.client.doc(), "a page");
+            let stored = Tab::open(self.cluster.seed(), self.cluster.now, tab.store.clone());
             compare(stored.client.doc(), "the store of a page");
         }
         compare(
@@ -288,25 +289,25 @@ impl History {
     /// another key must not affect them.
     fn check_backlog(&mut self, input: &mut Input<'_>) {
         self.settle();
-        self.pages[0].clock_lead_ms = 0;
+        self.tabs[0].clock_lead_ms = 0;
         self.disconnect(0);
-        let before = self.pages[0].client.doc().clone();
-        let spoiler = input.below(24);
+        let before = self.tabs[0].client.doc().clone();
+        let bad_round = input.below(24);
         for round in 0..12 {
             let edit = Edit::read(input);
-            if round == spoiler {
-                self.edit_page(0, Some(&Edit::Set("/spoiler", BAD.into())));
+            if round == bad_round {
+                self.edit_tab(0, Some(&Edit::Set("/spoiler", BAD.into())));
             }
             let Edit::Set(at, _) = edit else {
-                self.edit_page(0, Some(&edit));
+                self.edit_tab(0, Some(&edit));
                 continue;
             };
             let writes = self.oracle.next_write();
-            self.edit_page(0, Some(&Edit::Set(at, BAD.into())));
+            self.edit_tab(0, Some(&Edit::Set(at, BAD.into())));
             let is_undone = input.one_in(2) && self.oracle.next_write() > writes;
-            self.edit_page(0, if is_undone { None } else { Some(&edit) });
+            self.edit_tab(0, if is_undone { None } else { Some(&edit) });
         }
-        let mut seen = self.pages[0].client.doc().clone();
+        let mut seen = self.tabs[0].client.doc().clone();
         let _ = seen.update(&mut Replica::new(ReplicaId::from_u128(1)), |doc| doc.remove("spoiler"));
         let is_valid = !before.offered(&seen.difference(&before)).writes().any(|write| is_forbidden(&write));
         self.settle();
@@ -335,7 +336,7 @@ impl History {
 impl Drop for History {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.story.join("\n"));
+            eprintln!("{}", self.trace.join("\n"));
         }
     }
 }

@@ -22,9 +22,9 @@ const NAMED_ITEMS: ReplicaId = ReplicaId::from_bytes(*b"named list items");
 pub(super) type Entries = BTreeMap<Dot, Vec<u8>>;
 
 /// One edit by a member or an honest tab.
-struct Written {
+struct HonestWrite {
     /// For a tab: its user, and whether the edit is a separate change. If not, the edit waits for a conversion.
-    page: Option<(&'static str, bool)>,
+    tab: Option<(&'static str, bool)>,
     delta: Delta<Json>,
     /// The dots whose removal this edit undoes.
     restored: CausalContext,
@@ -35,7 +35,7 @@ struct Written {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    writes: Vec<Written>,
+    writes: Vec<HonestWrite>,
     /// The user of each honest replica id. Members have none.
     owners: BTreeMap<ReplicaId, Option<&'static str>>,
     /// The dots that were removed by a writer that had seen their entries.
@@ -80,17 +80,17 @@ impl Oracle {
         self.writes.len()
     }
 
-    pub(super) fn wrote(
+    pub(super) fn record_write(
         &mut self,
-        page: Option<(&'static str, bool)>,
+        tab: Option<(&'static str, bool)>,
         before: &Doc<Json>,
         delta: Delta<Json>,
     ) {
-        self.owners.extend(delta.entries().iter().map(|(dot, _)| (dot.replica, page.map(|(user, _)| user))));
+        self.owners.extend(delta.entries().iter().map(|(dot, _)| (dot.replica, tab.map(|(user, _)| user))));
         self.removed.union_with(delta.dead());
-        let breaks_rule = page.is_some() && before.offered(&delta).writes().any(|write| is_forbidden(&write));
-        self.writes.push(Written {
-            page,
+        let breaks_rule = tab.is_some() && before.offered(&delta).writes().any(|write| is_forbidden(&write));
+        self.writes.push(HonestWrite {
+            tab,
             delta,
             restored: CausalContext::default(),
             breaks_rule,
@@ -99,7 +99,7 @@ impl Oracle {
     }
 
     /// Notes that the last write was an undo.
-    pub(super) fn restored(&mut self, dots: CausalContext) {
+    pub(super) fn record_undo(&mut self, dots: CausalContext) {
         self.writes.last_mut().unwrap().restored = dots;
     }
 
@@ -113,60 +113,60 @@ impl Oracle {
         })
     }
 
-    pub(super) fn may_lose(&mut self, writes: &[usize]) {
+    pub(super) fn allow_loss(&mut self, writes: &[usize]) {
         writes.iter().for_each(|number| self.writes[*number].may_be_lost = true);
         self.has_loss |= !writes.is_empty();
     }
 
     /// Records the restart of a host. A member's write that no host has now may be lost.
-    pub(super) fn restarted(&mut self, cluster: &Cluster) {
+    pub(super) fn record_restart(&mut self, cluster: &Cluster) {
         let seen: Vec<_> = cluster.hosts.iter().map(|host| host.engine.doc().context()).collect();
-        for write in self.writes.iter_mut().filter(|write| write.page.is_none()) {
+        for write in self.writes.iter_mut().filter(|write| write.tab.is_none()) {
             write.may_be_lost |= !seen.iter().any(|seen| seen.is_superset(&write.delta.context()));
         }
         self.has_loss = true;
     }
 
     /// Checks that a tab's change was rejected for a valid reason.
-    pub(super) fn refused(&mut self, user: &str, refused: &Refused) {
+    pub(super) fn check_rejection(&mut self, user: &str, refused: &Refused) {
         let number: Option<usize> = refused.note.parse().ok();
-        let is_meant = |(at, write): &(usize, &mut Written)| match number {
+        let is_affected = |(at, write): &(usize, &mut HonestWrite)| match number {
             Some(number) => *at == number,
-            None => write.page == Some((user, false)),
+            None => write.tab == Some((user, false)),
         };
         let mut breaks_rule = false;
-        for (_, write) in self.writes.iter_mut().enumerate().filter(is_meant) {
+        for (_, write) in self.writes.iter_mut().enumerate().filter(is_affected) {
             write.may_be_lost = true;
             breaks_rule |= write.breaks_rule;
         }
-        let is_true = match refused.reason.as_str() {
+        let is_justified = match refused.reason.as_str() {
             _ if number.is_some_and(|number| self.builds_on_loss(number)) => true,
             "against the rule" => breaks_rule,
             // A conversion also has the updates of members that this host lacks.
             reason if reason.contains("another writer") => number.is_none(),
             reason => reason.contains("lost") && self.has_loss,
         };
-        assert!(is_true, "a good change is refused: {refused:?}");
+        assert!(is_justified, "a good change is refused: {refused:?}");
         self.has_loss = true;
     }
 
     /// Checks the effect of a malicious client on one host.
-    pub(super) fn admitted(&mut self, cluster: &Cluster, host: usize, before: &Doc<Json>) {
+    pub(super) fn check_attack(&mut self, cluster: &Cluster, host: usize, before: &Doc<Json>) {
         let engine = &cluster.hosts[host].engine;
-        let news = engine.doc().difference(before);
-        if news.is_empty() {
+        let delta = engine.doc().difference(before);
+        if delta.is_empty() {
             return;
         }
         self.admitted += 1;
         let seen = before.context();
         let is_honest = |id| self.owners.contains_key(&id) || Some(id) == engine.status().replica;
-        for dot in dots(&news.dead().difference(&seen)).take(100) {
+        for dot in dots(&delta.dead().difference(&seen)).take(100) {
             assert!(!is_honest(dot.replica), "a guest has removed the unseen dot {dot}");
         }
-        let offered = before.offered(&news);
+        let offered = before.offered(&delta);
         self.removed.union_with(&offered.removed().iter().map(|(dot, _)| *dot).collect());
         let is_new =
-            |id| news.context().get(id).is_some() && !is_honest(id) || KEYS.iter().any(|key| key.id() == id);
+            |id| delta.context().get(id).is_some() && !is_honest(id) || KEYS.iter().any(|key| key.id() == id);
         for write in offered.writes() {
             assert!(!is_forbidden(&write), "a guest has broken the rule: {write:?}");
             for step in write.path.steps().iter().filter(|_| !write.is_removal) {
@@ -176,10 +176,10 @@ impl Oracle {
             }
         }
         let latest = Stamp::from_millis(cluster.now.wall_ms + MAX_DRIFT_MS + 1);
-        assert!(news.stamps().all(|stamp| stamp <= latest), "a guest has written a stamp from the future");
+        assert!(delta.stamps().all(|stamp| stamp <= latest), "a guest has written a stamp from the future");
         check_later_increments(cluster, engine.doc());
         assert!(!engine.is_partial(), "a state transfer is atomic");
-        if news.entries().iter().any(|(dot, _)| is_mallorys(*dot)) {
+        if delta.entries().iter().any(|(dot, _)| is_mallorys(*dot)) {
             check_quota(engine.doc());
         }
     }
@@ -200,7 +200,7 @@ impl Oracle {
                 }
             }
             let is_applied = dots(write.delta.dead()).all(|dot| !live.contains_key(&dot));
-            let may_be_lost = write.may_be_lost || write.page.is_none() && self.has_loss;
+            let may_be_lost = write.may_be_lost || write.tab.is_none() && self.has_loss;
             assert!(is_applied || may_be_lost, "write {number} has lost a removal");
         }
         let state = doc.to_delta();

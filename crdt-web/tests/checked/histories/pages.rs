@@ -9,7 +9,7 @@ use crdt_sync::proto::{Engine, Now, PeerId, UpdateError};
 use crdt_web::{Change, Client};
 
 use super::History;
-use super::cluster::{CLUSTER, MESSAGE, NAMES};
+use super::cluster::{CLUSTER, MESSAGE_BYTES, NAMES};
 use super::edits::Edit;
 use super::input::Input;
 use super::oracle::checks;
@@ -19,7 +19,7 @@ pub(super) const USERS: [&str; 3] = ["ann", "ann", "bob"];
 
 type Store = BTreeMap<String, Vec<u8>>;
 
-pub(super) struct Page {
+pub(super) struct Tab {
     pub(super) client: Client<Json>,
     pub(super) store: Store,
     pub(super) link: Option<(usize, PeerId)>,
@@ -31,7 +31,7 @@ pub(super) struct Page {
     unstored: Vec<usize>,
 }
 
-impl Page {
+impl Tab {
     pub(super) fn open(seed: [u8; 32], now: Now, store: Store) -> Self {
         let client = Client::open(CLUSTER, seed, now, store.clone().into_iter().collect()).unwrap();
         let (undo, unstored) = (UndoLog::new(), Vec::new());
@@ -84,23 +84,23 @@ impl Page {
 }
 
 impl History {
-    pub(super) fn edit_page(&mut self, index: usize, edit: Option<&Edit>) {
-        let page = &mut self.pages[index];
-        let before = page.client.doc().clone();
-        page.edit(edit, self.cluster.now).unwrap();
+    pub(super) fn edit_tab(&mut self, index: usize, edit: Option<&Edit>) {
+        let tab = &mut self.tabs[index];
+        let before = tab.client.doc().clone();
+        tab.edit(edit, self.cluster.now).unwrap();
         let (number, is_change) = (self.oracle.next_write(), Cell::new(false));
-        let delta = page.client.doc().difference(&before);
+        let delta = tab.client.doc().difference(&before);
         if delta.is_empty() {
             return;
         }
-        page.client.annotate(&|| {
+        tab.client.annotate(&|| {
             is_change.set(true);
             number.to_string()
         });
-        page.unstored.push(number);
-        self.oracle.wrote(Some((USERS[index], is_change.get())), &before, delta);
+        tab.unstored.push(number);
+        self.oracle.record_write(Some((USERS[index], is_change.get())), &before, delta);
         if edit.is_none() {
-            self.oracle.restored(page.undo.restored().clone());
+            self.oracle.record_undo(tab.undo.restored().clone());
         }
     }
 
@@ -109,38 +109,38 @@ impl History {
         let (link, now, user) = (self.cluster.new_link(), self.cluster.now, USERS[index]);
         let quota = if user == "bob" { self.bobs_quota } else { u64::MAX };
         self.cluster.hosts[host].engine.connected_checked(link, user, checks(quota), now);
-        let page = &mut self.pages[index];
-        page.client.connected(NAMES[host], page.clock(now));
-        page.link = Some((host, link));
+        let tab = &mut self.tabs[index];
+        tab.client.connected(NAMES[host], tab.clock(now));
+        tab.link = Some((host, link));
     }
 
     pub(super) fn disconnect(&mut self, index: usize) {
-        let page = &mut self.pages[index];
-        if let Some((host, link)) = page.link.take() {
+        let tab = &mut self.tabs[index];
+        if let Some((host, link)) = tab.link.take() {
             self.cluster.hosts[host].engine.disconnected(link, self.cluster.now);
-            page.client.disconnected(page.clock(self.cluster.now));
+            tab.client.disconnected(tab.clock(self.cluster.now));
         }
     }
 
     /// Delivers a tab's messages to its host, and at most `limit` messages back. Returns whether there were any.
-    pub(super) fn exchange(&mut self, index: usize, most: usize) -> bool {
-        let (page, now, mut is_busy) = (&mut self.pages[index], self.cluster.now, false);
-        let Some((host, link)) = page.link else { return false };
+    pub(super) fn exchange(&mut self, index: usize, limit: usize) -> bool {
+        let (tab, now, mut is_busy) = (&mut self.tabs[index], self.cluster.now, false);
+        let Some((host, link)) = tab.link else { return false };
         let engine = &mut self.cluster.hosts[host].engine;
-        while let Some(message) = page.client.next_message(page.clock(now)) {
+        while let Some(message) = tab.client.next_message(tab.clock(now)) {
             engine.handle_message(link, &message, now).unwrap();
             is_busy = true;
         }
-        for message in std::iter::from_fn(|| engine.poll_message(link, MESSAGE, now)).take(most) {
-            page.client.receive(&message, page.clock(now)).unwrap();
+        for message in std::iter::from_fn(|| engine.poll_message(link, MESSAGE_BYTES, now)).take(limit) {
+            tab.client.receive(&message, tab.clock(now)).unwrap();
             is_busy = true;
         }
-        if let Some(refused) = page.client.take_rebuilt() {
-            page.undo.clear();
-            refused.iter().for_each(|refused| self.oracle.refused(USERS[index], refused));
+        if let Some(refused) = tab.client.take_rebuilt() {
+            tab.undo.clear();
+            refused.iter().for_each(|refused| self.oracle.check_rejection(USERS[index], refused));
         }
-        if page.client.wants_rebuild().is_some() {
-            page.client.begin_rebuild(page.clock(now));
+        if tab.client.wants_rebuild().is_some() {
+            tab.client.begin_rebuild(tab.clock(now));
             self.connect(index, host);
             is_busy = true;
         }
@@ -149,34 +149,35 @@ impl History {
 
     pub(super) fn wait(&mut self, time: Duration) {
         let (ended, now) = (self.cluster.wait(time), self.cluster.now);
-        for index in 0..self.pages.len() {
-            let page = &mut self.pages[index];
-            let is_due = page.client.due_in(now) == Some(Duration::ZERO);
-            let has_failed = is_due && page.client.timeout(page.clock(now)).is_err();
-            if has_failed || page.link.is_some_and(|(_, link)| ended.contains(&link)) {
+        for index in 0..self.tabs.len() {
+            let tab = &mut self.tabs[index];
+            let is_due = tab.client.due_in(now) == Some(Duration::ZERO);
+            let has_failed = is_due && tab.client.timeout(tab.clock(now)).is_err();
+            if has_failed || tab.link.is_some_and(|(_, link)| ended.contains(&link)) {
                 self.disconnect(index);
             }
         }
     }
 
     /// Closes a tab and opens a new one. If `successor` is given, that tab takes over the store.
-    pub(super) fn close(&mut self, index: usize, heir: Option<usize>) {
+    pub(super) fn close(&mut self, index: usize, successor: Option<usize>) {
         self.disconnect(index);
-        let (now, mut store) = (self.cluster.now, std::mem::take(&mut self.pages[index].store));
-        self.oracle.may_lose(&self.pages[index].unstored);
-        if let Some(heir) = heir {
-            let (heir, entries) = (&mut self.pages[heir], std::mem::take(&mut store).into_iter().collect());
-            heir.client.merge(self.cluster.seed(), heir.clock(now), entries).unwrap();
-            while heir.save(true, now) {}
+        let (now, mut store) = (self.cluster.now, std::mem::take(&mut self.tabs[index].store));
+        self.oracle.allow_loss(&self.tabs[index].unstored);
+        if let Some(successor) = successor {
+            let (successor, entries) =
+                (&mut self.tabs[successor], std::mem::take(&mut store).into_iter().collect());
+            successor.client.merge(self.cluster.seed(), successor.clock(now), entries).unwrap();
+            while successor.save(true, now) {}
         }
-        self.pages[index] = Page::open(self.cluster.seed(), now, store);
+        self.tabs[index] = Tab::open(self.cluster.seed(), now, store);
     }
 
     /// Opens a copy of a tab with a corrupt outbox, and sends it invalid responses. The client must not panic.
-    pub(super) fn confuse(&mut self, index: usize, input: &mut Input<'_>) {
-        let (mut store, mut now, link) = (self.pages[index].store.clone(), self.cluster.now, PeerId(0));
+    pub(super) fn corrupt_tab(&mut self, index: usize, input: &mut Input<'_>) {
+        let (mut store, mut now, link) = (self.tabs[index].store.clone(), self.cluster.now, PeerId(0));
         let outbox = store.iter_mut().filter(|(key, _)| key.starts_with("outbox/"));
-        outbox.skip(input.below(4)).take(1).for_each(|(_, value)| input.damage(value));
+        outbox.skip(input.below(4)).take(1).for_each(|(_, value)| input.corrupt(value));
         let opened = Client::<Json>::open(CLUSTER, self.cluster.seed(), now, store.into_iter().collect());
         let Ok(mut client) = opened else { return };
         let config = self.cluster.hosts[0].engine.config().clone();
@@ -189,10 +190,10 @@ impl History {
                 version = version.or(message.first().copied());
                 let _ = host.handle_message(link, &message, now);
             }
-            for message in std::iter::from_fn(|| host.poll_message(link, MESSAGE, now)).take(2) {
+            for message in std::iter::from_fn(|| host.poll_message(link, MESSAGE_BYTES, now)).take(2) {
                 let _ = client.receive(&message, now);
             }
-            let _ = client.receive(&answers(version.unwrap_or(0), input), now);
+            let _ = client.receive(&response_frame(version.unwrap_or(0), input), now);
             let _ = client.try_update(now, |doc| doc.set_at("/x", 1));
             now = now.after(Duration::from_secs(1));
             let _ = client.timeout(now);
@@ -201,14 +202,14 @@ impl History {
 }
 
 /// Returns an *answers* frame with one arbitrary response.
-fn answers(version: u8, input: &mut Input<'_>) -> Vec<u8> {
+fn response_frame(version: u8, input: &mut Input<'_>) -> Vec<u8> {
     let number = input.pick::<&[u8]>(&[&[0], &[1], &[255, 255, 255, 255, 255, 255, 255, 255, 255, 1]]);
-    let answer = match input.below(7) as u8 {
+    let response = match input.below(7) as u8 {
         0 => [&[0, 1, b'u'], number].concat(),
         kind @ (1 | 2) => vec![kind],
         kind @ (3 | 4) => vec![kind, 1, input.byte()],
         5 => [&[5], number, &[input.byte() % 2]].concat(),
         _ => input.bytes(),
     };
-    [&[version, 31], &answer[..]].concat()
+    [&[version, 31], &response[..]].concat()
 }

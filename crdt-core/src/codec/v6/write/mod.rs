@@ -15,7 +15,7 @@ use hashbrown::HashTable;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{PLACES, STEP_BYTES, TEXT};
+use super::{POSITIONS, STEP_BYTES, TEXT};
 use crate::clock::{CausalContext, Stamp};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::dot::{Dot, ReplicaId};
@@ -41,19 +41,19 @@ pub struct Tree {
     /// The dots of all entries.
     live: CausalContext,
     /// The replicas of all referenced list items. The header must list them, even if they have no dot.
-    named: BTreeSet<ReplicaId>,
+    item_replicas: BTreeSet<ReplicaId>,
     /// The dot of the current entry.
     dot: Dot,
     /// The part that the current entry's route has reached.
-    at: u32,
+    cursor: u32,
     has_field: bool,
     /// The cost of the current route in the copy budget.
     route_bytes: u64,
     /// The cost of all routes in the copy budget. It must be at least the sum that `Parser::emit` charges, or
     /// the padding is too short and the decoder rejects valid data.
-    copied: u64,
+    copy_cost: u64,
     /// The approximate size of the entries in bytes, without their keys.
-    content: usize,
+    content_bytes: usize,
     key_bytes: usize,
     has_positions: bool,
 }
@@ -104,23 +104,23 @@ impl Tree {
             parts: vec![root],
             table: HashTable::new(),
             hasher: RandomState::default(),
-            bytes: Writer::checked(),
+            bytes: Writer::verifying(),
             sequences: Vec::new(),
             live: CausalContext::default(),
-            named: BTreeSet::new(),
+            item_replicas: BTreeSet::new(),
             dot: Dot::new(ReplicaId::from_u128(0), 0),
-            at: NONE,
+            cursor: NONE,
             has_field: false,
             route_bytes: 0,
-            copied: 0,
-            content: 0,
+            copy_cost: 0,
+            content_bytes: 0,
             key_bytes: 0,
             has_positions: true,
         }
     }
 
     /// Creates a tree with capacity for this many entries, because growing a large one would double its peak memory.
-    pub(in crate::codec) fn with_room(entries: usize) -> Self {
+    pub(in crate::codec) fn with_capacity(entries: usize) -> Self {
         let mut tree = Self::new();
         // Most entries of a large tree have a key, a field and a leaf. If the reservation fails, the tree grows on
         // demand.
@@ -133,19 +133,19 @@ impl Tree {
         Self { has_positions: false, ..Self::new() }
     }
 
-    pub(super) fn content(&self) -> usize {
-        self.content
+    pub(super) fn content_bytes(&self) -> usize {
+        self.content_bytes
     }
 
-    pub(super) fn estimate(&self) -> usize {
-        self.content + self.key_bytes + 2 * self.parts.len()
+    pub(super) fn estimated_size(&self) -> usize {
+        self.content_bytes + self.key_bytes + 2 * self.parts.len()
     }
 
     /// Begins the route of the next entry, which has `count` dots.
     pub(in crate::codec) fn begin(&mut self, dot: Dot, count: u64) -> &mut Self {
         self.live.insert_range(dot.replica, dot.seq, dot.seq + (count - 1));
         self.dot = dot;
-        self.at = NONE;
+        self.cursor = NONE;
         self.has_field = false;
         self.route_bytes = 0;
         self
@@ -194,7 +194,7 @@ impl Tree {
     /// Enters an item of a list.
     pub(crate) fn item(&mut self, item: Dot) {
         if self.enter(Label::Item(item)) && !item.is_name() {
-            self.named.insert(item.replica);
+            self.item_replicas.insert(item.replica);
         }
     }
 
@@ -214,19 +214,19 @@ impl Tree {
         let start = self.bytes.len();
         self.bytes.set_measured(ends_with_field && !self.has_field);
         encode(&mut self.bytes)?;
-        self.add(Label::Entry(self.dot, start..self.bytes.len()));
-        self.copied += self.route_bytes;
-        self.content += self.bytes.len() - start;
+        self.add_child(Label::Entry(self.dot, start..self.bytes.len()));
+        self.copy_cost += self.route_bytes;
+        self.content_bytes += self.bytes.len() - start;
         Ok(())
     }
 
     /// Ends the route with characters.
-    pub(crate) fn characters(&mut self, place: (&Path, bool), characters: &Characters) {
-        self.content += PIECE_BYTES + characters.as_str(&mut [0; 4]).len();
+    pub(crate) fn characters(&mut self, position: (&Path, bool), characters: &Characters) {
+        self.content_bytes += PIECE_BYTES + characters.as_str(&mut [0; 4]).len();
         if !self.has_positions {
             return;
         }
-        let (piece, elements) = self.element(TEXT, place, characters.len());
+        let (piece, elements) = self.element(TEXT, position, characters.len());
         let start = elements.text.len();
         elements.text.push_str(characters.as_str(&mut [0; 4]));
         let end = elements.text.len();
@@ -242,36 +242,36 @@ impl Tree {
             }
             _ => {
                 push_from_one(&mut elements.pieces, (piece, Content::Text(start..end)));
-                self.copied += self.route_bytes;
+                self.copy_cost += self.route_bytes;
             }
         }
     }
 
     /// Ends the route with the position of a new list item, or with the target position of a move.
-    pub(crate) fn place(&mut self, place: (&Path, bool), moved: Option<(Dot, Stamp)>) {
-        self.content += PIECE_BYTES + moved.map_or(0, |_| size_of::<Stamp>());
+    pub(crate) fn position(&mut self, place: (&Path, bool), moved: Option<(Dot, Stamp)>) {
+        self.content_bytes += PIECE_BYTES + moved.map_or(0, |_| size_of::<Stamp>());
         if !self.has_positions {
             return;
         }
-        let (piece, elements) = self.element(PLACES, place, 1);
+        let (piece, elements) = self.element(POSITIONS, place, 1);
         push_from_one(&mut elements.pieces, (piece, Content::Position(moved)));
-        self.named.extend(moved.filter(|(item, _)| !item.is_name()).map(|(item, _)| item.replica));
-        self.copied += self.route_bytes;
+        self.item_replicas.extend(moved.filter(|(item, _)| !item.is_name()).map(|(item, _)| item.replica));
+        self.copy_cost += self.route_bytes;
     }
 
     /// Returns the positions of the current entry, and the sequence at the end of its route.
     fn element(&mut self, kind: u8, (path, is_back): (&Path, bool), len: u64) -> (Piece, &mut Elements) {
         if self.enter(Label::Sequence(kind)) {
-            self.parts[self.at as usize].first = self.sequences.len() as u32;
+            self.parts[self.cursor as usize].first = self.sequences.len() as u32;
             self.sequences.push(Elements {
                 branches: Branches::EMPTY,
                 pieces: Vec::new(),
                 text: String::new(),
             });
         }
-        let elements = &mut self.sequences[self.parts[self.at as usize].first as usize];
+        let elements = &mut self.sequences[self.parts[self.cursor as usize].first as usize];
         let near = elements.pieces.last().map(|(piece, _)| piece.branch);
-        let branch = elements.branches.follow(path, Author::elsewhere(self.dot.replica), near);
+        let branch = elements.branches.intern_path(path, Author::unindexed(self.dot.replica), near);
         let first = self.dot.seq as i64;
         let last = (self.dot.seq + len - 1) as i64;
         (Piece { key: if is_back { -last } else { first }, branch, len: len as u32 }, elements)
@@ -280,7 +280,7 @@ impl Tree {
     /// Descends to the child with this label, creating it if necessary. Returns whether the child is new.
     fn enter(&mut self, label: Label) -> bool {
         self.route_bytes += STEP_BYTES;
-        let Self { parts, table, hasher, bytes, at, .. } = self;
+        let Self { parts, table, hasher, bytes, cursor: at, .. } = self;
         let hash = |parent: u32, label: &Label| match label {
             Label::Key(key) => hasher.hash_one((parent, &bytes.bytes()[key.clone()])),
             label => hasher.hash_one((parent, label)),
@@ -306,16 +306,16 @@ impl Tree {
             let rehash = |part: &u32| hash(parts[*part as usize].parent, &parts[*part as usize].label);
             table.insert_unique(hash(*at, &label), parts.len() as u32, rehash);
         }
-        self.at = self.add(label);
+        self.cursor = self.add_child(label);
         true
     }
 
     /// Appends a child to the current part.
-    fn add(&mut self, label: Label) -> u32 {
+    fn add_child(&mut self, label: Label) -> u32 {
         let new = self.parts.len() as u32;
-        self.parts.push(Part { label, parent: self.at, first: NONE, last: NONE, next: NONE });
-        match mem::replace(&mut self.parts[self.at as usize].last, new) {
-            NONE => self.parts[self.at as usize].first = new,
+        self.parts.push(Part { label, parent: self.cursor, first: NONE, last: NONE, next: NONE });
+        match mem::replace(&mut self.parts[self.cursor as usize].last, new) {
+            NONE => self.parts[self.cursor as usize].first = new,
             last => self.parts[last as usize].next = new,
         }
         new

@@ -10,12 +10,12 @@ use hashbrown::HashTable;
 use super::{Content, Elements, Label, NONE, Part, Tree};
 use crate::clock::CausalContext;
 use crate::codec::Writer;
-use crate::codec::front::fold;
+use crate::codec::front::front_encode;
 use crate::codec::head::encode_runs;
-use crate::codec::pieces::{Level, Writers, encode_start, zigzag};
+use crate::codec::pieces::{Level, ReplicaTable, encode_start, zigzag};
 use crate::codec::v6::{
-    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, V6,
-    stem,
+    BASE_BUDGET, BUDGET_PER_BYTE, ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, LONG_NAME, MIN_STEM_DEPTH, NAME,
+    SHORT_KEY, V6, stem,
 };
 use crate::dot::Dot;
 use crate::sequence::{ROOT, Step};
@@ -28,23 +28,23 @@ impl Tree {
         self.table = HashTable::new();
         let mut seen = mem::take(&mut self.live);
         seen.union_with(dead);
-        self.named.extend(seen.iter().map(|(id, _)| id));
+        self.item_replicas.extend(seen.iter().map(|(id, _)| id));
         let texts: usize = self.sequences.iter().map(|elements| elements.text.len()).sum();
         let mut out = Writer::with_capacity(64 + texts + self.parts.len() * 2);
         out.raw(&[V6]);
-        let stem = self.stem();
-        let steps = stem.iter().flat_map(|(at, way)| {
-            way.iter().map(|branch| self.sequences[*at].branches.nodes().link(*branch))
+        let stem = self.find_stem();
+        let steps = stem.iter().flat_map(|(index, stack)| {
+            stack.iter().map(|branch| self.sequences[*index].branches.nodes().link(*branch))
         });
         stem::encode(
             steps.map(|link| Step { after: link.after, rank: link.rank, owner: link.owner }),
             &mut out,
         );
-        out.number(self.named.len() as u64);
-        for id in &self.named {
+        out.number(self.item_replicas.len() as u64);
+        for id in &self.item_replicas {
             out.raw(id.as_bytes());
         }
-        for id in &self.named {
+        for id in &self.item_replicas {
             // The dots of entries may be listed too, if that saves runs.
             let both = dead.get(*id).zip(seen.get(*id));
             encode_runs(
@@ -52,36 +52,37 @@ impl Tree {
                 &mut out,
             );
         }
-        let writers = Writers::new(self.named.iter().copied().collect());
+        let writers = ReplicaTable::new(self.item_replicas.iter().copied().collect());
         let keys = BTreeMap::new();
-        let names = Names::default();
-        let mut to = Output { tree: &self, out, writers, stem, keys, names, dot: (0, 0), entry: &[] };
-        to.children(NONE);
-        let mut bytes = to.out.into_bytes();
+        let names = NameDictionary::default();
+        let mut output =
+            Output { tree: &self, out, writers, stem, keys, names, last_dot: (0, 0), last_entry: &[] };
+        output.write_children(NONE);
+        let mut bytes = output.out.into_bytes();
         // The decoder's copy budget grows with the input, so pad until it covers all routes. For example, 17
         // MiB of copies exceed the free 16 MiB by 1 MiB, and need an input of 4,096 bytes.
-        let least = self.copied.saturating_sub(FREE_BYTES).div_ceil(BYTES_PER_BYTE);
-        bytes.resize(bytes.len().max(usize::try_from(least).unwrap_or_default()), 0);
+        let min_len = self.copy_cost.saturating_sub(BASE_BUDGET).div_ceil(BUDGET_PER_BYTE);
+        bytes.resize(bytes.len().max(usize::try_from(min_len).unwrap_or_default()), 0);
         bytes
     }
 
     /// Returns the index of the sequence with the deepest piece, and the branches from the root to that piece. Returns
     /// `None` if no piece reaches `MIN_STEM_DEPTH`.
-    fn stem(&self) -> Option<(usize, Vec<u32>)> {
-        let mut deepest = (DEEP as u32 - 1, None);
-        for (at, Elements { branches, pieces, .. }) in self.sequences.iter().enumerate() {
+    fn find_stem(&self) -> Option<(usize, Vec<u32>)> {
+        let mut deepest = (MIN_STEM_DEPTH as u32 - 1, None);
+        for (index, Elements { branches, pieces, .. }) in self.sequences.iter().enumerate() {
             for (piece, _) in pieces {
                 if branches.nodes().depth(piece.branch) > deepest.0 {
-                    deepest = (branches.nodes().depth(piece.branch), Some((at, piece.branch)));
+                    deepest = (branches.nodes().depth(piece.branch), Some((index, piece.branch)));
                 }
             }
         }
-        let (at, last) = deepest.1?;
-        let nodes = self.sequences[at].branches.nodes();
+        let (index, last) = deepest.1?;
+        let nodes = self.sequences[index].branches.nodes();
         let parent = |branch: &u32| Some(nodes.link(*branch).parent).filter(|parent| *parent != ROOT);
-        let mut way: Vec<u32> = core::iter::successors(Some(nodes.main(last)), parent).collect();
-        way.reverse();
-        Some((at, way))
+        let mut stack: Vec<u32> = core::iter::successors(Some(nodes.main(last)), parent).collect();
+        stack.reverse();
+        Some((index, stack))
     }
 }
 
@@ -90,20 +91,20 @@ impl Tree {
 struct Output<'a> {
     tree: &'a Tree,
     out: Writer,
-    writers: Writers,
+    writers: ReplicaTable,
     stem: Option<(usize, Vec<u32>)>,
     keys: BTreeMap<&'a [u8], usize>,
-    names: Names,
+    names: NameDictionary,
     /// The replica index and sequence number of the previous dot.
-    dot: (usize, u64),
+    last_dot: (usize, u64),
     /// The previous entry, as the base for front coding.
-    entry: &'a [u8],
+    last_entry: &'a [u8],
 }
 
 /// The dictionary of long item names that list positions have introduced so far.
 #[derive(Default)]
-struct Names {
-    numbers: BTreeMap<u64, u64>,
+struct NameDictionary {
+    indices: BTreeMap<u64, u64>,
     count: u64,
     /// The index that was referenced last.
     last: u64,
@@ -112,29 +113,34 @@ struct Names {
 }
 
 impl<'a> Output<'a> {
-    fn children(&mut self, parent: u32) {
+    fn write_children(&mut self, parent: u32) {
         let tree = self.tree;
         let bytes = self.tree.bytes.bytes();
-        let mut at = tree.parts[parent as usize].first;
-        while at != NONE {
-            let Part { label, first, next, .. } = &tree.parts[at as usize];
-            let head = |number: u128, kind: u8| number * 16 + u128::from(kind * 2 + u8::from(*next == NONE));
+        let mut child = tree.parts[parent as usize].first;
+        while child != NONE {
+            let Part { label, first, next, .. } = &tree.parts[child as usize];
+            let header =
+                |number: u128, kind: u8| number * 16 + u128::from(kind * 2 + u8::from(*next == NONE));
             match label {
-                Label::Field(tag) => self.out.number(head((*tag).into(), FIELD)),
-                Label::Key(key) => self.key(&bytes[key.clone()], &head),
+                Label::Field(tag) => self.out.number(header((*tag).into(), FIELD)),
+                Label::Key(key) => self.write_key(&bytes[key.clone()], &header),
                 Label::Item(item) if item.is_name() => {
-                    let number = match self.names.numbers.get(&item.seq) {
+                    let number = match self.names.indices.get(&item.seq) {
                         Some(known) => {
                             2 * zigzag(known.wrapping_sub(mem::replace(&mut self.names.last, *known)) as i64)
                         }
                         None => 2 * item.seq + 1,
                     };
-                    self.out.number(head(number.into(), NAME));
+                    self.out.number(header(number.into(), NAME));
                 }
-                Label::Item(item) => self.dot(*item, &|number| head(number, ITEM)),
+                Label::Item(item) => self.write_dot(*item, &|number| header(number, ITEM)),
                 Label::Entry(dot, entry) => {
-                    self.dot(*dot, &|number| head(number, ENTRY));
-                    fold(mem::replace(&mut self.entry, &bytes[entry.clone()]), self.entry, &mut self.out);
+                    self.write_dot(*dot, &|number| header(number, ENTRY));
+                    front_encode(
+                        mem::replace(&mut self.last_entry, &bytes[entry.clone()]),
+                        self.last_entry,
+                        &mut self.out,
+                    );
                 }
                 Label::Sequence(kind) => {
                     let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
@@ -142,64 +148,69 @@ impl<'a> Output<'a> {
                     let has_names = elements.pieces.iter().any(|(_, content)| {
 matches!(content, Content::Position(Some((item, _))) if item.is_name())
 });
-                    self.out.number(head(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
-                    self.sequence(elements, &stem, has_names);
+                    self.out.number(header(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
+                    self.write_sequence(elements, &stem, has_names);
                 }
             }
             if !matches!(label, Label::Entry(..) | Label::Sequence(_)) {
-                self.children(at);
+                self.write_children(child);
             }
-            at = *next;
+            child = *next;
         }
     }
 
     /// Writes a dot as the difference from the previous one. `header` packs that difference into the first varint.
-    fn dot(&mut self, dot: Dot, head: &dyn Fn(u128) -> u128) {
+    fn write_dot(&mut self, dot: Dot, header: &dyn Fn(u128) -> u128) {
         let ids = &self.writers.ids;
-        let (last, seq) = self.dot;
-        let place = if ids[last] == dot.replica { last } else { ids.partition_point(|id| *id < dot.replica) };
-        self.out.number(head(
-            u128::from(zigzag(dot.seq.wrapping_sub(seq) as i64)) * 2 + u128::from(place != last),
+        let (last, seq) = self.last_dot;
+        let index = if ids[last] == dot.replica { last } else { ids.partition_point(|id| *id < dot.replica) };
+        self.out.number(header(
+            u128::from(zigzag(dot.seq.wrapping_sub(seq) as i64)) * 2 + u128::from(index != last),
         ));
-        if place != last {
-            self.out.number(place as u64);
+        if index != last {
+            self.out.number(index as u64);
         }
-        self.dot = (place, dot.seq);
+        self.last_dot = (index, dot.seq);
     }
 
-    fn sequence(&mut self, Elements { branches, pieces, text }: &Elements, stem: &[u32], has_names: bool) {
+    fn write_sequence(
+        &mut self,
+        Elements { branches, pieces, text }: &Elements,
+        stem: &[u32],
+        has_names: bool,
+    ) {
         let nodes = branches.nodes();
         // The branch stack starts at the end of the stem. Pieces that leave the stem later come first, so that no step
         // is written twice.
-        let mut shared = Vec::new();
+        let mut stem_depths = Vec::new();
         if !stem.is_empty() {
-            shared = vec![0; branches.len()];
+            stem_depths = vec![0; branches.len()];
             for branch in 1..branches.len() as u32 {
                 let depth = nodes.depth(branch) as usize;
                 let is_on_stem = stem.get(depth - 1) == Some(&nodes.main(branch));
-                shared[branch as usize] =
-                    if is_on_stem { depth } else { shared[nodes.link(branch).parent as usize] };
+                stem_depths[branch as usize] =
+                    if is_on_stem { depth } else { stem_depths[nodes.link(branch).parent as usize] };
             }
         }
         let mut pieces: Vec<_> = pieces.iter().collect();
         sort::stable_by(&mut pieces, |(one, _), (two, _)| {
-            let by_stem = shared.get(two.branch as usize).cmp(&shared.get(one.branch as usize));
+            let by_stem = stem_depths.get(two.branch as usize).cmp(&stem_depths.get(one.branch as usize));
             by_stem.then_with(|| nodes.compare(one.at(0), two.at(0)))
         });
         let level = |branch: &u32| Level::new(*branch, nodes.link(*branch).owner, &self.writers);
-        let mut way = stem.iter().map(level).collect();
+        let mut stack = stem.iter().map(level).collect();
         let mut characters = 0;
         self.out.number(pieces.len() as u64);
         for (piece, content) in &pieces {
-            encode_start(nodes, piece, &mut way, &mut self.writers, &mut self.out);
+            encode_start(nodes, piece, &mut stack, &mut self.writers, &mut self.out);
             characters += piece.len as usize;
             match content {
                 Content::Text(_) | Content::Position(None) => self.out.number(piece.len - 1),
                 Content::Position(Some((item, stamp))) if item.is_name() => {
-                    self.name(item.seq, stamp.to_bits())
+                    self.write_name(item.seq, stamp.to_bits())
                 }
                 Content::Position(Some((item, stamp))) => {
-                    self.dot(*item, &|number| (number + 1) << u8::from(has_names));
+                    self.write_dot(*item, &|number| (number + 1) << u8::from(has_names));
                     self.out.raw(&stamp.to_bits().to_be_bytes());
                 }
             }
@@ -215,20 +226,20 @@ matches!(content, Content::Position(Some((item, _))) if item.is_name())
     }
 
     /// Writes the item name and the timestamp of a move.
-    fn name(&mut self, name: u64, stamp: u64) {
+    fn write_name(&mut self, name: u64, stamp: u64) {
         self.out.number(2 * name + 1);
         self.out.number(zigzag(stamp.wrapping_sub(mem::replace(&mut self.names.stamp, stamp)) as i64));
         if name >= LONG_NAME {
-            self.names.numbers.insert(name, self.names.count);
+            self.names.indices.insert(name, self.names.count);
             self.names.count += 1;
         }
     }
 
-    fn key(&mut self, key: &'a [u8], head: &dyn Fn(u128, u8) -> u128) {
+    fn write_key(&mut self, key: &'a [u8], header: &dyn Fn(u128, u8) -> u128) {
         if let Some(number) = self.keys.get(key) {
-            return self.out.number(head(*number as u128, KNOWN_KEY));
+            return self.out.number(header(*number as u128, KNOWN_KEY));
         }
-        self.out.number(head(key.len() as u128, KEY));
+        self.out.number(header(key.len() as u128, KEY));
         self.out.raw(key);
         if key.len() < SHORT_KEY {
             self.keys.insert(key, self.keys.len());

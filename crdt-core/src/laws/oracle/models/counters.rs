@@ -16,13 +16,13 @@ fn accepted(past: &Past<BoundedEdit>) -> Vec<(usize, BoundedEdit)> {
         let author = past.event(number).by;
         let seen: Vec<_> =
             accepted.iter().copied().filter(|(earlier, _)| past.saw(number, *earlier)).collect();
-        let fits = match edit {
+        let has_rights = match edit {
             BoundedEdit::Add(_) => true,
             BoundedEdit::Sub(amount) | BoundedEdit::Transfer(_, amount) => {
-                i128::from(amount) <= held(past, &seen, author)
+                i128::from(amount) <= rights_of(past, &seen, author)
             }
         };
-        if fits {
+        if has_rights {
             accepted.push((number, edit));
         }
     }
@@ -31,15 +31,15 @@ fn accepted(past: &Past<BoundedEdit>) -> Vec<(usize, BoundedEdit)> {
 
 /// Returns a replica's rights: its additions and received rights, minus its subtractions and transferred
 /// rights.
-fn held(past: &Past<BoundedEdit>, accepted: &[(usize, BoundedEdit)], of: ReplicaId) -> i128 {
+fn rights_of(past: &Past<BoundedEdit>, accepted: &[(usize, BoundedEdit)], replica: ReplicaId) -> i128 {
     let mut rights = 0;
     for (number, edit) in accepted {
-        let by = past.event(*number).by;
+        let author = past.event(*number).by;
         rights += match *edit {
-            BoundedEdit::Add(amount) if by == of => i128::from(amount),
-            BoundedEdit::Sub(amount) if by == of => -i128::from(amount),
-            BoundedEdit::Transfer(to, amount) if to != by => {
-                i128::from(amount) * (i128::from(to == of) - i128::from(by == of))
+            BoundedEdit::Add(amount) if author == replica => i128::from(amount),
+            BoundedEdit::Sub(amount) if author == replica => -i128::from(amount),
+            BoundedEdit::Transfer(to, amount) if to != author => {
+                i128::from(amount) * (i128::from(to == replica) - i128::from(author == replica))
             }
             _ => 0,
         };
@@ -56,7 +56,7 @@ impl Specified for BoundedCounter {
             BoundedEdit::Sub(amount) => -i128::from(amount),
             BoundedEdit::Transfer(..) => 0,
         });
-        let holders = (1..5).map(ReplicaId::from_u128).map(|id| (id, held(past, &accepted, id) as u128));
-        (sum.sum::<i128>() as u128, holders.filter(|(_, held)| *held > 0).collect())
+        let holders = (1..5).map(ReplicaId::from_u128).map(|id| (id, rights_of(past, &accepted, id) as u128));
+        (sum.sum::<i128>() as u128, holders.filter(|(_, rights)| *rights > 0).collect())
     }
 }

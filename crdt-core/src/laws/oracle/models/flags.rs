@@ -16,7 +16,7 @@ impl Specified for EwFlag {
 /// observed it.
 impl Specified for DwFlag {
     fn expected(past: &Past<FlagEdit>) -> bool {
-        let left = |edit: FlagEdit| past.surviving(|_, _| true).any(|(_, act)| *act == Act::Edit(edit));
-        left(FlagEdit::Enable) && !left(FlagEdit::Disable)
+        let survives = |edit: FlagEdit| past.surviving(|_, _| true).any(|(_, act)| *act == Act::Edit(edit));
+        survives(FlagEdit::Enable) && !survives(FlagEdit::Disable)
     }
 }

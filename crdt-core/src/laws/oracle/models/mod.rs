@@ -28,8 +28,8 @@ impl<K: SampleKey> Specified for OrSet<K> {
             Act::Edit(SetEdit::Insert(element)) => Some((number, element)),
             _ => None,
         });
-        let left = inserted.filter(|(number, element)| !is_removed(past, *number, *element));
-        left.map(|(_, element)| element.clone()).collect()
+        let surviving = inserted.filter(|(number, element)| !is_removed(past, *number, *element));
+        surviving.map(|(_, element)| element.clone()).collect()
     }
 }
 
@@ -46,7 +46,7 @@ fn is_removed<K: SampleKey>(past: &Past<SetEdit<K>>, insertion: usize, element: 
 }
 
 /// Returns the sums of the additions and the subtractions that no reset has seen, and their number.
-fn count(past: &Past<CounterEdit>) -> (u128, u128, usize) {
+fn totals(past: &Past<CounterEdit>) -> (u128, u128, usize) {
     let is_reset = |act: &Act<CounterEdit>| matches!(act, Act::Reset | Act::Edit(CounterEdit::Reset));
     past.surviving(|_, act| is_reset(act)).fold((0, 0, 0), |(plus, minus, steps), (_, act)| match act {
         Act::Edit(CounterEdit::Add(amount @ 1..)) => (plus + u128::from(*amount), minus, steps + 1),
@@ -57,27 +57,27 @@ fn count(past: &Past<CounterEdit>) -> (u128, u128, usize) {
 
 impl Specified for GCounter {
     fn expected(past: &Past<CounterEdit>) -> (u128, bool) {
-        let (plus, _, steps) = count(past);
+        let (plus, _, steps) = totals(past);
         (plus, steps == 0)
     }
 }
 
 impl Specified for PnCounter {
     fn expected(past: &Past<CounterEdit>) -> (i128, bool) {
-        let (plus, minus, steps) = count(past);
+        let (plus, minus, steps) = totals(past);
         (plus as i128 - minus as i128, steps == 0)
     }
 }
 
 /// Returns the writes that no other write or removal has observed, descending by `(timestamp, writer)`.
 fn siblings<E>(past: &Past<E>) -> Vec<(usize, &Act<E>)> {
-    let mut left: Vec<_> = past.surviving(|_, _| true).collect();
-    left.sort_by_key(|(number, _)| core::cmp::Reverse(past.rank(*number)));
-    left
+    let mut surviving: Vec<_> = past.surviving(|_, _| true).collect();
+    surviving.sort_by_key(|(number, _)| core::cmp::Reverse(past.rank(*number)));
+    surviving
 }
 
 /// Returns the largest timestamp of the siblings.
-fn largest<E>(past: &Past<E>) -> Option<Stamp> {
+fn max_stamp<E>(past: &Past<E>) -> Option<Stamp> {
     let stamps = siblings(past).into_iter().map(|(number, _)| past.event(number).stamp);
     stamps.flatten().max()
 }
@@ -97,18 +97,18 @@ impl<V: Sample> Specified for LwwRegister<V> {
         base: &Past<RegisterEdit<V>>,
     ) -> Option<Option<Stamp>> {
         match edit {
-            RegisterEdit::Set(_) => Some(largest(base)),
+            RegisterEdit::Set(_) => Some(max_stamp(base)),
             RegisterEdit::Clear => None,
         }
     }
 }
 
 /// Returns the writes to one key. A removal is a write without a value.
-fn writes<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, of: &K) -> Past<Option<V>> {
+fn writes_to<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, target: &K) -> Past<Option<V>> {
     past.part(|number, act| match act {
-        Act::Edit(LwwMapEdit::Insert(key, value)) if key == of => Some(Act::Edit(Some(value.clone()))),
+        Act::Edit(LwwMapEdit::Insert(key, value)) if key == target => Some(Act::Edit(Some(value.clone()))),
         // The removal of an absent key writes nothing, so it has no timestamp.
-        Act::Edit(LwwMapEdit::Remove(key)) if key == of && past.event(number).stamp.is_some() => {
+        Act::Edit(LwwMapEdit::Remove(key)) if key == target && past.event(number).stamp.is_some() => {
             Some(Act::Edit(None))
         }
         Act::Reset => Some(Act::Reset),
@@ -117,18 +117,18 @@ fn writes<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, of: &K) -> Pas
 }
 
 /// Returns the values of the siblings, with the winner first. `None` is a removal.
-fn written<V: Clone>(past: &Past<Option<V>>) -> Vec<Option<V>> {
-    let written = siblings(past).into_iter().filter_map(|(_, act)| match act {
+fn sibling_values<V: Clone>(past: &Past<Option<V>>) -> Vec<Option<V>> {
+    let values = siblings(past).into_iter().filter_map(|(_, act)| match act {
         Act::Edit(value) => Some(value.clone()),
         Act::Reset => None,
     });
-    written.collect()
+    values.collect()
 }
 
 impl<K: SampleKey, V: Sample> Specified for LwwMap<K, V> {
     fn expected(past: &Past<LwwMapEdit<K, V>>) -> BTreeMap<K, Vec<Option<V>>> {
         let keys: BTreeSet<&K> = past.acts().filter_map(|(_, act)| written_key(act)).collect();
-        let shown = keys.into_iter().map(|key| (key.clone(), written(&writes(past, key))));
+        let shown = keys.into_iter().map(|key| (key.clone(), sibling_values(&writes_to(past, key))));
         shown
             .filter(|(_, siblings)| siblings.len() > 1 || siblings.first().is_some_and(Option::is_some))
             .collect()
@@ -144,10 +144,10 @@ impl<K: SampleKey, V: Sample> Specified for LwwMap<K, V> {
         base: &Past<LwwMapEdit<K, V>>,
     ) -> Option<Option<Stamp>> {
         match edit {
-            LwwMapEdit::Insert(key, _) => Some(largest(&writes(base, key))),
+            LwwMapEdit::Insert(key, _) => Some(max_stamp(&writes_to(base, key))),
             LwwMapEdit::Remove(key) => {
-                let present = written(&writes(now, key)).into_iter().next().flatten().is_some();
-                present.then(|| largest(&writes(base, key)))
+                let present = sibling_values(&writes_to(now, key)).into_iter().next().flatten().is_some();
+                present.then(|| max_stamp(&writes_to(base, key)))
             }
             LwwMapEdit::Clear => None,
         }
@@ -169,15 +169,15 @@ fn written_key<K, V>(act: &Act<LwwMapEdit<K, V>>) -> Option<&K> {
 
 /// Returns the history of the value under one key. A removal resets all edits that it has observed, if the key was
 /// present.
-fn below<K: SampleKey, S: Specified>(past: &Past<MapEdit<K, S::Edit>>, of: &K) -> Past<S::Edit> {
+fn key_history<K: SampleKey, S: Specified>(past: &Past<MapEdit<K, S::Edit>>, target: &K) -> Past<S::Edit> {
     past.part(|number, act| {
         let removes = match act {
-            Act::Edit(MapEdit::Entry(key, edit)) => return (key == of).then(|| Act::Edit(edit.clone())),
-            Act::Edit(MapEdit::Remove(key)) => key == of,
+            Act::Edit(MapEdit::Entry(key, edit)) => return (key == target).then(|| Act::Edit(edit.clone())),
+            Act::Edit(MapEdit::Remove(key)) => key == target,
             Act::Edit(MapEdit::Clear) | Act::Reset => true,
         };
-        let takes = removes && !S::is_absent(&below::<K, S>(&past.seen_by(number), of));
-        takes.then_some(Act::Reset)
+        let is_effective = removes && !S::is_absent(&key_history::<K, S>(&past.seen_by(number), target));
+        is_effective.then_some(Act::Reset)
     })
 }
 
@@ -190,7 +190,7 @@ impl<K: SampleKey, S: Specified<Crdt: Reset>> Specified for OrMap<K, S> {
                 _ => None,
             })
             .collect();
-        let pasts = keys.into_iter().map(|key| (key.clone(), below::<K, S>(past, key)));
+        let pasts = keys.into_iter().map(|key| (key.clone(), key_history::<K, S>(past, key)));
         let present = pasts.filter(|(_, past)| !S::is_absent(past));
         present.map(|(key, past)| (key, S::expected(&past))).collect()
     }
@@ -202,7 +202,7 @@ impl<K: SampleKey, S: Specified<Crdt: Reset>> Specified for OrMap<K, S> {
     ) -> Option<Option<Stamp>> {
         match edit {
             MapEdit::Entry(key, edit) => {
-                S::stamped_above(edit, &below::<K, S>(now, key), &below::<K, S>(base, key))
+                S::stamped_above(edit, &key_history::<K, S>(now, key), &key_history::<K, S>(base, key))
             }
             MapEdit::Remove(_) | MapEdit::Clear => None,
         }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 
 use super::super::Specified;
 use super::super::past::{Act, Past};
-use super::registers::given;
+use super::registers::effective_values;
 use crate::flag::DwFlag;
 use crate::laws::subject::SampleKey;
 use crate::laws::subjects::{FlagEdit, SetEdit};
@@ -20,16 +20,16 @@ impl<K: SampleKey> Specified for GSet<K> {
         let elements: BTreeSet<&K> = past.acts().filter_map(|(_, act)| element(act)).collect();
         elements
             .into_iter()
-            .filter(|of| !given(&about(past, *of), |_, _| false).is_empty())
+            .filter(|target| !effective_values(&element_history(past, *target), |_, _| false).is_empty())
             .cloned()
             .collect()
     }
 }
 
 /// Returns the insertions of one element, and all removals.
-fn about<K: SampleKey>(past: &Past<K>, of: &K) -> Past<K> {
+fn element_history<K: SampleKey>(past: &Past<K>, target: &K) -> Past<K> {
     past.part(|_, act| match act {
-        Act::Edit(inserted) if inserted != of => None,
+        Act::Edit(inserted) if inserted != target => None,
         act => Some(act.clone()),
     })
 }
@@ -43,14 +43,16 @@ fn element<K>(act: &Act<K>) -> Option<&K> {
 
 /// Returns the edits of one element as flag edits. A remove-wins set is equivalent to one disable-wins flag per
 /// element.
-fn said<K: SampleKey>(past: &Past<SetEdit<K>>, of: &K) -> Past<FlagEdit> {
+fn flag_history<K: SampleKey>(past: &Past<SetEdit<K>>, target: &K) -> Past<FlagEdit> {
     past.part(|number, act| {
-        let is_in = || DwFlag::expected(&said(&past.seen_by(number), of));
+        let is_present = || DwFlag::expected(&flag_history(&past.seen_by(number), target));
         match act {
-            Act::Edit(SetEdit::Insert(element)) => (element == of).then_some(Act::Edit(FlagEdit::Enable)),
-            Act::Edit(SetEdit::Remove(element)) => (element == of).then_some(Act::Edit(FlagEdit::Disable)),
-            Act::Edit(SetEdit::Clear) => is_in().then_some(Act::Edit(FlagEdit::Disable)),
-            Act::Reset => is_in().then_some(Act::Reset),
+            Act::Edit(SetEdit::Insert(element)) => (element == target).then_some(Act::Edit(FlagEdit::Enable)),
+            Act::Edit(SetEdit::Remove(element)) => {
+                (element == target).then_some(Act::Edit(FlagEdit::Disable))
+            }
+            Act::Edit(SetEdit::Clear) => is_present().then_some(Act::Edit(FlagEdit::Disable)),
+            Act::Reset => is_present().then_some(Act::Reset),
         }
     })
 }
@@ -61,6 +63,6 @@ impl<K: SampleKey> Specified for RwSet<K> {
             Act::Edit(SetEdit::Insert(element)) => Some(element),
             _ => None,
         });
-        inserted.filter(|element| DwFlag::expected(&said(past, element))).cloned().collect()
+        inserted.filter(|element| DwFlag::expected(&flag_history(past, element))).cloned().collect()
     }
 }

@@ -32,12 +32,12 @@ impl<'a> Reader<'a> {
         self.number_up_to(MAX_NUMBER)
     }
 
-    fn number_up_to(&mut self, most: u64) -> Result<u64> {
+    fn number_up_to(&mut self, max: u64) -> Result<u64> {
         let mut number = 0;
         for shift in (0..56).step_by(7) {
             let byte = self.byte()?;
             number |= u64::from(byte & 127) << shift;
-            if byte < 128 && number <= most {
+            if byte < 128 && number <= max {
                 return Ok(number);
             }
         }
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips a value at this depth, and returns its tag.
-    pub(super) fn value(&mut self, depth: usize) -> Result<u8> {
+    pub(super) fn skip_value(&mut self, depth: usize) -> Result<u8> {
         let tag = self.byte()?;
         match tag {
             // true, false, null and undefined
@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
                     if tag == OBJECT {
                         self.string()?;
                     }
-                    self.value(depth + 1)?;
+                    self.skip_value(depth + 1)?;
                 }
             }
             _ => return Err(Error::Invalid("a value has an unknown tag")),
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the bytes that were read since an earlier copy of this reader.
-    pub(super) fn since(self, start: Self) -> &'a [u8] {
+    pub(super) fn consumed_since(self, start: Self) -> &'a [u8] {
         &start.0[..start.0.len() - self.0.len()]
     }
 
@@ -120,18 +120,18 @@ pub(crate) fn check_json(json: &str) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn put_numbers(to: &mut Vec<u8>, numbers: &[u64]) {
+pub(crate) fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     for mut number in numbers.iter().copied() {
         while number > 127 {
-            to.push(number as u8 | 128);
+            out.push(number as u8 | 128);
             number >>= 7;
         }
-        to.push(number as u8);
+        out.push(number as u8);
     }
 }
 
 /// Appends bytes with their length.
-pub(crate) fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
-    put_numbers(to, &[bytes.len() as u64]);
-    to.extend_from_slice(bytes);
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_numbers(out, &[bytes.len() as u64]);
+    out.extend_from_slice(bytes);
 }

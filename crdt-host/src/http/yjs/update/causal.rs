@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::ranges::{Ranges, Vector, covering};
-use super::run::{Cutter, Id, Place, Run};
+use super::run::{Id, Position, Run, RunSplitter};
 
 /// The causally closed part of a union: the runs whose earlier clocks, neighbours and parents are in that part too.
 #[derive(Default)]
@@ -18,9 +18,9 @@ pub(crate) struct Frontier {
 
 impl Frontier {
     /// Adds `delta` to the union. If that unblocks earlier runs, returns all runs that the frontier has passed.
-    pub(crate) fn add(&mut self, union: &mut Ranges, news: Ranges) -> Option<Ranges> {
-        let spans: Vec<_> = news.runs.iter().map(|(id, run)| (*id, run.len)).collect();
-        union.add(news);
+    pub(crate) fn add(&mut self, union: &mut Ranges, delta: Ranges) -> Option<Ranges> {
+        let spans: Vec<_> = delta.runs.iter().map(|(id, run)| (*id, run.len)).collect();
+        union.add(delta);
         let starts = self.advance(union, spans.iter().map(|(id, _)| id.client).collect());
         let passed: u128 = starts.iter().map(|(client, start)| u128::from(self.end(*client) - start)).sum();
         let new = spans.iter().filter(|(id, _)| self.has(*id)).map(|(_, len)| u128::from(*len));
@@ -60,11 +60,11 @@ impl Frontier {
             while let Some((id, run)) = covering(&union.runs, next)
                 && self.has(next)
             {
-                let mut cutter = Cutter::new(id, run);
+                let mut splitter = RunSplitter::new(id, run);
                 if id < next {
-                    cutter.cut(next.clock);
+                    splitter.take_until(next.clock);
                 }
-                passed.runs.insert(next, cutter.cut(id.clock + run.len));
+                passed.runs.insert(next, splitter.take_until(id.clock + run.len));
                 next.clock = id.clock + run.len;
             }
         }
@@ -81,9 +81,9 @@ impl Frontier {
 }
 
 fn dependencies(run: &Run) -> impl Iterator<Item = Id> {
-    let ids = match run.place {
-        Place::Between(left, right) => [left, right],
-        Place::In(parent, _) => [parent, None],
+    let ids = match run.position {
+        Position::Between(left, right) => [left, right],
+        Position::InParent(parent, _) => [parent, None],
     };
     ids.into_iter().flatten()
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::bytes::{Reader, Result, put_numbers};
-use super::ranges::{Ranges, Vector, covering, pieces};
-use super::run::{Cutter, GAP, GONE, Id, Place, Run};
+use super::ranges::{Ranges, Vector, covering, segments};
+use super::run::{COLLECTED, GAP, Id, Position, Run, RunSplitter};
 
 const NO_REMOVALS: &[u8] = &[0];
 
@@ -38,16 +38,16 @@ impl Ranges {
         let mut orphans = HashMap::new();
         for (id, run) in &self.runs {
             let skipped = known.get(&id.client).map_or(0, |end| end.saturating_sub(id.clock));
-            let mut cutter = Cutter::new(*id, run);
+            let mut splitter = RunSplitter::new(*id, run);
             if (1..run.len).contains(&skipped) {
-                cutter.cut(id.clock + skipped);
+                splitter.take_until(id.clock + skipped);
             }
             for (start, end, is_dropped) in
-                pieces(dropped, id.at(id.clock + skipped), run.len.saturating_sub(skipped))
+                segments(dropped, id.at(id.clock + skipped), run.len.saturating_sub(skipped))
             {
-                let piece = match cutter.cut(end) {
+                let piece = match splitter.take_until(end) {
                     piece if !is_dropped => piece,
-                    piece if self.is_orphan(*id, &mut orphans) => Run::placeless(GONE, piece.len),
+                    piece if self.is_orphan(*id, &mut orphans) => Run::without_position(COLLECTED, piece.len),
                     piece => piece.without_content(),
                 };
                 append(&mut sections, start, piece);
@@ -55,42 +55,42 @@ impl Ranges {
         }
         // Yjs writes the highest client first.
         sections.reverse();
-        let mut to = write(sections, &[]);
-        self.write_removals(&mut to);
-        to
+        let mut out = write(sections, &[]);
+        self.write_removals(&mut out);
+        out
     }
 
-    fn write_removals(&self, to: &mut Vec<u8>) {
+    fn write_removals(&self, out: &mut Vec<u8>) {
         let all: Vec<_> = self.removed.iter().collect();
         let clients: Vec<_> = all.chunk_by(|one, two| one.0.client == two.0.client).collect();
-        put_numbers(to, &[clients.len() as u64]);
+        put_numbers(out, &[clients.len() as u64]);
         for intervals in clients.into_iter().rev() {
-            put_numbers(to, &[intervals[0].0.client, intervals.len() as u64]);
+            put_numbers(out, &[intervals[0].0.client, intervals.len() as u64]);
             for (id, len) in intervals {
-                put_numbers(to, &[id.clock, **len]);
+                put_numbers(out, &[id.clock, **len]);
             }
         }
     }
 
     /// Returns whether this union proves that the parent of a run is removed. A gap or a cycle of neighbours proves nothing.
-    fn is_orphan(&self, mut at: Id, known: &mut HashMap<Id, bool>) -> bool {
+    fn is_orphan(&self, mut at: Id, cache: &mut HashMap<Id, bool>) -> bool {
         let mut path = Vec::new();
         let is_orphan = loop {
             let Some((id, run)) = covering(&self.runs, at) else { break false };
-            if let Some(is_orphan) = known.get(&id) {
+            if let Some(is_orphan) = cache.get(&id) {
                 break *is_orphan;
             }
-            known.insert(id, false);
+            cache.insert(id, false);
             path.push(id);
-            match run.place {
-                Place::Between(Some(next), _) | Place::Between(None, Some(next)) => at = next,
-                Place::Between(None, None) => break true,
-                Place::In(parent, _) => {
+            match run.position {
+                Position::Between(Some(next), _) | Position::Between(None, Some(next)) => at = next,
+                Position::Between(None, None) => break true,
+                Position::InParent(parent, _) => {
                     break parent.is_some_and(|parent| covering(&self.removed, parent).is_some());
                 }
             }
         };
-        known.extend(path.into_iter().map(|id| (id, is_orphan)));
+        cache.extend(path.into_iter().map(|id| (id, is_orphan)));
         is_orphan
     }
 }
@@ -98,7 +98,7 @@ impl Ranges {
 impl Section {
     fn push(&mut self, id: Id, run: Run) {
         if self.end < id.clock {
-            self.push(id.at(self.end), Run::placeless(GAP, id.clock - self.end));
+            self.push(id.at(self.end), Run::without_position(GAP, id.clock - self.end));
         }
         self.end += run.len;
         if let Some(run) = self.last.join(id, run) {
@@ -116,25 +116,25 @@ impl Section {
 ///
 /// This holds only if the client has no more than its state vector announced. If a local copy loads later, Yjs
 /// immediately applies the pieces that follow that copy, without their removals.
-pub(crate) fn split(difference: &[u8], most: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>)> {
-    let mut from = Reader(difference);
+pub(crate) fn split(difference: &[u8], max_bytes: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>)> {
+    let mut reader = Reader(difference);
     let mut starts = Vec::new();
     let mut pieces = Vec::new();
     let mut sections = Vec::new();
     let mut written = Vec::new();
-    for _ in 0..from.count()? {
-        let runs = from.count()?;
-        let first = Id { client: from.number()?, clock: from.number()? };
+    for _ in 0..reader.count()? {
+        let runs = reader.count()?;
+        let first = Id { client: reader.number()?, clock: reader.number()? };
         let mut id = first;
         for _ in 0..runs {
-            let run = Run::read(&mut from, id)?;
+            let run = Run::read(&mut reader, id)?;
             let end = id.end(run.len)?;
-            let mut cutter = Cutter::new(id, &run);
+            let mut splitter = RunSplitter::new(id, &run);
             while id.clock < end && run.kind != GAP {
-                let part = cutter.cut_bytes(if id == first { 1 } else { most.div_ceil(16) })?;
+                let part = splitter.take_bytes(if id == first { 1 } else { max_bytes.div_ceil(16) })?;
                 let before = written.len();
                 part.write(&mut written);
-                if written.len() > most && !sections.is_empty() {
+                if written.len() > max_bytes && !sections.is_empty() {
                     pieces.push(write(std::mem::take(&mut sections), NO_REMOVALS));
                     written.drain(..before);
                 }
@@ -147,7 +147,7 @@ pub(crate) fn split(difference: &[u8], most: usize) -> Result<(Vec<Vec<u8>>, Vec
     }
     pieces.push(write(sections, NO_REMOVALS));
     pieces.reverse();
-    Ok((pieces, write(starts, from.0)))
+    Ok((pieces, write(starts, reader.0)))
 }
 
 fn append(sections: &mut Vec<Section>, id: Id, run: Run) {
@@ -164,13 +164,13 @@ fn append(sections: &mut Vec<Section>, id: Id, run: Run) {
 }
 
 fn write(sections: Vec<Section>, removals: &[u8]) -> Vec<u8> {
-    let mut to = Vec::new();
-    put_numbers(&mut to, &[sections.len() as u64]);
+    let mut out = Vec::new();
+    put_numbers(&mut out, &[sections.len() as u64]);
     for Section { first, count, bytes, last, .. } in sections {
-        put_numbers(&mut to, &[count, first.client, first.clock]);
-        to.extend(bytes);
-        last.write(&mut to);
+        put_numbers(&mut out, &[count, first.client, first.clock]);
+        out.extend(bytes);
+        last.write(&mut out);
     }
-    to.extend_from_slice(removals);
-    to
+    out.extend_from_slice(removals);
+    out
 }

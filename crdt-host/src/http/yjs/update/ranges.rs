@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::bytes::{Error, Reader, Result};
-use super::run::{Cutter, GAP, GONE, Id, REMOVED, Run};
+use super::run::{COLLECTED, GAP, Id, REMOVED, Run, RunSplitter};
 
 /// A Yjs state vector: for each client, the end of its contiguous clocks from 0.
 pub(crate) type Vector = BTreeMap<u64, u64>;
@@ -35,21 +35,22 @@ impl Span for u64 {
 
 impl Ranges {
     /// Decodes an update with at most `max_ranges` runs and intervals.
-    pub(crate) fn read(bytes: &[u8], most: usize) -> Result<Self> {
-        let mut from = Reader(bytes);
+    pub(crate) fn read(bytes: &[u8], max_ranges: usize) -> Result<Self> {
+        let mut reader = Reader(bytes);
         let mut ranges = Self::default();
         let mut clients = HashSet::new();
-        let check = |ranges: &Self| if ranges.len() > most { Err(Error::TooManyRanges) } else { Ok(()) };
-        for _ in 0..from.count()? {
-            let runs = from.count()?;
-            let mut id = Id { client: from.number()?, clock: from.number()? };
+        let check =
+            |ranges: &Self| if ranges.len() > max_ranges { Err(Error::TooManyRanges) } else { Ok(()) };
+        for _ in 0..reader.count()? {
+            let runs = reader.count()?;
+            let mut id = Id { client: reader.number()?, clock: reader.number()? };
             if !clients.insert(id.client) {
                 return Err(Error::Invalid("a client is listed twice"));
             }
             for _ in 0..runs {
-                let run = Run::read(&mut from, id)?;
+                let run = Run::read(&mut reader, id)?;
                 let end = id.end(run.len)?;
-                if matches!(run.kind, GONE | REMOVED) {
+                if matches!(run.kind, COLLECTED | REMOVED) {
                     ranges.remove(id, end);
                 }
                 if run.kind != GAP {
@@ -59,44 +60,44 @@ impl Ranges {
                 check(&ranges)?;
             }
         }
-        for _ in 0..from.count()? {
-            let client = from.number()?;
-            for _ in 0..from.count()? {
-                let id = Id { client, clock: from.number()? };
-                ranges.remove(id, id.end(from.number()?)?);
+        for _ in 0..reader.count()? {
+            let client = reader.number()?;
+            for _ in 0..reader.count()? {
+                let id = Id { client, clock: reader.number()? };
+                ranges.remove(id, id.end(reader.number()?)?);
                 check(&ranges)?;
             }
         }
-        from.finish().map(|()| ranges)
+        reader.finish().map(|()| ranges)
     }
 
     /// Adds ranges that do not overlap this union, as returned by [`news`](Self::news).
-    pub(crate) fn add(&mut self, news: Self) {
-        for (id, run) in news.runs {
+    pub(crate) fn add(&mut self, delta: Self) {
+        for (id, run) in delta.runs {
             self.insert(id, run);
         }
-        for (id, len) in news.removed {
+        for (id, len) in delta.removed {
             self.remove(id, id.clock + len);
         }
     }
 
     /// Returns the part of another union that this one lacks.
     pub(crate) fn news(&self, other: &Self) -> Self {
-        let mut news = Self::default();
+        let mut delta = Self::default();
         for (id, run) in &other.runs {
-            let mut cutter = Cutter::new(*id, run);
-            for (start, end, is_known) in pieces(&self.runs, *id, run.len) {
-                let piece = cutter.cut(end);
+            let mut splitter = RunSplitter::new(*id, run);
+            for (start, end, is_known) in segments(&self.runs, *id, run.len) {
+                let piece = splitter.take_until(end);
                 if !is_known {
-                    news.runs.insert(start, piece);
+                    delta.runs.insert(start, piece);
                 }
             }
         }
         for (id, len) in &other.removed {
-            let unknown = pieces(&self.removed, *id, *len).filter(|(.., is_known)| !is_known);
-            news.removed.extend(unknown.map(|(start, end, _)| (start, end - start.clock)));
+            let unknown = segments(&self.removed, *id, *len).filter(|(.., is_known)| !is_known);
+            delta.removed.extend(unknown.map(|(start, end, _)| (start, end - start.clock)));
         }
-        news
+        delta
     }
 
     /// Returns the number of runs and intervals.
@@ -115,8 +116,8 @@ impl Ranges {
 
     pub(crate) fn has_removed_content(&self) -> bool {
         self.runs.iter().any(|(id, run)| {
-            !matches!(run.kind, GONE | REMOVED)
-                && pieces(&self.removed, *id, run.len).any(|(.., is_removed)| is_removed)
+            !matches!(run.kind, COLLECTED | REMOVED)
+                && segments(&self.removed, *id, run.len).any(|(.., is_removed)| is_removed)
         })
     }
 
@@ -166,7 +167,7 @@ pub(super) fn covering<S: Span>(spans: &BTreeMap<Id, S>, id: Id) -> Option<(Id, 
 }
 
 /// Splits a range at span boundaries. Yields the start and end of each segment, and whether a span covers it.
-pub(super) fn pieces<S: Span>(
+pub(super) fn segments<S: Span>(
     spans: &BTreeMap<Id, S>,
     mut at: Id,
     len: u64,

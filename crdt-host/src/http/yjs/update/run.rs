@@ -6,9 +6,9 @@
 use super::bytes::{Error, OBJECT, Reader, Result, check_json, put_bytes, put_numbers};
 
 /// Garbage-collected content of a removed parent (`GC` in Yjs). It has no neighbours either.
-pub(super) const GONE: u8 = 0;
+pub(super) const COLLECTED: u8 = 0;
 pub(super) const REMOVED: u8 = 1;
-const OLD_VALUES: u8 = 2;
+const LEGACY_VALUES: u8 = 2;
 const BYTES: u8 = 3;
 const TEXT: u8 = 4;
 const EMBED: u8 = 5;
@@ -35,17 +35,17 @@ pub(super) struct Run {
     pub(super) len: u64,
     pub(super) kind: u8,
     has_key: bool,
-    pub(super) place: Place,
+    pub(super) position: Position,
     /// Validated bytes, without the length of a text or the count of values.
     content: Vec<u8>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Place {
+pub(super) enum Position {
     /// The left and the right neighbour. Only [`COLLECTED`] and [`GAP`] have neither.
     Between(Option<Id>, Option<Id>),
     /// The parent's id, unless it is a root type, and the encoded parent and key.
-    In(Option<Id>, Box<[u8]>),
+    InParent(Option<Id>, Box<[u8]>),
 }
 
 impl Id {
@@ -62,8 +62,8 @@ impl Id {
 
     /// Reads the id of a neighbour or parent of the run at `self`. Rejects a later id of the same client, for which Yjs
     /// would throw.
-    fn read_other(self, from: &mut Reader<'_>) -> Result<Self> {
-        let other = Self { client: from.number()?, clock: from.number()? };
+    fn read_reference(self, reader: &mut Reader<'_>) -> Result<Self> {
+        let other = Self { client: reader.number()?, clock: reader.number()? };
         if other.client == self.client && other.clock >= self.clock {
             return Err(Error::Invalid("a neighbour or parent is not older than its run"));
         }
@@ -73,18 +73,18 @@ impl Id {
 
 impl Run {
     /// Returns a run of the kind [`COLLECTED`] or [`GAP`].
-    pub(super) fn placeless(kind: u8, len: u64) -> Self {
-        Self { len, kind, has_key: false, place: Place::Between(None, None), content: Vec::new() }
+    pub(super) fn without_position(kind: u8, len: u64) -> Self {
+        Self { len, kind, has_key: false, position: Position::Between(None, None), content: Vec::new() }
     }
 
-    pub(super) fn read(from: &mut Reader<'_>, id: Id) -> Result<Self> {
-        let head = from.byte()?;
-        let run = match head & 31 {
-            kind @ (GONE | GAP) => Self::placeless(kind, from.number()?),
+    pub(super) fn read(reader: &mut Reader<'_>, id: Id) -> Result<Self> {
+        let header = reader.byte()?;
+        let run = match header & 31 {
+            kind @ (COLLECTED | GAP) => Self::without_position(kind, reader.number()?),
             kind => {
-                let place = read_place(from, head, id)?;
-                let (len, content) = read_content(from, kind)?;
-                Self { len, kind, has_key: head & HAS_KEY != 0, place, content: content.to_vec() }
+                let position = read_position(reader, header, id)?;
+                let (len, content) = read_content(reader, kind)?;
+                Self { len, kind, has_key: header & HAS_KEY != 0, position, content: content.to_vec() }
             }
         };
         if run.len == 0 { Err(Error::Invalid("a run has no clocks")) } else { Ok(run) }
@@ -92,9 +92,9 @@ impl Run {
 
     /// Appends the run that begins at the next clock, `id`. Returns that run if it must stay separate.
     pub(super) fn join(&mut self, id: Id, next: Self) -> Option<Self> {
-        let continues = matches!(self.kind, REMOVED | TEXT | VALUES | OLD_VALUES)
+        let continues = matches!(self.kind, REMOVED | TEXT | VALUES | LEGACY_VALUES)
             && next.neighbours() == (Some(id.at(id.clock - 1)), self.neighbours().1);
-        if (self.kind, self.has_key) != (next.kind, next.has_key) || !(continues || self.kind == GONE) {
+        if (self.kind, self.has_key) != (next.kind, next.has_key) || !(continues || self.kind == COLLECTED) {
             return Some(next);
         }
         self.len += next.len;
@@ -106,75 +106,75 @@ impl Run {
         Self { kind: REMOVED, content: Vec::new(), ..self }
     }
 
-    pub(super) fn write(&self, to: &mut Vec<u8>) {
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
         let (left, right) = self.neighbours();
         let key = if self.has_key { HAS_KEY } else { 0 };
-        to.push(self.kind | key | left.map_or(0, |_| HAS_LEFT) | right.map_or(0, |_| HAS_RIGHT));
+        out.push(self.kind | key | left.map_or(0, |_| HAS_LEFT) | right.map_or(0, |_| HAS_RIGHT));
         for id in left.into_iter().chain(right) {
-            put_numbers(to, &[id.client, id.clock]);
+            put_numbers(out, &[id.client, id.clock]);
         }
-        if let Place::In(_, bytes) = &self.place {
-            to.extend_from_slice(bytes);
+        if let Position::InParent(_, bytes) = &self.position {
+            out.extend_from_slice(bytes);
         }
         match self.kind {
-            TEXT => return put_bytes(to, &self.content),
-            GONE | GAP | REMOVED | VALUES | OLD_VALUES => put_numbers(to, &[self.len]),
+            TEXT => return put_bytes(out, &self.content),
+            COLLECTED | GAP | REMOVED | VALUES | LEGACY_VALUES => put_numbers(out, &[self.len]),
             _ => {}
         }
-        to.extend_from_slice(&self.content);
+        out.extend_from_slice(&self.content);
     }
 
     fn neighbours(&self) -> (Option<Id>, Option<Id>) {
-        if let Place::Between(left, right) = self.place { (left, right) } else { (None, None) }
+        if let Position::Between(left, right) = self.position { (left, right) } else { (None, None) }
     }
 }
 
 /// Splits a run into consecutive pieces in a single pass.
-pub(super) struct Cutter<'a> {
+pub(super) struct RunSplitter<'a> {
     run: &'a Run,
     id: Id,
     /// The first remaining clock.
     clock: u64,
     rest: Reader<'a>,
     /// Whether the last split has divided a surrogate pair. Each half becomes U+FFFD, as in Yjs.
-    has_half: bool,
+    split_surrogate: bool,
 }
 
-impl<'a> Cutter<'a> {
+impl<'a> RunSplitter<'a> {
     pub(super) fn new(id: Id, run: &'a Run) -> Self {
-        Self { run, id, clock: id.clock, rest: Reader(&run.content), has_half: false }
+        Self { run, id, clock: id.clock, rest: Reader(&run.content), split_surrogate: false }
     }
 
     /// Returns the next piece, which ends before the clock `end`.
-    pub(super) fn cut(&mut self, end: u64) -> Run {
+    pub(super) fn take_until(&mut self, end: u64) -> Run {
         let Self { run, id, clock, rest, .. } = *self;
         let len = end - clock;
         self.clock = end;
         let content = match run.kind {
             _ if len == run.len => return run.clone(),
-            TEXT => self.text(len),
-            VALUES | OLD_VALUES => {
+            TEXT => self.take_text(len),
+            VALUES | LEGACY_VALUES => {
                 skip_values(&mut self.rest, run.kind, len).expect("the content was checked");
-                self.rest.since(rest).to_vec()
+                self.rest.consumed_since(rest).to_vec()
             }
             _ => Vec::new(),
         };
-        let place = match clock == id.clock || run.kind == GONE {
-            true => run.place.clone(),
-            false => Place::Between(Some(id.at(clock - 1)), run.neighbours().1),
+        let position = match clock == id.clock || run.kind == COLLECTED {
+            true => run.position.clone(),
+            false => Position::Between(Some(id.at(clock - 1)), run.neighbours().1),
         };
-        Run { len, place, content, ..*run }
+        Run { len, position, content, ..*run }
     }
 
     /// Returns the next piece, which ends with the character or value that reaches `bytes` of content.
-    pub(super) fn cut_bytes(&mut self, bytes: usize) -> Result<Run> {
+    pub(super) fn take_bytes(&mut self, bytes: usize) -> Result<Run> {
         let kind = self.run.kind;
-        if self.rest.0.len() <= bytes || !matches!(kind, TEXT | VALUES | OLD_VALUES) {
-            return Ok(self.cut(self.id.clock + self.run.len));
+        if self.rest.0.len() <= bytes || !matches!(kind, TEXT | VALUES | LEGACY_VALUES) {
+            return Ok(self.take_until(self.id.clock + self.run.len));
         }
         let mut ahead = self.rest;
         let mut end = self.clock;
-        while ahead.since(self.rest).len() < bytes {
+        while ahead.consumed_since(self.rest).len() < bytes {
             if kind == TEXT {
                 let len = ahead.0[0].leading_ones().max(1) as usize;
                 ahead.0 = &ahead.0[len..];
@@ -184,81 +184,85 @@ impl<'a> Cutter<'a> {
             }
             end += 1;
         }
-        Ok(self.cut(end))
+        Ok(self.take_until(end))
     }
 
-    fn text(&mut self, mut units: u64) -> Vec<u8> {
-        const HALF: &[u8] = "\u{fffd}".as_bytes();
-        let before = if self.has_half { HALF } else { &[] };
-        units -= u64::from(std::mem::take(&mut self.has_half));
+    fn take_text(&mut self, mut units: u64) -> Vec<u8> {
+        const REPLACEMENT: &[u8] = "\u{fffd}".as_bytes();
+        let before = if self.split_surrogate { REPLACEMENT } else { &[] };
+        units -= u64::from(std::mem::take(&mut self.split_surrogate));
         let mut len = 0;
         while units > 0 {
             let bytes = self.rest.0[len].leading_ones().max(1) as usize;
-            self.has_half = bytes == 4 && units == 1;
+            self.split_surrogate = bytes == 4 && units == 1;
             units = units.saturating_sub(if bytes == 4 { 2 } else { 1 });
             len += bytes;
         }
         let (text, rest) = self.rest.0.split_at(len);
         self.rest.0 = rest;
-        if self.has_half { [before, &text[..len - 4], HALF].concat() } else { [before, text].concat() }
+        if self.split_surrogate {
+            [before, &text[..len - 4], REPLACEMENT].concat()
+        } else {
+            [before, text].concat()
+        }
     }
 }
 
-fn read_place(from: &mut Reader<'_>, head: u8, id: Id) -> Result<Place> {
-    if head & (HAS_LEFT | HAS_RIGHT) != 0 {
-        let left = if head & HAS_LEFT != 0 { Some(id.read_other(from)?) } else { None };
-        let right = if head & HAS_RIGHT != 0 { Some(id.read_other(from)?) } else { None };
-        return Ok(Place::Between(left, right));
+fn read_position(reader: &mut Reader<'_>, header: u8, id: Id) -> Result<Position> {
+    if header & (HAS_LEFT | HAS_RIGHT) != 0 {
+        let left = if header & HAS_LEFT != 0 { Some(id.read_reference(reader)?) } else { None };
+        let right = if header & HAS_RIGHT != 0 { Some(id.read_reference(reader)?) } else { None };
+        return Ok(Position::Between(left, right));
     }
-    let start = *from;
-    let parent = match from.number()? {
-        0 => Some(id.read_other(from)?),
-        1 => from.string().map(|_| None)?,
+    let start = *reader;
+    let parent = match reader.number()? {
+        0 => Some(id.read_reference(reader)?),
+        1 => reader.string().map(|_| None)?,
         _ => return Err(Error::Invalid("a parent has an unknown form")),
     };
-    if head & HAS_KEY != 0 {
-        from.string()?;
+    if header & HAS_KEY != 0 {
+        reader.string()?;
     }
-    Ok(Place::In(parent, from.since(start).into()))
+    Ok(Position::InParent(parent, reader.consumed_since(start).into()))
 }
 
 /// Returns the number of clocks, and the content.
-fn read_content<'a>(from: &mut Reader<'a>, kind: u8) -> Result<(u64, &'a [u8])> {
-    let len = if matches!(kind, REMOVED | VALUES | OLD_VALUES) { from.number()? } else { 1 };
-    let start = *from;
+fn read_content<'a>(reader: &mut Reader<'a>, kind: u8) -> Result<(u64, &'a [u8])> {
+    let len = if matches!(kind, REMOVED | VALUES | LEGACY_VALUES) { reader.number()? } else { 1 };
+    let start = *reader;
     match kind {
         REMOVED => {}
-        TEXT => return from.string().map(|text| (text.encode_utf16().count() as u64, text.as_bytes())),
-        VALUES | OLD_VALUES => skip_values(from, kind, len)?,
-        BYTES => _ = from.bytes()?,
-        EMBED => check_json(from.string()?)?,
+        TEXT => return reader.string().map(|text| (text.encode_utf16().count() as u64, text.as_bytes())),
+        VALUES | LEGACY_VALUES => skip_values(reader, kind, len)?,
+        BYTES => _ = reader.bytes()?,
+        EMBED => check_json(reader.string()?)?,
         FORMAT => {
-            from.string()?;
-            check_json(from.string()?)?;
+            reader.string()?;
+            check_json(reader.string()?)?;
         }
-        CONTAINER => match from.number()? {
+        CONTAINER => match reader.number()? {
             // An element or a hook of XML has a name.
-            3 | 5 => _ = from.string()?,
+            3 | 5 => _ = reader.string()?,
             0..=6 => {}
             _ => return Err(Error::Invalid("a container has an unknown type")),
         },
         SUBDOCUMENT => {
-            from.string()?;
-            if from.value(0)? != OBJECT {
+            reader.string()?;
+            if reader.skip_value(0)? != OBJECT {
                 return Err(Error::Invalid("the options of a subdocument are no object"));
             }
         }
         _ => return Err(Error::Invalid("a run has an unknown kind")),
     }
-    Ok((len, from.since(start)))
+    Ok((len, reader.consumed_since(start)))
 }
 
-fn skip_values(from: &mut Reader<'_>, kind: u8, count: u64) -> Result<()> {
+fn skip_values(reader: &mut Reader<'_>, kind: u8, count: u64) -> Result<()> {
     for _ in 0..count {
         if kind == VALUES {
-            from.value(0)?;
+            reader.skip_value(0)?;
         } else {
-            let json = from.string()?;
+            let json = reader.string()?;
             if json != "undefined" {
                 check_json(json)?;
             }

@@ -17,13 +17,13 @@ fn union(updates: &[&[u8]]) -> Ranges {
 }
 
 #[test]
-fn a_cut_replaces_half_a_character() {
+fn a_split_surrogate_pair_becomes_a_replacement_character() {
     let rest = union(&[TEXT]).difference(&[(9, 2)].into(), Removed::Dropped);
     assert_eq!(rest, [1, 1, 9, 2, 132, 9, 1, 4, 239, 191, 189, b'b', 0]);
 }
 
 #[test]
-fn a_run_behind_a_gap_travels_and_joins_when_the_gap_is_filled() {
+fn a_run_after_a_gap_is_sent_and_joins_when_the_gap_is_filled() {
     let key = |clock, letter| [1, 1, 9, clock, 132, 9, clock - 1, 1, letter, 0];
     let open = union(&[TEXT, &key(5, b'd')]);
     assert_eq!(open.vector(), [(9, 4)].into());
@@ -72,7 +72,7 @@ fn each_limit_holds_exactly() {
     let nested = |depth| [&[1, 1, 9, 0, 8, 1, 1, b't', 1], &[117, 1].repeat(depth)[..], &[126, 0]].concat();
     assert_eq!([128, 129].map(|depth| Ranges::read(&nested(depth), 1).is_ok()), [true, false]);
     assert_eq!(
-        [2, 1].map(|most| Ranges::read(&[0, 1, 9, 2, 0, 1, 2, 1], most).err()),
+        [2, 1].map(|limit| Ranges::read(&[0, 1, 9, 2, 0, 1, 2, 1], limit).err()),
         [None, Some(Error::TooManyRanges)]
     );
     assert!((0..TEXT.len()).all(|len| Ranges::read(&TEXT[..len], 1).is_err()));

@@ -14,7 +14,7 @@ struct Lamp {
 }
 
 #[test]
-fn an_old_deadline_hides_no_document_whose_life_was_extended() {
+fn a_document_that_expired_in_the_backup_is_recovered_if_its_expiry_was_extended() {
     let (old, site) = (Site::new(&[]), Site::new(&[]));
     let file = old.dir.join("backup");
     old.host.change("PUT /documents/carts/open", r#"["tea"]"#);
@@ -23,18 +23,18 @@ fn an_old_deadline_hides_no_document_whose_life_was_extended() {
     }
     old.expect(&["backup", &file], 0, "");
     site.host.change("PUT /documents/carts/extended?expires=3600", "[]");
-    let deadline = site.deadline("carts/extended");
+    let expiry = site.expiry("carts/extended");
     until("the carts expire", || old.host.get("/documents") == json!(["carts/open"]));
 
     let plan = "different carts/extended\nleft out carts/gone: it has expired\nmissing carts/open\n";
     let summary = "1 missing, 1 different, 0 equal; 2 written, 0 failed; 1 left out\n";
     site.expect(&["recover", &file, "carts/*"], 0, plan);
     site.expect(&["recover", &file, "carts/*", "--write"], 0, &format!("{plan}{summary}"));
-    assert_eq!((site.get("carts/extended"), site.deadline("carts/extended")), (json!(["tea"]), deadline));
+    assert_eq!((site.get("carts/extended"), site.expiry("carts/extended")), (json!(["tea"]), expiry));
     site.expect(&["recover", &file, "carts/gone", "--write"], 1, "left out carts/gone: it has expired");
 
     site.expect(&["recover", &file, "carts/extended", "--write", "--prefix", "old/"], 0, "1 written");
-    assert!(site.deadline("old/carts/extended").abs_diff(deadline) < 60);
+    assert!(site.expiry("old/carts/extended").abs_diff(expiry) < 60);
     assert_eq!(site.host.get("/documents"), json!(["carts/extended", "carts/open", "old/carts/extended"]));
 }
 

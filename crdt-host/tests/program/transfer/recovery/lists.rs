@@ -29,13 +29,13 @@ fn check(site: &Site, cases: &[Case], kinds: &Value, options: &[&str]) -> String
         site.put(name, &json!({"items": []}), kinds);
         site.put(name, &json!({"items": present, "damage": true}), kinds);
     }
-    let refused = cases.iter().filter(|case| case.3.is_none()).count();
+    let rejected = cases.iter().filter(|case| case.3.is_none()).count();
     let command = [&["recover", &file, "*", "--write"], options].concat();
     let mut output = String::new();
-    for written in [cases.len() - refused, 0] {
+    for written in [cases.len() - rejected, 0] {
         output =
-            site.expect(&command, (refused > 0).into(), &format!("; {written} written, {refused} failed"));
-        assert_eq!(output.matches("no unique id tells").count(), refused, "{output}");
+            site.expect(&command, (rejected > 0).into(), &format!("; {written} written, {rejected} failed"));
+        assert_eq!(output.matches("no unique id tells").count(), rejected, "{output}");
         for (name, _, present, recovered) in cases {
             let expected = match recovered {
                 Some(items) => json!({"items": items}),
@@ -49,7 +49,7 @@ fn check(site: &Site, cases: &[Case], kinds: &Value, options: &[&str]) -> String
 
 /// Returns test cases for a list whose items are identified by `field`. Some can be recovered only if `field` is known
 /// to be the id.
-fn changes(field: &str, is_id: bool) -> Vec<Case> {
+fn list_cases(field: &str, is_id: bool) -> Vec<Case> {
     let list = |items: &[_]| products(field, items);
     let old = [("tea", 4, 10), ("cup", 9, 20)];
     let case = |name, present: &[_], [tea, cup]: [u16; 2], is_certain: bool| {
@@ -71,19 +71,19 @@ fn changes(field: &str, is_id: bool) -> Vec<Case> {
 }
 
 #[test]
-fn an_item_keeps_the_stock_of_its_id() {
-    check(&Site::new(&[]), &changes("id", true), &json!({"/items/*/left": "stock"}), &[]);
+fn bounded_counters_in_items_are_matched_by_id() {
+    check(&Site::new(&[]), &list_cases("id", true), &json!({"/items/*/left": "stock"}), &[]);
 }
 
 #[test]
-fn an_item_without_an_id_keeps_its_stock_only_if_that_is_no_guess() {
-    let output = check(&Site::new(&[]), &changes("sku", false), &json!({"/items/*/left": "stock"}), &[]);
+fn an_item_without_an_id_keeps_its_counter_only_if_the_match_is_unambiguous() {
+    let output = check(&Site::new(&[]), &list_cases("sku", false), &json!({"/items/*/left": "stock"}), &[]);
     assert!(output.contains(REMEDY), "{output}");
 }
 
 #[test]
 fn kinds_name_the_id_field_for_the_plan_and_for_the_write() {
-    let mut cases = changes("sku", true);
+    let mut cases = list_cases("sku", true);
     let item = |sku, left| json!([{"id": 1, "sku": sku, "left": left}]);
     cases.push(("other-id", item("cup", 20), item("pot", 500), Some(item("cup", 0))));
     let options = [
@@ -97,17 +97,17 @@ fn kinds_name_the_id_field_for_the_plan_and_for_the_write() {
 }
 
 #[test]
-fn a_host_with_a_rules_file_gets_the_same_stock() {
+fn kinds_from_a_rules_file_give_the_same_results() {
     let dir = Dir::new();
     let file = dir.join("rules.json");
     let kinds = json!({"/items": {"id": "sku"}, "/items/*/left": "stock"});
     fs::write(&file, json!({"documents": {"*": {"kinds": kinds}}}).to_string()).unwrap();
-    check(&Site::new(&["--rules", &file]), &changes("sku", false), &json!({}), &[]);
-    check(&Site::new(&["--rules", &file]), &changes("sku", true), &json!({}), &BY_SKU);
+    check(&Site::new(&["--rules", &file]), &list_cases("sku", false), &json!({}), &[]);
+    check(&Site::new(&["--rules", &file]), &list_cases("sku", true), &json!({}), &BY_SKU);
 }
 
 #[test]
-fn inner_lists_maps_and_bare_stocks_keep_their_numbers() {
+fn bounded_counters_in_nested_lists_and_maps_keep_their_values() {
     let hall = |name, rows: &[_]| json!({"name": name, "rows": products("id", rows)});
     let halls = |[a, b, c]: [u16; 3]| {
         json!([hall("big", &[("a", 1, a), ("b", 1, b)]), hall("small", &[("a", 1, c)])])
@@ -143,7 +143,7 @@ fn inner_lists_maps_and_bare_stocks_keep_their_numbers() {
 }
 
 #[test]
-fn kinds_reach_an_inner_list_by_each_form_of_step() {
+fn kinds_select_a_nested_list_by_wildcard_index_or_id() {
     let hall = |row| json!([{"id": 7, "rows": products("sku", &[row])}]);
     for step in ["*", "0", "id=7"] {
         let ids = json!({format!("/items/{step}/rows"): {"id": "sku"}}).to_string();

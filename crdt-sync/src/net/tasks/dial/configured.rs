@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::net::env::{self, spread_below};
+use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::{DialTarget, Phase};
-use crate::net::link::table::GOOD_LINK;
-use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, establish, serve};
+use crate::net::link::peer_table::{DialPhase, DialTarget};
+use crate::net::link::table::STABLE_LINK_AGE;
+use crate::net::tasks::handshake::{Established, ExpectedPeer, HandshakeError, establish, serve};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::net::transport::socket::is_out_of_reach;
 use crate::proto::backoff::Backoff;
@@ -25,43 +25,43 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
     let mut changes = hub.link_changes();
     let mut retries = hub.retries();
     let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
-    if hub.few_links && hub.links().peers.is_further(target) {
+    if hub.few_links && hub.links().peers.is_additional(target) {
         // Usually the first address of a host name is enough.
-        sleep(spread_below(HEAD_START)).await;
+        sleep(jitter(HEAD_START)).await;
     }
     while !hub.is_stopping() {
         changes.mark_unchanged();
         retries.mark_unchanged();
-        let Some((known, address)) = locate(&hub, target) else { return };
-        if !wants(&hub, target, &known) {
+        let Some((snapshot, address)) = target_snapshot(&hub, target) else { return };
+        if !should_dial(&hub, target, &snapshot) {
             // The peer was reachable, so the next attempt after a lost link is fast.
             backoff.reset();
-            set_phase(&hub, target, Phase::Idle);
+            set_phase(&hub, target, DialPhase::Idle);
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
-                () = known.moved.notified() => {}
+                () = snapshot.wake.notified() => {}
             }
             continue;
         }
-        let begun = env::instant();
-        let own = attempt(&hub, target, address, known.expected).await == Some(Close::Own);
-        if begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max) {
+        let started_at = env::instant();
+        let is_self = attempt(&hub, target, address, snapshot.expected).await == Some(Close::SelfDial);
+        if started_at.elapsed() >= STABLE_LINK_AGE.min(hub.net.dial_backoff_max) {
             backoff.reset();
         }
         // This node's address may later belong to another node, so keep retrying at the maximum backoff.
-        let pause = if own { hub.net.dial_backoff_max } else { backoff.failed() };
-        if own && known.phase != Phase::Own {
-            tracing::info!(peer = %known.host, %address, "peer address leads to this node");
+        let delay = if is_self { hub.net.dial_backoff_max } else { backoff.next_delay() };
+        if is_self && snapshot.phase != DialPhase::Local {
+            tracing::info!(peer = %snapshot.host, %address, "peer address leads to this node");
         }
-        set_phase(&hub, target, if own { Phase::Own } else { Phase::Pausing });
+        set_phase(&hub, target, if is_self { DialPhase::Local } else { DialPhase::Backoff });
         // Signals that arrived during the attempt also interrupt the backoff.
         let retry_now = async {
             tokio::select! {
                 _ = retries.changed() => {}
-                () = known.moved.notified() => {}
+                () = snapshot.wake.notified() => {}
             }
         };
-        if timeout(spread_below(pause), retry_now).await.is_ok() {
+        if timeout(jitter(delay), retry_now).await.is_ok() {
             backoff.reset();
         }
     }
@@ -69,15 +69,15 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
 
 /// Dials a former peer once, unless it is linked already or the application removed it. If this fails, the peer
 /// has to dial.
-pub(in crate::net) async fn call(hub: Arc<Hub>, name: String, address: SocketAddr) {
+pub(in crate::net) async fn redial_once(hub: Arc<Hub>, name: String, address: SocketAddr) {
     if hub.is_linked(Some(&name), None) || hub.links().peers.is_removed(&name) {
         return;
     }
-    let under_way = UnderWay::begin(&hub);
-    let greeted = reach(&hub, address, ExpectedPeer::Member(&name)).await;
-    drop(under_way);
-    match greeted {
-        Ok(greeted) => drop(serve(&hub, greeted, None).await),
+    let dial_guard = DialGuard::begin(&hub);
+    let result = connect(&hub, address, ExpectedPeer::Member(&name)).await;
+    drop(dial_guard);
+    match result {
+        Ok(established) => drop(serve(&hub, established, None).await),
         Err(failed) => {
             tracing::debug!(peer = %name, %address, error = %failed.error, "former peer not reached");
             hub.links().counts.dials_failed += 1;
@@ -92,19 +92,19 @@ async fn attempt(
     address: SocketAddr,
     expected: Option<String>,
 ) -> Option<Close> {
-    set_phase(hub, target, Phase::Dialling);
-    let under_way = UnderWay::begin(hub);
-    let expected_peer = expected.as_deref().map_or(ExpectedPeer::Anybody, ExpectedPeer::Configured);
-    let greeted = reach(hub, address, expected_peer).await;
-    drop(under_way);
-    match greeted {
-        Ok(greeted) => {
-            hub.links().peers.found(target, &greeted.name);
-            serve(hub, greeted, None).await.err()
+    set_phase(hub, target, DialPhase::Dialling);
+    let dial_guard = DialGuard::begin(hub);
+    let expected_peer = expected.as_deref().map_or(ExpectedPeer::Any, ExpectedPeer::Configured);
+    let result = connect(hub, address, expected_peer).await;
+    drop(dial_guard);
+    match result {
+        Ok(established) => {
+            hub.links().peers.record_name(target, &established.name);
+            serve(hub, established, None).await.err()
         }
         Err(failed) => {
-            if failed.close == Some(Close::Own) {
-                hub.links().peers.found(target, &hub.name);
+            if failed.close == Some(Close::SelfDial) {
+                hub.links().peers.record_name(target, &hub.name);
             } else {
                 dial_failed(hub, target, Some(address), failed.name, failed.error);
             }
@@ -114,11 +114,11 @@ async fn attempt(
 }
 
 /// Connects to `address` and performs the handshake.
-pub(in crate::net) async fn reach(
+pub(in crate::net) async fn connect(
     hub: &Hub,
     address: SocketAddr,
     expected_peer: ExpectedPeer<'_>,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<Established, HandshakeError> {
     let listen = hub.address();
     let explain =
         |error| if is_out_of_reach(listen, address) { LinkError::OutOfReach { listen } } else { error };
@@ -133,9 +133,9 @@ pub(in crate::net) async fn reach(
 }
 
 /// Counts a dial attempt as in progress, until dropped.
-pub(in crate::net) struct UnderWay<'a>(&'a Hub);
+pub(in crate::net) struct DialGuard<'a>(&'a Hub);
 
-impl<'a> UnderWay<'a> {
+impl<'a> DialGuard<'a> {
     pub(in crate::net) fn begin(hub: &'a Hub) -> Self {
         let counts = &mut hub.links().counts;
         counts.dialled += 1;
@@ -144,14 +144,14 @@ impl<'a> UnderWay<'a> {
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for DialGuard<'_> {
     fn drop(&mut self) {
         self.0.links().counts.dialling -= 1;
     }
 }
 
 /// Returns a target and its address.
-fn locate(hub: &Hub, target: u64) -> Option<(DialTarget, SocketAddr)> {
+fn target_snapshot(hub: &Hub, target: u64) -> Option<(DialTarget, SocketAddr)> {
     let target = hub.links().peers.target(target).cloned()?;
     let address = target.address?;
     Some((target, address))
@@ -159,16 +159,16 @@ fn locate(hub: &Hub, target: u64) -> Option<(DialTarget, SocketAddr)> {
 
 /// Returns whether the node should dial a target. With `few_links`, one link is enough to discover all members, so
 /// other targets are dialled only on request.
-fn wants(hub: &Hub, number: u64, target: &DialTarget) -> bool {
-    if hub.is_barred(target.name.as_deref()) {
+fn should_dial(hub: &Hub, number: u64, target: &DialTarget) -> bool {
+    if hub.is_blocked(target.name.as_deref()) {
         return false;
     }
     let mut links = hub.links();
-    let is_visit = links.peers.take_visit(number);
-    !links.reach(target) && (is_visit || !hub.few_links || links.live.is_empty())
+    let is_requested = links.peers.take_dial_request(number);
+    !links.is_connected(target) && (is_requested || !hub.few_links || links.live.is_empty())
 }
 
-pub(in crate::net) fn set_phase(hub: &Hub, target: u64, phase: Phase) {
+pub(in crate::net) fn set_phase(hub: &Hub, target: u64, phase: DialPhase) {
     if let Some(target) = hub.links().peers.target_mut(target) {
         target.phase = phase;
     }
@@ -184,16 +184,16 @@ pub(in crate::net) fn dial_failed(
 ) {
     let mut links = hub.links();
     links.counts.dials_failed += 1;
-    let news = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
+    let host_if_new = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
     drop(links);
     let at = address.map(tracing::field::display);
-    match news {
+    match host_if_new {
         Some(peer) => tracing::warn!(%peer, address = at, %error, "peer unreachable, retrying"),
         None => tracing::debug!(number = target, %error, "dialling failed again"),
     }
     if let (Some(address), Some(name)) = (address, name)
-        && error.is_refusal()
+        && error.needs_attention()
     {
-        hub.report(&name, address, error);
+        hub.report_error(&name, address, error);
     }
 }

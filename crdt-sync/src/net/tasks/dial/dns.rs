@@ -9,9 +9,9 @@ use tokio::time::sleep_until;
 
 use super::configured;
 use super::configured::dial;
-use crate::net::env::{self, spread_below};
+use crate::net::env::{self, jitter};
 use crate::net::hub::{Hub, spawn};
-use crate::net::link::peer_table::Phase;
+use crate::net::link::peer_table::DialPhase;
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
 use crate::proto::backoff::Backoff;
@@ -19,7 +19,7 @@ use crate::proto::backoff::Backoff;
 /// Resolves a target's host name in a loop, and spawns a dial task for each new address.
 ///
 /// If a lookup fails, the node continues to dial the known addresses.
-pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
+pub(in crate::net) async fn resolve_loop(hub: Arc<Hub>, target: u64, host: String) {
     let mut changes = hub.link_changes();
     let mut retries = hub.retries();
     let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
@@ -27,32 +27,32 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
         changes.mark_unchanged();
         retries.mark_unchanged();
         let found = look_up(&hub, &host).await.unwrap_or_default();
-        let found = usable(&found, hub.address());
+        let found = usable_addresses(&found, hub.address());
         if found.is_empty() {
-            unresolved(&hub, target);
+            record_unresolved(&hub, target);
         } else {
-            let begun = hub.links().peers.locate(target, &found);
-            for new_target in begun {
+            let new_targets = hub.links().peers.update_addresses(target, &found);
+            for new_target in new_targets {
                 spawn(&hub, dial(hub.clone(), new_target));
             }
         }
-        let was_complete = hub.links().reach_all(target);
-        let pause = if was_complete { hub.net.dial_backoff_max } else { backoff.failed() };
-        let due = env::instant() + spread_below(pause);
+        let was_connected = hub.links().all_connected(target);
+        let delay = if was_connected { hub.net.dial_backoff_max } else { backoff.next_delay() };
+        let due = env::instant() + jitter(delay);
         loop {
             let is_over = tokio::select! {
                 () = sleep_until(due) => true,
                 _ = retries.changed() => true,
                 // A disconnected peer may come back at another address.
                 changed = changes.changed() => {
-                    changed.is_err() || hub.is_stopping() || was_complete != hub.links().reach_all(target)
+                    changed.is_err() || hub.is_stopping() || was_connected != hub.links().all_connected(target)
                 }
             };
             if is_over {
                 break;
             }
         }
-        if was_complete && !hub.links().reach_all(target) {
+        if was_connected && !hub.links().all_connected(target) {
             backoff.reset();
         }
     }
@@ -70,9 +70,9 @@ pub(in crate::net) async fn look_up(hub: &Hub, host: &str) -> io::Result<Vec<Soc
 
 /// Returns the addresses that a socket bound to `local` can send to. If none is usable, returns all of them, so that
 /// the dial attempt reports the cause.
-pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
-    let own = canonical(own);
-    let takes_both = own.is_ipv6() && own.ip().is_unspecified();
+pub(in crate::net) fn usable_addresses(found: &[SocketAddr], local: SocketAddr) -> Vec<SocketAddr> {
+    let local = canonical(local);
+    let is_dual_stack = local.is_ipv6() && local.ip().is_unspecified();
     let mut all: Vec<SocketAddr> = Vec::new();
     for address in found.iter().copied().map(canonical) {
         if !all.contains(&address) {
@@ -80,16 +80,16 @@ pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<Socke
         }
     }
     let (usable, others): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|address| takes_both || own.is_ipv4() == address.is_ipv4());
+        all.into_iter().partition(|address| is_dual_stack || local.is_ipv4() == address.is_ipv4());
     if usable.is_empty() { others } else { usable }
 }
 
 /// Records a failed lookup if no lookup of the host has succeeded yet.
-fn unresolved(hub: &Hub, target: u64) {
+fn record_unresolved(hub: &Hub, target: u64) {
     let is_known = hub.links().peers.target(target).is_none_or(|target| target.address.is_some());
     if !is_known {
         hub.links().counts.dialled += 1;
-        configured::set_phase(hub, target, Phase::Pausing);
+        configured::set_phase(hub, target, DialPhase::Backoff);
         configured::dial_failed(hub, target, None, None, LinkError::Unresolved);
     }
 }
@@ -131,16 +131,16 @@ mod tests {
     }
 
     async fn until(what: &str, condition: impl Fn() -> bool) {
-        let entry = async {
+        let poll = async {
             while !condition() {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        assert!(timeout(LIMIT, entry).await.is_ok(), "in vain: {what}");
+        assert!(timeout(LIMIT, poll).await.is_ok(), "in vain: {what}");
     }
 
     /// Returns a bound socket that never responds, and its address.
-    fn nobody() -> (std::net::UdpSocket, SocketAddr) {
+    fn dead_address() -> (std::net::UdpSocket, SocketAddr) {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
         (socket, address)
@@ -149,7 +149,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn nodes_that_share_one_name_are_all_linked_though_one_address_is_dead() {
         let ca = Ca::generate("test").unwrap();
-        let (_silent, dead) = nobody();
+        let (_silent, dead) = dead_address();
         let mut pods = Vec::new();
         for name in ["a", "b", "c"] {
             pods.push(start(&ca, name, "127.0.0.1:0").await);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_host_that_moves_is_found_at_its_new_address_and_keeps_its_line() {
+    async fn a_moved_host_is_found_again_and_keeps_its_status_entry() {
         let ca = Ca::generate("test").unwrap();
         let (here, there) = (start(&ca, "a", "127.0.0.1:0").await, start(&ca, "b", "127.0.0.1:0").await);
         resolve(&here, &[there.local_addr()]);
@@ -236,12 +236,12 @@ mod tests {
     #[test]
     fn only_addresses_that_the_socket_can_reach_are_dialled() {
         let found = addresses(&["[::1]:1", "127.0.0.1:1", "[::ffff:127.0.0.1]:1", "[2001:db8::1]:1"]);
-        let at = |own: &str| usable(&found, own.parse().unwrap());
+        let at = |own: &str| usable_addresses(&found, own.parse().unwrap());
         assert_eq!(at("127.0.0.1:5"), addresses(&["127.0.0.1:1"]));
         assert_eq!(at("0.0.0.0:5"), addresses(&["127.0.0.1:1"]));
         assert_eq!(at("[::1]:5"), addresses(&["[::1]:1", "[2001:db8::1]:1"]));
         assert_eq!(at("[::]:5"), addresses(&["[::1]:1", "127.0.0.1:1", "[2001:db8::1]:1"]));
         let foreign = addresses(&["[::1]:1"]);
-        assert_eq!(usable(&foreign, "0.0.0.0:5".parse().unwrap()), foreign, "the error names it");
+        assert_eq!(usable_addresses(&foreign, "0.0.0.0:5".parse().unwrap()), foreign, "the error names it");
     }
 }

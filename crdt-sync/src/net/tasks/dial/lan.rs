@@ -13,8 +13,8 @@ use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::configured::{UnderWay, reach};
-use super::dns::usable;
+use super::configured::{DialGuard, connect};
+use super::dns::usable_addresses;
 use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::{Hub, spawn};
@@ -29,35 +29,35 @@ const MAX_HINTS: usize = 64;
 /// The maximum number of addresses per hint.
 const MAX_ADDRESSES: usize = 8;
 /// The delay before each attempt to dial a hint.
-const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(5)];
+const RETRY_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(5)];
 
 /// This node's mDNS registration and browser. Dropping it stops both.
 pub(in crate::net) struct Lan {
     daemon: ServiceDaemon,
     events: Receiver<ServiceEvent>,
-    own: ServiceInfo,
+    local: ServiceInfo,
 }
 
 impl Lan {
     /// Announces a node on the interfaces of its address. Its name and that of its cluster stay private.
     pub(in crate::net) fn start(cluster: &str, address: SocketAddr) -> io::Result<Self> {
-        let daemon = ServiceDaemon::new().map_err(failed)?;
-        let joined = join(&daemon, cluster, address);
+        let daemon = ServiceDaemon::new().map_err(to_io_error)?;
+        let joined = register_and_browse(&daemon, cluster, address);
         if joined.is_err() {
             drop(daemon.shutdown());
         }
-        joined.map(|(own, events)| Self { daemon, events, own }).map_err(failed)
+        joined.map(|(local, events)| Self { daemon, events, local }).map_err(to_io_error)
     }
 
     /// Dials each discovered node of the cluster, until the host stops.
-    pub(in crate::net) async fn search(self, hub: Arc<Hub>) {
+    pub(in crate::net) async fn discover(self, hub: Arc<Hub>) {
         let mut hints = JoinSet::new();
         let mut has_warned = false;
         loop {
             tokio::select! {
                 event = self.events.recv_async() => match event {
                     Ok(ServiceEvent::ServiceResolved(found)) if self.is_peer(&found) && hints.len() < MAX_HINTS => {
-                        hints.spawn(node_task(follow(hub.clone(), addresses(&found))));
+                        hints.spawn(node_task(dial_hint(hub.clone(), addresses(&found))));
                     }
                     Ok(_) => {}
                     Err(_) => return,
@@ -73,20 +73,20 @@ impl Lan {
     }
 
     fn is_peer(&self, found: &ResolvedService) -> bool {
-        found.get_property_val_str(CLUSTER) == self.own.get_property_val_str(CLUSTER)
-            && found.get_fullname() != self.own.get_fullname()
+        found.get_property_val_str(CLUSTER) == self.local.get_property_val_str(CLUSTER)
+            && found.get_fullname() != self.local.get_fullname()
     }
 }
 
 impl Drop for Lan {
     fn drop(&mut self) {
         // Both fail only if the thread of the daemon has ended already.
-        let _ = self.daemon.unregister(self.own.get_fullname());
+        let _ = self.daemon.unregister(self.local.get_fullname());
         let _ = self.daemon.shutdown();
     }
 }
 
-fn join(
+fn register_and_browse(
     daemon: &ServiceDaemon,
     cluster: &str,
     address: SocketAddr,
@@ -96,7 +96,7 @@ fn join(
     let ip = address.ip();
     let host = format!("{name}.local.");
     let properties = [(CLUSTER, hash)];
-    let own = if ip.is_unspecified() {
+    let local = if ip.is_unspecified() {
         if ip.is_ipv4() {
             daemon.disable_interface(IfKind::IPv6)?;
         }
@@ -106,11 +106,11 @@ fn join(
         daemon.enable_interface(IfKind::Addr(ip))?;
         ServiceInfo::new(SERVICE, &name, &host, ip, address.port(), &properties[..])?
     };
-    daemon.register(own.clone())?;
-    Ok((own, daemon.browse(SERVICE)?))
+    daemon.register(local.clone())?;
+    Ok((local, daemon.browse(SERVICE)?))
 }
 
-fn failed(error: mdns_sd::Error) -> io::Error {
+fn to_io_error(error: mdns_sd::Error) -> io::Error {
     io::Error::other(format!("multicast DNS fails: {error}"))
 }
 
@@ -133,19 +133,19 @@ fn socket_address(ip: &ScopedIp, port: u16) -> SocketAddr {
 }
 
 /// Dials one node's addresses until it responds. The error is the last failure.
-async fn follow(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (SocketAddr, LinkError)> {
+async fn dial_hint(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (SocketAddr, LinkError)> {
     let mut result = Ok(());
-    for pause in PAUSES {
-        sleep(pause).await;
-        for address in usable(&addresses, hub.address()) {
+    for delay in RETRY_DELAYS {
+        sleep(delay).await;
+        for address in usable_addresses(&addresses, hub.address()) {
             if addresses.iter().any(|address| hub.is_linked(None, Some(*address))) {
                 return Ok(());
             }
-            let _under_way = UnderWay::begin(&hub);
-            match reach(&hub, address, ExpectedPeer::Anybody).await {
-                Ok(greeted) => {
-                    let linking = hub.clone();
-                    spawn(&hub, async move { _ = serve(&linking, greeted, None).await });
+            let _dial_guard = DialGuard::begin(&hub);
+            match connect(&hub, address, ExpectedPeer::Any).await {
+                Ok(established) => {
+                    let task_hub = hub.clone();
+                    spawn(&hub, async move { _ = serve(&task_hub, established, None).await });
                     return Ok(());
                 }
                 Err(failed) => result = Err((address, failed.error)),
@@ -173,7 +173,7 @@ mod tests {
             (start("a", &secret).await, start("b", &secret).await, start("c", &other).await);
         let token = member.update(|set| set.insert("found".to_owned())).unwrap().token;
         assert_eq!(
-            follow(here.hub().clone(), vec![stranger.local_addr(), member.local_addr()]).await,
+            dial_hint(here.hub().clone(), vec![stranger.local_addr(), member.local_addr()]).await,
             Ok(())
         );
         here.wait_for(&token, Duration::from_secs(45)).await.unwrap();

@@ -16,19 +16,19 @@ pub(in crate::net) mod overlay;
 use std::sync::Arc;
 
 use self::configured::dial;
-use self::dns::follow;
+use self::dns::resolve_loop;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::DialTarget;
 
 /// Adds a target and spawns its dial task. Returns `false` if the target already exists.
-pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
+pub(in crate::net) fn start_dialling(hub: &Arc<Hub>, target: DialTarget) -> bool {
     let host = target.host.clone();
     let is_literal = target.address.is_some();
     let Some(target) = hub.links().peers.add(target) else { return false };
     if is_literal {
         spawn(hub, dial(hub.clone(), target));
     } else {
-        spawn(hub, follow(hub.clone(), target, host));
+        spawn(hub, resolve_loop(hub.clone(), target, host));
     }
     true
 }

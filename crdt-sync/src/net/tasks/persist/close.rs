@@ -28,8 +28,8 @@ impl CloseGuard {
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
-        let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_given) else { return };
-        let limit = hub.store_task.limit;
+        let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_configured) else { return };
+        let limit = hub.store_task.timeout;
         let (done, wait) = mpsc::sync_channel(1);
         // Use a dedicated thread: a runtime that is shutting down spawns no blocking tasks, and a hung disk must not
         // block this thread forever.
@@ -50,7 +50,7 @@ impl Drop for CloseGuard {
 /// Writes the remaining data of all documents, and closes the store. It blocks.
 pub(super) fn close(hub: &Hub) {
     hub.store_handle.close(|store| {
-        if hub.store_handle.is_given
+        if hub.store_handle.is_configured
             && let Err(error) = write_root(hub, store).and_then(|()| write_named(hub, store))
         {
             tracing::error!(node = %hub.name, %error, "last writes not stored");
@@ -115,5 +115,5 @@ fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
 
 fn confirm(hub: &Hub, document: &Loaded) {
     Machine::persisted(&mut *document.engine.write(), hub.now());
-    document.progressed();
+    document.notify_progress();
 }

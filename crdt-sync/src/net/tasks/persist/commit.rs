@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::net::document::dirty::Urgency;
 use crate::net::document::loaded::{Loaded, WriteLock};
 use crate::net::document::registry::DocumentGuard;
-use crate::net::document::store::{is_volatile, panicked};
+use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
@@ -16,7 +16,7 @@ use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
 /// The backoff between attempts to write to a failing store.
-pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 /// A long write holds a named document's lock. The store serves other documents meanwhile.
 pub(super) struct Busy;
@@ -33,15 +33,15 @@ fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
 /// Returns a document's next batch, with the state hash if that batch completes the stored state, or else 0. Releases
 /// the engine's lock between the pieces of a snapshot.
 pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<Option<(Batch, u64)>, Busy> {
-    let late_result = document.late_result.lock().take();
-    if let Some(is_written) = late_result {
-        report(hub, document, is_written)?;
+    let deferred = document.deferred_commit_result.lock().take();
+    if let Some(is_written) = deferred {
+        report_result(hub, document, is_written)?;
         if is_written && !is_volatile(&document.name) {
-            note(hub, None);
+            update_health(hub, None);
         }
     }
     if Machine::escrow(&*lock(hub, document)?).needs_listing() {
-        list_start(hub, document).await?;
+        record_incarnation(hub, document).await?;
     }
     let is_roster_only = document.is_root() && !hub.has_root;
     let first = document.output_locked(hub, lock(hub, document)?, |engine, _| {
@@ -67,25 +67,25 @@ fn hash_to_store(document: &Loaded, engine: &mut Machine) -> u64 {
 }
 
 /// Records this incarnation in the store, for a document that has just acquired escrow rights.
-async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
-    let here = hub.clone();
+async fn record_incarnation(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
+    let task_hub = hub.clone();
     let loaded = document.clone();
-    let list = move |store: &mut dyn Store| {
-        let engine = lock(&here, &loaded)?;
-        Ok(loaded.input_locked(&here, engine, |engine, now| {
+    let record = move |store: &mut dyn Store| {
+        let engine = lock(&task_hub, &loaded)?;
+        Ok(loaded.input_locked(&task_hub, engine, |engine, now| {
             inherit(engine, store, (&loaded.name, loaded.is_struct), now)
         }))
     };
-    if let Some(Err(error)) = hub.store_of(&document.name).with(list).await.transpose()? {
+    if let Some(Err(error)) = hub.store_of(&document.name).with(record).await.transpose()? {
         tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
     }
     Ok(())
 }
 
 /// Passes a commit's result to an engine. If the engine is busy, the result is deferred until its next batch.
-fn report(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
+fn report_result(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
     let Ok(engine) = lock(hub, document) else {
-        *document.late_result.lock() = Some(is_written);
+        *document.deferred_commit_result.lock() = Some(is_written);
         return Err(Busy);
     };
     document.input_locked(hub, engine, |engine, now| {
@@ -102,35 +102,35 @@ pub(super) async fn commit(
 ) -> Result<(), StoreError> {
     let Some(first) = documents.first() else { return Ok(()) };
     let store = hub.store_of(&first.name);
-    let is_lasting = !is_volatile(&first.name);
+    let is_persistent = !is_volatile(&first.name);
     let is_root = first.is_root();
-    let here = hub.clone();
+    let task_hub = hub.clone();
     // Notify the engines from the store's thread, which saves a waiting caller one wake-up.
     let write = move |store: &mut dyn Store| {
         let result = write(store);
         for document in documents {
-            if report(&here, &document, result.is_ok()).is_err() {
-                here.dirty.add(&document, Urgency::Urgent);
+            if report_result(&task_hub, &document, result.is_ok()).is_err() {
+                task_hub.dirty.add(&document, Urgency::Urgent);
             }
         }
         result
     };
-    hub.store_health.set_writing(is_root, is_lasting);
+    hub.store_health.set_writing(is_root, is_persistent);
     let result = store.with(write).await;
     // A runtime shutdown cancels the commit. That is not a store failure, and `close` retries the batch.
     let is_cancelled = result.is_none() && *hub.ended().borrow();
-    let result = result.unwrap_or_else(|| Err(panicked(&store.place)));
+    let result = result.unwrap_or_else(|| Err(panic_error(&store.place)));
     hub.store_health.set_writing(is_root, false);
-    if is_lasting && !is_cancelled {
-        note(hub, result.clone().err());
+    if is_persistent && !is_cancelled {
+        update_health(hub, result.clone().err());
     }
     result
 }
 
 /// Updates the store's health. The store counts as failing until it has all data that was pending at the last failure,
 /// because a full disk can still accept a small commit.
-pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
-    let mut owed = hub.store_health.owed.lock();
+pub(super) fn update_health(hub: &Hub, failure: Option<StoreError>) {
+    let mut pending = hub.store_health.awaiting_recovery.lock();
     // A success may be reported late and predate the data loss, so only a fresh check of the store clears the loss.
     if failure.is_none() && hub.store_health.has_lost_data() {
         hub.store_health.recheck.notify_one();
@@ -139,9 +139,9 @@ pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     if failure.is_some() {
         let documents = hub.loaded();
         let unstored = documents.iter().filter(|document| !is_volatile(&document.name));
-        *owed = unstored.map(|document| (document.name.clone(), document.read(Machine::token))).collect();
+        *pending = unstored.map(|document| (document.name.clone(), document.read(Machine::token))).collect();
     } else {
-        owed.retain(|(name, token)| {
+        pending.retain(|(name, token)| {
             let lacks = |engine: &Machine| engine.durable().is_some() && !engine.covers_durably(token);
             if name.is_empty() {
                 hub.read(|engine| lacks(engine) || !engine.is_roster_stored())
@@ -150,13 +150,13 @@ pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
             }
         });
     }
-    if failure.is_some() || owed.is_empty() {
-        announce(hub, failure);
+    if failure.is_some() || pending.is_empty() {
+        publish_health(hub, failure);
     }
 }
 
 /// Logs a change of the store's health, and notifies subscribers.
-fn announce(hub: &Hub, failure: Option<StoreError>) {
+fn publish_health(hub: &Hub, failure: Option<StoreError>) {
     if !hub.store_health.set(failure) {
         return;
     }

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::commit::note;
-use crate::net::document::store::{is_volatile, panicked};
+use super::commit::update_health;
+use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
 use crate::store::{Store, StoreError};
 
 /// Commits all pending deletions. Concurrent calls share a transaction.
 pub(in crate::net) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
-    let _turn = hub.tombstones.turn.lock().await;
+    let _guard = hub.tombstones.commit_lock.lock().await;
     let is_saved = hub.tombstones.unsaved().tombstones.is_empty();
-    if is_saved && hub.tombstones.saving.load(Ordering::SeqCst) == 0 {
+    if is_saved && hub.tombstones.batches_in_flight.load(Ordering::SeqCst) == 0 {
         return Ok(());
     }
-    let here = hub.clone();
-    let written = hub.store_handle.with(move |store| commit(&here, store)).await;
-    let written = written.unwrap_or_else(|| Err(panicked(&hub.store_handle.place)));
-    note(hub, written.clone().err());
+    let task_hub = hub.clone();
+    let written = hub.store_handle.with(move |store| commit(&task_hub, store)).await;
+    let written = written.unwrap_or_else(|| Err(panic_error(&hub.store_handle.place)));
+    update_health(hub, written.clone().err());
     written
 }
 
@@ -49,7 +49,7 @@ pub(in crate::net) async fn shrink(hub: &Hub) {
 /// Commits the pending deletions, and requeues them on failure. It blocks.
 pub(super) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
     let tombstones = &hub.tombstones;
-    tombstones.saving.fetch_add(1, Ordering::SeqCst);
+    tombstones.batches_in_flight.fetch_add(1, Ordering::SeqCst);
     let mut batch = std::mem::take(&mut *tombstones.unsaved());
     let written = if batch.tombstones.is_empty() { Ok(()) } else { store.commit_deletions(&batch) };
     if written.is_ok() {
@@ -64,6 +64,6 @@ pub(super) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError>
         drop(unsaved);
         hub.dirty.wake();
     }
-    tombstones.saving.fetch_sub(1, Ordering::SeqCst);
+    tombstones.batches_in_flight.fetch_sub(1, Ordering::SeqCst);
     written
 }

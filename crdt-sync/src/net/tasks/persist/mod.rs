@@ -9,7 +9,7 @@
 
 mod close;
 mod commit;
+pub(in crate::net) mod data_loss;
 pub(in crate::net) mod deletions;
 pub(in crate::net) mod named;
-pub(in crate::net) mod presence;
 pub(in crate::net) mod root;

@@ -7,57 +7,57 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::commit::{PAUSES, commit, next_batch, note};
-use super::{deletions, presence};
+use super::commit::{RETRY_BACKOFF, commit, next_batch, update_health};
+use super::{data_loss, deletions};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
-use crate::net::env::spread_below;
+use crate::net::env::jitter;
 use crate::net::hub::Hub;
 use crate::proto::Batch;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
 /// No further document is added once a batch exceeds this size.
-const BYTES: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// The retry delay when all remaining dirty documents are locked.
-const BUSY_PAUSE: Duration = Duration::from_millis(10);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The interval of [`Store::checkpoint`].
-const CHECKPOINTS: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the commit loop, checkpoints and data loss checks until the host stops.
-pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
+pub(in crate::net) async fn run(hub: &Arc<Hub>) {
     let commits = Notify::new();
     tokio::select! {
         () = write_until_end(hub, &commits) => {}
         () = checkpoint(hub, &commits) => {}
-        () = presence::watch(hub) => {}
+        () = data_loss::watch(hub) => {}
     }
 }
 
 /// Requests periodic checkpoints while there are commits. Never returns.
 async fn checkpoint(hub: &Hub, commits: &Notify) {
-    let mut continues = false;
+    let mut has_more = false;
     let mut has_failed = false;
     loop {
-        if !continues {
+        if !has_more {
             commits.notified().await;
         }
-        sleep(CHECKPOINTS).await;
+        sleep(CHECKPOINT_INTERVAL).await;
         let result = hub.store_handle.with(|store| store.checkpoint()).await.unwrap_or(Ok(false));
-        continues = result != Ok(false);
+        has_more = result != Ok(false);
         if std::mem::replace(&mut has_failed, result.is_err()) || result.is_err() {
-            note(hub, result.err());
+            update_health(hub, result.err());
         }
     }
 }
 
 async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
     let mut ended = hub.ended();
-    let mut pause = PAUSES;
+    let mut backoff = RETRY_BACKOFF;
     loop {
         tokio::select! {
-            () = hub.dirty.due(hub.store_handle.wait) => {}
+            () = hub.dirty.wait_until_due(hub.store_handle.max_batch_delay) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
         // Write before checking for shutdown, so that earlier changes are not left behind.
@@ -67,11 +67,11 @@ async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
         }
         if has_failed {
             tokio::select! {
-                () = sleep(spread_below(pause.failed())) => {}
+                () = sleep(jitter(backoff.next_delay())) => {}
                 _ = ended.wait_for(|ended| *ended) => {}
             }
         } else {
-            pause.reset();
+            backoff.reset();
         }
     }
 }
@@ -82,17 +82,17 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
         let mut durable = Vec::new();
         let mut volatile = Vec::new();
         let mut bytes = 0;
-        let mut has_rest = false;
+        let mut has_requeued = false;
         let names = hub.dirty.take();
         let deleted = deletions::write(hub).await;
         for name in names {
             let Some(document) = hub.find(&name) else { continue };
             document.is_dirty.store(false, Ordering::Release);
-            let next = if bytes > BYTES { None } else { next_batch(hub, &document).await.ok() };
+            let next = if bytes > MAX_BATCH_BYTES { None } else { next_batch(hub, &document).await.ok() };
             // The batch is full, or the document is busy.
             let Some(next) = next else {
-                hub.dirty.put_back(name);
-                has_rest = true;
+                hub.dirty.requeue(name);
+                has_requeued = true;
                 continue;
             };
             let Some((batch, state)) = next else { continue };
@@ -102,10 +102,10 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
                 .push((NamedBatch::new(name, DocumentInfo::new(state, document.is_struct), batch), document));
         }
         if durable.is_empty() && volatile.is_empty() {
-            if !has_rest || deleted.is_err() {
+            if !has_requeued || deleted.is_err() {
                 return deleted;
             }
-            sleep(BUSY_PAUSE).await;
+            sleep(BUSY_RETRY_DELAY).await;
         }
         commits.notify_one();
         let in_memory = commit_all(hub, volatile).await;
@@ -117,8 +117,8 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
 /// Writes batches of one store in one transaction.
 async fn commit_all(hub: &Arc<Hub>, batches: Vec<(NamedBatch, DocumentGuard)>) -> Result<(), StoreError> {
     let documents = batches.iter().map(|(_, document)| document.clone()).collect();
-    let here = hub.clone();
-    commit(hub, documents, move |store| commit_current(&here, store, batches)).await
+    let task_hub = hub.clone();
+    commit(hub, documents, move |store| commit_current(&task_hub, store, batches)).await
 }
 
 /// Commits the batches of the documents that are still loaded. It blocks.
@@ -130,7 +130,7 @@ fn commit_current(
     let mut current = Vec::new();
     for (batch, document) in batches {
         // A document that was forgotten meanwhile must not return to the store.
-        if hub.find(&document.name).is_some_and(|loaded| loaded.is(&document)) {
+        if hub.find(&document.name).is_some_and(|loaded| loaded.ptr_eq(&document)) {
             current.push(batch);
         }
     }

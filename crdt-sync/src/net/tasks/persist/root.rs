@@ -20,14 +20,14 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::close::{CloseGuard, close};
-use super::commit::{PAUSES, commit, next_batch};
+use super::commit::{RETRY_BACKOFF, commit, next_batch};
 use super::{deletions, named};
 use crate::net::document::registry::DocumentGuard;
-use crate::net::env::{self, spread_below};
+use crate::net::env::{self, jitter};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
-use crate::net::status::store_health::BLOCKED;
+use crate::net::status::store_health::STORE_STALL_TIMEOUT;
 use crate::net::tasks::count_conflicts;
 use crate::proto::Now;
 use crate::proto::machine::Machine;
@@ -68,11 +68,11 @@ pub(in crate::net) fn run_store(hub: Arc<Hub>) -> impl Future<Output = ()> {
 async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
     let root_writer = async {
         // If the program has set no store, a store in memory takes the evicted named documents. The root is never evicted.
-        if hub.store_handle.is_given {
+        if hub.store_handle.is_configured {
             write_root(hub).await;
         }
     };
-    tokio::join!(root_writer, named::keep(hub));
+    tokio::join!(root_writer, named::run(hub));
 
     // These steps need the open store.
     count_conflicts::save_all(hub).await;
@@ -86,27 +86,27 @@ async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
 async fn write_root(hub: &Arc<Hub>) {
     let mut inputs = hub.root.progress();
     let mut ended = hub.ended();
-    let mut backoff = PAUSES;
-    let mut gather_until = env::instant();
+    let mut backoff = RETRY_BACKOFF;
+    let mut batch_deadline = env::instant();
     while !*ended.borrow() {
-        gather(hub, gather_until).await;
+        wait_for_batch(hub, batch_deadline).await;
 
         // The inputs count as seen before the write, and not after it. Otherwise an update that arrives during the write could
         // stay unwritten until the next input.
         inputs.mark_unchanged();
-        let next_deadline = env::instant() + hub.store_handle.wait;
+        let next_deadline = env::instant() + hub.store_handle.max_batch_delay;
         let written = write_batches(hub).await;
         let has_failed = written.is_err();
         // Many inputs bring nothing to write, and these start no new wait. So the first update after a quiet time is written at once.
         let was_idle = written == Ok(0);
         if !was_idle {
-            gather_until = next_deadline;
+            batch_deadline = next_deadline;
         }
 
         tokio::select! {
             // After a failure, wait only for the backoff. The failure is itself an input, and must not trigger an
             // immediate retry.
-            () = sleep(spread_below(backoff.failed())), if has_failed => {}
+            () = sleep(jitter(backoff.next_delay())), if has_failed => {}
             input = inputs.changed(), if !has_failed => {
                 // The store works, so reset the backoff. The reset must come after `failed` above, which `select!`
                 // calls even if that branch is disabled.
@@ -121,9 +121,9 @@ async fn write_root(hub: &Arc<Hub>) {
 }
 
 /// Buffers updates until the deadline. Returns early if they fill a batch, a caller waits for them, or the node stops.
-async fn gather(hub: &Hub, deadline: Instant) {
+async fn wait_for_batch(hub: &Hub, deadline: Instant) {
     let mut inputs = hub.root.progress();
-    while !hub.is_stopping() && hub.read(Machine::may_gather) {
+    while !hub.is_stopping() && hub.read(Machine::may_delay_batch) {
         for _ in 0..INPUTS_PER_SIZE_CHECK {
             let is_due = timeout_at(deadline, inputs.changed()).await.is_err();
             if is_due {
@@ -149,7 +149,7 @@ async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
         batches += 1;
         // A busy node has new updates after every commit. Without this exit, they would never be batched, and the disk
         // would write continuously.
-        if hub.read(Machine::may_gather) {
+        if hub.read(Machine::may_delay_batch) {
             break;
         }
     }
@@ -167,8 +167,8 @@ async fn shutdown_deadline(hub: &Hub) {
     sleep(hub.net.drain_timeout).await;
     let _ = ended.wait_for(|ended| *ended).await;
     // The last commits begin only at that end. A store that is not blocked already gets time for them.
-    if hub.store_health.blocked().is_none() {
-        sleep(BLOCKED).await;
+    if hub.store_health.blocked_for().is_none() {
+        sleep(STORE_STALL_TIMEOUT).await;
     }
 }
 
@@ -205,7 +205,7 @@ fn load(engine: &mut Machine, store: &mut dyn Store, has_root: bool, now: Now) -
     let roster = store.members().map_err(StartError::Store)?;
     // Invalid data aborts startup here, before the node writes anything to this store (I23).
     document_result
-        .and_then(|()| engine.recall_roster(&roster))
+        .and_then(|()| engine.restore_roster(&roster))
         .map_err(|error| StartError::Recover { place: store.place(), error })?;
     if !has_root {
         return Ok(());

@@ -7,9 +7,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::proto::frame::{Kind, is_told_by_short, open};
+use crate::proto::frame::{Kind, can_use_short_id, open};
 
-type Read = Vec<(Dot, Vec<u8>)>;
+type Batch = Vec<(Dot, Vec<u8>)>;
 
 const ID_1: &str = "00000000000000000000000000000001";
 const ID_2: &str = "00000000000000000000000000000002";
@@ -27,39 +27,39 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Returns the bytes of an update that has only dots of its writer.
-fn own(origin: u128, rest: &[u8]) -> Vec<u8> {
+fn single_writer(origin: u128, rest: &[u8]) -> Vec<u8> {
     [&[1, 1], &id(origin).as_bytes()[..], rest].concat()
 }
 
 fn update(id: u128, seq: u64, bytes: &[u8]) -> Update<'_> {
     Update {
-        number: Dot::new(ReplicaId::from_u128(id), seq),
+        id: Dot::new(ReplicaId::from_u128(id), seq),
         group: None,
         bytes,
-        at: Duration::ZERO,
-        own: true,
+        applied_at: Duration::ZERO,
+        is_local: true,
     }
 }
 
-fn frame(batch: &[(Dot, Vec<u8>)], is_told: bool) -> Vec<u8> {
+fn frame(batch: &[(Dot, Vec<u8>)], use_short_ids: bool) -> Vec<u8> {
     let mut writer = UpdatesWriter::new();
     for (number, bytes) in batch {
-        let update = Update { number: *number, group: None, bytes, at: Duration::ZERO, own: true };
-        assert!(writer.push(&update, usize::MAX, |_| is_told));
+        let update = Update { id: *number, group: None, bytes, applied_at: Duration::ZERO, is_local: true };
+        assert!(writer.push(&update, usize::MAX, |_| use_short_ids));
     }
     writer.finish()
 }
 
-fn lone(id: u128, seq: u64, bytes: &[u8]) -> Vec<u8> {
+fn single_update_frame(id: u128, seq: u64, bytes: &[u8]) -> Vec<u8> {
     frame(&[(Dot::new(ReplicaId::from_u128(id), seq), bytes.to_vec())], false)
 }
 
 /// Returns the updates of a frame for a reader that knows these ids, and whether a short id could not be
 /// resolved.
-fn read_among(ids: &CausalContext, bytes: &[u8], config: &Config) -> Result<(Read, bool), PeerError> {
+fn read_with_ids(ids: &CausalContext, bytes: &[u8], config: &Config) -> Result<(Batch, bool), PeerError> {
     let (kind, from) = open(bytes, config)?;
     assert_eq!(kind, Kind::Updates);
-    let (mut updates, mut read) = (Updates::new(from, config), Read::new());
+    let (mut updates, mut read) = (Updates::new(from, config), Batch::new());
     while let Some(update) = updates.next(ids) {
         let (number, packed) = update?;
         let mut bytes = b"anything".to_vec();
@@ -69,16 +69,16 @@ fn read_among(ids: &CausalContext, bytes: &[u8], config: &Config) -> Result<(Rea
     Ok((read, updates.is_unresolved()))
 }
 
-fn read(bytes: &[u8]) -> Result<Read, PeerError> {
-    let (read, unresolved) = read_among(&CausalContext::default(), bytes, &Config::new("c"))?;
+fn read(bytes: &[u8]) -> Result<Batch, PeerError> {
+    let (read, unresolved) = read_with_ids(&CausalContext::default(), bytes, &Config::new("c"))?;
     assert!(!unresolved);
     Ok(read)
 }
 
 #[test]
-fn the_bytes_of_updates_stay_as_they_are() {
-    let (removal, ninth) = (own(2, b"d"), own(2, &[1, 8, 0, 0, b'e']));
-    let (tenth, third) = (own(2, &[1, 9, 0, 0, b'f', b'f']), own(1, &[1, 2, 0, 0, b'g']));
+fn update_encoding_is_stable() {
+    let (removal, ninth) = (single_writer(2, b"d"), single_writer(2, &[1, 8, 0, 0, b'e']));
+    let (tenth, third) = (single_writer(2, &[1, 9, 0, 0, b'f', b'f']), single_writer(1, &[1, 2, 0, 0, b'g']));
     let batch = [
         (update(1, 1, b"a"), format!("81{ID_1}000161")),
         (update(2, 200, b"bc"), format!("01{ID_2}8e03026263")),
@@ -93,26 +93,26 @@ fn the_bytes_of_updates_stay_as_they_are() {
     assert_eq!(writer.count(), 7);
     let bytes = writer.finish();
     assert_eq!(hex(&bytes), batch.each_ref().map(|(_, hex)| &hex[..]).concat());
-    let sent = batch.map(|(update, _)| (update.number, update.bytes.to_vec()));
+    let sent = batch.map(|(update, _)| (update.id, update.bytes.to_vec()));
     assert_eq!(read(&bytes), Ok(sent.into()));
 }
 
 #[test]
-fn an_update_alone_says_no_length_and_an_id_that_is_known_two_bytes() {
+fn single_update_omits_length_and_shortens_known_id() {
     const WRITER: u128 = 0xabcd << 112 | 5;
     let entry = b"\xabuser:000123";
-    let bytes = own(WRITER, &[&[1, 0xa0, 0x8d, 0x06, 0, 0], &entry[..]].concat());
+    let bytes = single_writer(WRITER, &[&[1, 0xa0, 0x8d, 0x06, 0, 0], &entry[..]].concat());
     let update = [(Dot::new(id(WRITER), 100_001), bytes)];
     let (cold, warm) = (frame(&update, false), frame(&update, true));
     assert_eq!(hex(&warm), format!("9babcdc09a0c{}", hex(entry)));
     assert_eq!((warm.len(), cold.len()), (18, 32));
     assert_eq!(read(&cold), Ok(update.to_vec()));
-    let known = read_among(&ids(&[WRITER, 7]), &warm, &Config::new("c"));
+    let known = read_with_ids(&ids(&[WRITER, 7]), &warm, &Config::new("c"));
     assert_eq!(known, Ok((update.to_vec(), false)));
 }
 
 #[test]
-fn a_short_name_of_no_id_or_of_several_ends_a_frame() {
+fn unknown_or_ambiguous_short_id_ends_the_frame() {
     const LEAST: u128 = 0xabcd << 112;
     const ONE: u128 = LEAST | 5;
     const LIKE: u128 = LEAST | u128::MAX >> 16;
@@ -123,7 +123,7 @@ fn a_short_name_of_no_id_or_of_several_ends_a_frame() {
     writer.push(&update(ONE, 9, b"meant"), usize::MAX, |_| true);
     writer.push(&update(3, 2, b"after"), usize::MAX, |_| false);
     let frame = writer.finish();
-    let read = |known: &[u128]| read_among(&ids(known), &frame, &Config::new("c"));
+    let read = |known: &[u128]| read_with_ids(&ids(known), &frame, &Config::new("c"));
     for unsure in [&[][..], &[3, MOST], &[LIKE, ONE], &[ONE, LEAST]] {
         assert_eq!(read(unsure), Ok((vec![before.clone()], true)), "{unsure:x?}");
     }
@@ -131,17 +131,17 @@ fn a_short_name_of_no_id_or_of_several_ends_a_frame() {
     assert_eq!((all.len(), unresolved), (3, false));
     assert_eq!(all[1], (Dot::new(id(ONE), 9), b"meant".to_vec()));
     // A short id is used only if the peer has acknowledged that writer, and no other known id has the same first bytes.
-    let told = |theirs: &[u128], ours: &[u128]| is_told_by_short(id(ONE), &ids(theirs), &ids(ours));
-    assert!(told(&[3, ONE, MOST], &[ONE, 4]));
-    assert!(!told(&[3], &[ONE]) && !told(&[ONE, LIKE], &[ONE]) && !told(&[ONE], &[LEAST, ONE]));
+    let shortens = |theirs: &[u128], ours: &[u128]| can_use_short_id(id(ONE), &ids(theirs), &ids(ours));
+    assert!(shortens(&[3, ONE, MOST], &[ONE, 4]));
+    assert!(!shortens(&[3], &[ONE]) && !shortens(&[ONE, LIKE], &[ONE]) && !shortens(&[ONE], &[LEAST, ONE]));
 }
 
 /// Returns random bytes, many of them similar to an addition.
-fn some_bytes(origin: u128, next: u64, rng: &mut ChaCha12Rng) -> Vec<u8> {
+fn random_update(origin: u128, next: u64, rng: &mut ChaCha12Rng) -> Vec<u8> {
     let before = [next, next, next, 0, 1, 127, 128, 1 << 62, u64::MAX][rng.random_range(0..9)];
     let mut number = Writer::default();
     number.number(before);
-    let mut bytes = own(origin, &[&[1], &number.finish()[..], &[0, 0], b"entry"].concat());
+    let mut bytes = single_writer(origin, &[&[1], &number.finish()[..], &[0, 0], b"entry"].concat());
     let at = rng.random_range(0..bytes.len());
     match rng.random_range(0..8) {
         0 => bytes.truncate(at),
@@ -175,28 +175,28 @@ fn every_update_frame_decodes_and_has_one_encoding() {
         let known = rng.random_range(1..=ORIGINS.len());
         let mut seqs = [0; ORIGINS.len()];
         let mut at = 0;
-        let batch: Read = (0..rng.random_range(1..30))
+        let batch: Batch = (0..rng.random_range(1..30))
             .map(|_| {
                 at = if rng.random_bool(0.6) { at } else { rng.random_range(0..known) };
                 let jump = [1, 1, 1, 1, 2, 1 << 40][rng.random_range(0..6)];
                 seqs[at] = (seqs[at] + jump) % (Dot::MAX_SEQ + 1);
                 let seq: u64 = seqs[at].max(1);
-                (Dot::new(id(ORIGINS[at]), seq), some_bytes(ORIGINS[at], seq - 1, &mut rng))
+                (Dot::new(id(ORIGINS[at]), seq), random_update(ORIGINS[at], seq - 1, &mut rng))
             })
             .collect();
         let cold = frame(&batch, false);
         assert_eq!(read(&cold), Ok(batch.clone()));
         let warm = frame(&batch, true);
-        let (came, unresolved) = read_among(&ids(&ORIGINS), &warm, &config).expect("a frame of ours");
-        assert_eq!(came, batch[..came.len()], "what is resolved is what was meant");
+        let (decoded, unresolved) = read_with_ids(&ids(&ORIGINS), &warm, &config).expect("a frame of ours");
+        assert_eq!(decoded, batch[..decoded.len()], "what is resolved is what was meant");
         let alike = batch.iter().position(|(number, _)| number.replica.as_u128() < 1 << 112);
-        assert_eq!((came.len(), unresolved), (alike.unwrap_or(batch.len()), alike.is_some()));
-        resolved += came.len();
+        assert_eq!((decoded.len(), unresolved), (alike.unwrap_or(batch.len()), alike.is_some()));
+        resolved += decoded.len();
         let mut changed = cold;
         let byte = rng.random_range(0..changed.len());
         changed[byte] ^= 1 << rng.random_range(0..8);
         if changed[0] & UPDATES != 0
-            && let Ok((other, false)) = read_among(&CausalContext::default(), &changed, &config)
+            && let Ok((other, false)) = read_with_ids(&CausalContext::default(), &changed, &config)
         {
             other_forms += 1;
             assert_eq!(frame(&other, false), changed, "one meaning, one form");
@@ -213,17 +213,17 @@ fn the_common_start_of_updates_is_omitted_and_restored() {
         (begun(1, 2), 22, "the id of another"),
         (begun(2, 1), 22, "two ids"),
         (begun(1, 1)[..17].to_vec(), 17, "no whole id"),
-        (own(1, &[1, 0, 0, 0]), 0, "an addition, of nothing"),
-        (own(1, &[1, 0, 0, 0, 9]), 1, "an addition"),
-        (own(1, &[1, 0x80, 1, 0, 0, 9]), 3, "an addition with another dot than expected"),
-        (own(1, &[1, 0x80, 0, 0, 0, 9]), 6, "a number that is longer than it has to be"),
-        (own(1, &[1, 0, 1, 0, 9]), 5, "two dots"),
-        (own(1, &[1, 0, 0, 1, 9]), 5, "a dot that is gone"),
-        (own(1, &[2, 0, 0, 0, 9]), 5, "two runs"),
-        (own(1, &[1, 0, 0]), 3, "no whole addition"),
+        (single_writer(1, &[1, 0, 0, 0]), 0, "an addition, of nothing"),
+        (single_writer(1, &[1, 0, 0, 0, 9]), 1, "an addition"),
+        (single_writer(1, &[1, 0x80, 1, 0, 0, 9]), 3, "an addition with another dot than expected"),
+        (single_writer(1, &[1, 0x80, 0, 0, 0, 9]), 6, "a number that is longer than it has to be"),
+        (single_writer(1, &[1, 0, 1, 0, 9]), 5, "two dots"),
+        (single_writer(1, &[1, 0, 0, 1, 9]), 5, "a dot that is gone"),
+        (single_writer(1, &[2, 0, 0, 0, 9]), 5, "two runs"),
+        (single_writer(1, &[1, 0, 0]), 3, "no whole addition"),
     ];
     for (bytes, len, what) in cases {
-        let frame = lone(1, 1, &bytes);
+        let frame = single_update_frame(1, 1, &bytes);
         assert_eq!(frame.len(), 1 + 16 + 1 + len, "{what}");
         assert_eq!(read(&frame), Ok(vec![(Dot::new(id(1), 1), bytes)]), "{what}");
     }
@@ -236,15 +236,15 @@ fn the_delta_of_an_insertion_has_the_compact_form() {
     let delta = Doc::<OrSet<u8>>::default().update(&mut writer, |set| set.insert(9));
     let bytes = delta.encode().expect("a number has bytes");
     let packed = Packed::new(&bytes, id(1));
-    assert_eq!((packed.form, packed.rest), (Form::Addition { before: 0 }, &[9][..]));
+    assert_eq!((packed.prefix, packed.rest), (Prefix::Addition { prev_seq: 0 }, &[9][..]));
 }
 
 #[test]
 fn an_addition_that_follows_takes_one_byte() {
-    let addition = |dot: u8| own(1, &[1, dot - 1, 0, 0, b'e']);
-    let removal = own(1, b"r");
+    let addition = |dot: u8| single_writer(1, &[1, dot - 1, 0, 0, b'e']);
+    let removal = single_writer(1, b"r");
     let lens = |batch: &[(u64, &[u8])]| {
-        let batch: Read = batch.iter().map(|(seq, bytes)| (Dot::new(id(1), *seq), bytes.to_vec())).collect();
+        let batch: Batch = batch.iter().map(|(seq, bytes)| (Dot::new(id(1), *seq), bytes.to_vec())).collect();
         assert_eq!(read(&frame(&batch, false)), Ok(batch.clone()));
         // The last update is the same in all frames.
         let len =
@@ -259,18 +259,18 @@ fn an_addition_that_follows_takes_one_byte() {
 }
 
 #[test]
-fn a_batch_keeps_to_its_budget_but_for_its_first_update() {
-    let told = |_| false;
+fn only_the_first_update_may_exceed_the_budget() {
+    let can_shorten = |_| false;
     let mut writer = UpdatesWriter::new();
-    assert!(writer.push(&update(1, 1, &[0; 100]), 10, told));
-    assert!(!writer.push(&update(1, 2, b""), 10, told));
+    assert!(writer.push(&update(1, 1, &[0; 100]), 10, can_shorten));
+    assert!(!writer.push(&update(1, 2, b""), 10, can_shorten));
     assert_eq!(writer.count(), 1);
     let taken = writer.finish();
     assert_eq!(read(&taken).map(|read| read.len()), Ok(1), "what was too much left no trace");
     for budget in 24..200 {
         let mut writer = UpdatesWriter::new();
         let mut seq = 0..;
-        while seq.next().is_some_and(|seq| writer.push(&update(1, seq + 1, b"xyz"), budget, told)) {}
+        while seq.next().is_some_and(|seq| writer.push(&update(1, seq + 1, b"xyz"), budget, can_shorten)) {}
         let len = writer.finish().len();
         assert!(len <= budget && len + 7 > budget, "{len} of {budget}");
     }
@@ -295,7 +295,7 @@ fn one_frame_holds_a_limited_number_of_updates_and_origins() {
 }
 
 #[test]
-fn malformed_updates_are_refused() {
+fn malformed_updates_are_rejected() {
     let id: &[u8] = &[1; 16];
     let begun: &[&[u8]] = &[&[0x81], id, &[0, 1, b'a']];
     let adding: &[&[u8]] = &[&[0x89], id, &[0, 1, b'a']];
@@ -329,27 +329,27 @@ fn malformed_updates_are_refused() {
 }
 
 #[test]
-fn no_number_is_beyond_the_last() {
-    let number = |seq| (Dot::new(id(1), seq), own(1, &[1, 5, 0, 0, b'e']));
+fn sequence_number_overflow_is_rejected() {
+    let number = |seq| (Dot::new(id(1), seq), single_writer(1, &[1, 5, 0, 0, b'e']));
     let last = frame(&[number(Dot::MAX_SEQ)], false);
     assert!(read(&last).is_ok());
     let (beyond, next) = (frame(&[number(Dot::MAX_SEQ + 1)], false), number(Dot::MAX_SEQ + 1));
     assert_eq!(read(&beyond), Err(FrameError::Number.into()));
-    let next = frame(&[number(Dot::MAX_SEQ), (next.0, own(1, &[1, 6, 0, 0, b'e']))], false);
+    let next = frame(&[number(Dot::MAX_SEQ), (next.0, single_writer(1, &[1, 6, 0, 0, b'e']))], false);
     assert_eq!(read(&next), Err(FrameError::Number.into()), "by an even head");
 }
 
 #[test]
-fn an_update_over_the_agreed_size_is_refused() {
+fn oversized_update_is_rejected() {
     let mut config = Config::new("c");
-    let addition = own(1, &[1, 0xac, 2, 0, 0, b'e']);
-    for bytes in [b"12345".to_vec(), own(1, b"rest"), addition] {
-        let (frame, found) = (lone(1, 1, &bytes), bytes.len() as u64);
+    let addition = single_writer(1, &[1, 0xac, 2, 0, 0, b'e']);
+    for bytes in [b"12345".to_vec(), single_writer(1, b"rest"), addition] {
+        let (frame, found) = (single_update_frame(1, 1, &bytes), bytes.len() as u64);
         config.max_update_bytes = bytes.len();
-        assert!(read_among(&ids(&[]), &frame, &config).is_ok());
+        assert!(read_with_ids(&ids(&[]), &frame, &config).is_ok());
         config.max_update_bytes -= 1;
         let (limit, allowed) = ("max_update_bytes", found - 1);
-        let refused = read_among(&ids(&[]), &frame, &config);
-        assert_eq!(refused, Err(PeerError::LimitExceeded { limit, found, allowed }));
+        let result = read_with_ids(&ids(&[]), &frame, &config);
+        assert_eq!(result, Err(PeerError::LimitExceeded { limit, found, allowed }));
     }
 }

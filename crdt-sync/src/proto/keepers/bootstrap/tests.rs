@@ -26,12 +26,14 @@ fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Cert
 }
 
 /// Returns the host's readiness after each review, assuming that all linked hosts are complete.
-fn ready(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
-    let mut bootstrap =
-        Bootstrap::new(Origin { is_empty: started_empty, is_confirmed: true, ..Origin::default() }, true);
+fn readiness(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
+    let mut bootstrap = Bootstrap::new(
+        StoreOrigin { is_empty: started_empty, is_confirmed: true, ..StoreOrigin::default() },
+        true,
+    );
     let check = |links: &LinkSummary| {
         let has_all = links.hosts > 0 && links.comparing + links.missing == 0;
-        is_ready_after(&mut bootstrap, *links, if has_all { Certainty::Sure } else { Certainty::Unsure })
+        is_ready_after(&mut bootstrap, *links, if has_all { Certainty::Complete } else { Certainty::Unknown })
     };
     reviews.iter().map(check).collect()
 }
@@ -39,53 +41,54 @@ fn ready(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
 #[test]
 fn a_host_is_ready_after_it_had_everything_once() {
     for started_empty in [true, false] {
-        let answers = ready(started_empty, &[DIALLING, COMPARING, LACKING, EQUAL, LACKING]);
-        assert_eq!(answers, [false, false, false, true, true]);
+        let results = readiness(started_empty, &[DIALLING, COMPARING, LACKING, EQUAL, LACKING]);
+        assert_eq!(results, [false, false, false, true, true]);
     }
 }
 
 #[test]
-fn an_interrupted_or_late_join_is_no_complete_one() {
-    assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
-    assert_eq!(ready(true, &[ALONE, LinkSummary { is_empty: true, ..COMPARING }]), [true, false]);
-    assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
-    assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
+fn an_interrupted_or_late_join_is_not_complete() {
+    assert_eq!(readiness(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
+    assert_eq!(readiness(true, &[ALONE, LinkSummary { is_empty: true, ..COMPARING }]), [true, false]);
+    assert_eq!(readiness(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
+    assert_eq!(readiness(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
 }
 
 #[test]
 fn an_intact_host_that_has_served_after_a_lost_link_stays_ready_on_the_next_one() {
-    assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, LACKING]), [false, true, true, true]);
+    assert_eq!(readiness(false, &[LACKING, ALONE, COMPARING, LACKING]), [false, true, true, true]);
 }
 
 #[test]
 fn a_rejected_host_is_not_the_first_one_unless_it_was_before() {
     let rejected = LinkSummary { is_rejected: true, ..ALONE };
-    assert_eq!(ready(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
-    assert_eq!(ready(true, &[ALONE, rejected]), [true, true]);
-    assert_eq!(ready(false, &[rejected]), [true]);
+    assert_eq!(readiness(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
+    assert_eq!(readiness(true, &[ALONE, rejected]), [true, true]);
+    assert_eq!(readiness(false, &[rejected]), [true]);
 }
 
 #[test]
-fn an_unsure_host_of_an_existing_cluster_is_not_ready_beside_an_equal_one() {
+fn an_incomplete_peer_does_not_make_a_joining_host_ready() {
     for is_empty in [true, false] {
-        let mut bootstrap = Bootstrap::new(Origin { is_empty, must_join: true, ..Origin::default() }, true);
-        assert!(!is_ready_after(&mut bootstrap, EQUAL, Certainty::Unsure));
-        assert!(is_ready_after(&mut bootstrap, EQUAL, Certainty::Sure));
+        let mut bootstrap =
+            Bootstrap::new(StoreOrigin { is_empty, must_join: true, ..StoreOrigin::default() }, true);
+        assert!(!is_ready_after(&mut bootstrap, EQUAL, Certainty::Unknown));
+        assert!(is_ready_after(&mut bootstrap, EQUAL, Certainty::Complete));
     }
 }
 
 #[test]
 fn only_an_empty_host_waits_for_a_second_peer() {
     let one_of_two = LinkSummary { awaits_peers: true, ..EQUAL };
-    assert_eq!((ready(true, &[one_of_two]), ready(false, &[one_of_two])), (vec![false], vec![true]));
+    assert_eq!((readiness(true, &[one_of_two]), readiness(false, &[one_of_two])), (vec![false], vec![true]));
 }
 
 /// Returns an intact host whose only peer has linked, and has stayed at this stage for some seconds.
-fn beside_peer(stage: Stage, is_unsure: bool, seconds: u64) -> Bootstrap {
-    let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
+fn host_with_peer(stage: Stage, is_incomplete: bool, seconds: u64) -> Bootstrap {
+    let mut bootstrap = Bootstrap::new(StoreOrigin { is_confirmed: true, ..StoreOrigin::default() }, true);
     for now in (0..=seconds).map(Duration::from_secs) {
-        let comparison = Comparison { link: 1, begun: Some(Duration::ZERO), progressed: now, stage };
-        let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_unsure })];
+        let comparison = Comparison { link: 1, started_at: Some(Duration::ZERO), progressed: now, stage };
+        let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_incomplete })];
         bootstrap.advance(Event::Reviewed { now, links: ALONE, proof: Proof::default(), hosts });
     }
     bootstrap
@@ -94,10 +97,10 @@ fn beside_peer(stage: Stage, is_unsure: bool, seconds: u64) -> Bootstrap {
 #[test]
 fn one_of_two_hosts_delays_calls_only_briefly_and_then_still_lets_clients_prefer_another() {
     for stage in [Stage::Comparing, Stage::Lacking, Stage::Differing] {
-        let early = beside_peer(stage, false, 2);
+        let early = host_with_peer(stage, false, 2);
         assert!(early.awaits_documents());
         assert_eq!(early.knows_names(|_| true), stage != Stage::Comparing);
-        let late = beside_peer(stage, false, 3);
+        let late = host_with_peer(stage, false, 3);
         assert!(!late.awaits_documents() && late.knows_names(|_| true));
         assert!(late.is_isolated(|_| true));
         assert_eq!(late.is_comparing(), stage == Stage::Comparing);
@@ -106,11 +109,12 @@ fn one_of_two_hosts_delays_calls_only_briefly_and_then_still_lets_clients_prefer
 
 #[test]
 fn peers_that_return_one_after_the_other_share_one_wait() {
-    let mut bootstrap = beside_peer(Stage::Comparing, false, 1);
+    let mut bootstrap = host_with_peer(Stage::Comparing, false, 1);
     for now in [2, 3].map(Duration::from_secs) {
         let hosts = [("peer", 1), ("later", 2)].map(|(name, link)| {
-            let comparison = Comparison { link, begun: Some(now), progressed: now, stage: Stage::Comparing };
-            (name.to_owned(), Reachability::Linked { comparison, is_unsure: false })
+            let comparison =
+                Comparison { link, started_at: Some(now), progressed: now, stage: Stage::Comparing };
+            (name.to_owned(), Reachability::Linked { comparison, is_incomplete: false })
         });
         bootstrap.advance(Event::Reviewed {
             now,
@@ -123,10 +127,11 @@ fn peers_that_return_one_after_the_other_share_one_wait() {
 }
 
 #[test]
-fn a_host_that_is_not_ready_leaves_calls_to_any_other_keeper() {
-    let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
-    let comparison = Comparison { link: 1, begun: None, progressed: Duration::ZERO, stage: Stage::Arrived };
-    let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_unsure: false })];
+fn an_unready_host_defers_to_other_replica_hosts() {
+    let mut bootstrap = Bootstrap::new(StoreOrigin { is_confirmed: true, ..StoreOrigin::default() }, true);
+    let comparison =
+        Comparison { link: 1, started_at: None, progressed: Duration::ZERO, stage: Stage::Arrived };
+    let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_incomplete: false })];
     bootstrap.advance(Event::Reviewed {
         now: Duration::ZERO,
         links: LACKING,
@@ -138,16 +143,16 @@ fn a_host_that_is_not_ready_leaves_calls_to_any_other_keeper() {
 
 #[test]
 fn a_host_waits_for_a_new_peer_only_if_that_has_other_documents() {
-    assert_eq!(beside_peer(Stage::Comparing, true, 0).state(), HostState::Complete);
-    assert_eq!(beside_peer(Stage::Lacking, true, 0).state(), HostState::CatchingUp);
+    assert_eq!(host_with_peer(Stage::Comparing, true, 0).state(), HostState::Complete);
+    assert_eq!(host_with_peer(Stage::Lacking, true, 0).state(), HostState::CatchingUp);
 }
 
 #[test]
 fn a_name_does_not_wait_for_a_host_that_does_not_keep_it() {
-    let bootstrap = beside_peer(Stage::Comparing, false, 0);
-    for is_keeper in [true, false] {
-        assert_eq!(bootstrap.is_isolated(|_| is_keeper), is_keeper);
-        assert_eq!(bootstrap.knows_names(|_| is_keeper), !is_keeper);
+    let bootstrap = host_with_peer(Stage::Comparing, false, 0);
+    for is_replica in [true, false] {
+        assert_eq!(bootstrap.is_isolated(|_| is_replica), is_replica);
+        assert_eq!(bootstrap.knows_names(|_| is_replica), !is_replica);
     }
 }
 
@@ -155,12 +160,13 @@ fn a_name_does_not_wait_for_a_host_that_does_not_keep_it() {
 fn a_resumed_host_also_waits_for_a_peer_that_was_new_before_the_pause() {
     let comparison = Comparison {
         link: 1,
-        begun: Some(Duration::ZERO),
+        started_at: Some(Duration::ZERO),
         progressed: Duration::ZERO,
         stage: Stage::Arrived,
     };
-    for reachability in [Reachability::Linked { comparison, is_unsure: true }, Reachability::Away] {
-        let mut bootstrap = beside_peer(Stage::Comparing, true, 0);
+    for reachability in [Reachability::Linked { comparison, is_incomplete: true }, Reachability::Unreachable]
+    {
+        let mut bootstrap = host_with_peer(Stage::Comparing, true, 0);
         let hosts = vec![("peer".to_owned(), reachability)];
         bootstrap.advance(Event::Reviewed {
             now: PROCESS_PAUSE,

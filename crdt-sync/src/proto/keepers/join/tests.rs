@@ -8,11 +8,11 @@ use crate::proto::time::Now;
 type Node = Machine<Typed<OrSet<u8>>>;
 
 /// Returns a node with this many writes. Its number is also its id on the links of others.
-fn node(number: u8, writes: u8, is_sure: bool) -> Node {
+fn node(number: u8, writes: u8, is_complete: bool) -> Node {
     let config = Config { name: number.to_string(), ..Config::new("join") };
     let mut node = Node::new(config, [number; 32], Now::default()).unwrap();
-    node.any_mut().set_sure(is_sure);
-    node.any_mut().set_addresses(vec![format!("10.0.0.{number}:1")], Now::default());
+    node.erased_mut().set_complete(is_complete);
+    node.erased_mut().set_addresses(vec![format!("10.0.0.{number}:1")], Now::default());
     for element in 0..writes {
         write(&mut node, element);
     }
@@ -24,26 +24,28 @@ fn write(node: &mut Node, element: u8) {
 }
 
 fn id(node: &Node) -> PeerId {
-    PeerId(node.any().config().name.parse().unwrap())
+    PeerId(node.erased().config().name.parse().unwrap())
 }
 
 /// Delivers one frame. Returns whether there was one.
 fn send(from: &mut Node, to: &mut Node) -> bool {
     let (sender, receiver) = (id(from), id(to));
-    let Some(frame) = from.any_mut().poll_transmit(receiver, 1 << 16, Now::default()) else { return false };
-    to.any_mut().handle_frame(sender, &frame, Now::default()).unwrap();
+    let Some(frame) = from.erased_mut().poll_transmit(receiver, 1 << 16, Now::default()) else {
+        return false;
+    };
+    to.erased_mut().handle_frame(sender, &frame, Now::default()).unwrap();
     true
 }
 
 fn connect(one: &mut Node, other: &mut Node) {
     let peer = id(other);
-    one.any_mut().connected(peer, &peer.0.to_string(), Now::default());
+    one.erased_mut().connected(peer, &peer.0.to_string(), Now::default());
     let peer = id(one);
-    other.any_mut().connected(peer, &peer.0.to_string(), Now::default());
+    other.erased_mut().connected(peer, &peer.0.to_string(), Now::default());
 }
 
 /// Connects two nodes, and delivers only their hellos.
-fn greet(one: &mut Node, other: &mut Node) {
+fn handshake(one: &mut Node, other: &mut Node) {
     connect(one, other);
     assert!(send(one, other) && send(other, one));
 }
@@ -64,34 +66,34 @@ impl Pod {
     fn new() -> Self {
         let node = node(0, 0, false);
         let dials = Dials { is_starting: true, ..Dials::default() };
-        Self { join: Join::new(node.any(), true), node, dials, now: Duration::ZERO }
+        Self { join: Join::new(node.erased(), true), node, dials, now: Duration::ZERO }
     }
 
-    fn meet(&mut self, other: &mut Node) {
-        greet(&mut self.node, other);
+    fn sync_with(&mut self, other: &mut Node) {
+        handshake(&mut self.node, other);
         settle(&mut self.node, other);
     }
 
     fn is_ready(&mut self) -> bool {
-        self.dials.links = self.node.any().status().peers.len();
-        !self.join.advance(self.node.any(), self.dials, self.now)
+        self.dials.links = self.node.erased().status().peers.len();
+        !self.join.advance(self.node.erased(), self.dials, self.now)
     }
 }
 
 #[test]
 fn a_node_with_data_or_without_peers_waits_for_nothing() {
-    assert!(Join::new(node(1, 1, true).any(), true).has_ended());
-    assert!(Join::new(node(1, 0, true).any(), false).has_ended());
+    assert!(Join::new(node(1, 1, true).erased(), true).has_ended());
+    assert!(Join::new(node(1, 0, true).erased(), false).has_ended());
 }
 
 /// The new peer can have registered itself, and can consider itself complete.
 #[test]
 fn a_new_peer_that_answers_first_does_not_end_the_join() {
-    for (writes, is_sure) in [(0, false), (1, false), (0, true), (1, true)] {
+    for (writes, is_complete) in [(0, false), (1, false), (0, true), (1, true)] {
         let mut pod = Pod::new();
         let mut old = node(2, 9, true);
         pod.dials.untried = Untried::Dialling;
-        pod.meet(&mut node(1, writes, is_sure));
+        pod.sync_with(&mut node(1, writes, is_complete));
         assert!(!pod.is_ready(), "a dial runs");
         pod.dials.untried = Untried::None;
         connect(&mut pod.node, &mut old);
@@ -108,7 +110,7 @@ fn a_new_peer_that_answers_first_does_not_end_the_join() {
 fn a_new_cluster_is_ready_and_stays_so_at_its_first_writes() {
     let mut pod = Pod::new();
     let mut peer = node(1, 0, false);
-    pod.meet(&mut peer);
+    pod.sync_with(&mut peer);
     pod.dials.is_starting = false;
     assert!(pod.is_ready());
     connect(&mut pod.node, &mut node(2, 0, false));
@@ -116,7 +118,7 @@ fn a_new_cluster_is_ready_and_stays_so_at_its_first_writes() {
     write(&mut peer, 1);
     settle(&mut pod.node, &mut peer);
     assert!(pod.is_ready() && pod.join.has_ended());
-    greet(&mut pod.node, &mut node(3, 1, true));
+    handshake(&mut pod.node, &mut node(3, 1, true));
     assert!(pod.is_ready());
 }
 
@@ -124,10 +126,10 @@ fn a_new_cluster_is_ready_and_stays_so_at_its_first_writes() {
 fn a_node_that_found_no_data_waits_again_although_it_got_some_between_two_checks() {
     let mut pod = Pod::new();
     let mut old = node(2, 9, true);
-    pod.meet(&mut node(1, 0, true));
+    pod.sync_with(&mut node(1, 0, true));
     assert!(pod.is_ready());
-    pod.meet(&mut node(3, 1, true));
-    greet(&mut pod.node, &mut old);
+    pod.sync_with(&mut node(3, 1, true));
+    handshake(&mut pod.node, &mut old);
     assert!(!pod.is_ready());
     settle(&mut pod.node, &mut old);
     assert!(pod.is_ready() && pod.join.has_ended());
@@ -139,14 +141,14 @@ fn a_node_that_found_no_data_waits_again_when_a_peer_has_some() {
         let mut pod = Pod::new();
         let mut old = node(2, 9, true);
         if meets_empty_peer {
-            pod.meet(&mut node(1, 0, true));
+            pod.sync_with(&mut node(1, 0, true));
         }
         assert!(pod.is_ready());
-        greet(&mut pod.node, &mut old);
+        handshake(&mut pod.node, &mut old);
         assert!(!pod.is_ready());
         settle(&mut pod.node, &mut old);
         assert!(pod.is_ready());
-        greet(&mut pod.node, &mut node(3, 1, true));
+        handshake(&mut pod.node, &mut node(3, 1, true));
         assert!(pod.is_ready(), "the join has ended");
     }
 }
@@ -154,9 +156,9 @@ fn a_node_that_found_no_data_waits_again_when_a_peer_has_some() {
 #[test]
 fn a_node_gives_a_new_peer_the_time_to_find_the_others() {
     let mut pod = Pod::new();
-    pod.meet(&mut node(1, 0, false));
+    pod.sync_with(&mut node(1, 0, false));
     assert!(!pod.is_ready());
-    pod.meet(&mut node(2, 0, true));
+    pod.sync_with(&mut node(2, 0, true));
     assert!(pod.is_ready());
 }
 
@@ -164,28 +166,28 @@ fn a_node_gives_a_new_peer_the_time_to_find_the_others() {
 fn a_node_that_loses_its_donor_waits_for_another_one() {
     let mut pod = Pod::new();
     let mut old = node(2, 9, true);
-    pod.meet(&mut node(1, 0, true));
-    greet(&mut pod.node, &mut old);
+    pod.sync_with(&mut node(1, 0, true));
+    handshake(&mut pod.node, &mut old);
     pod.dials.is_starting = false;
     assert!(!pod.is_ready());
-    pod.node.any_mut().disconnected(id(&old), Now::default());
+    pod.node.erased_mut().disconnected(id(&old), Now::default());
     for _ in 0..3 {
-        pod.now += PATIENCE;
+        pod.now += STRAGGLER_TIMEOUT;
         assert!(!pod.is_ready());
     }
-    pod.meet(&mut node(3, 1, true));
+    pod.sync_with(&mut node(3, 1, true));
     assert!(pod.is_ready());
 }
 
 #[test]
 fn a_hung_member_delays_a_node_with_the_data_of_another_one_only_for_a_while() {
     let mut pod = Pod::new();
-    greet(&mut pod.node, &mut node(1, 1, true));
-    pod.now = 3 * PATIENCE;
+    handshake(&mut pod.node, &mut node(1, 1, true));
+    pod.now = 3 * STRAGGLER_TIMEOUT;
     assert!(!pod.is_ready(), "no peer has delivered");
-    pod.meet(&mut node(2, 9, true));
+    pod.sync_with(&mut node(2, 9, true));
     assert!(!pod.is_ready());
-    pod.now += PATIENCE;
+    pod.now += STRAGGLER_TIMEOUT;
     assert!(pod.is_ready());
 }
 
@@ -201,8 +203,8 @@ fn a_peer_that_joins_itself_does_not_end_the_wait() {
     for is_joining in [true, false] {
         let mut pod = Pod::new();
         let mut peer = node(1, 0, true);
-        peer.any_mut().set_joining(is_joining);
-        pod.meet(&mut peer);
+        peer.erased_mut().set_joining(is_joining);
+        pod.sync_with(&mut peer);
         assert_eq!(pod.is_ready(), !is_joining);
     }
 }

@@ -21,44 +21,44 @@ use siphasher::sip::SipHasher24;
 use super::{Link, MAX_ADDRESSES, MAX_VERSION, Mark, Members, Row};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
-use crate::proto::names::{is_address, is_text};
+use crate::proto::names::{is_address, is_valid_name};
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer};
 
 impl Members {
     /// Returns whether there is something to send to the peer.
-    pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
-        self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    pub(in crate::proto) fn has_pending(&self, peer: PeerId) -> bool {
+        self.is_enabled() && self.links.get(&peer).is_some_and(Link::has_pending)
     }
 
     /// Appends the peers that have a [pending](Self::has_pending) frame.
     pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
-        if self.is_kept() {
-            self.links.settle(|_, link| !link.waits());
+        if self.is_enabled() {
+            self.links.settle(|_, link| !link.has_pending());
             peers.extend(self.links.active().map(|(id, _)| *id));
         }
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.
     pub(in crate::proto) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
-        let greets = self.links.get(&peer)?.greet;
-        let link = self.links.get_mut(&peer).filter(|link| greets || !link.rows.is_empty())?;
-        link.greet = false;
+        let sends_hash = self.links.get(&peer)?.send_summary;
+        let link = self.links.get_mut(&peer).filter(|link| sends_hash || !link.rows.is_empty())?;
+        link.send_summary = false;
         link.rows.append(&mut link.deferred);
         let mut rows = Rows::default();
         while rows.len() < limit
             && let Some(name) = link.rows.pop_first()
         {
             // The member may have been forgotten in the meantime.
-            if let Some(known) = self.rows.get(&name).filter(|known| !known.is_recalled) {
+            if let Some(known) = self.rows.get(&name).filter(|known| !known.is_from_store) {
                 rows.push(known.row.encode(&name));
             }
         }
         let mut body = Writer::default();
         body.bytes(link.address.as_deref().unwrap_or_default().as_bytes());
-        body.flag(greets);
-        if greets {
+        body.flag(sends_hash);
+        if sends_hash {
             body.raw(&self.sum.to_le_bytes());
         }
         rows.write(&mut body);
@@ -73,26 +73,26 @@ impl Members {
         now: Duration,
         config: &Config,
     ) -> Result<bool, FrameError> {
-        let mut from = Reader::new(body);
-        let seen_at = from.str()?;
-        let hash = if from.flag()? { Some(u64::from_le_bytes(from.array()?)) } else { None };
-        let mut brought = hash.is_some();
-        rows::read(&mut from, |row| {
+        let mut reader = Reader::new(body);
+        let observed = reader.str()?;
+        let hash = if reader.flag()? { Some(u64::from_le_bytes(reader.array()?)) } else { None };
+        let mut is_useful = hash.is_some();
+        rows::read(&mut reader, |row| {
             if let Some((name, row)) = Row::decode(row)? {
-                brought |= self.merge(name, row, Some(peer), now, config);
+                is_useful |= self.merge(name, row, Some(peer), now, config);
             }
             Ok(())
         })?;
-        from.finish()?;
-        let Some(link) = self.links.get_mut(&peer) else { return Ok(brought) };
+        reader.finish()?;
+        let Some(link) = self.links.get_mut(&peer) else { return Ok(is_useful) };
         if hash.is_some_and(|theirs| link.comparison.needs_all(self.sum, theirs)) {
             link.rows = self.rows.keys().cloned().collect();
         }
-        if is_address(seen_at) && link.seen_at.as_deref() != Some(seen_at) {
-            link.seen_at = Some(seen_at.to_owned());
-            self.renew(now, config);
+        if is_address(observed) && link.observed_address.as_deref() != Some(observed) {
+            link.observed_address = Some(observed.to_owned());
+            self.refresh_local_row(now, config);
         }
-        Ok(brought)
+        Ok(is_useful)
     }
 }
 
@@ -100,7 +100,7 @@ impl Row {
     /// Returns this row's contribution to the hash of a table. Unreachable members contribute nothing, because nodes
     /// forget them at different times.
     pub(super) fn hash(&self, name: &str) -> u64 {
-        if self.is_missed() {
+        if self.is_unreachable() {
             return 0;
         }
         let mut hasher = SipHasher24::new();
@@ -109,39 +109,39 @@ impl Row {
     }
 
     fn encode(&self, name: &str) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.bytes(name.as_bytes());
-        to.number(self.version);
-        to.flag(self.is_missed());
-        to.raw(&self.start);
-        to.count(self.addresses.len());
+        let mut writer = Writer::default();
+        writer.bytes(name.as_bytes());
+        writer.number(self.version);
+        writer.flag(self.is_unreachable());
+        writer.raw(&self.incarnation);
+        writer.count(self.addresses.len());
         for address in &self.addresses {
-            to.bytes(address.as_bytes());
+            writer.bytes(address.as_bytes());
         }
         match self.mark {
             Mark::Here | Mark::Missed => {}
-            Mark::Stopped => to.u8(1),
-            Mark::Replaced => to.raw(&[1, 1]),
-            Mark::Departed => to.u8(2),
+            Mark::Stopped => writer.u8(1),
+            Mark::Replaced => writer.raw(&[1, 1]),
+            Mark::Departed => writer.u8(2),
         }
-        to.finish()
+        writer.finish()
     }
 
     /// Decodes a row. Returns `None` if this version cannot use it.
     fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
-        let mut from = Reader::new(bytes);
-        let name = from.str()?;
-        let version = from.number()?;
-        let mark = from.u8()?;
-        let start = from.array()?;
+        let mut reader = Reader::new(bytes);
+        let name = reader.str()?;
+        let version = reader.number()?;
+        let mark = reader.u8()?;
+        let incarnation = reader.array()?;
         let mut addresses = Vec::new();
-        for _ in 0..from.number()? {
-            let address = from.str()?;
+        for _ in 0..reader.number()? {
+            let address = reader.str()?;
             if is_address(address) && addresses.len() < MAX_ADDRESSES {
                 addresses.push(address.to_owned());
             }
         }
-        let mark = match (mark, from.rest()) {
+        let mark = match (mark, reader.rest()) {
             (0, _) => Mark::Here,
             (1, [1, 1, ..]) => Mark::Replaced,
             (1, [1, ..]) => Mark::Stopped,
@@ -149,11 +149,11 @@ impl Row {
             (1, _) => Mark::Missed,
             _ => return Ok(None),
         };
-        let is_sound = is_text(name) && version < MAX_VERSION;
-        if !is_sound {
+        let is_valid = is_valid_name(name) && version < MAX_VERSION;
+        if !is_valid {
             return Ok(None);
         }
-        Ok(Some((name.to_owned(), Self { version, mark, start, addresses })))
+        Ok(Some((name.to_owned(), Self { version, mark, incarnation, addresses })))
     }
 }
 
@@ -162,8 +162,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kind_of_a_stop_follows_the_line_that_earlier_releases_read() {
-        let row = |mark| Row { version: 3, mark, start: [2; 4], addresses: vec!["a:1".to_owned()] };
+    fn shutdown_marks_are_backward_compatible() {
+        let row = |mark| Row { version: 3, mark, incarnation: [2; 4], addresses: vec!["a:1".to_owned()] };
         assert!(row(Mark::Replaced).encode("a").starts_with(&row(Mark::Stopped).encode("a")));
         for mark in [Mark::Missed, Mark::Stopped, Mark::Replaced, Mark::Departed] {
             let bytes = row(mark).encode("a");
@@ -179,10 +179,10 @@ mod tests {
         let mut config = Config::new("c");
         (config.name, config.max_members) = ("own".to_owned(), 10);
         let mut members = Members::new(&config, [1; 4]);
-        members.greeted(silent, "silent", true, now, &config);
+        members.on_hello(silent, "silent", true, now, &config);
         for number in 0..1_000 {
             for mark in [Mark::Here, Mark::Missed] {
-                let row = Row { version: 1, mark, start: [2; 4], addresses: Vec::new() };
+                let row = Row { version: 1, mark, incarnation: [2; 4], addresses: Vec::new() };
                 let mut body = Writer::default();
                 body.bytes(b"");
                 body.flag(false);

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use super::absences::Contact;
 #[cfg(any(feature = "quic", feature = "sim"))]
-use super::dial_plan::Calls;
+use super::dial_plan::DialSchedule;
 pub use super::member::{Member, MemberState};
 use super::rings::Rings;
 use super::table_sync::Comparison;
@@ -61,7 +61,7 @@ struct Row {
     mark: Mark,
     /// A random value from each incarnation of the member. It is zero in a row that a peer wrote for a node
     /// without a table.
-    start: [u8; 4],
+    incarnation: [u8; 4],
     addresses: Vec<String>,
 }
 
@@ -81,7 +81,7 @@ enum Mark {
 
 /// A row, with local information about the member.
 #[derive(Debug)]
-struct Known {
+struct MemberEntry {
     row: Row,
     /// The row's contribution to the hash of the table.
     hash: u64,
@@ -90,18 +90,18 @@ struct Known {
     /// Whether this node has ever had a link to the member.
     was_linked: bool,
     /// The time since when this node has no link to the member, although it wants one.
-    lost: Option<Duration>,
+    lost_at: Option<Duration>,
     /// Whether this node has marked the member as unreachable since their last link. If the member refutes the mark,
     /// this node does not repeat it.
     is_reported: bool,
     /// Whether a neighbour has had no link for so long that the next member replaces it.
-    is_silent: bool,
+    is_bypassed: bool,
     /// When this node learned that the member is unreachable.
-    unreachable: Option<Duration>,
+    unreachable_at: Option<Duration>,
     /// Whether the row is [from the store](recalled).
-    is_recalled: bool,
+    is_from_store: bool,
     /// The peer from which this node has the row, while it has had no link of its own to the member.
-    informant: Option<String>,
+    learned_from: Option<String>,
 }
 
 /// One connection.
@@ -112,13 +112,13 @@ struct Link {
     /// Whether the peer has a table.
     is_supported: bool,
     /// Whether the peer has few links too. A link that neither side needs can then end.
-    has_few: bool,
+    has_few_links: bool,
     /// The address at which this node sees the peer.
     address: Option<String>,
     /// The address at which the peer sees this node.
-    seen_at: Option<String>,
+    observed_address: Option<String>,
     /// Whether to send the peer the hash of the table, and the address at which this node sees it.
-    greet: bool,
+    send_summary: bool,
     /// The names whose rows to send to the peer.
     rows: BTreeSet<String>,
     /// Whether the peer has links to most members.
@@ -132,10 +132,10 @@ struct Link {
 #[derive(Debug)]
 pub(in crate::proto) struct Members {
     /// The name of this node. A node without a name keeps no table.
-    own: String,
+    local_name: String,
     /// Its listening addresses, if others can use them.
-    listens: Vec<String>,
-    rows: BTreeMap<String, Known>,
+    listen_addresses: Vec<String>,
+    rows: BTreeMap<String, MemberEntry>,
     /// The sum of the hashes of all rows.
     sum: u64,
     /// The other members, if this node has few links.
@@ -144,56 +144,59 @@ pub(in crate::proto) struct Members {
     retired: BTreeSet<String>,
     links: ByPeer<Link>,
     /// Members to which this node temporarily needs a link, each with the time at which that need expires.
-    sought: BTreeMap<String, Duration>,
+    on_demand: BTreeMap<String, Duration>,
     /// The last peer that got the hash of the table, in round-robin order.
-    compared: PeerId,
+    last_compared: PeerId,
     /// The greatest version that other nodes have sent for this node.
-    claimed: u64,
+    gossiped_version: u64,
     /// The earliest time at which this node may raise its version again.
-    next_version: Duration,
+    next_version_at: Duration,
     /// The time at which members from the store count as unreachable, unless a peer has confirmed them.
     recall_deadline: Option<Duration>,
     /// The time of the next call of [`check`](Self::check).
     due: Option<Duration>,
     /// Members that are new, unreachable, reachable again or at another address. The engine has not reported them yet.
-    news: Vec<Member>,
+    changes: Vec<Member>,
     /// The dial schedule, if a driver dials members.
     #[cfg(any(feature = "quic", feature = "sim"))]
-    pub(in crate::proto) calls: Option<Box<Calls>>,
+    pub(in crate::proto) dial_schedule: Option<Box<DialSchedule>>,
 }
 
 impl Members {
     /// Creates the table of a node. `incarnation` is random for each run of the process.
-    pub(in crate::proto) fn new(config: &Config, start: [u8; 4]) -> Self {
+    pub(in crate::proto) fn new(config: &Config, incarnation: [u8; 4]) -> Self {
         let mut rows = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
-            let row = Row { version: 1, mark: Mark::Here, start, addresses };
-            rows.insert(config.name.clone(), Known { hash: row.hash(&config.name), ..Known::new(row) });
+            let row = Row { version: 1, mark: Mark::Here, incarnation, addresses };
+            rows.insert(
+                config.name.clone(),
+                MemberEntry { hash: row.hash(&config.name), ..MemberEntry::new(row) },
+            );
         }
         Self {
-            own: config.name.clone(),
-            listens: Vec::new(),
+            local_name: config.name.clone(),
+            listen_addresses: Vec::new(),
             sum: rows.get(&config.name).map_or(0, |own| own.hash),
             rings: Rings::default(),
             rows,
             retired: BTreeSet::new(),
             links: ByPeer::default(),
-            sought: BTreeMap::new(),
-            compared: PeerId(0),
-            claimed: 0,
-            next_version: Duration::ZERO,
+            on_demand: BTreeMap::new(),
+            last_compared: PeerId(0),
+            gossiped_version: 0,
+            next_version_at: Duration::ZERO,
             recall_deadline: None,
             due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
-            news: Vec::new(),
+            changes: Vec::new(),
             #[cfg(any(feature = "quic", feature = "sim"))]
-            calls: None,
+            dial_schedule: None,
         }
     }
 
     /// Returns whether this node has a table.
-    pub(in crate::proto) fn is_kept(&self) -> bool {
-        CAN_BE_MEMBER && !self.own.is_empty()
+    pub(in crate::proto) fn is_enabled(&self) -> bool {
+        CAN_BE_MEMBER && !self.local_name.is_empty()
     }
 
     /// Returns the number of members, with this node.
@@ -207,7 +210,7 @@ impl Members {
 
     /// Returns the state of a member for its retirement, if this node has no link to it.
     pub(in crate::proto) fn contact(&self, name: &str) -> Contact {
-        match self.rows.get(name).map(|known| known.row.mark) {
+        match self.rows.get(name).map(|entry| entry.row.mark) {
             Some(Mark::Here) => Contact::Listed,
             Some(Mark::Stopped) => Contact::Stopped,
             Some(Mark::Replaced) => Contact::Replaced,
@@ -217,7 +220,7 @@ impl Members {
 
     /// Returns the random value of the last known incarnation of a member.
     pub(in crate::proto) fn incarnation(&self, name: &str) -> Option<[u8; 4]> {
-        self.rows.get(name).map(|known| known.row.start)
+        self.rows.get(name).map(|entry| entry.row.incarnation)
     }
 
     /// Like `incarnation`, but returns `None` if a peer wrote the row on the member's behalf.
@@ -227,23 +230,24 @@ impl Members {
 
     /// Marks a stopped member as replaced. A restart of the member refutes this mark like any other.
     pub(in crate::proto) fn mark_replaced(&mut self, name: &str, now: Duration) {
-        if let Some(known) = self.rows.get_mut(name) {
-            known.row.mark = Mark::Replaced;
-            self.spread(name, None, now);
+        if let Some(entry) = self.rows.get_mut(name) {
+            entry.row.mark = Mark::Replaced;
+            self.gossip(name, None, now);
         }
     }
 
     /// Returns all members except this node.
     pub(in crate::proto) fn others(&self) -> Vec<Member> {
-        let others = self.rows.iter().filter(|(name, _)| **name != self.own);
-        others.map(|(name, known)| known.member(name)).collect()
+        let others = self.rows.iter().filter(|(name, _)| **name != self.local_name);
+        others.map(|(name, entry)| entry.member(name)).collect()
     }
 
     /// Returns whether this node is linked to all members that are not marked as unreachable.
     pub(in crate::proto) fn are_all_linked(&self) -> bool {
-        let is_linked =
-            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.row.is_missed();
-        self.is_kept() && self.rows.iter().all(is_linked)
+        let is_linked = |(name, entry): (&String, &MemberEntry)| {
+            *name == self.local_name || entry.links > 0 || entry.row.is_unreachable()
+        };
+        self.is_enabled() && self.rows.iter().all(is_linked)
     }
 
     /// Removes a member permanently.
@@ -253,19 +257,19 @@ impl Members {
     }
 
     fn remove(&mut self, name: &str) {
-        if let Some(known) = self.rows.remove(name) {
-            self.sum = self.sum.wrapping_sub(known.hash);
-            self.rings.remove(&self.own, name);
+        if let Some(entry) = self.rows.remove(name) {
+            self.sum = self.sum.wrapping_sub(entry.hash);
+            self.rings.remove(&self.local_name, name);
         }
     }
 
     /// Returns the members whose rows have changed since the last call.
-    pub(in crate::proto) fn take_news(&mut self) -> Vec<Member> {
-        std::mem::take(&mut self.news)
+    pub(in crate::proto) fn take_changes(&mut self) -> Vec<Member> {
+        std::mem::take(&mut self.changes)
     }
 
     /// Handles the hello of a peer. `is_supported` says whether the peer has a table.
-    pub(in crate::proto) fn greeted(
+    pub(in crate::proto) fn on_hello(
         &mut self,
         peer: PeerId,
         name: &str,
@@ -273,47 +277,53 @@ impl Members {
         now: Duration,
         config: &Config,
     ) {
-        if !self.is_kept() {
+        if !self.is_enabled() {
             return;
         }
         let link = self.links.get_or_default(peer);
         link.name = Some(name.to_owned());
         link.is_supported = is_supported;
-        link.greet = is_supported;
-        if let Some(known) = self.rows.get_mut(name) {
-            known.links += 1;
-            known.was_linked = true;
-            known.lost = None;
-            known.is_reported = false;
-            known.is_silent = false;
-            known.informant = None;
+        link.send_summary = is_supported;
+        if let Some(entry) = self.rows.get_mut(name) {
+            entry.links += 1;
+            entry.was_linked = true;
+            entry.lost_at = None;
+            entry.is_reported = false;
+            entry.is_bypassed = false;
+            entry.learned_from = None;
         }
-        self.write_for(peer, now, config);
+        self.write_proxy_row(peer, now, config);
     }
 
     /// Records the address at which this node sees a peer. Other nodes may reach the peer there, too.
-    pub(in crate::proto) fn saw(&mut self, peer: PeerId, address: String, now: Duration, config: &Config) {
-        if self.is_kept() && is_address(&address) {
+    pub(in crate::proto) fn observe_address(
+        &mut self,
+        peer: PeerId,
+        address: String,
+        now: Duration,
+        config: &Config,
+    ) {
+        if self.is_enabled() && is_address(&address) {
             let link = self.links.get_or_default(peer);
-            link.greet |= link.is_supported;
+            link.send_summary |= link.is_supported;
             link.address = Some(address);
-            self.write_for(peer, now, config);
+            self.write_proxy_row(peer, now, config);
         }
     }
 
     /// Writes the row of a peer that keeps no table.
-    fn write_for(&mut self, peer: PeerId, now: Duration, config: &Config) {
+    fn write_proxy_row(&mut self, peer: PeerId, now: Duration, config: &Config) {
         let Some(Link { name: Some(name), is_supported: false, address: Some(address), .. }) =
             self.links.get(&peer)
         else {
             return;
         };
-        let old = self.rows.get(name).filter(|known| !known.is_recalled).map(|known| &known.row);
-        if old.is_some_and(|row| !row.is_missed() && row.addresses.contains(address)) {
+        let old = self.rows.get(name).filter(|known| !known.is_from_store).map(|known| &known.row);
+        if old.is_some_and(|row| !row.is_unreachable() && row.addresses.contains(address)) {
             return;
         }
         let version = old.map_or(0, |row| row.version + 1);
-        let row = Row { version, mark: Mark::Here, start: [0; 4], addresses: vec![address.clone()] };
+        let row = Row { version, mark: Mark::Here, incarnation: [0; 4], addresses: vec![address.clone()] };
         let name = name.clone();
         self.merge(name, row, None, now, config);
     }
@@ -321,17 +331,17 @@ impl Members {
     /// Handles the end of a connection.
     pub(in crate::proto) fn disconnected(&mut self, peer: PeerId, now: Duration, config: &Config) {
         let Some(Link { name: Some(name), .. }) = self.links.remove(&peer) else { return };
-        let Some(known) = self.rows.get_mut(&name) else { return };
-        known.links = known.links.saturating_sub(1);
-        if known.links == 0 {
-            known.lost = Some(now);
-            self.call_at(now.saturating_add(config.missed_after));
+        let Some(entry) = self.rows.get_mut(&name) else { return };
+        entry.links = entry.links.saturating_sub(1);
+        if entry.links == 0 {
+            entry.lost_at = Some(now);
+            self.schedule_check(now.saturating_add(config.missed_after));
         }
     }
 
     /// Marks a peer as stopped or departed at once, because it has closed its link with a graceful shutdown.
     #[cfg(any(feature = "quic", feature = "sim"))]
-    pub(in crate::proto) fn stopped(
+    pub(in crate::proto) fn on_peer_shutdown(
         &mut self,
         peer: PeerId,
         has_departed: bool,
@@ -345,29 +355,37 @@ impl Members {
         let mark = if has_departed { Mark::Departed } else { Mark::Stopped };
         if known.row.mark < mark {
             known.row.mark = mark;
-            self.changed(&name, Some(peer), now, config);
+            self.publish_change(&name, Some(peer), now, config);
         }
     }
 
     /// Sets the listening addresses of this node.
-    pub(in crate::proto) fn listens(&mut self, addresses: Vec<String>, now: Duration, config: &Config) {
-        self.listens = addresses.into_iter().filter(|address| is_address(address)).collect();
-        self.renew(now, config);
+    pub(in crate::proto) fn set_listen_addresses(
+        &mut self,
+        addresses: Vec<String>,
+        now: Duration,
+        config: &Config,
+    ) {
+        self.listen_addresses = addresses.into_iter().filter(|address| is_address(address)).collect();
+        self.refresh_local_row(now, config);
     }
 
     /// Returns the addresses of this node: those in the configuration, or its listening addresses and the
     /// addresses at which most peers see it.
     fn addresses(&self, config: &Config) -> Vec<String> {
         let mut counts = BTreeMap::<&String, usize>::new();
-        for address in self.links.values().filter_map(|link| link.seen_at.as_ref()) {
+        for address in self.links.values().filter_map(|link| link.observed_address.as_ref()) {
             *counts.entry(address).or_default() += 1;
         }
         let mut seen: Vec<_> = counts.into_iter().collect();
         seen.sort_by_key(|(address, count)| (usize::MAX - count, *address));
-        let mut addresses =
-            if config.advertise.is_empty() { self.listens.clone() } else { config.advertise.clone() };
+        let mut addresses = if config.advertise.is_empty() {
+            self.listen_addresses.clone()
+        } else {
+            config.advertise.clone()
+        };
         if config.advertise.is_empty() {
-            let new = seen.into_iter().filter(|(address, _)| !self.listens.contains(address));
+            let new = seen.into_iter().filter(|(address, _)| !self.listen_addresses.contains(address));
             addresses.extend(new.map(|(address, _)| address.clone()));
         }
         addresses.truncate(MAX_ADDRESSES);
@@ -376,39 +394,39 @@ impl Members {
 
     /// Corrects the row of this node if it is wrong. The rate is limited, because two processes with the
     /// same name would correct each other forever.
-    fn renew(&mut self, now: Duration, config: &Config) {
+    fn refresh_local_row(&mut self, now: Duration, config: &Config) {
         let mut addresses = self.addresses(config);
-        let Some(own) = self.rows.get_mut(&self.own) else { return };
+        let Some(own) = self.rows.get_mut(&self.local_name) else { return };
         if addresses.is_empty() {
             // No peer sees this node now. The last addresses are the best guess.
             addresses.clone_from(&own.row.addresses);
         }
-        if own.row.addresses == addresses && own.row.version > self.claimed {
+        if own.row.addresses == addresses && own.row.version > self.gossiped_version {
             return;
         }
-        if now < self.next_version {
-            let at = self.next_version;
-            return self.call_at(at);
+        if now < self.next_version_at {
+            let at = self.next_version_at;
+            return self.schedule_check(at);
         }
-        self.next_version = now.saturating_add(config.missed_after / 8);
-        own.row.version = own.row.version.max(self.claimed) + 1;
+        self.next_version_at = now.saturating_add(config.missed_after / 8);
+        own.row.version = own.row.version.max(self.gossiped_version) + 1;
         own.row.addresses = addresses;
-        let name = self.own.clone();
-        self.spread(&name, None, now);
+        let name = self.local_name.clone();
+        self.gossip(&name, None, now);
     }
 
     /// Hashes a changed row, and sends it to all peers that have a table, except the one that it came from.
-    fn spread(&mut self, name: &str, from: Option<PeerId>, now: Duration) {
-        if let Some(known) = self.rows.get_mut(name) {
-            if known.is_recalled {
+    fn gossip(&mut self, name: &str, from: Option<PeerId>, now: Duration) {
+        if let Some(entry) = self.rows.get_mut(name) {
+            if entry.is_from_store {
                 return;
             }
-            let old = std::mem::replace(&mut known.hash, known.row.hash(name));
-            self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
+            let old = std::mem::replace(&mut entry.hash, entry.row.hash(name));
+            self.sum = self.sum.wrapping_sub(old).wrapping_add(entry.hash);
         }
         let may_defer = from.is_some() && self.links.len() > relay::MANY_PEERS;
         if may_defer && self.links.values().any(|link| link.is_in_mesh) {
-            self.call_at(now + relay::PAUSE);
+            self.schedule_check(now + relay::INTERVAL);
         }
         let known = &self.rows;
         let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.is_supported);
@@ -436,39 +454,39 @@ impl Members {
         }
         // A node never adopts a peer's row about itself. It refutes a greater one, which is a mark or comes
         // from another incarnation.
-        if name == self.own {
-            let own = self.rows.get(&name).map(|known| &known.row);
+        if name == self.local_name {
+            let own = self.rows.get(&name).map(|entry| &entry.row);
             if own.is_some_and(|own| row > *own) {
-                self.claimed = self.claimed.max(row.version);
-                self.renew(now, config);
+                self.gossiped_version = self.gossiped_version.max(row.version);
+                self.refresh_local_row(now, config);
             }
             return false;
         }
-        if self.rows.get(&name).is_some_and(|known| known.is_recalled) {
+        if self.rows.get(&name).is_some_and(|entry| entry.is_from_store) {
             self.remove(&name);
             self.add(name.clone(), row, now, config);
-        } else if let Some(known) = self.rows.get_mut(&name) {
-            if row <= known.row {
+        } else if let Some(entry) = self.rows.get_mut(&name) {
+            if row <= entry.row {
                 let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
-                if row == known.row {
+                if row == entry.row {
                     link.rows.remove(&name);
                     link.deferred.remove(&name);
-                } else if known.row.is_missed() {
+                } else if entry.row.is_unreachable() {
                     // The peer has ignored the mark if it did not know the member then.
                     link.rows.insert(name);
                 }
                 return false;
             }
-            known.row = row;
+            entry.row = row;
         } else {
             // Ignore an unknown unreachable member. Otherwise peers would keep restoring rows that the others have
             // dropped.
-            if row.is_missed() && !row.awaits_retirement(config) || !self.has_room(config) {
+            if row.is_unreachable() && !row.awaits_retirement(config) || !self.ensure_capacity(config) {
                 return false;
             }
             self.add(name.clone(), row, now, config);
         }
-        self.changed(&name, from, now, config);
+        self.publish_change(&name, from, now, config);
         true
     }
 
@@ -479,43 +497,46 @@ impl Members {
         let is_watched = links == 0 && !config.few_links;
         let lost = is_watched.then(|| now.saturating_add(config.missed_after * GRACE_FACTOR));
         if let Some(at) = lost {
-            self.call_at(at.saturating_add(config.missed_after));
+            self.schedule_check(at.saturating_add(config.missed_after));
         }
         if config.few_links {
-            self.rings.insert(&self.own, &name);
+            self.rings.insert(&self.local_name, &name);
         }
-        self.rows.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(row) });
+        self.rows.insert(
+            name,
+            MemberEntry { links, was_linked: links > 0, lost_at: lost, ..MemberEntry::new(row) },
+        );
     }
 
     /// Announces a new row to the application and to the peers.
-    fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
-        if let Some(known) = self.rows.get_mut(name) {
-            known.unreachable = known.row.is_missed().then_some(known.unreachable.unwrap_or(now));
-            known.informant = None;
-            if !known.was_linked && !config.few_links {
+    fn publish_change(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
+        if let Some(entry) = self.rows.get_mut(name) {
+            entry.unreachable_at = entry.row.is_unreachable().then_some(entry.unreachable_at.unwrap_or(now));
+            entry.learned_from = None;
+            if !entry.was_linked && !config.few_links {
                 let link = from.and_then(|peer| self.links.get(&peer));
-                known.informant = link.and_then(|link| link.name.clone());
+                entry.learned_from = link.and_then(|link| link.name.clone());
             }
-            self.news.push(known.member(name));
-            if known.unreachable.is_some() {
-                self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
+            self.changes.push(entry.member(name));
+            if entry.unreachable_at.is_some() {
+                self.schedule_check(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
             }
         }
-        self.spread(name, from, now);
+        self.gossip(name, from, now);
     }
 
     /// Returns whether one more member fits. If the table is full, evicts the member that has been unreachable longest.
-    fn has_room(&mut self, config: &Config) -> bool {
+    fn ensure_capacity(&mut self, config: &Config) -> bool {
         if self.rows.len() < config.max_members {
             return true;
         }
-        let unreachable = self.rows.iter().filter_map(|(name, known)| Some((known.unreachable?, name)));
+        let unreachable = self.rows.iter().filter_map(|(name, entry)| Some((entry.unreachable_at?, name)));
         let Some(longest) = unreachable.min().map(|(_, name)| name.clone()) else { return false };
         self.remove(&longest);
         true
     }
 
-    fn call_at(&mut self, at: Duration) {
+    fn schedule_check(&mut self, at: Duration) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
@@ -530,27 +551,27 @@ impl Members {
             return;
         }
         self.due = None;
-        self.renew(now, config);
-        if config.few_links && self.is_kept() {
+        self.refresh_local_row(now, config);
+        if config.few_links && self.is_enabled() {
             self.watch_neighbours(now, config);
         }
-        self.miss_recalled(now, config);
+        self.expire_unconfirmed(now, config);
         self.mark_unreachable(now, config);
         self.forget_unreachable(now, config);
     }
 
     /// The failure detector: marks a member as unreachable if its link stays down beyond the timeout.
     fn mark_unreachable(&mut self, now: Duration, config: &Config) {
-        let unreported = self.rows.values().filter(|known| !known.is_reported);
-        let lost = unreported.filter(|known| known.lost.is_some_and(|lost| lost <= now)).count();
-        let linked = self.rows.values().filter(|known| known.links > 0).count();
+        let unreported = self.rows.values().filter(|entry| !entry.is_reported);
+        let lost = unreported.filter(|entry| entry.lost_at.is_some_and(|lost| lost <= now)).count();
+        let linked = self.rows.values().filter(|entry| entry.links > 0).count();
         // A node that loses most links is probably partitioned itself, and would mark healthy members. It
         // extends the timeout instead of disabling it, because most members may really have stopped.
         let suspects_self = lost + linked >= MANY_LINKS && lost > linked;
         let timeout = config.missed_after * if suspects_self { GRACE_FACTOR } else { 1 };
         let mut trusted = BTreeSet::new();
         if suspects_self && linked < MANY_LINKS {
-            self.call_at(now.saturating_add(config.missed_after));
+            self.schedule_check(now.saturating_add(config.missed_after));
             // An isolated node marks no member, because it would gossip those marks when it rejoins.
             if linked == 0 {
                 return;
@@ -560,32 +581,32 @@ impl Members {
             trusted.extend(self.links.values().filter_map(|link| link.name.as_ref()));
         }
         let mut unreachable = Vec::new();
-        for (name, known) in &mut self.rows {
-            let is_watched = known.informant.as_ref().is_some_and(|peer| trusted.contains(peer));
-            if known.is_reported || is_watched {
+        for (name, entry) in &mut self.rows {
+            let is_watched = entry.learned_from.as_ref().is_some_and(|peer| trusted.contains(peer));
+            if entry.is_reported || is_watched {
                 continue;
             }
-            let Some(lost) = known.lost else { continue };
-            let is_new = config.few_links && !known.was_linked;
+            let Some(lost) = entry.lost_at else { continue };
+            let is_new = config.few_links && !entry.was_linked;
             let due = lost.saturating_add(if is_new { timeout * GRACE_FACTOR } else { timeout });
             if due > now {
                 self.due = Some(self.due.map_or(due, |at| at.min(due)));
                 continue;
             }
-            known.is_reported = true;
-            if !known.row.is_missed() {
-                known.row.mark = Mark::Missed;
+            entry.is_reported = true;
+            if !entry.row.is_unreachable() {
+                entry.row.mark = Mark::Missed;
                 unreachable.push(name.clone());
             }
         }
         for name in &unreachable {
-            self.changed(name, None, now, config);
+            self.publish_change(name, None, now, config);
         }
     }
 
     fn forget_unreachable(&mut self, now: Duration, config: &Config) {
-        let unneeded = self.rows.iter().filter(|(_, known)| !known.row.awaits_retirement(config));
-        let unreachable = unneeded.filter_map(|(name, known)| Some((known.unreachable?, name.clone())));
+        let unneeded = self.rows.iter().filter(|(_, entry)| !entry.row.awaits_retirement(config));
+        let unreachable = unneeded.filter_map(|(name, entry)| Some((entry.unreachable_at?, name.clone())));
         let mut unreachable: Vec<_> = unreachable.collect();
         unreachable.sort();
         unreachable.truncate(unreachable.len().saturating_sub(KEPT_UNREACHABLE));
@@ -594,14 +615,14 @@ impl Members {
             if due <= now {
                 self.remove(&name);
             } else {
-                return self.call_at(due);
+                return self.schedule_check(due);
             }
         }
     }
 }
 
 impl Row {
-    fn is_missed(&self) -> bool {
+    fn is_unreachable(&self) -> bool {
         self.mark != Mark::Here
     }
 
@@ -612,29 +633,29 @@ impl Row {
 }
 
 impl Link {
-    fn waits(&self) -> bool {
-        self.greet || !self.rows.is_empty()
+    fn has_pending(&self) -> bool {
+        self.send_summary || !self.rows.is_empty()
     }
 }
 
-impl Known {
+impl MemberEntry {
     fn new(row: Row) -> Self {
         Self {
             row,
             hash: 0,
             links: 0,
             was_linked: false,
-            lost: None,
+            lost_at: None,
             is_reported: false,
-            is_silent: false,
-            unreachable: None,
-            is_recalled: false,
-            informant: None,
+            is_bypassed: false,
+            unreachable_at: None,
+            is_from_store: false,
+            learned_from: None,
         }
     }
 
     fn member(&self, name: &str) -> Member {
-        let state = if self.row.is_missed() { MemberState::Missed } else { MemberState::Here };
+        let state = if self.row.is_unreachable() { MemberState::Missed } else { MemberState::Here };
         let has_stopped = self.row.mark >= Mark::Stopped;
         Member { name: name.to_owned(), addresses: self.row.addresses.clone(), state, has_stopped }
     }

@@ -17,7 +17,7 @@ use crate::proto::peer_id::PeerId;
 /// With at most this many links, a node forwards each row at once.
 pub(super) const MANY_PEERS: usize = 16;
 /// The time between serving two peers.
-pub(super) const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const INTERVAL: Duration = Duration::from_millis(100);
 
 impl Members {
     pub(in crate::proto) fn set_in_mesh(&mut self, peer: PeerId, is_in_mesh: bool) {
@@ -45,7 +45,7 @@ impl Members {
         let link = waiting.swap_remove(rng.random_range(0..waiting.len() as u64) as usize);
         link.rows.append(&mut link.deferred);
         if !waiting.is_empty() {
-            self.call_at(now + PAUSE);
+            self.schedule_check(now + INTERVAL);
         }
     }
 }

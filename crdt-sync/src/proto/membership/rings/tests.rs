@@ -25,8 +25,17 @@ fn rings(own: &str, names: &BTreeSet<String>) -> Rings {
 }
 
 /// Returns the neighbours from the view of one node.
-fn view(own: &str, names: &BTreeSet<String>, gone: &BTreeSet<String>, least: usize) -> BTreeSet<String> {
-    rings(own, names).neighbours(least, |name| !gone.contains(name)).into_iter().map(str::to_owned).collect()
+fn view(
+    own: &str,
+    names: &BTreeSet<String>,
+    gone: &BTreeSet<String>,
+    min_reachable: usize,
+) -> BTreeSet<String> {
+    rings(own, names)
+        .neighbours(min_reachable, |name| !gone.contains(name))
+        .into_iter()
+        .map(str::to_owned)
+        .collect()
 }
 
 fn graph(names: &BTreeSet<String>, gone: &BTreeSet<String>) -> Graph {
@@ -82,8 +91,8 @@ fn equal_tables_give_one_graph_without_islands() {
     cases(|names, gone, _| {
         let graph = graph(names, gone);
         for (own, others) in &graph {
-            let answering = others.iter().filter(|other| !gone.contains(*other));
-            for other in answering {
+            let reachable = others.iter().filter(|other| !gone.contains(*other));
+            for other in reachable {
                 assert!(graph[other].contains(own), "{own} and {other}");
             }
             assert!(!others.contains(own));
@@ -136,12 +145,12 @@ fn more_neighbours_are_chosen_on_request_as_long_as_there_are_members() {
     cases(|names, gone, _| {
         let own = names.first().expect("there are names");
         let few = view(own, names, gone, 0);
-        for least in [1, 10, 60, usize::MAX] {
-            let more = view(own, names, gone, least);
-            let answering = more.difference(gone).count();
+        for minimum in [1, 10, 60, usize::MAX] {
+            let more = view(own, names, gone, minimum);
+            let reachable = more.difference(gone).count();
             let all = names.len() - gone.len() - 1;
-            assert!(more.is_superset(&few) && answering >= least.min(all));
-            assert!(answering == few.difference(gone).count().max(least.min(all)), "no more than that");
+            assert!(more.is_superset(&few) && reachable >= minimum.min(all));
+            assert!(reachable == few.difference(gone).count().max(minimum.min(all)), "no more than that");
         }
     });
 }

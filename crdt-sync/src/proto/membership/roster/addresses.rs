@@ -24,7 +24,7 @@ impl Roster {
     }
 
     /// Records the addresses of a member. An empty list keeps the earlier ones.
-    pub(in crate::proto) fn note_addresses(&mut self, name: &str, addresses: &[String]) {
+    pub(in crate::proto) fn record_addresses(&mut self, name: &str, addresses: &[String]) {
         if addresses.is_empty() {
             return;
         }
@@ -67,19 +67,19 @@ mod tests {
     fn a_member_that_moves_all_the_time_causes_few_writes_and_the_last_has_its_address() {
         let config = Config::new("c");
         let mut roster = Roster::named("own", &config);
-        roster.greeted(PeerId(1), "b", true, &config);
+        roster.on_hello(PeerId(1), "b", true, &config);
         let mut writes = Vec::new();
         for tenths in 0..200 {
             if tenths < 80 {
-                roster.note_addresses("b", &[format!("b:{tenths}")]);
+                roster.record_addresses("b", &[format!("b:{tenths}")]);
             }
             roster.flush_addresses(Duration::from_millis(100) * tenths);
             writes.extend(roster.save().map(|bytes| (tenths, bytes)));
-            roster.saved(true);
+            roster.finish_save(true);
         }
         assert_eq!(writes.iter().map(|(tenths, _)| *tenths).collect::<Vec<_>>(), [0, 1, 51, 101]);
         let mut restarted = Roster::named("own", &config);
-        restarted.recall(&writes[3].1, &config).expect("a sound roster");
+        restarted.load(&writes[3].1, &config).expect("a sound roster");
         assert_eq!(restarted.addresses().collect::<Vec<_>>(), [(&"b".to_owned(), &vec!["b:79".to_owned()])]);
         assert_eq!(restarted.hash(), roster.hash());
     }

@@ -48,9 +48,9 @@ struct Summary {
 pub(super) struct ArchiveSync {
     /// Whether a frame has shown that the peer runs 0.1.6 or earlier, and so needs each row.
     pub(super) is_legacy: bool,
-    owes_summary: bool,
+    send_summary: bool,
     /// Whether the queued rows end the response to a pull.
-    owes_end: bool,
+    send_end: bool,
     /// The last summary of the peer, until a pull has used it.
     theirs: Option<Summary>,
     pull: Pull,
@@ -71,8 +71,8 @@ enum Pull {
 }
 
 impl ArchiveSync {
-    pub(super) fn waits(&self) -> bool {
-        self.owes_summary || self.owes_end || self.pull == Pull::Due
+    pub(super) fn has_pending(&self) -> bool {
+        self.send_summary || self.send_end || self.pull == Pull::Due
     }
 
     pub(super) fn forget_summary(&mut self) {
@@ -126,7 +126,7 @@ impl Roster {
             } else {
                 active.insert(name.to_owned(), row.clone());
             }
-            set_contains(departed, name, row.has_departed() && !is_retired && name != self.own);
+            set_contains(departed, name, row.has_departed() && !is_retired && name != self.local_name);
             set_contains(retired, name, is_retired);
         }
         self.rows.insert(name.to_owned(), row);
@@ -140,11 +140,11 @@ impl Roster {
         let names: Vec<String> = if is_whole { &self.rows } else { self.active() }.keys().cloned().collect();
         let Some(link) = self.links.get_mut(&peer) else { return };
         link.rows.extend(names);
-        link.archive.owes_summary |= !is_whole;
+        link.archive.send_summary |= !is_whole;
     }
 
     /// Writes the part of a frame that follows its last rows.
-    pub(super) fn write_archive_part(&mut self, peer: PeerId, to: &mut Writer) {
+    pub(super) fn write_archive_part(&mut self, peer: PeerId, writer: &mut Writer) {
         let summary = self.summary();
         let is_due = self.links.get(&peer).is_some_and(|link| link.archive.pull == Pull::Due);
         // The square root balances the size of the request against that of one differing bucket.
@@ -157,38 +157,38 @@ impl Roster {
         if is_due {
             link.pull = Pull::Open(summary.sum);
         }
-        to.flag(std::mem::take(&mut link.owes_end));
-        to.flag(link.owes_summary);
-        if std::mem::take(&mut link.owes_summary) {
-            to.number(summary.count);
-            to.raw(&summary.sum.to_le_bytes());
+        writer.flag(std::mem::take(&mut link.send_end));
+        writer.flag(link.send_summary);
+        if std::mem::take(&mut link.send_summary) {
+            writer.number(summary.count);
+            writer.raw(&summary.sum.to_le_bytes());
         }
-        to.count(buckets.len());
+        writer.count(buckets.len());
         for sum in buckets {
-            to.raw(&sum.to_le_bytes());
+            writer.raw(&sum.to_le_bytes());
         }
     }
 
     pub(super) fn read_archive_part(
         &mut self,
         peer: PeerId,
-        from: &mut Reader<'_>,
+        reader: &mut Reader<'_>,
     ) -> Result<(), FrameError> {
-        if from.flag()? {
+        if reader.flag()? {
             self.end_pull(peer);
         }
-        if from.flag()? {
-            let summary = Summary { count: from.number()?, sum: u64::from_le_bytes(from.array()?) };
+        if reader.flag()? {
+            let summary = Summary { count: reader.number()?, sum: u64::from_le_bytes(reader.array()?) };
             if let Some(link) = self.links.get_mut(&peer) {
                 link.archive.theirs = Some(summary);
             }
         }
-        let count = from.number()?;
+        let count = reader.number()?;
         if count > MAX_BUCKETS as u64 {
             return Err(FrameError::Value);
         }
         let theirs =
-            (0..count).map(|_| from.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>, _>>()?;
+            (0..count).map(|_| reader.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>, _>>()?;
         if !theirs.is_empty() {
             self.serve_pull(peer, &theirs);
         }
@@ -202,8 +202,8 @@ impl Roster {
         if matches!(pull, Some(Pull::Open(sum) | Pull::Overdue(sum)) if sum != self.summary().sum) {
             // A peer that has sent no hash yet may be an old one. Its first comparison is still to come.
             for link in self.links.values_mut().filter(|link| link.comparison.has_begun()) {
-                link.archive.owes_summary = !link.archive.is_legacy;
-                link.asks = true;
+                link.archive.send_summary = !link.archive.is_legacy;
+                link.request_hash = true;
             }
         }
     }
@@ -222,10 +222,10 @@ impl Roster {
 
     /// Schedules a pull from a peer that may have further rows, unless a pull is due or open.
     pub(super) fn plan_pull(&mut self) {
-        let own = self.summary();
+        let ours = self.summary();
         // If different archives have equal sizes, both sides pull. Otherwise neither would, and they would
         // not converge.
-        let has_more = |theirs: Summary| theirs != own && theirs.count >= own.count;
+        let has_more = |theirs: Summary| theirs != ours && theirs.count >= ours.count;
         let source = self
             .links
             .iter()
@@ -246,7 +246,7 @@ impl Roster {
         let mut names = differing.map(|(name, _, _)| name.clone()).collect();
         if let Some(link) = self.links.get_mut(&peer) {
             link.rows.append(&mut names);
-            link.archive.owes_end = true;
+            link.archive.send_end = true;
         }
     }
 

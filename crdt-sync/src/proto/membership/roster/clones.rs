@@ -20,8 +20,8 @@ impl Clones {
 
     /// Marks all clones as permanently stopped. Returns whether anything changed.
     pub(in crate::proto) fn end(&mut self) -> bool {
-        let is_news = !self.running.is_empty();
+        let has_changed = !self.running.is_empty();
         self.ended.append(&mut self.running);
-        is_news
+        has_changed
     }
 }

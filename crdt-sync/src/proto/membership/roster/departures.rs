@@ -17,7 +17,7 @@ impl Roster {
         let version = row.version + DEPARTED;
         // A departure must leave enough versions for the rejoin.
         if !has_departed || version + DEPARTED < MAX_VERSION {
-            self.join(name, Row { version, ..row.clone() }, None, config);
+            self.merge_row(name, Row { version, ..row.clone() }, None, config);
         }
     }
 

@@ -16,13 +16,13 @@ pub(crate) struct StoredLag {
 }
 
 impl StoredLag {
-    pub(super) fn write(&self, to: &mut Writer) {
-        to.number(self.documents);
-        to.number(self.since_ms);
+    pub(super) fn write(&self, writer: &mut Writer) {
+        writer.number(self.documents);
+        writer.number(self.since_ms);
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        Ok(Self { documents: from.number()?, since_ms: from.number()? })
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        Ok(Self { documents: reader.number()?, since_ms: reader.number()? })
     }
 }
 
@@ -33,7 +33,7 @@ impl Roster {
     }
 
     /// Records the lag of a member. Only a change in the number of documents causes a write.
-    pub(in crate::proto) fn note_lag(&mut self, name: &str, lag: StoredLag) {
+    pub(in crate::proto) fn record_lag(&mut self, name: &str, lag: StoredLag) {
         if self.has(name) {
             let old = self.lags.insert(name.to_owned(), lag);
             self.is_unsaved |= old.is_none_or(|old| old.documents != lag.documents);

@@ -46,7 +46,7 @@ use super::roster::clones::Clones;
 use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::error::{FrameError, PeerError};
-use crate::proto::names::is_text;
+use crate::proto::names::is_valid_name;
 use crate::proto::peer_id::{ByPeer, PeerId};
 use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer};
@@ -65,15 +65,15 @@ const MOVED: u64 = 1 << 20;
 const RESTORED: &str = "(restored-as-new)";
 
 /// The sender wants the hash of the receiver.
-const ASKS: u8 = 1;
+const WANTS_HASH: u8 = 1;
 /// A store in the cluster has data from before rosters existed, so members of that time may be missing.
-const IS_OLD: u8 = 2;
+const HAS_LEGACY_STORE: u8 = 2;
 /// An operator has retired all members that are not on the roster.
 const IS_COMPLETE: u8 = 4;
 /// The hash of the sender's roster follows.
-const HASH: u8 = 8;
+const HAS_HASH: u8 = 8;
 /// Client replicas may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
-const HAS_GUESTS: u8 = 16;
+const HAS_CLIENTS: u8 = 16;
 /// The sender pulls the rows of former members. Version 0.1.6 and earlier ones ignore this flag.
 const PULLS_ARCHIVE: u8 = 32;
 /// The frame ends with a section about the archive of former members.
@@ -94,7 +94,7 @@ struct Row {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RetiredRights {
     /// The member that takes over the rights.
-    heir: String,
+    successor: String,
     /// The replica ids under which successors move the rights. Their balance is negative.
     transfer_ids: BTreeSet<ReplicaId>,
     /// Whether all rights were moved.
@@ -107,14 +107,14 @@ struct Link {
     /// The names whose rows to send.
     rows: BTreeSet<String>,
     /// Whether to send the hash of the roster.
-    greets: bool,
+    send_hash: bool,
     /// Whether to ask for the peer's hash.
-    asks: bool,
+    request_hash: bool,
     comparison: Comparison,
     /// The hash of the roster when it last differed from that of the peer.
-    sent: Option<u64>,
+    last_mismatch: Option<u64>,
     /// Whether the last hash of the peer is that of this node.
-    agrees: bool,
+    is_in_sync: bool,
     archive: ArchiveSync,
 }
 
@@ -122,14 +122,14 @@ struct Link {
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Roster {
     /// The name of this node. A node without a name keeps no roster.
-    own: String,
+    local_name: String,
     rows: BTreeMap<String, Row>,
     /// Set from the first former member on.
     archive: Option<Box<Archive>>,
     /// Cluster-wide flags: [`HAS_LEGACY_STORE`], [`IS_COMPLETE`] and [`HAS_CLIENTS`]. They are never cleared.
-    facts: u8,
+    flags: u8,
     /// Other names under which this node's store ran, until a peer has accepted them.
-    former: BTreeSet<String>,
+    former_names: BTreeSet<String>,
     pub(in crate::proto) clones: Clones,
     /// Members that have dropped the document by its placement, as far as their links show. The list is not stored.
     pub(in crate::proto) excused: Vec<String>,
@@ -159,20 +159,20 @@ impl Roster {
     }
 
     /// Returns the roster of a node with this name.
-    pub(in crate::proto) fn named(own: &str, config: &Config) -> Self {
-        let mut roster = Self { own: own.to_owned(), ..Self::default() };
-        if roster.is_kept() {
-            roster.join(own, Row::default(), None, config);
+    pub(in crate::proto) fn named(name: &str, config: &Config) -> Self {
+        let mut roster = Self { local_name: name.to_owned(), ..Self::default() };
+        if roster.is_enabled() {
+            roster.merge_row(name, Row::default(), None, config);
         }
         roster
     }
 
-    pub(in crate::proto) fn own(&self) -> &str {
-        &self.own
+    pub(in crate::proto) fn local_name(&self) -> &str {
+        &self.local_name
     }
 
-    pub(in crate::proto) fn is_kept(&self) -> bool {
-        CAN_BE_MEMBER && !self.own.is_empty()
+    pub(in crate::proto) fn is_enabled(&self) -> bool {
+        CAN_BE_MEMBER && !self.local_name.is_empty()
     }
 
     /// Returns the members that are not retired, departed or excused, except this node.
@@ -182,20 +182,22 @@ impl Roster {
 
     /// Returns the same members, each with the ids under which it has rights.
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
-        let here =
-            self.active().iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
-        let here = here.filter(|(name, _)| *name != RESTORED && !self.excused.contains(name));
-        here.map(|(name, row)| (name.as_str(), &row.ids))
+        let members = self
+            .active()
+            .iter()
+            .filter(|(name, row)| **name != self.local_name && row.retired_rights.is_none());
+        let members = members.filter(|(name, _)| *name != RESTORED && !self.excused.contains(name));
+        members.map(|(name, row)| (name.as_str(), &row.ids))
     }
 
     /// Returns the names that may belong to the cluster of a backup, and not to this one.
     pub(in crate::proto) fn restored(&self) -> impl Iterator<Item = &String> {
         let names = self.has(RESTORED).then(|| self.rows.keys()).into_iter().flatten();
-        names.filter(|name| **name != self.own && *name != RESTORED)
+        names.filter(|name| **name != self.local_name && *name != RESTORED)
     }
 
     /// Returns the number of names that count towards `max_members`.
-    pub(in crate::proto) fn names(&self) -> usize {
+    pub(in crate::proto) fn member_count(&self) -> usize {
         self.active().len().max(self.rows.len().saturating_sub(FORMER_MEMBERS))
     }
 
@@ -221,56 +223,64 @@ impl Roster {
     }
 
     /// Returns whether there may be members that are not on the roster.
-    pub(in crate::proto) fn is_open(&self, config: &Config) -> bool {
-        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.is_full(config)
+    pub(in crate::proto) fn may_lack_members(&self, config: &Config) -> bool {
+        self.flags & (HAS_LEGACY_STORE | IS_COMPLETE) == HAS_LEGACY_STORE || self.is_full(config)
     }
 
     /// Returns whether this node runs from the store of a retired member.
-    pub(in crate::proto) fn is_disowned(&self) -> bool {
-        self.is_retired(&self.own) || self.former.iter().any(|name| self.is_retired(name))
+    pub(in crate::proto) fn is_store_retired(&self) -> bool {
+        self.is_retired(&self.local_name) || self.former_names.iter().any(|name| self.is_retired(name))
     }
 
     /// Returns a hash of the whole roster.
     pub(in crate::proto) fn hash(&self) -> u64 {
-        self.sum ^ u64::from(self.facts)
+        self.sum ^ u64::from(self.flags)
     }
 
     /// Retires a member. This node becomes its successor.
     pub(in crate::proto) fn retire(&mut self, name: &str, config: &Config) {
-        let retired_rights =
-            RetiredRights { heir: self.own.clone(), transfer_ids: BTreeSet::new(), is_settled: false };
+        let retired_rights = RetiredRights {
+            successor: self.local_name.clone(),
+            transfer_ids: BTreeSet::new(),
+            is_settled: false,
+        };
         if self.is_unshared() {
             // No other member can take over the rights, so this store stays valid.
-            self.former.remove(name);
+            self.former_names.remove(name);
         }
         if !self.is_retired(name) {
-            self.join(name, Row { retired_rights: Some(retired_rights), ..Row::default() }, None, config);
+            self.merge_row(
+                name,
+                Row { retired_rights: Some(retired_rights), ..Row::default() },
+                None,
+                config,
+            );
         }
     }
 
     /// Changes the row of this node, so that each running stability round begins again.
     pub(in crate::proto) fn touch(&mut self, config: &Config) {
-        let own = self.own.clone();
+        let own = self.local_name.clone();
         if let Some(row) = self.rows.get(&own) {
-            self.join(&own, Row { version: row.version + 1, ..row.clone() }, None, config);
+            self.merge_row(&own, Row { version: row.version + 1, ..row.clone() }, None, config);
         }
     }
 
     /// Records that no member is missing from the roster.
-    pub(in crate::proto) fn complete(&mut self) {
-        self.learn(IS_COMPLETE);
+    pub(in crate::proto) fn mark_complete(&mut self) {
+        self.merge_flags(IS_COMPLETE);
     }
 
     /// Records that a client replica may write.
-    pub(in crate::proto) fn admit_guests(&mut self) {
-        if self.is_kept() {
-            self.learn(HAS_GUESTS);
+    pub(in crate::proto) fn admit_clients(&mut self) {
+        if self.is_enabled() {
+            self.merge_flags(HAS_CLIENTS);
         }
     }
 
     /// Returns whether a client replica has ever had write access.
-    pub(in crate::proto) fn has_guests(&self) -> bool {
-        self.facts & HAS_GUESTS != 0
+    pub(in crate::proto) fn has_clients(&self) -> bool {
+        self.flags & HAS_CLIENTS != 0
     }
 
     /// Returns the members that were retired since the last call.
@@ -279,8 +289,8 @@ impl Roster {
     }
 
     /// Sets the replica ids under which this incarnation has rights.
-    pub(in crate::proto) fn list(&mut self, ids: &[ReplicaId], config: &Config) {
-        let own = self.own.clone();
+    pub(in crate::proto) fn register_ids(&mut self, ids: &[ReplicaId], config: &Config) {
+        let own = self.local_name.clone();
         let Some(row) = self.rows.get(&own).filter(|row| !ids.iter().all(|id| row.ids.contains(id))) else {
             return;
         };
@@ -290,26 +300,26 @@ impl Roster {
         if new.ids.len() + row.ids.len() <= MAX_IDS {
             new.ids.extend(&row.ids);
         }
-        self.join(&own, new, None, config);
+        self.merge_row(&own, new, None, config);
     }
 
     /// Adds one id to the row of this node, or of a member without the document. Returns `false` if the row is full or
     /// missing.
-    pub(in crate::proto) fn list_one(&mut self, name: &str, id: ReplicaId, config: &Config) -> bool {
+    pub(in crate::proto) fn register_id(&mut self, name: &str, id: ReplicaId, config: &Config) -> bool {
         let Some(mut row) = self.rows.get(name).filter(|row| row.ids.len() < MAX_IDS).cloned() else {
             return false;
         };
         row.version += 1;
         row.ids.insert(id);
-        self.join(name, row, None, config);
+        self.merge_row(name, row, None, config);
         true
     }
 
     /// Moves the ids of this store's former names to this node.
-    pub(in crate::proto) fn succeed(&mut self, config: &Config) {
-        for name in self.former.clone() {
+    pub(in crate::proto) fn adopt_former_ids(&mut self, config: &Config) {
+        for name in self.former_names.clone() {
             let version = self.rows.get(&name).map_or(0, |row| row.version) + MOVED;
-            self.join(&name, Row { version, ..Row::default() }, None, config);
+            self.merge_row(&name, Row { version, ..Row::default() }, None, config);
         }
     }
 
@@ -319,8 +329,8 @@ impl Roster {
     }
 
     /// Returns all replica ids that have had rights of this node.
-    pub(in crate::proto) fn own_ids(&self) -> impl Iterator<Item = ReplicaId> {
-        self.ids_of(&self.own)
+    pub(in crate::proto) fn local_ids(&self) -> impl Iterator<Item = ReplicaId> {
+        self.ids_of(&self.local_name)
     }
 
     /// Returns all replica ids that have had rights of a member, sorted.
@@ -334,7 +344,7 @@ impl Roster {
         for (name, row) in self.active() {
             if let Some(retired_rights) =
                 row.retired_rights.as_ref().filter(|retired_rights| !retired_rights.is_settled)
-                && self.heir(retired_rights) == Some(&self.own)
+                && self.successor(retired_rights) == Some(&self.local_name)
             {
                 retirements
                     .push((name.clone(), row.ids.union(&retired_rights.transfer_ids).copied().collect()));
@@ -344,12 +354,12 @@ impl Roster {
     }
 
     /// Returns the member that takes over these rights. If the successor is retired too, its own successor does.
-    fn heir<'a>(&'a self, retired_rights: &'a RetiredRights) -> Option<&'a String> {
-        let mut heir = &retired_rights.heir;
+    fn successor<'a>(&'a self, retired_rights: &'a RetiredRights) -> Option<&'a String> {
+        let mut successor = &retired_rights.successor;
         for _ in 0..self.rows.len() {
-            match self.rows.get(heir).and_then(|row| row.retired_rights.as_ref()) {
-                Some(next) => heir = &next.heir,
-                None => return Some(heir),
+            match self.rows.get(successor).and_then(|row| row.retired_rights.as_ref()) {
+                Some(next) => successor = &next.successor,
+                None => return Some(successor),
             }
         }
         // The successors form a cycle, because members have retired each other. Nodes with equal rosters all
@@ -379,13 +389,13 @@ impl Roster {
             && let Some(retired_rights) = &mut row.retired_rights
         {
             change(retired_rights);
-            self.join(name, row, None, config);
+            self.merge_row(name, row, None, config);
         }
     }
 
     /// Merges a row, and queues the result for the peers that may lack it. `from` is `None` for a local
     /// change.
-    fn join(&mut self, name: &str, mut row: Row, mut from: Option<PeerId>, config: &Config) {
+    fn merge_row(&mut self, name: &str, mut row: Row, mut from: Option<PeerId>, config: &Config) {
         let old = self.rows.get(name);
         if old.is_none() && self.is_full(config) {
             return;
@@ -398,10 +408,10 @@ impl Roster {
                 return;
             }
             let received = row.clone();
-            let is_own = name == self.own && from.is_some();
-            let is_related = is_own && !row.ids.is_disjoint(&old.ids);
+            let is_local = name == self.local_name && from.is_some();
+            let is_related = is_local && !row.ids.is_disjoint(&old.ids);
             row = old.clone().joined(row);
-            if from.is_some() && received.adds_to(old) {
+            if from.is_some() && received.can_merge_ids(old) {
                 // An empty or restored store can raise its version without the ids of other incarnations.
                 row.ids.extend(received.ids.union(&old.ids));
             }
@@ -410,13 +420,13 @@ impl Roster {
                 // row indicate a copy of the store, which could spend the same rights.
                 self.clones.running.extend(row.ids.difference(&old.ids));
             }
-            if is_own && !row.ids.is_superset(&old.ids) {
+            if is_local && !row.ids.is_superset(&old.ids) {
                 // Peers know a row of an earlier incarnation. It must not hide the ids of this one.
                 row.version += 1;
                 let all: BTreeSet<ReplicaId> = row.ids.union(&old.ids).copied().collect();
                 row.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
             }
-            if is_own && row.has_departed() && !old.has_departed() {
+            if is_local && row.has_departed() && !old.has_departed() {
                 // An earlier incarnation has departed. Refute that, or stability rounds would skip this node.
                 row.version += DEPARTED;
             }
@@ -442,7 +452,7 @@ impl Roster {
         let source = from.and_then(|peer| self.links.get(&peer));
         let is_pulled = row.is_archived() && source.is_some_and(|link| link.archive.is_pulling());
         self.put(name, row);
-        self.changed();
+        self.mark_changed();
         for (peer, link) in self.links.iter_mut() {
             if Some(*peer) != from && (!is_pulled || link.archive.is_legacy) {
                 link.rows.insert(name.to_owned());
@@ -451,23 +461,23 @@ impl Roster {
     }
 
     /// Merges the cluster-wide flags. They are never cleared, so a bitwise OR converges.
-    fn learn(&mut self, facts: u8) {
-        let facts = self.facts | facts & (IS_OLD | IS_COMPLETE | HAS_GUESTS);
-        if self.facts != facts {
-            self.facts = facts;
-            self.changed();
+    fn merge_flags(&mut self, flags: u8) {
+        let flags = self.flags | flags & (HAS_LEGACY_STORE | IS_COMPLETE | HAS_CLIENTS);
+        if self.flags != flags {
+            self.flags = flags;
+            self.mark_changed();
             for link in self.links.values_mut() {
-                link.greets = true;
+                link.send_hash = true;
             }
         }
     }
 
     /// Marks the roster as unsaved, and invalidates all comparisons, so that no stability round uses a stale
     /// match.
-    fn changed(&mut self) {
+    fn mark_changed(&mut self) {
         self.is_unsaved = true;
         for link in self.links.values_mut() {
-            link.agrees = false;
+            link.is_in_sync = false;
         }
     }
 }
@@ -487,27 +497,27 @@ impl Roster {
 /// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a row.
 impl Roster {
     /// Handles the hello of a peer. `is_supported` says whether the peer keeps a roster.
-    pub(in crate::proto) fn greeted(
+    pub(in crate::proto) fn on_hello(
         &mut self,
         peer: PeerId,
         name: &str,
         is_supported: bool,
         config: &Config,
     ) {
-        if !self.is_kept() {
+        if !self.is_enabled() {
             return;
         }
         self.excused.retain(|excused| excused != name);
-        self.join(name, Row::default(), None, config);
+        self.merge_row(name, Row::default(), None, config);
         self.set_departed(name, false, config);
         if is_supported {
             // This member may be retired before the nodes have compared their rosters. Its successor needs the ids.
-            let has_rights = self.rows.get(&self.own).is_some_and(|row| !row.ids.is_empty());
+            let has_rights = self.rows.get(&self.local_name).is_some_and(|row| !row.ids.is_empty());
             let mut rows = BTreeSet::new();
             if has_rights {
-                rows.insert(self.own.clone());
+                rows.insert(self.local_name.clone());
             }
-            self.links.insert(peer, Link { greets: true, rows, ..Link::default() });
+            self.links.insert(peer, Link { send_hash: true, rows, ..Link::default() });
         }
     }
 
@@ -523,39 +533,39 @@ impl Roster {
     }
 
     /// Returns whether the peer can take part in a stability round. Up to version 0.1.6, its roster ends at `max_members`.
-    pub(in crate::proto) fn can_agree(&self, peer: PeerId, config: &Config) -> bool {
+    pub(in crate::proto) fn supports_stability(&self, peer: PeerId, config: &Config) -> bool {
         let is_truncated = |link: &Link| link.archive.is_legacy && self.rows.len() >= config.max_members;
         self.links.get(&peer).is_some_and(|link| !is_truncated(link))
     }
 
     /// Returns whether the peer had the same roster at the last comparison, or keeps none.
     pub(in crate::proto) fn is_shared_with(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_none_or(|link| link.agrees)
+        self.links.get(&peer).is_none_or(|link| link.is_in_sync)
     }
 
     /// Returns whether the peer has the same roster. If not, requests its hash.
-    pub(in crate::proto) fn agrees(&mut self, peer: PeerId) -> bool {
+    pub(in crate::proto) fn poll_in_sync(&mut self, peer: PeerId) -> bool {
         let Some(link) = self.links.get_mut(&peer) else { return false };
-        link.asks |= !link.agrees;
-        link.agrees
+        link.request_hash |= !link.is_in_sync;
+        link.is_in_sync
     }
 
     /// Returns whether there is something to send to the peer.
-    pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
-        self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    pub(in crate::proto) fn has_pending(&self, peer: PeerId) -> bool {
+        self.is_enabled() && self.links.get(&peer).is_some_and(Link::has_pending)
     }
 
     /// Appends the peers that have a [pending](Self::has_pending) frame.
     pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
-        if self.is_kept() {
-            self.links.settle(|_, link| !link.waits());
+        if self.is_enabled() {
+            self.links.settle(|_, link| !link.has_pending());
             peers.extend(self.links.active().map(|(id, _)| *id));
         }
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.
     pub(in crate::proto) fn next_body(&mut self, peer: PeerId, limit: usize) -> Option<Vec<u8>> {
-        if !self.waits(peer) {
+        if !self.has_pending(peer) {
             return None;
         }
         let hash = self.hash();
@@ -570,17 +580,20 @@ impl Roster {
         }
         // The hash follows the last row. Earlier, the peer would see a mismatch that the queued rows resolve.
         let is_last = link.rows.is_empty();
-        let greets = is_last && (link.greets || link.asks);
-        let asks = is_last && std::mem::take(&mut link.asks);
-        link.greets &= !is_last;
+        let sends_hash = is_last && (link.send_hash || link.request_hash);
+        let wants_hash = is_last && std::mem::take(&mut link.request_hash);
+        link.send_hash &= !is_last;
         let mut body = Writer::default();
-        let has_part = is_last && link.archive.waits();
+        let has_part = is_last && link.archive.has_pending();
         let archive = PULLS_ARCHIVE | if has_part { ARCHIVE_PART } else { 0 };
-        body.u8(self.facts | archive | if asks { ASKS } else { 0 } | if greets { HASH } else { 0 });
-        if greets {
+        body.u8(self.flags
+            | archive
+            | if wants_hash { WANTS_HASH } else { 0 }
+            | if sends_hash { HAS_HASH } else { 0 });
+        if sends_hash {
             body.raw(&hash.to_le_bytes());
         }
-        write_names(self.former.iter(), &mut body);
+        write_names(self.former_names.iter(), &mut body);
         rows.write(&mut body);
         if has_part {
             self.write_archive_part(peer, &mut body);
@@ -598,60 +611,60 @@ impl Roster {
         body: &[u8],
         config: &Config,
     ) -> Result<bool, PeerError> {
-        let mut from = Reader::new(body);
-        let flags = from.u8()?;
-        let hash = if flags & HASH != 0 { Some(u64::from_le_bytes(from.array()?)) } else { None };
-        if let Some(name) = read_names(&mut from)?.into_iter().find(|name| self.is_retired(name)) {
+        let mut reader = Reader::new(body);
+        let flags = reader.u8()?;
+        let hash = if flags & HAS_HASH != 0 { Some(u64::from_le_bytes(reader.array()?)) } else { None };
+        if let Some(name) = read_names(&mut reader)?.into_iter().find(|name| self.is_retired(name)) {
             return Err(PeerError::RetiredStore { name });
         }
         let before = self.hash();
-        self.learn(flags);
+        self.merge_flags(flags);
         if let Some(link) = self.links.get_mut(&peer) {
             link.archive.is_legacy = flags & PULLS_ARCHIVE == 0;
         }
-        rows::read(&mut from, |row| {
+        rows::read(&mut reader, |row| {
             if let Some((name, row)) = Row::decode(&mut Reader::new(row))? {
-                self.join(&name, row, Some(peer), config);
+                self.merge_row(&name, row, Some(peer), config);
             }
             Ok(())
         })?;
         if flags & ARCHIVE_PART != 0 {
-            self.read_archive_part(peer, &mut from)?;
+            self.read_archive_part(peer, &mut reader)?;
         }
-        from.finish()?;
+        reader.finish()?;
         if let Some(hash) = hash {
-            self.compare(peer, hash, flags & ASKS != 0);
+            self.compare(peer, hash, flags & WANTS_HASH != 0);
         }
         Ok(self.hash() != before)
     }
 
     /// Compares the hash of a peer's roster. If it differs, responds once for each state of this roster, or if the peer asks.
-    fn compare(&mut self, peer: PeerId, theirs: u64, asks: bool) {
-        let own = self.hash();
+    fn compare(&mut self, peer: PeerId, theirs: u64, wants_hash: bool) {
+        let ours = self.hash();
         let Some(link) = self.links.get_mut(&peer) else { return };
-        link.greets |= asks;
-        link.agrees = theirs == own;
-        if link.agrees {
+        link.send_hash |= wants_hash;
+        link.is_in_sync = theirs == ours;
+        if link.is_in_sync {
             link.archive.forget_summary();
         }
-        let needs_all = link.comparison.needs_all(own, theirs);
-        if !link.agrees && (asks || link.sent != Some(own)) {
-            link.greets = true;
-            link.sent = Some(own);
+        let needs_all = link.comparison.needs_all(ours, theirs);
+        if !link.is_in_sync && (wants_hash || link.last_mismatch != Some(ours)) {
+            link.send_hash = true;
+            link.last_mismatch = Some(ours);
             if needs_all {
                 self.send_all(peer);
             }
         }
-        if theirs == own && !self.former.is_empty() {
-            self.former.clear();
+        if theirs == ours && !self.former_names.is_empty() {
+            self.former_names.clear();
             self.is_unsaved = true;
         }
     }
 }
 
 impl Link {
-    fn waits(&self) -> bool {
-        self.greets || self.asks || !self.rows.is_empty() || self.archive.waits()
+    fn has_pending(&self) -> bool {
+        self.send_hash || self.request_hash || !self.rows.is_empty() || self.archive.has_pending()
     }
 }
 
@@ -663,12 +676,12 @@ impl Row {
             self.version = other.version;
             self.ids = other.ids;
         } else if other.version == self.version {
-            unite(&mut self.ids, other.ids);
+            union_capped(&mut self.ids, other.ids);
         }
         self.retired_rights = match (self.retired_rights, other.retired_rights) {
             (Some(mut one), Some(two)) => {
-                one.heir = one.heir.min(two.heir);
-                unite(&mut one.transfer_ids, two.transfer_ids);
+                one.successor = one.successor.min(two.successor);
+                union_capped(&mut one.transfer_ids, two.transfer_ids);
                 one.is_settled |= two.is_settled;
                 Some(one)
             }
@@ -678,7 +691,7 @@ impl Row {
     }
 
     /// Returns whether the ids of both rows belong to the member, and fit into one row.
-    fn adds_to(&self, other: &Self) -> bool {
+    fn can_merge_ids(&self, other: &Self) -> bool {
         let (older, newer) =
             if self.ids_version() < other.ids_version() { (self, other) } else { (other, self) };
         // Version 0.1.2 marks moved ids only by an empty row.
@@ -693,40 +706,40 @@ impl Row {
     }
 
     fn encode(&self, name: &str) -> Vec<u8> {
-        let mut to = Writer::default();
-        to.bytes(name.as_bytes());
-        to.number(self.version);
-        write_ids(&self.ids, &mut to);
+        let mut writer = Writer::default();
+        writer.bytes(name.as_bytes());
+        writer.number(self.version);
+        write_ids(&self.ids, &mut writer);
         match &self.retired_rights {
-            None => to.u8(0),
+            None => writer.u8(0),
             Some(retired_rights) => {
-                to.u8(1 | u8::from(retired_rights.is_settled) << 1);
-                to.bytes(retired_rights.heir.as_bytes());
-                write_ids(&retired_rights.transfer_ids, &mut to);
+                writer.u8(1 | u8::from(retired_rights.is_settled) << 1);
+                writer.bytes(retired_rights.successor.as_bytes());
+                write_ids(&retired_rights.transfer_ids, &mut writer);
             }
         }
-        to.finish()
+        writer.finish()
     }
 
     /// Reads a row. Returns `None` if no member writes such a row.
-    fn decode(from: &mut Reader<'_>) -> Result<Option<(String, Self)>, FrameError> {
-        let name = from.str()?;
-        let version = from.number()?;
-        let ids = read_ids(from)?;
-        let mark = from.u8()?;
+    fn decode(reader: &mut Reader<'_>) -> Result<Option<(String, Self)>, FrameError> {
+        let name = reader.str()?;
+        let version = reader.number()?;
+        let ids = read_ids(reader)?;
+        let mark = reader.u8()?;
         let retired_rights = match mark & 1 {
             0 => None,
             _ => Some(RetiredRights {
-                heir: from.str()?.to_owned(),
-                transfer_ids: read_ids(from)?,
+                successor: reader.str()?.to_owned(),
+                transfer_ids: read_ids(reader)?,
                 is_settled: mark & 2 != 0,
             }),
         };
-        let is_valid = is_text(name)
+        let is_valid = is_valid_name(name)
             && version < MAX_VERSION
             && ids.len() <= MAX_IDS
             && retired_rights.as_ref().is_none_or(|retired_rights| {
-                is_text(&retired_rights.heir) && retired_rights.transfer_ids.len() <= MAX_IDS
+                is_valid_name(&retired_rights.successor) && retired_rights.transfer_ids.len() <= MAX_IDS
             });
         if !is_valid {
             return Ok(None);
@@ -736,7 +749,7 @@ impl Row {
 }
 
 /// Adds ids to a set. Of too many ids, the lowest stay, so that the order of several calls does not matter.
-fn unite(ids: &mut BTreeSet<ReplicaId>, more: BTreeSet<ReplicaId>) {
+fn union_capped(ids: &mut BTreeSet<ReplicaId>, more: BTreeSet<ReplicaId>) {
     ids.extend(more);
     while ids.len() > MAX_IDS {
         ids.pop_last();

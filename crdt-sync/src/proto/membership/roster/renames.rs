@@ -7,13 +7,16 @@ impl Roster {
     /// Returns whether all names on the roster are those of this store, or retired.
     pub(super) fn is_unshared(&self) -> bool {
         self.rows.keys().all(|name| {
-            *name == self.own || name == RESTORED || self.former.contains(name) || self.is_retired(name)
+            *name == self.local_name
+                || name == RESTORED
+                || self.former_names.contains(name)
+                || self.is_retired(name)
         })
     }
 
     /// Removes the rows of former names that never had rights. Stability rounds would wait for them forever.
     pub(super) fn drop_former_rows(&mut self) {
-        for name in self.former.iter().filter(|name| **name != self.own) {
+        for name in self.former_names.iter().filter(|name| **name != self.local_name) {
             if self.rows.get(name) == Some(&Row::default()) {
                 self.rows.remove(name);
                 if let Some(archive) = &mut self.archive {
@@ -28,14 +31,14 @@ impl Roster {
     /// Lets the stability rounds of a named document skip the former names, if no other host has had the document.
     ///
     /// A row with rights stays, because a copy of the store can have it too. It is treated like a row from a backup.
-    pub(in crate::proto) fn excuse_former(&mut self, config: &Config) {
-        if self.former.is_empty() || !self.is_unshared() {
+    pub(in crate::proto) fn skip_former_names(&mut self, config: &Config) {
+        if self.former_names.is_empty() || !self.is_unshared() {
             return;
         }
         self.drop_former_rows();
-        self.former.retain(|name| self.rows.get(name).is_some_and(|row| !row.ids.is_empty()));
-        if !self.former.is_empty() {
-            self.join(RESTORED, Row::default(), None, config);
+        self.former_names.retain(|name| self.rows.get(name).is_some_and(|row| !row.ids.is_empty()));
+        if !self.former_names.is_empty() {
+            self.merge_row(RESTORED, Row::default(), None, config);
         }
     }
 }

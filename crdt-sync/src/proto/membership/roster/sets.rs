@@ -7,24 +7,24 @@ use crdt_core::ReplicaId;
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer};
 
-pub(super) fn write_ids(ids: &BTreeSet<ReplicaId>, to: &mut Writer) {
-    to.count(ids.len());
+pub(super) fn write_ids(ids: &BTreeSet<ReplicaId>, writer: &mut Writer) {
+    writer.count(ids.len());
     for id in ids {
-        to.id(*id);
+        writer.id(*id);
     }
 }
 
-pub(super) fn read_ids(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, FrameError> {
-    (0..from.number()?).map(|_| from.id()).collect()
+pub(super) fn read_ids(reader: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, FrameError> {
+    (0..reader.number()?).map(|_| reader.id()).collect()
 }
 
-pub(super) fn write_names<'a>(names: impl ExactSizeIterator<Item = &'a String>, to: &mut Writer) {
-    to.count(names.len());
+pub(super) fn write_names<'a>(names: impl ExactSizeIterator<Item = &'a String>, writer: &mut Writer) {
+    writer.count(names.len());
     for name in names {
-        to.bytes(name.as_bytes());
+        writer.bytes(name.as_bytes());
     }
 }
 
-pub(super) fn read_names(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
-    (0..from.number()?).map(|_| from.str().map(str::to_owned)).collect()
+pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
+    (0..reader.number()?).map(|_| reader.str().map(str::to_owned)).collect()
 }

@@ -11,7 +11,7 @@ use crdt_core::clock::CausalContext;
 use super::clones::Clones;
 use super::lags::StoredLag;
 use super::sets::{read_ids, read_names, write_ids, write_names};
-use super::{IS_OLD, Roster, Row};
+use super::{HAS_LEGACY_STORE, Roster, Row};
 use crate::proto::config::Config;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::wire::{Reader, Writer, vector};
@@ -19,7 +19,7 @@ use crate::proto::wire::{Reader, Writer, vector};
 /// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
 /// A roster with more rows is stored with the [marker](untruncated_marker).
-const LONG: usize = 256;
+const LONG_ROSTER_ROWS: usize = 256;
 
 /// Returns a stored roster without its owner, for the store of a new host. Keeps only the rows that map replica ids to
 /// members, because no member could take over their rights otherwise.
@@ -27,14 +27,14 @@ const LONG: usize = 256;
 pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     let config = Config { max_members: usize::MAX, ..Config::new("") };
     let mut old = Roster::default();
-    old.recall(bytes, &config)?;
+    old.load(bytes, &config)?;
     old.rows.retain(|_, row| !row.ids.is_empty());
     if !old.rows.is_empty() {
         old.rows.insert(super::RESTORED.to_owned(), Row::default());
     }
     let mut new = Roster {
         rows: old.rows,
-        facts: old.facts,
+        flags: old.flags,
         shape: old.shape,
         is_shape_unsaved: true,
         ..Roster::default()
@@ -45,7 +45,7 @@ pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
 impl Roster {
     /// Returns whether the store lacks a change.
     pub(in crate::proto) fn is_unsaved(&self) -> bool {
-        self.is_unsaved && self.is_kept()
+        self.is_unsaved && self.is_enabled()
     }
 
     /// Returns whether the store has everything.
@@ -62,45 +62,45 @@ impl Roster {
         self.is_shape_unsaved = false;
         self.is_saving = true;
         self.addresses.is_changed = false;
-        let mut to = Writer::default();
-        to.u8(VERSION);
-        to.bytes(&self.shape);
-        to.bytes(self.own.as_bytes());
-        to.u8(self.facts);
-        write_names(self.former.iter(), &mut to);
-        let is_long = self.rows.len() > LONG;
-        to.count(self.rows.len() + usize::from(self.unfinished_join.is_some()) + usize::from(is_long));
+        let mut writer = Writer::default();
+        writer.u8(VERSION);
+        writer.bytes(&self.shape);
+        writer.bytes(self.local_name.as_bytes());
+        writer.u8(self.flags);
+        write_names(self.former_names.iter(), &mut writer);
+        let is_long = self.rows.len() > LONG_ROSTER_ROWS;
+        writer.count(self.rows.len() + usize::from(self.unfinished_join.is_some()) + usize::from(is_long));
         if is_long {
-            to.bytes(&uncut_mark());
+            writer.bytes(&untruncated_marker());
         }
         if let Some(awaited) = &self.unfinished_join {
-            let mut line = Writer::default();
-            line.raw(&join_prefix());
-            vector::encode(awaited, &mut line);
-            to.bytes(&line.finish());
+            let mut record = Writer::default();
+            record.raw(&join_prefix());
+            vector::encode(awaited, &mut record);
+            writer.bytes(&record.finish());
         }
         for (name, row) in &self.rows {
-            let mut line = Writer::default();
-            line.raw(&row.encode(name));
+            let mut record = Writer::default();
+            record.raw(&row.encode(name));
             let addresses = self.addresses.by_name.get(name);
             let lag = self.lags.get(name);
             if addresses.is_some() || lag.is_some() {
-                write_names(addresses.map_or(&[][..], Vec::as_slice).iter(), &mut line);
+                write_names(addresses.map_or(&[][..], Vec::as_slice).iter(), &mut record);
             }
             if let Some(lag) = lag {
-                lag.write(&mut line);
+                lag.write(&mut record);
             }
-            to.bytes(&line.finish());
+            writer.bytes(&record.finish());
         }
         if !self.clones.is_empty() {
-            write_ids(&self.clones.running, &mut to);
-            write_ids(&self.clones.ended, &mut to);
+            write_ids(&self.clones.running, &mut writer);
+            write_ids(&self.clones.ended, &mut writer);
         }
-        Some(to.finish())
+        Some(writer.finish())
     }
 
     /// Handles the completion of a write. After a failure, the roster counts as unsaved again.
-    pub(in crate::proto) fn saved(&mut self, is_written: bool) {
+    pub(in crate::proto) fn finish_save(&mut self, is_written: bool) {
         self.is_unsaved |= self.is_saving && !is_written;
         self.is_saving = false;
     }
@@ -111,7 +111,7 @@ impl Roster {
     }
 
     /// Stores the shape of the document's type with the next batch.
-    pub(in crate::proto) fn keep_shape(&mut self, shape: &[u8]) {
+    pub(in crate::proto) fn set_shape(&mut self, shape: &[u8]) {
         if *self.shape != *shape {
             self.shape = shape.into();
             self.is_shape_unsaved = true;
@@ -128,63 +128,63 @@ impl Roster {
     }
 
     /// Records that the store has data from before its roster, so members of that time may be missing.
-    pub(in crate::proto) fn assume_old(&mut self) {
-        self.learn(IS_OLD);
+    pub(in crate::proto) fn mark_legacy_store(&mut self) {
+        self.merge_flags(HAS_LEGACY_STORE);
     }
 
     /// Loads a stored roster.
-    pub(in crate::proto) fn recall(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
+    pub(in crate::proto) fn load(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
         let read = self.read(bytes, config);
         read.map_err(|error| RecoverError::Corrupt { reason: format!("the list of members: {error}") })
     }
 
     fn read(&mut self, bytes: &[u8], config: &Config) -> Result<(), FrameError> {
-        let mut from = Reader::new(bytes);
-        let version = from.u8()?;
+        let mut reader = Reader::new(bytes);
+        let version = reader.u8()?;
         match version {
             1 => {}
-            VERSION => self.shape = from.bytes()?.into(),
+            VERSION => self.shape = reader.bytes()?.into(),
             _ => return Err(FrameError::Version(version)),
         }
-        let name = from.str()?.to_owned();
-        self.facts = from.u8()?;
-        self.former = read_names(&mut from)?.into_iter().collect();
+        let name = reader.str()?.to_owned();
+        self.flags = reader.u8()?;
+        self.former_names = read_names(&mut reader)?.into_iter().collect();
         let mut rows = 0;
         let join_prefix = join_prefix();
-        let uncut_mark = uncut_mark();
-        let mut is_uncut = false;
-        for _ in 0..from.number()? {
-            let bytes = from.bytes()?;
+        let marker = untruncated_marker();
+        let mut has_marker = false;
+        for _ in 0..reader.number()? {
+            let bytes = reader.bytes()?;
             if let Some(awaited) = bytes.strip_prefix(join_prefix.as_slice()) {
                 self.unfinished_join = Some(Box::new(vector::read(&mut Reader::new(awaited))?));
                 continue;
             }
-            if bytes == uncut_mark {
-                is_uncut = true;
+            if bytes == marker {
+                has_marker = true;
                 continue;
             }
             rows += 1;
-            let mut line = Reader::new(bytes);
-            let Some((name, row)) = Row::decode(&mut line)? else { continue };
-            self.join(&name, row, None, config);
-            let addresses = if line.is_empty() { Vec::new() } else { read_names(&mut line)? };
-            if !line.is_empty() {
-                self.lags.insert(name.clone(), StoredLag::read(&mut line)?);
+            let mut record = Reader::new(bytes);
+            let Some((name, row)) = Row::decode(&mut record)? else { continue };
+            self.merge_row(&name, row, None, config);
+            let addresses = if record.is_empty() { Vec::new() } else { read_names(&mut record)? };
+            if !record.is_empty() {
+                self.lags.insert(name.clone(), StoredLag::read(&mut record)?);
             }
             if !addresses.is_empty() {
                 self.addresses.by_name.insert(name, addresses);
             }
         }
-        if !from.is_empty() {
-            self.clones = Clones { running: read_ids(&mut from)?, ended: read_ids(&mut from)? };
+        if !reader.is_empty() {
+            self.clones = Clones { running: read_ids(&mut reader)?, ended: read_ids(&mut reader)? };
         }
-        from.finish()?;
-        self.is_unsaved = name != self.own;
-        if !is_uncut && rows > LONG && rows == config.max_members {
-            self.assume_old();
+        reader.finish()?;
+        self.is_unsaved = name != self.local_name;
+        if !has_marker && rows > LONG_ROSTER_ROWS && rows == config.max_members {
+            self.mark_legacy_store();
         }
-        if name != self.own && !name.is_empty() {
-            self.former.insert(name);
+        if name != self.local_name && !name.is_empty() {
+            self.former_names.insert(name);
             if rows == 1 + self.retired().len() {
                 self.drop_former_rows();
             }
@@ -202,7 +202,7 @@ fn join_prefix() -> Vec<u8> {
 
 /// Returns the marker row that shows that no name was dropped at `max_members`. Version 0.1.6 and earlier ones dropped
 /// such names, so their full roster can lack an unreachable member that has older writes.
-fn uncut_mark() -> Vec<u8> {
+fn untruncated_marker() -> Vec<u8> {
     Row { version: 1, ..Row::default() }.encode("")
 }
 
@@ -219,15 +219,15 @@ mod tests {
     fn only_a_full_roster_of_an_earlier_release_may_lack_members() {
         let config = Config { max_members: 300, ..Config::new("c") };
         let mut full = Roster::named("pod-0", &config);
-        (0..300).for_each(|pod| full.join(&format!("pod-{pod}"), Row::default(), None, &config));
+        (0..300).for_each(|pod| full.merge_row(&format!("pod-{pod}"), Row::default(), None, &config));
         let new = full.save().expect("a change");
         // The row count takes two bytes, and the marker follows it.
-        let old = [&new[..10], &[new[10] - 1, new[11]], &new[13 + uncut_mark().len()..]].concat();
+        let old = [&new[..10], &[new[10] - 1, new[11]], &new[13 + untruncated_marker().len()..]].concat();
         for (bytes, is_open) in [(new, false), (old, true)] {
             let mut roster = Roster::named("pod-0", &config);
-            roster.recall(&bytes, &config).expect("a sound roster");
-            assert_eq!((roster.rows.len(), roster.is_open(&config)), (300, is_open));
+            roster.load(&bytes, &config).expect("a sound roster");
+            assert_eq!((roster.rows.len(), roster.may_lack_members(&config)), (300, is_open));
         }
-        assert_eq!(Row::decode(&mut Reader::new(&uncut_mark())), Ok(None));
+        assert_eq!(Row::decode(&mut Reader::new(&untruncated_marker())), Ok(None));
     }
 }

@@ -19,14 +19,14 @@ const ANNOUNCEMENT: Key = *b"takes tombstones";
 pub(super) struct Deletions {
     /// The horizon that this side has announced, if any.
     ours: Option<Horizon>,
-    theirs: bool,
+    peer_supports: bool,
     /// The documents whose tombstones are queued until the stream has capacity.
-    pub(super) owed: BTreeSet<Key>,
+    pub(super) queued: BTreeSet<Key>,
     /// The number of a *sync* whose ack must follow the queued tombstones.
-    pub(super) late_answer: Option<u64>,
+    pub(super) deferred_ack: Option<u64>,
     /// The numbers of the last *sync* that this side has sent, and of the last one that the peer has acknowledged.
-    asked: u64,
-    answered: u64,
+    last_sent: u64,
+    last_acked: u64,
     /// The same for a *flush*, a *sync* that followed all queued tombstones. Only one flush is in flight at a time.
     flushing: u64,
     flushed: u64,
@@ -34,7 +34,7 @@ pub(super) struct Deletions {
 
 /// The tombstone of one document, as one side knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct TombstoneReport {
     pub(crate) key: Key,
     /// Hosts keep no names of deleted documents. So the sender may not know it.
     pub(crate) name: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     pub(crate) record: Tombstone,
 }
 
-impl Report {
+impl TombstoneReport {
     pub(crate) fn into_frame(self) -> Vec<u8> {
         Frame::Tombstone(self).encode()
     }
@@ -53,51 +53,51 @@ impl<P: Clone> Mux<P> {
     /// Announces once that this host keeps tombstones. Call this before any response to the hello.
     pub(crate) fn announce_deletions(&mut self, ours: Horizon) {
         if self.deletions.ours.is_none() {
-            self.tell_horizon(ours);
+            self.send_horizon(ours);
         }
     }
 
-    fn tell_horizon(&mut self, ours: Horizon) {
+    fn send_horizon(&mut self, ours: Horizon) {
         self.deletions.ours = Some(ours);
         let times = u128::from(ours.purged) << 64 | u128::from(ours.covered_ms);
-        self.say_first(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
+        self.send_express(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
     /// Sends a changed horizon, if one was announced before. Version 0.1.2 ignores it.
-    pub(crate) fn announce_again(&mut self, ours: Horizon) {
+    pub(crate) fn update_horizon(&mut self, ours: Horizon) {
         if self.deletions.ours.is_some() {
-            self.tell_horizon(ours);
+            self.send_horizon(ours);
         }
     }
 
-    pub(crate) fn report(&mut self, report: Report) {
+    pub(crate) fn send_tombstone(&mut self, report: TombstoneReport) {
         if self.shares_deletions() {
-            self.say(&Frame::Tombstone(report));
+            self.send(&Frame::Tombstone(report));
         }
     }
 
     /// Queues a tombstone, to be sent when no other frame waits. A new peer can lack millions.
-    pub(crate) fn owe(&mut self, key: Key) {
+    pub(crate) fn queue_tombstone(&mut self, key: Key) {
         if self.shares_deletions() {
-            self.deletions.owed.insert(key);
+            self.deletions.queued.insert(key);
         }
     }
 
     /// Returns the keys of the queued tombstones in a range.
-    pub(crate) fn owed_in(&self, range: Range) -> Vec<Key> {
-        self.deletions.owed.range(range.keys()).copied().collect()
+    pub(crate) fn queued_in(&self, range: Range) -> Vec<Key> {
+        self.deletions.queued.range(range.keys()).copied().collect()
     }
 
     /// Sends a queued tombstone ahead of the others.
-    pub(crate) fn report_first(&mut self, report: Report) {
-        self.deletions.owed.remove(&report.key);
-        self.say_first(&Frame::Tombstone(report));
+    pub(crate) fn expedite_tombstone(&mut self, report: TombstoneReport) {
+        self.deletions.queued.remove(&report.key);
+        self.send_express(&Frame::Tombstone(report));
     }
 
     /// Sends the names of the members that can delete.
-    pub(crate) fn tell_members(&mut self, names: Vec<String>) {
+    pub(crate) fn send_members(&mut self, names: Vec<String>) {
         if self.shares_deletions() {
-            self.say(&Frame::Members(names));
+            self.send(&Frame::Members(names));
         }
     }
 
@@ -107,54 +107,54 @@ impl<P: Clone> Mux<P> {
         if !self.shares_deletions() {
             return None;
         }
-        self.deletions.asked += 1;
-        if !self.owes_tombstones() && self.deletions.flushing == self.deletions.flushed {
-            self.deletions.flushing = self.deletions.asked;
+        self.deletions.last_sent += 1;
+        if !self.has_queued_tombstones() && self.deletions.flushing == self.deletions.flushed {
+            self.deletions.flushing = self.deletions.last_sent;
         }
-        self.say(&Frame::Sync(self.deletions.asked));
-        Some(self.deletions.asked)
+        self.send(&Frame::Sync(self.deletions.last_sent));
+        Some(self.deletions.last_sent)
     }
 
     /// Returns the number that [`flushed`](Self::flushed) reaches when the peer has stored the tombstones sent or
     /// queued so far.
     pub(crate) fn next_flush(&self) -> Option<u64> {
-        self.shares_deletions().then_some(self.deletions.asked + 1)
+        self.shares_deletions().then_some(self.deletions.last_sent + 1)
     }
 
     pub(crate) fn flushed(&self) -> u64 {
         self.deletions.flushed
     }
 
-    pub(crate) fn answer_sync(&mut self, number: u64) {
-        if self.owes_tombstones() {
-            self.deletions.late_answer = Some(number);
+    pub(crate) fn ack_sync(&mut self, number: u64) {
+        if self.has_queued_tombstones() {
+            self.deletions.deferred_ack = Some(number);
         } else {
-            self.say(&Frame::Synced(number));
+            self.send(&Frame::Synced(number));
         }
     }
 
-    pub(crate) fn owes_tombstones(&self) -> bool {
-        !self.deletions.owed.is_empty()
+    pub(crate) fn has_queued_tombstones(&self) -> bool {
+        !self.deletions.queued.is_empty()
     }
 
     /// Ends the substream of a document with a new deletion, and plans no other. Returns its engine, if it was connected.
     pub(crate) fn interrupt(&mut self, name: &str) -> Option<P> {
-        self.later.remove(name);
-        self.substreams.get_mut(name)?.again = None;
+        self.deferred.remove(name);
+        self.substreams.get_mut(name)?.reopen = None;
         self.release(name, CloseReason::Absent)
     }
 
     /// Returns whether both sides keep tombstones.
     pub(crate) fn shares_deletions(&self) -> bool {
-        self.deletions.ours.is_some() && self.deletions.theirs
+        self.deletions.ours.is_some() && self.deletions.peer_supports
     }
 
     pub(crate) fn is_synced(&self, number: u64) -> bool {
-        self.deletions.answered >= number && self.deletions.owed.is_empty()
+        self.deletions.last_acked >= number && self.deletions.queued.is_empty()
     }
 
     /// Returns terms that the peer can read.
-    pub(super) fn readable(&self, terms: Terms) -> Terms {
+    pub(super) fn compatible_terms(&self, terms: Terms) -> Terms {
         if self.shares_deletions() { terms } else { Terms { deletions: 0, ..terms } }
     }
 
@@ -164,17 +164,17 @@ impl<P: Clone> Mux<P> {
         };
         let times = u128::from_be_bytes(times);
         let theirs = Horizon { purged: (times >> 64) as u64, covered_ms: times as u64 };
-        let is_new = !std::mem::replace(&mut self.deletions.theirs, true);
+        let is_new = !std::mem::replace(&mut self.deletions.peer_supports, true);
         match self.deletions.ours {
-            Some(ours) if is_new => ours.check(theirs).map(|()| MuxEvent::Deletes(theirs)),
+            Some(ours) if is_new => ours.check(theirs).map(|()| MuxEvent::KeepsTombstones(theirs)),
             Some(_) => Ok(MuxEvent::Horizon(theirs)),
             None => Ok(MuxEvent::Nothing),
         }
     }
 
     pub(super) fn handle_synced<'a>(&mut self, number: u64) -> MuxEvent<'a, P> {
-        self.deletions.answered = self.deletions.answered.max(number.min(self.deletions.asked));
-        if self.deletions.answered >= self.deletions.flushing {
+        self.deletions.last_acked = self.deletions.last_acked.max(number.min(self.deletions.last_sent));
+        if self.deletions.last_acked >= self.deletions.flushing {
             self.deletions.flushed = self.deletions.flushing;
         }
         MuxEvent::Nothing

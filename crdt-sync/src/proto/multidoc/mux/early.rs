@@ -2,36 +2,36 @@
 //! support get them.
 
 use super::frame::Frame;
-use super::substream::Half;
+use super::substream::HalfState;
 use super::{Mux, MuxEvent};
 use crate::proto::error::PeerError;
 
 /// The bytes of early data that a link buffers until their documents are loaded and checked. It drops any excess.
-const MAX_HELD: usize = 1 << 20;
+const MAX_BUFFERED: usize = 1 << 20;
 /// Early data does not follow the schedule. So none is added while this many bytes of other frames wait.
 const MAX_QUEUED: usize = 16 << 10;
 
 impl<P: Clone> Mux<P> {
     /// Returns the number of a substream that may get early data now.
-    pub(crate) fn unanswered(&self, name: &str) -> Option<u64> {
+    pub(crate) fn pending_open(&self, name: &str) -> Option<u64> {
         let substream = self.substreams.get(name)?;
-        let is_unanswered = (substream.ours, substream.theirs) == (Half::Open, Half::Nothing);
-        let has_room = !substream.has_sent_early && self.outbox.bytes() < MAX_QUEUED;
-        let is_announced = self.notes.standing.as_ref().is_some_and(|(theirs, _)| theirs.takes_early_data);
+        let is_pending = (substream.ours, substream.theirs) == (HalfState::Open, HalfState::Unopened);
+        let has_capacity = !substream.has_sent_early && self.outbox.bytes() < MAX_QUEUED;
+        let is_announced = self.notes.status.as_ref().is_some_and(|(theirs, _)| theirs.accepts_early_data);
         // Only terms with the deletions of the name protect the receiver (I45).
-        let is_taken = is_announced && self.shares_deletions() && self.peer_takes(name);
-        (is_unanswered && has_room && is_taken).then_some(substream.number)
+        let is_accepted = is_announced && self.shares_deletions() && self.peer_accepts(name);
+        (is_pending && has_capacity && is_accepted).then_some(substream.number)
     }
 
     /// Sends early data, unless the substream from [`pending_open`](Self::pending_open) has ended since, or its *open*
     /// named other deletions than the current ones.
     pub(crate) fn send_early(&mut self, name: &str, (number, deletions): (u64, u64), bytes: &[u8]) {
-        if self.unanswered(name) == Some(number)
+        if self.pending_open(name) == Some(number)
             && let Some(substream) = self.substreams.get_mut(name)
             && substream.deletions == deletions
         {
             substream.has_sent_early = true;
-            self.say(&Frame::Early { number, bytes });
+            self.send(&Frame::Early { number, bytes });
         }
     }
 
@@ -47,12 +47,12 @@ impl<P: Clone> Mux<P> {
         number: u64,
         bytes: &[u8],
     ) -> Result<MuxEvent<'a, P>, PeerError> {
-        let has_room = self.early_bytes + bytes.len() <= MAX_HELD;
+        let has_capacity = self.early_bytes + bytes.len() <= MAX_BUFFERED;
         let (_, substream) = self.substream(number, "early")?;
-        if substream.ours == Half::Nothing && substream.early.is_none() && has_room {
+        if substream.ours == HalfState::Unopened && substream.early.is_none() && has_capacity {
             substream.early = Some(bytes.to_vec());
             self.early_bytes += bytes.len();
         }
-        self.peer(number, "early", |peer| MuxEvent::Early(peer, bytes.to_vec()))
+        self.route_to_engine(number, "early", |peer| MuxEvent::Early(peer, bytes.to_vec()))
     }
 }

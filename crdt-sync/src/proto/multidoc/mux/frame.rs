@@ -1,8 +1,8 @@
 //! The frames of a [`Mux`](super::Mux).
 
 use super::MAX_NAME;
-use super::deletions::Report;
-use crate::proto::digest::{Digest, Key, MOST, Range};
+use super::deletions::TombstoneReport;
+use crate::proto::digest::{Digest, Key, MAX_PER_FRAME, Range};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::tombstones::{read_members, write_members};
@@ -14,7 +14,7 @@ const VERSION: u8 = 1;
 const NO_RANGE: u8 = 255;
 /// The maximum number of ranges, digests or keys in a frame. A range at the deepest level can have more than [`MOST`]
 /// digests.
-const MAX_ITEMS: usize = 4 * MOST;
+const MAX_ITEMS: usize = 4 * MAX_PER_FRAME;
 
 /// A frame on the stream of the named documents.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) enum Frame<'a> {
     Digests { range: Option<Range>, digests: Vec<Digest> },
     Want(Vec<Key>),
     Part { number: u64, bytes: &'a [u8] },
-    Tombstone(Report),
+    Tombstone(TombstoneReport),
     Members(Vec<String>),
     Sync(u64),
     Synced(u64),
@@ -50,21 +50,21 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    fn write(self, to: &mut Writer) {
+    fn write(self, writer: &mut Writer) {
         let flags = u8::from(self.is_used) | u8::from(self.is_struct) << 1 | u8::from(self.is_read_only) << 2;
-        to.u8(flags | u8::from(self.deletions != 0) << 3);
+        writer.u8(flags | u8::from(self.deletions != 0) << 3);
         if self.deletions != 0 {
-            to.raw(&self.deletions.to_le_bytes());
+            writer.raw(&self.deletions.to_le_bytes());
         }
     }
 
-    fn read(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        match from.u8()? {
+    fn read(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        match reader.u8()? {
             flags @ 0..16 => Ok(Self {
                 is_used: flags & 1 != 0,
                 is_struct: flags & 2 != 0,
                 is_read_only: flags & 4 != 0,
-                deletions: if flags & 8 == 0 { 0 } else { u64::from_le_bytes(from.array()?) },
+                deletions: if flags & 8 == 0 { 0 } else { u64::from_le_bytes(reader.array()?) },
             }),
             _ => Err(FrameError::Value),
         }
@@ -86,73 +86,73 @@ pub(crate) enum CloseReason<'a> {
 
 impl<'a> Frame<'a> {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut to = Writer::default();
+        let mut writer = Writer::default();
         match self {
             Self::Hello { keeps_all } => {
-                to.u8(1);
-                to.u8(VERSION);
-                to.flag(*keeps_all);
+                writer.u8(1);
+                writer.u8(VERSION);
+                writer.flag(*keeps_all);
             }
             Self::Open { number, terms, name } => {
-                to.u8(2);
-                to.number(*number);
-                terms.write(&mut to);
-                to.raw(name.as_bytes());
+                writer.u8(2);
+                writer.number(*number);
+                terms.write(&mut writer);
+                writer.raw(name.as_bytes());
             }
             Self::Accept { number, terms } => {
-                to.u8(3);
-                to.number(*number);
-                terms.write(&mut to);
+                writer.u8(3);
+                writer.number(*number);
+                terms.write(&mut writer);
             }
             Self::Close { number, reason } => {
-                to.u8(4);
-                to.number(*number);
-                reason.write(&mut to);
+                writer.u8(4);
+                writer.number(*number);
+                reason.write(&mut writer);
             }
             Self::Inner { number, bytes } | Self::Datagram { number, bytes } => {
-                to.u8(if matches!(self, Self::Inner { .. }) { 5 } else { 6 });
-                to.number(*number);
-                to.raw(bytes);
+                writer.u8(if matches!(self, Self::Inner { .. }) { 5 } else { 6 });
+                writer.number(*number);
+                writer.raw(bytes);
             }
             Self::Ranges(ranges) => {
-                to.u8(7);
+                writer.u8(7);
                 for (range, hash) in ranges {
-                    to.u8(range.depth);
-                    to.number(range.prefix.into());
-                    to.raw(&hash.to_le_bytes());
+                    writer.u8(range.depth);
+                    writer.number(range.prefix.into());
+                    writer.raw(&hash.to_le_bytes());
                 }
             }
             Self::Digests { range, digests } => {
-                to.u8(8);
-                to.u8(range.map_or(NO_RANGE, |range| range.depth));
-                to.number(range.map_or(0, |range| range.prefix.into()));
+                writer.u8(8);
+                writer.u8(range.map_or(NO_RANGE, |range| range.depth));
+                writer.number(range.map_or(0, |range| range.prefix.into()));
                 for (key, state) in digests {
-                    to.raw(key);
-                    to.raw(&state.to_le_bytes());
+                    writer.raw(key);
+                    writer.raw(&state.to_le_bytes());
                 }
             }
             Self::Want(keys) => {
-                to.u8(9);
+                writer.u8(9);
                 for key in keys {
-                    to.raw(key);
+                    writer.raw(key);
                 }
             }
             Self::Part { number, bytes } | Self::Early { number, bytes } => {
-                to.u8(if matches!(self, Self::Part { .. }) { 10 } else { 15 });
-                to.number(*number);
-                to.raw(bytes);
+                writer.u8(if matches!(self, Self::Part { .. }) { 10 } else { 15 });
+                writer.number(*number);
+                writer.raw(bytes);
             }
-            Self::Tombstone(report) => write_report(report, &mut to),
+            Self::Tombstone(report) => write_tombstone(report, &mut writer),
             Self::Members(names) => {
-                to.u8(12);
-                write_members(names, &mut to);
+                writer.u8(12);
+                write_members(names, &mut writer);
             }
             Self::Sync(number) | Self::Synced(number) => {
-                to.u8(if matches!(self, Self::Sync(_)) { 13 } else { 14 });
-                to.number(*number);
+                writer.u8(if matches!(self, Self::Sync(_)) { 13 } else { 14 });
+                writer.number(*number);
             }
         }
-        to.finish()
+        writer.finish()
     }
 
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, PeerError> {
@@ -165,31 +165,32 @@ impl<'a> Frame<'a> {
             2 => Self::Open {
                 number: from.number()?,
                 terms: Terms::read(&mut from)?,
-                name: name(from.rest())?,
+                name: parse_name(from.rest())?,
             },
             3 => Self::Accept { number: from.number()?, terms: Terms::read(&mut from)? },
             4 => Self::Close { number: from.number()?, reason: CloseReason::read(&mut from)? },
             5 => Self::Inner { number: from.number()?, bytes: from.rest() },
             6 => Self::Datagram { number: from.number()?, bytes: from.rest() },
-            7 => Self::Ranges(items(&mut from, |from| {
-                let range = range(from.u8()?, from.number()?)?;
+            7 => Self::Ranges(read_items(&mut from, |from| {
+                let range = parse_range(from.u8()?, from.number()?)?;
                 Ok((range, u64::from_le_bytes(from.array()?)))
             })?),
             8 => {
                 let depth = from.u8()?;
                 let prefix = from.number()?;
-                let range = if depth == NO_RANGE && prefix == 0 { None } else { Some(range(depth, prefix)?) };
+                let range =
+                    if depth == NO_RANGE && prefix == 0 { None } else { Some(parse_range(depth, prefix)?) };
                 let digests =
-                    items(&mut from, |from| Ok((from.array()?, u64::from_le_bytes(from.array()?))))?;
+                    read_items(&mut from, |from| Ok((from.array()?, u64::from_le_bytes(from.array()?))))?;
                 Self::Digests { range, digests }
             }
-            9 => Self::Want(items(&mut from, |from| from.array())?),
+            9 => Self::Want(read_items(&mut from, |from| from.array())?),
             10 => Self::Part { number: from.number()?, bytes: from.rest() },
-            11 => Self::Tombstone(Report {
+            11 => Self::Tombstone(TombstoneReport {
                 key: from.array()?,
                 has_document: from.flag()?,
                 record: Tombstone::decode(from.bytes()?)?,
-                name: if from.is_empty() { None } else { Some(name(from.rest())?.to_owned()) },
+                name: if from.is_empty() { None } else { Some(parse_name(from.rest())?.to_owned()) },
             }),
             12 => Self::Members(read_members(&mut from)?),
             13 => Self::Sync(from.number()?),
@@ -227,26 +228,26 @@ impl<'a> Frame<'a> {
     }
 }
 
-fn write_report(report: &Report, to: &mut Writer) {
-    to.u8(11);
-    to.raw(&report.key);
-    to.flag(report.has_document);
-    to.bytes(&report.record.encode());
-    to.raw(report.name.as_deref().unwrap_or_default().as_bytes());
+fn write_tombstone(report: &TombstoneReport, writer: &mut Writer) {
+    writer.u8(11);
+    writer.raw(&report.key);
+    writer.flag(report.has_document);
+    writer.bytes(&report.record.encode());
+    writer.raw(report.name.as_deref().unwrap_or_default().as_bytes());
 }
 
-fn range(depth: u8, prefix: u64) -> Result<Range, FrameError> {
+fn parse_range(depth: u8, prefix: u64) -> Result<Range, FrameError> {
     let range = u32::try_from(prefix).ok().and_then(|prefix| Range::new(depth, prefix));
     range.ok_or(FrameError::Value)
 }
 
 /// Reads items to the end of the frame.
-fn items<'a, I>(
-    from: &mut Reader<'a>,
+fn read_items<'a, I>(
+    reader: &mut Reader<'a>,
     item: impl Fn(&mut Reader<'a>) -> Result<I, FrameError>,
 ) -> Result<Vec<I>, PeerError> {
     let mut items = Vec::new();
-    while !from.is_empty() {
+    while !reader.is_empty() {
         if items.len() == MAX_ITEMS {
             let allowed = MAX_ITEMS as u64;
             return Err(PeerError::LimitExceeded {
@@ -255,12 +256,12 @@ fn items<'a, I>(
                 allowed,
             });
         }
-        items.push(item(from)?);
+        items.push(item(reader)?);
     }
     Ok(items)
 }
 
-fn name(bytes: &[u8]) -> Result<&str, PeerError> {
+fn parse_name(bytes: &[u8]) -> Result<&str, PeerError> {
     if bytes.is_empty() || bytes.len() > MAX_NAME {
         let found = bytes.len() as u64;
         let allowed = MAX_NAME as u64;
@@ -270,28 +271,28 @@ fn name(bytes: &[u8]) -> Result<&str, PeerError> {
 }
 
 impl<'a> CloseReason<'a> {
-    fn write(self, to: &mut Writer) {
+    fn write(self, writer: &mut Writer) {
         match self {
             Self::Idle(state) => {
-                to.u8(1);
-                to.raw(&state.to_le_bytes());
+                writer.u8(1);
+                writer.raw(&state.to_le_bytes());
             }
-            Self::Absent => to.u8(2),
-            Self::Later => to.u8(3),
+            Self::Absent => writer.u8(2),
+            Self::Later => writer.u8(3),
             Self::Fault(text) => {
-                to.u8(4);
+                writer.u8(4);
                 let end = (0..=MAX_NAME.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
-                to.raw(&text.as_bytes()[..end.unwrap_or(0)]);
+                writer.raw(&text.as_bytes()[..end.unwrap_or(0)]);
             }
         }
     }
 
-    fn read(from: &mut Reader<'a>) -> Result<Self, FrameError> {
-        Ok(match from.u8()? {
-            1 => Self::Idle(u64::from_le_bytes(from.array()?)),
+    fn read(reader: &mut Reader<'a>) -> Result<Self, FrameError> {
+        Ok(match reader.u8()? {
+            1 => Self::Idle(u64::from_le_bytes(reader.array()?)),
             2 => Self::Absent,
             3 => Self::Later,
-            4 => Self::Fault(std::str::from_utf8(from.rest()).map_err(|_| FrameError::Value)?),
+            4 => Self::Fault(std::str::from_utf8(reader.rest()).map_err(|_| FrameError::Value)?),
             _ => return Err(FrameError::Value),
         })
     }

@@ -44,18 +44,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::deletions::Deletions;
-pub(crate) use self::deletions::Report;
+pub(crate) use self::deletions::TombstoneReport;
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::notes::{Note, Notes};
 use self::outbox::Outbox;
-pub(crate) use self::probes::PROBE_LIFE;
+pub(crate) use self::probes::PROBE_TTL;
 use self::probes::Probes;
 use self::schedule::Schedule;
-use self::substream::{Half, Substream};
+use self::substream::{HalfState, Substream};
 pub(crate) use self::turns::Next;
 use crate::proto::activity::Activity;
-use crate::proto::digest::{Answer, Digest, Key, MOST, Range};
+use crate::proto::digest::{Digest, Key, MAX_PER_FRAME, Range, RangeResponse};
 use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
 
@@ -66,9 +66,9 @@ const MAX_SUBSTREAMS: usize = 65_536;
 /// How many substreams only compare documents at the same time. Further ones wait for their end.
 pub(crate) const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
-const MAX_PARTED: usize = 4;
+const MAX_FRAGMENTED: usize = 4;
 /// Limits the queued responses for a peer that does not read them.
-const MAX_WAITING: usize = 64 << 20;
+const MAX_OUTBOX_BYTES: usize = 64 << 20;
 /// The number of ranges in one frame, about 3 KiB. Nothing can overtake a frame that has begun.
 const FRAME_RANGES: usize = 256;
 
@@ -79,19 +79,19 @@ pub(crate) struct Mux<P> {
     /// The names by the numbers of their substreams.
     numbers: BTreeMap<u64, Arc<str>>,
     /// The number of the next substream that this side opens.
-    next: u64,
+    next_number: u64,
     keeps_all: bool,
     /// Whether the peer keeps all documents. `None` until its hello.
-    greeted: Option<bool>,
+    peer_keeps_all: Option<bool>,
     /// The documents that the peer has, as far as it keeps only some.
     shared: BTreeSet<Arc<str>>,
     /// Documents to compare when other comparisons have ended.
-    later: BTreeMap<Arc<str>, Terms>,
+    deferred: BTreeMap<Arc<str>, Terms>,
     /// The number of substreams that only compare documents.
-    compared: usize,
+    comparing: usize,
     /// The adaptive limit for `comparing`. It drops to half of that count when a side lacks memory, and grows by one
     /// with each completed substream.
-    room: usize,
+    window: usize,
     /// All frames except those of engines.
     outbox: Outbox,
     probes: Probes,
@@ -105,7 +105,7 @@ pub(crate) struct Mux<P> {
     unmeasured: Option<usize>,
     schedule: Schedule,
     /// The documents that are sending a frame in parts.
-    parted: Vec<Arc<str>>,
+    fragmenting: Vec<Arc<str>>,
     /// Bytes of incomplete frames from the peer, and their limit.
     parts: (usize, usize),
     /// The bytes of early data that wait for their engines.
@@ -120,7 +120,7 @@ pub(crate) struct Mux<P> {
 pub(crate) enum MuxEvent<'a, P> {
     Nothing,
     /// The peer is a host. The driver may open substreams now.
-    Greeted,
+    Hello,
     /// The peer compares ranges of its documents.
     Ranges(Vec<(Range, u64)>),
     /// The peer has these documents: all in a range, or all that it exchanges.
@@ -129,21 +129,21 @@ pub(crate) enum MuxEvent<'a, P> {
     Want(Vec<Key>),
     Note(Note),
     /// The peer keeps tombstones.
-    Deletes(Horizon),
+    KeepsTombstones(Horizon),
     /// The peer's horizon has changed, because its store has inherited the age of another one.
     Horizon(Horizon),
     /// These members keep tombstones.
     Members(Vec<String>),
-    Tombstone(Report),
+    Tombstone(TombstoneReport),
     /// The driver stores all tombstones, and calls [`Mux::ack_sync`].
     Sync(u64),
     /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
-    Asked(Arc<str>, Terms),
+    Opened(Arc<str>, Terms),
     /// Pass the frame to the engine.
     Frame(P, &'a [u8]),
     /// Pass the frame to the engine. It came in parts.
-    Long(P, Vec<u8>),
+    Reassembled(P, Vec<u8>),
     /// Pass the early data to the engine.
     Early(P, Vec<u8>),
     /// Pass the datagram to the engine.
@@ -159,13 +159,13 @@ impl<P: Clone> Mux<P> {
         let mut mux = Self {
             substreams: BTreeMap::new(),
             numbers: BTreeMap::new(),
-            next: if dialled { 2 } else { 1 },
+            next_number: if dialled { 2 } else { 1 },
             keeps_all,
-            greeted: None,
+            peer_keeps_all: None,
             shared: BTreeSet::new(),
-            later: BTreeMap::new(),
-            compared: 0,
-            room: MAX_COMPARED,
+            deferred: BTreeMap::new(),
+            comparing: 0,
+            window: MAX_COMPARED,
             outbox: Outbox::default(),
             probes: Probes::new(),
             pending_probes: 0,
@@ -173,85 +173,87 @@ impl<P: Clone> Mux<P> {
             ready: VecDeque::new(),
             unmeasured: None,
             schedule: Schedule::default(),
-            parted: Vec::new(),
-            parts: (0, max_frame.saturating_mul(MAX_PARTED)),
+            fragmenting: Vec::new(),
+            parts: (0, max_frame.saturating_mul(MAX_FRAGMENTED)),
             early_bytes: 0,
             deletions: Deletions::default(),
             notes: Notes::default(),
             activity: Arc::default(),
         };
-        mux.say_first(&Frame::Hello { keeps_all });
+        mux.send_express(&Frame::Hello { keeps_all });
         mux
     }
 
     /// Opens a substream for a document, unless one exists or the peer is not a host. If the existing one is closing,
     /// another one follows.
     pub(crate) fn open(&mut self, name: &str, terms: Terms) {
-        if self.greeted.is_none() {
+        if self.peer_keeps_all.is_none() {
             return;
         }
         if let Some(substream) = self.substreams.get_mut(name) {
             substream.is_used |= terms.is_used;
             // A side that has not responded yet may be about to decline.
-            if substream.ours != Half::Open || substream.theirs == Half::Closed {
-                substream.again = Some(terms);
+            if substream.ours != HalfState::Open || substream.theirs == HalfState::Closed {
+                substream.reopen = Some(terms);
             }
             return;
         }
         let name: Arc<str> = name.into();
-        if !terms.is_used && self.compared >= self.room && !self.is_expedited(&name) {
-            self.later.insert(name, terms);
+        if !terms.is_used && self.comparing >= self.window && !self.is_expedited(&name) {
+            self.deferred.insert(name, terms);
             return;
         }
-        let number = self.next;
-        self.next += 2;
-        self.add(name.clone(), Substream::new(number, Half::Open, Half::Nothing, terms));
-        self.say(&Frame::Open { number, terms: self.readable(terms), name: &name });
+        let number = self.next_number;
+        self.next_number += 2;
+        self.add(name.clone(), Substream::new(number, HalfState::Open, HalfState::Unopened, terms));
+        self.send(&Frame::Open { number, terms: self.compatible_terms(terms), name: &name });
     }
 
     /// Opens a substream for a document that has changed, if the peer has the document.
-    pub(crate) fn changed(&mut self, name: &str, terms: Terms) {
-        if self.peer_takes(name) {
+    pub(crate) fn open_if_shared(&mut self, name: &str, terms: Terms) {
+        if self.peer_accepts(name) {
             self.open(name, terms);
         }
     }
 
     /// Records that the peer has this document.
-    pub(crate) fn shares(&mut self, name: &str) {
-        if self.greeted == Some(false) && !self.shared.contains(name) {
+    pub(crate) fn mark_shared(&mut self, name: &str) {
+        if self.peer_keeps_all == Some(false) && !self.shared.contains(name) {
             self.shared.insert(name.into());
         }
     }
 
     /// Sends the digests of all documents that this host exchanges with the peer.
-    pub(crate) fn tell(&mut self, digests: &[Digest]) {
-        for digests in digests.chunks(MOST) {
-            self.say(&Frame::Digests { range: None, digests: digests.to_vec() });
+    pub(crate) fn send_digests(&mut self, digests: &[Digest]) {
+        for digests in digests.chunks(MAX_PER_FRAME) {
+            self.send(&Frame::Digests { range: None, digests: digests.to_vec() });
         }
     }
 
     /// Sends the responses to the peer's range comparison.
-    pub(crate) fn answer(&mut self, answers: Vec<Answer>) {
-        for answer in answers {
-            match answer {
-                Answer::Ranges(ranges) => {
+    pub(crate) fn respond(&mut self, responses: Vec<RangeResponse>) {
+        for response in responses {
+            match response {
+                RangeResponse::Ranges(ranges) => {
                     for ranges in ranges.chunks(FRAME_RANGES) {
-                        self.say(&Frame::Ranges(ranges.to_vec()));
+                        self.send(&Frame::Ranges(ranges.to_vec()));
                     }
                 }
-                Answer::Digests(range, digests) => self.say(&Frame::Digests { range: Some(range), digests }),
+                RangeResponse::Digests(range, digests) => {
+                    self.send(&Frame::Digests { range: Some(range), digests })
+                }
             }
         }
     }
 
     /// Asks the peer to open these documents.
     pub(crate) fn want(&mut self, keys: &[Key]) {
-        for keys in keys.chunks(MOST) {
-            self.say(&Frame::Want(keys.to_vec()));
+        for keys in keys.chunks(MAX_PER_FRAME) {
+            self.send(&Frame::Want(keys.to_vec()));
         }
     }
 
-    fn say(&mut self, frame: &Frame<'_>) {
+    fn send(&mut self, frame: &Frame<'_>) {
         let document = match frame {
             Frame::Open { number, .. }
             | Frame::Accept { number, .. }
@@ -264,13 +266,13 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Sends a frame that a caller waits for, or that no document may overtake.
-    fn say_first(&mut self, frame: &Frame<'_>) {
+    fn send_express(&mut self, frame: &Frame<'_>) {
         self.outbox.push_express(frame.encode());
     }
 
     fn add(&mut self, name: Arc<str>, mut substream: Substream<P>) {
         substream.is_awaited = self.is_expedited(&name);
-        self.compared += usize::from(substream.is_compared);
+        self.comparing += usize::from(substream.is_comparison);
         self.numbers.insert(substream.number, name.clone());
         self.substreams.insert(name, substream);
     }
@@ -278,18 +280,21 @@ impl<P: Clone> Mux<P> {
     /// Takes part in a substream that the peer opened or accepted. Returns `false` if it has ended
     /// meanwhile. The driver connects the engine afterwards.
     pub(crate) fn begin(&mut self, name: &str, terms: Terms, peer: P) -> bool {
-        self.shares(name);
+        self.mark_shared(name);
         let Some(substream) = self.substreams.get_mut(name) else { return false };
-        if substream.ours == Half::Closed || substream.theirs != Half::Open || substream.peer.is_some() {
+        if substream.ours == HalfState::Closed
+            || substream.theirs != HalfState::Open
+            || substream.peer.is_some()
+        {
             return false;
         }
         substream.peer = Some(peer);
-        substream.again = None;
-        if substream.ours == Half::Nothing {
-            substream.ours = Half::Open;
+        substream.reopen = None;
+        if substream.ours == HalfState::Unopened {
+            substream.ours = HalfState::Open;
             substream.is_used |= terms.is_used;
             let number = substream.number;
-            self.say(&Frame::Accept { number, terms: self.readable(terms) });
+            self.send(&Frame::Accept { number, terms: self.compatible_terms(terms) });
         }
         true
     }
@@ -298,18 +303,18 @@ impl<P: Clone> Mux<P> {
     /// `false` if this side has ended it before.
     pub(crate) fn close(&mut self, name: &str, reason: CloseReason<'_>) -> bool {
         let Some(substream) =
-            self.substreams.get_mut(name).filter(|substream| substream.ours != Half::Closed)
+            self.substreams.get_mut(name).filter(|substream| substream.ours != HalfState::Closed)
         else {
             return false;
         };
-        substream.ours = Half::Closed;
+        substream.ours = HalfState::Closed;
         substream.is_declined |= reason == CloseReason::Later;
         substream.has_failed = matches!(reason, CloseReason::Fault(_));
         let number = substream.number;
-        substream.rest = None;
-        self.parted.retain(|parted| **parted != *name);
+        substream.outgoing = None;
+        self.fragmenting.retain(|parted| **parted != *name);
         self.schedule.remove(name);
-        self.say(&Frame::Close { number, reason });
+        self.send(&Frame::Close { number, reason });
         true
     }
 
@@ -320,8 +325,8 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Drops all substreams without sending a frame, because the link has closed. Returns those with an engine.
-    pub(crate) fn unlinked(&mut self) -> Vec<P> {
-        let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_PARTED);
+    pub(crate) fn reset(&mut self) -> Vec<P> {
+        let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_FRAGMENTED);
         let ended = std::mem::replace(self, fresh);
         ended.substreams.into_values().filter_map(|substream| substream.peer).collect()
     }
@@ -333,19 +338,19 @@ impl<P: Clone> Mux<P> {
     pub(crate) fn handle<'a>(&mut self, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let frame = Frame::decode(bytes)?;
         let is_unannounced = frame.is_about_deletions() && !self.shares_deletions();
-        if is_unannounced || self.greeted.is_some() == matches!(frame, Frame::Hello { .. }) {
+        if is_unannounced || self.peer_keeps_all.is_some() == matches!(frame, Frame::Hello { .. }) {
             return Err(PeerError::Unexpected { frame: frame.name() });
         }
         self.silent_since = None;
-        if self.outbox.bytes() > MAX_WAITING {
+        if self.outbox.bytes() > MAX_OUTBOX_BYTES {
             let found = self.outbox.bytes() as u64;
-            let allowed = MAX_WAITING as u64;
+            let allowed = MAX_OUTBOX_BYTES as u64;
             return Err(PeerError::LimitExceeded { limit: "unread answers", found, allowed });
         }
         match frame {
             Frame::Hello { keeps_all } => {
-                self.greeted = Some(keeps_all);
-                Ok(MuxEvent::Greeted)
+                self.peer_keeps_all = Some(keeps_all);
+                Ok(MuxEvent::Hello)
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
             Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
@@ -358,13 +363,13 @@ impl<P: Clone> Mux<P> {
             Frame::Open { number, terms, name } => self.handle_open(number, terms, name),
             Frame::Accept { number, terms } => {
                 let (name, substream) = self.substream(number, "accept")?;
-                if substream.theirs != Half::Nothing {
+                if substream.theirs != HalfState::Unopened {
                     return Err(PeerError::Unexpected { frame: "accept" });
                 }
-                substream.theirs = Half::Open;
+                substream.theirs = HalfState::Open;
                 substream.is_used |= terms.is_used;
-                Ok(if substream.ours == Half::Open {
-                    MuxEvent::Asked(name, terms)
+                Ok(if substream.ours == HalfState::Open {
+                    MuxEvent::Opened(name, terms)
                 } else {
                     MuxEvent::Nothing
                 })
@@ -373,7 +378,7 @@ impl<P: Clone> Mux<P> {
             Frame::Inner { number, bytes } => self.handle_inner(number, bytes),
             Frame::Part { number, bytes } => self.handle_part(number, bytes),
             Frame::Datagram { number, bytes } => {
-                self.peer(number, "digest", |peer| MuxEvent::Datagram(peer, bytes))
+                self.route_to_engine(number, "digest", |peer| MuxEvent::Datagram(peer, bytes))
             }
         }
     }
@@ -384,56 +389,56 @@ impl<P: Clone> Mux<P> {
         terms: Terms,
         name: &str,
     ) -> Result<MuxEvent<'a, P>, PeerError> {
-        let is_theirs = number % 2 != self.next % 2;
+        let is_theirs = number % 2 != self.next_number % 2;
         if !is_theirs || self.numbers.contains_key(&number) {
             return Err(PeerError::Unexpected { frame: "open" });
         }
         let Some((name, substream)) = self.substreams.get_key_value(name) else {
             let name: Arc<str> = name.into();
-            self.add(name.clone(), Substream::new(number, Half::Nothing, Half::Open, terms));
+            self.add(name.clone(), Substream::new(number, HalfState::Unopened, HalfState::Open, terms));
             if self.substreams.len() > MAX_SUBSTREAMS {
                 self.close(&name, CloseReason::Later);
                 return Ok(MuxEvent::Nothing);
             }
-            return Ok(MuxEvent::Asked(name, terms));
+            return Ok(MuxEvent::Opened(name, terms));
         };
-        if substream.theirs != Half::Nothing {
+        if substream.theirs != HalfState::Unopened {
             return Err(PeerError::Unexpected { frame: "open" });
         }
         let name = name.clone();
         self.numbers.insert(number, name.clone());
         let Some(substream) = self.substreams.get_mut(&name) else { return Ok(MuxEvent::Nothing) };
         substream.alias = Some(number);
-        substream.theirs = Half::Open;
+        substream.theirs = HalfState::Open;
         substream.is_used |= terms.is_used;
-        Ok(if substream.ours == Half::Open { MuxEvent::Asked(name, terms) } else { MuxEvent::Nothing })
+        Ok(if substream.ours == HalfState::Open { MuxEvent::Opened(name, terms) } else { MuxEvent::Nothing })
     }
 
     fn handle_inner<'a>(&mut self, number: u64, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let (_, substream) = self.substream(number, "frame")?;
         if substream.parts.is_empty() {
-            return self.peer(number, "frame", |peer| MuxEvent::Frame(peer, bytes));
+            return self.route_to_engine(number, "frame", |peer| MuxEvent::Frame(peer, bytes));
         }
         let mut whole = std::mem::take(&mut substream.parts);
         self.parts.0 -= whole.len();
         whole.extend_from_slice(bytes);
-        self.peer(number, "frame", |peer| MuxEvent::Long(peer, whole))
+        self.route_to_engine(number, "frame", |peer| MuxEvent::Reassembled(peer, whole))
     }
 
     fn handle_part<'a>(&mut self, number: u64, bytes: &[u8]) -> Result<MuxEvent<'a, P>, PeerError> {
-        let all = self.parts.0 + bytes.len();
+        let total = self.parts.0 + bytes.len();
         let allowed = self.parts.1;
         let (_, substream) = self.substream(number, "part")?;
-        let own = substream.parts.len() + bytes.len();
-        if all > allowed || own > allowed / MAX_PARTED {
-            let allowed = (allowed / MAX_PARTED) as u64;
-            return Err(PeerError::LimitExceeded { limit: "max_frame", found: own as u64, allowed });
+        let frame_len = substream.parts.len() + bytes.len();
+        if total > allowed || frame_len > allowed / MAX_FRAGMENTED {
+            let allowed = (allowed / MAX_FRAGMENTED) as u64;
+            return Err(PeerError::LimitExceeded { limit: "max_frame", found: frame_len as u64, allowed });
         }
-        if substream.theirs != Half::Open {
+        if substream.theirs != HalfState::Open {
             return Err(PeerError::Unexpected { frame: "part" });
         }
         substream.parts.extend_from_slice(bytes);
-        self.parts.0 = all;
+        self.parts.0 = total;
         Ok(MuxEvent::Nothing)
     }
 
@@ -443,12 +448,12 @@ impl<P: Clone> Mux<P> {
         reason: CloseReason<'a>,
     ) -> Result<MuxEvent<'a, P>, PeerError> {
         let (name, substream) = self.substream(number, "shut")?;
-        if substream.theirs == Half::Closed {
+        if substream.theirs == HalfState::Closed {
             return Err(PeerError::Unexpected { frame: "shut" });
         }
-        substream.theirs = Half::Closed;
+        substream.theirs = HalfState::Closed;
         let peer = substream.peer.take();
-        let is_over = substream.ours == Half::Closed;
+        let is_over = substream.ours == HalfState::Closed;
         // If this side had no capacity for the document, or has rejected it, it must not retry at once.
         let reason = match reason {
             _ if substream.is_declined => CloseReason::Later,
@@ -468,8 +473,8 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Responds to the peer's `close`, unless this side has sent its own, and removes the substream.
-    pub(crate) fn ended(&mut self, name: &str, reason: CloseReason<'_>) {
-        if self.substreams.get(name).is_some_and(|substream| substream.theirs == Half::Closed) {
+    pub(crate) fn finish_close(&mut self, name: &str, reason: CloseReason<'_>) {
+        if self.substreams.get(name).is_some_and(|substream| substream.theirs == HalfState::Closed) {
             self.close(name, reason);
             self.end(name);
         }
@@ -478,7 +483,7 @@ impl<P: Clone> Mux<P> {
     fn end(&mut self, name: &str) {
         self.take_early(name);
         let Some(substream) = self.substreams.remove(name) else { return };
-        self.compared -= usize::from(substream.is_compared);
+        self.comparing -= usize::from(substream.is_comparison);
         self.parts.0 -= substream.parts.len();
         self.numbers.remove(&substream.number);
         if let Some(alias) = substream.alias {
@@ -487,13 +492,13 @@ impl<P: Clone> Mux<P> {
         if substream.is_declined {
             // The next document would find no capacity either, so leave the retry to a timer or the end of another
             // substream.
-            if let Some(terms) = substream.again {
-                self.later.insert(name.into(), terms);
+            if let Some(terms) = substream.reopen {
+                self.deferred.insert(name.into(), terms);
             }
             return;
         }
-        self.room = (self.room + 1).min(MAX_COMPARED);
-        if let Some(terms) = substream.again {
+        self.window = (self.window + 1).min(MAX_COMPARED);
+        if let Some(terms) = substream.reopen {
             self.open(name, terms);
         }
         self.resume();
@@ -502,14 +507,14 @@ impl<P: Clone> Mux<P> {
     /// Defers a document because one side has no capacity for it, and shrinks the window. It is reopened when another
     /// substream has ended.
     pub(crate) fn defer(&mut self, name: &str, terms: Terms) {
-        self.room = (self.compared / 2).max(1);
-        self.later.insert(name.into(), terms);
+        self.window = (self.comparing / 2).max(1);
+        self.deferred.insert(name.into(), terms);
     }
 
     /// Opens deferred substreams, as far as the window allows.
     pub(crate) fn resume(&mut self) {
-        while self.compared < self.room
-            && let Some((next, terms)) = self.later.pop_first()
+        while self.comparing < self.window
+            && let Some((next, terms)) = self.deferred.pop_first()
         {
             self.open(&next, terms);
             if terms.is_used {
@@ -521,12 +526,12 @@ impl<P: Clone> Mux<P> {
 
     /// Returns whether documents wait for capacity.
     pub(crate) fn has_deferred(&self) -> bool {
-        !self.later.is_empty()
+        !self.deferred.is_empty()
     }
 
     /// Returns whether the peer keeps all documents. `None` if the link is down or the peer is not a host.
     pub(crate) fn peer_keeps_all(&self) -> Option<bool> {
-        self.greeted
+        self.peer_keeps_all
     }
 
     pub(crate) fn keeps_all(&self) -> bool {
@@ -534,18 +539,18 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Returns whether the peer has a document, or keeps all.
-    pub(crate) fn peer_takes(&self, name: &str) -> bool {
-        self.greeted == Some(true) || self.shared.contains(name)
+    pub(crate) fn peer_accepts(&self, name: &str) -> bool {
+        self.peer_keeps_all == Some(true) || self.shared.contains(name)
     }
 
     /// Returns whether there may be new output.
     pub(crate) fn has_frames(&self) -> bool {
-        self.outbox.bytes() > 0 || !self.ready.is_empty() || !self.deletions.owed.is_empty()
+        self.outbox.bytes() > 0 || !self.ready.is_empty() || !self.deletions.queued.is_empty()
     }
 
     /// Returns the documents of all substreams, and those that wait for one.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.substreams.keys().chain(self.later.keys())
+        self.substreams.keys().chain(self.deferred.keys())
     }
 
     /// Returns the documents of all substreams with an engine.
@@ -561,12 +566,12 @@ impl<P: Clone> Mux<P> {
 
     /// Returns whether this side has dialled.
     pub(crate) fn has_dialled(&self) -> bool {
-        self.next.is_multiple_of(2)
+        self.next_number.is_multiple_of(2)
     }
 
     /// Returns whether this side takes part in a substream.
     pub(crate) fn is_open(&self, name: &str) -> bool {
-        self.substreams.get(name).is_some_and(|substream| substream.ours == Half::Open)
+        self.substreams.get(name).is_some_and(|substream| substream.ours == HalfState::Open)
     }
 
     /// Returns whether a program uses the document of this substream, here or at the peer.
@@ -586,14 +591,14 @@ impl<P: Clone> Mux<P> {
         Ok((name.clone(), substream))
     }
 
-    fn peer<'a>(
+    fn route_to_engine<'a>(
         &mut self,
         number: u64,
         frame: &'static str,
         event: impl FnOnce(P) -> MuxEvent<'a, P>,
     ) -> Result<MuxEvent<'a, P>, PeerError> {
         let (_, substream) = self.substream(number, frame)?;
-        if substream.theirs != Half::Open {
+        if substream.theirs != HalfState::Open {
             return Err(PeerError::Unexpected { frame });
         }
         // Without an engine, this side has declined the substream.
@@ -602,7 +607,7 @@ impl<P: Clone> Mux<P> {
 }
 
 /// Wraps an engine's frame or datagram for the substream with this number.
-pub(crate) fn in_frame(number: u64, bytes: &[u8], is_datagram: bool) -> Vec<u8> {
+pub(crate) fn wrap_frame(number: u64, bytes: &[u8], is_datagram: bool) -> Vec<u8> {
     match is_datagram {
         true => Frame::Datagram { number, bytes }.encode(),
         false => Frame::Inner { number, bytes }.encode(),

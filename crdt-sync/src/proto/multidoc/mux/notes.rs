@@ -17,24 +17,24 @@ use crate::proto::time::Now;
 use crate::proto::tombstones::Times;
 use crate::proto::tombstones::clocks::offset;
 
-const SETTING: Key = *b"places documents";
-const PROGRESS: Key = *b"hands them over ";
-const STANDING: Key = *b"keeps documents ";
+const PLACEMENT_KEY: Key = *b"places documents";
+const PROGRESS_KEY: Key = *b"hands them over ";
+const STATUS_KEY: Key = *b"keeps documents ";
 
 /// A host announces its clock again after a jump of this size.
-const STEP_MS: u64 = 1_000;
+const CLOCK_STEP_MS: u64 = 1_000;
 
 /// An announcement from a peer. A peer sends its placement at most once on a link, before all comparisons.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Note {
-    Setting(Placement),
+    Placement(Placement),
     Progress(Progress),
-    Standing(Standing),
+    Status(StatusNote),
 }
 
 /// A host's status message: its clock, its capabilities and the completeness of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct StatusNote {
     pub(crate) wall_ms: u64,
     /// The times that the receiver adopts. They are 0 in all notes except the one before a *sync*.
     pub(crate) times: Times,
@@ -42,7 +42,7 @@ pub(crate) struct Standing {
     pub(crate) roster: u64,
     pub(crate) trust: Trust,
     /// Whether the sender accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
-    pub(crate) takes_early_data: bool,
+    pub(crate) accepts_early_data: bool,
     /// Whether the sender has the rules of version 0.1.4 for request keys and escrow shares.
     pub(crate) takes_shares: bool,
 }
@@ -51,17 +51,17 @@ pub(crate) struct Standing {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trust {
     /// Whether the host knows that it has lost no data.
-    pub(crate) is_sure: bool,
+    pub(crate) is_complete: bool,
     /// Whether, as far as the host knows, documents can be on members other than their replica hosts.
     pub(crate) is_in_doubt: bool,
     /// Whether there can be members that are not on its roster.
-    pub(crate) doubts_peers: bool,
+    pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
     /// A hash of the retired hosts, from which it accepts no more data. Version 0.1.3 sends 0.
     pub(crate) retired: u32,
     /// The [hashes](prefix_hash) of the host's placement rules whose documents it may lack.
-    pub(crate) unsure: BTreeSet<u32>,
+    pub(crate) incomplete: BTreeSet<u32>,
 }
 
 /// The notes of one link.
@@ -72,60 +72,60 @@ pub(crate) struct Notes {
     pub(crate) theirs: Arc<Placement>,
     /// The progress of the peer's handover.
     pub(crate) progress: Progress,
-    told_progress: Progress,
+    sent_progress: Progress,
     /// The peer's last status, and the offset of its clock. Version 0.1.2 sends none.
-    pub(crate) standing: Option<(Standing, i64)>,
+    pub(crate) status: Option<(StatusNote, i64)>,
     /// The peer's completeness at the start of the last comparison. The comparison proves nothing about data that the
     /// peer received later.
     pub(crate) compared: Option<Trust>,
     /// The completeness and the clock offset that this side has last announced.
-    told: Option<(Trust, i64)>,
+    announced: Option<(Trust, i64)>,
 }
 
 /// Returns the hash that identifies a placement rule. It is never 0, because 0 is the padding of a note.
-pub(crate) fn line_hash(prefix: &str) -> u32 {
+pub(crate) fn prefix_hash(prefix: &str) -> u32 {
     (SipHasher24::new().hash(prefix.as_bytes()) as u32).max(1)
 }
 
 impl<P: Clone> Mux<P> {
     /// Announces this side's placement, once for each link.
-    pub(crate) fn tell_setting(&mut self, ours: &Arc<Placement>) {
+    pub(crate) fn send_placement(&mut self, ours: &Arc<Placement>) {
         if self.notes.ours.is_none() {
             self.notes.ours = Some(ours.clone());
             if !ours.is_empty() {
-                self.say_first(&Frame::Want(Note::Setting(Placement::clone(ours)).to_keys()));
+                self.send_express(&Frame::Want(Note::Placement(Placement::clone(ours)).to_keys()));
             }
         }
     }
 
     /// Announces the progress of the handover, if the peer knows this placement.
-    pub(crate) fn tell_progress(&mut self, placement: &Arc<Placement>, progress: Progress) {
+    pub(crate) fn send_progress(&mut self, placement: &Arc<Placement>, progress: Progress) {
         let is_known = self.notes.ours.as_ref().is_some_and(|ours| Arc::ptr_eq(ours, placement));
-        if is_known && self.notes.told_progress < progress {
-            self.notes.told_progress = progress;
-            self.tell_note(&Note::Progress(progress));
+        if is_known && self.notes.sent_progress < progress {
+            self.notes.sent_progress = progress;
+            self.send_note(&Note::Progress(progress));
         }
     }
 
-    pub(crate) fn tell_standing(&mut self, ours: &Standing, now: Now) {
-        self.notes.told = Some((ours.trust.clone(), offset(ours.wall_ms, now)));
-        self.tell_note(&Note::Standing(ours.clone()));
+    pub(crate) fn send_status(&mut self, ours: &StatusNote, now: Now) {
+        self.notes.announced = Some((ours.trust.clone(), offset(ours.wall_ms, now)));
+        self.send_note(&Note::Status(ours.clone()));
     }
 
-    fn tell_note(&mut self, note: &Note) {
-        self.say(&Frame::Want(note.to_keys()));
+    fn send_note(&mut self, note: &Note) {
+        self.send(&Frame::Want(note.to_keys()));
     }
 }
 
 impl Notes {
     pub(crate) fn receive(&mut self, note: Note, now: Now) {
         match note {
-            Note::Setting(theirs) => self.theirs = Arc::new(theirs),
+            Note::Placement(theirs) => self.theirs = Arc::new(theirs),
             Note::Progress(progress) => self.progress = progress,
-            Note::Standing(theirs) => {
+            Note::Status(theirs) => {
                 self.compared.get_or_insert_with(|| theirs.trust.clone());
                 let clock = offset(theirs.wall_ms, now);
-                self.standing = Some((theirs, clock));
+                self.status = Some((theirs, clock));
             }
         }
     }
@@ -133,11 +133,13 @@ impl Notes {
     /// Returns whether the caller must start another comparison: the peer has become complete since the last one while
     /// this side is not, or the peer has retired a host.
     pub(crate) fn take_new_trust(&mut self) -> bool {
-        let is_unsure = self.told.as_ref().is_some_and(|(ours, _)| !ours.is_sure || !ours.unsure.is_empty());
-        let Some((theirs, _)) = &self.standing else { return false };
+        let is_incomplete =
+            self.announced.as_ref().is_some_and(|(ours, _)| !ours.is_complete || !ours.incomplete.is_empty());
+        let Some((theirs, _)) = &self.status else { return false };
         let Some(compared) = &mut self.compared else { return false };
-        let is_new = (theirs.trust.is_sure, &theirs.trust.unsure) != (compared.is_sure, &compared.unsure);
-        let is_due = is_unsure && is_new || theirs.trust.retired != compared.retired;
+        let is_new = (theirs.trust.is_complete, &theirs.trust.incomplete)
+            != (compared.is_complete, &compared.incomplete);
+        let is_due = is_incomplete && is_new || theirs.trust.retired != compared.retired;
         if is_due {
             compared.clone_from(&theirs.trust);
         }
@@ -146,14 +148,14 @@ impl Notes {
 
     /// Returns whether the status must be sent again: the completeness has changed or, with `with_clock`, the clock has
     /// jumped.
-    pub(crate) fn lacks(&self, ours: &Standing, with_clock: bool, now: Now) -> bool {
-        self.told.as_ref().is_none_or(|(trust, clock)| {
-            *trust != ours.trust || with_clock && clock.abs_diff(offset(ours.wall_ms, now)) >= STEP_MS
+    pub(crate) fn needs_status(&self, ours: &StatusNote, with_clock: bool, now: Now) -> bool {
+        self.announced.as_ref().is_none_or(|(trust, clock)| {
+            *trust != ours.trust || with_clock && clock.abs_diff(offset(ours.wall_ms, now)) >= CLOCK_STEP_MS
         })
     }
 
     /// Returns whether both sides have announced this placement.
-    pub(crate) fn share(&self, placement: &Arc<Placement>) -> bool {
+    pub(crate) fn has_same_placement(&self, placement: &Arc<Placement>) -> bool {
         self.ours.as_ref() == Some(placement) && self.theirs == *placement
     }
 }
@@ -162,22 +164,22 @@ impl Note {
     /// Decodes a note. Returns `None` for an ordinary *want*.
     pub(crate) fn from_keys(keys: &[Key]) -> Option<Self> {
         match keys {
-            [SETTING, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
-                Some(Self::Setting(Placement::nobody()))
+            [PLACEMENT_KEY, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
+                Some(Self::Placement(Placement::unassigned()))
             }
-            [SETTING, text @ ..] => Some(Self::Setting(Placement::from_bytes(text.as_flattened()))),
-            [PROGRESS, [1, ..]] => Some(Self::Progress(Progress::Delivered)),
-            [PROGRESS, [2, ..]] => Some(Self::Progress(Progress::Clear)),
-            [STANDING, rest @ ..] => Standing::read(rest.as_flattened()).map(Self::Standing),
+            [PLACEMENT_KEY, text @ ..] => Some(Self::Placement(Placement::from_bytes(text.as_flattened()))),
+            [PROGRESS_KEY, [1, ..]] => Some(Self::Progress(Progress::Delivered)),
+            [PROGRESS_KEY, [2, ..]] => Some(Self::Progress(Progress::Clear)),
+            [STATUS_KEY, rest @ ..] => StatusNote::read(rest.as_flattened()).map(Self::Status),
             _ => None,
         }
     }
 
     fn to_keys(&self) -> Vec<Key> {
         let (first, mut bytes, padding) = match self {
-            Self::Setting(placement) => (SETTING, placement.to_string().into_bytes(), b'\n'),
-            Self::Progress(progress) => (PROGRESS, vec![*progress as u8], *progress as u8),
-            Self::Standing(standing) => (STANDING, standing.to_bytes(), 0),
+            Self::Placement(placement) => (PLACEMENT_KEY, placement.to_string().into_bytes(), b'\n'),
+            Self::Progress(progress) => (PROGRESS_KEY, vec![*progress as u8], *progress as u8),
+            Self::Status(status) => (STATUS_KEY, status.to_bytes(), 0),
         };
         bytes.resize(bytes.len().next_multiple_of(size_of::<Key>()), padding);
         [&[first], bytes.as_chunks().0].concat()
@@ -186,34 +188,48 @@ impl Note {
 
 /// The encoding is six numbers of eight bytes: the clock, the three times, the roster, and the flags with the retired
 /// hosts in their upper half. The prefix hashes follow.
-impl Standing {
+impl StatusNote {
     fn to_bytes(&self) -> Vec<u8> {
-        let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, retired, unsure } = &self.trust;
-        let flags =
-            [is_sure, is_in_doubt, doubts_peers, has_fixed_peers, &self.takes_early_data, &self.takes_shares];
+        let Trust {
+            is_complete: is_sure,
+            is_in_doubt,
+            roster_in_doubt: doubts_peers,
+            has_fixed_peers,
+            retired,
+            incomplete: unsure,
+        } = &self.trust;
+        let flags = [
+            is_sure,
+            is_in_doubt,
+            doubts_peers,
+            has_fixed_peers,
+            &self.accepts_early_data,
+            &self.takes_shares,
+        ];
         let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum::<u64>();
         let flags = flags | u64::from(*retired) << 32;
         let Times { agreed_ms, covered_ms, purged_ms } = self.times;
         let numbers = [self.wall_ms, agreed_ms, covered_ms, purged_ms, self.roster, flags];
-        let lines = unsure.iter().flat_map(|line| line.to_le_bytes());
-        numbers.into_iter().flat_map(u64::to_le_bytes).chain(lines).collect()
+        let hashes = unsure.iter().flat_map(|hash| hash.to_le_bytes());
+        numbers.into_iter().flat_map(u64::to_le_bytes).chain(hashes).collect()
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
-        let (numbers, lines) = bytes.split_at_checked(6 * 8)?;
+        let (numbers, hashes) = bytes.split_at_checked(6 * 8)?;
         let numbers: [[u8; 8]; 6] = numbers.as_chunks().0.try_into().ok()?;
         let [wall_ms, agreed_ms, covered_ms, purged_ms, roster, flags] = numbers.map(u64::from_le_bytes);
-        let [is_sure, is_in_doubt, doubts_peers, has_fixed_peers] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
-        let lines = lines.as_chunks().0.iter().map(|line| u32::from_le_bytes(*line));
-        let unsure = lines.filter(|line| *line != 0).collect();
+        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers] =
+            [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let hashes = hashes.as_chunks().0.iter().map(|hash| u32::from_le_bytes(*hash));
+        let incomplete = hashes.filter(|hash| *hash != 0).collect();
         let retired = (flags >> 32) as u32;
-        let trust = Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, retired, unsure };
+        let trust = Trust { is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, retired, incomplete };
         Some(Self {
             wall_ms,
             times: Times { agreed_ms, covered_ms, purged_ms },
             roster,
             trust,
-            takes_early_data: flags & 16 != 0,
+            accepts_early_data: flags & 16 != 0,
             takes_shares: flags & 32 != 0,
         })
     }
@@ -224,25 +240,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_survives_its_keys() {
-        let trust =
-            Trust { doubts_peers: true, retired: 7, unsure: [line_hash("eu/")].into(), ..Trust::default() };
+    fn notes_round_trip() {
+        let trust = Trust {
+            roster_in_doubt: true,
+            retired: 7,
+            incomplete: [prefix_hash("eu/")].into(),
+            ..Trust::default()
+        };
         let times = Times { agreed_ms: 2, covered_ms: 3, purged_ms: 4 };
         for note in [
-            Note::Setting("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
+            Note::Placement("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
             Note::Progress(Progress::Delivered),
             Note::Progress(Progress::Clear),
-            Note::Standing(Standing {
+            Note::Status(StatusNote {
                 wall_ms: 1,
                 times,
                 roster: 5,
                 trust,
-                takes_early_data: true,
+                accepts_early_data: true,
                 takes_shares: true,
             }),
         ] {
             assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
         }
-        assert_eq!(Note::from_keys(&[STANDING, [0; 16]]), None);
+        assert_eq!(Note::from_keys(&[STATUS_KEY, [0; 16]]), None);
     }
 }

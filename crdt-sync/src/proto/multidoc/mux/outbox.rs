@@ -95,12 +95,12 @@ impl Outbox {
 
     /// Returns an expedited document whose engine may send now. Its head start is unlimited while ordinary frames or
     /// tombstones are queued, because those would block the whole schedule.
-    pub(super) fn pop_ready(&mut self, owes_tombstones: bool) -> Option<Arc<str>> {
+    pub(super) fn pop_ready(&mut self, has_tombstones: bool) -> Option<Arc<str>> {
         if self.streak == MAX_STREAK {
             return None;
         }
         self.streak += 1;
-        let has_queue = owes_tombstones || !self.ordinary.is_empty();
+        let has_queue = has_tombstones || !self.ordinary.is_empty();
         let first =
             self.ready.iter().position(|name| has_queue || self.expedited[name].sent_bytes < HEAD_START)?;
         self.ready.remove(first)

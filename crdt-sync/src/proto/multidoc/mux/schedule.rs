@@ -13,11 +13,11 @@ use std::time::Duration;
 use crate::proto::machine::substreams::Pending;
 
 /// A document with more pending bytes is bulk.
-const SMALL: usize = 4 << 10;
+const BULK_THRESHOLD: usize = 4 << 10;
 /// All sizes below this have the same rank.
-const TINY: usize = 512;
+const MIN_RANKED_BYTES: usize = 512;
 /// The oldest document gets one byte for this many of the others.
-const SHARE: isize = 3;
+const FAIRNESS_RATIO: isize = 3;
 
 /// The priority of a document. The lowest rank sends first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,9 +51,9 @@ impl Schedule {
     pub(super) fn insert(&mut self, name: &Arc<str>, pending: Pending) {
         self.remove(name);
         let rank = Rank {
-            is_bulk: pending.bytes > SMALL,
+            is_bulk: pending.bytes > BULK_THRESHOLD,
             can_wait: !pending.is_urgent,
-            magnitude: pending.bytes.max(TINY - 1).ilog2(),
+            magnitude: pending.bytes.max(MIN_RANKED_BYTES - 1).ilog2(),
             since: Reverse(pending.since),
         };
         self.ranks.insert(name.clone(), rank);
@@ -71,7 +71,7 @@ impl Schedule {
     /// Counts the bytes of a turn.
     pub(super) fn charge(&mut self, bytes: usize) {
         if !self.is_empty() {
-            self.credit += if self.credit > 0 { -SHARE } else { 1 } * bytes as isize;
+            self.credit += if self.credit > 0 { -FAIRNESS_RATIO } else { 1 } * bytes as isize;
         }
     }
 

@@ -7,8 +7,8 @@ pub(super) struct Substream<P> {
     pub(super) number: u64,
     /// The other number, if both sides opened it.
     pub(super) alias: Option<u64>,
-    pub(super) ours: Half,
-    pub(super) theirs: Half,
+    pub(super) ours: HalfState,
+    pub(super) theirs: HalfState,
     /// Set while the engine is connected.
     pub(super) peer: Option<P>,
     pub(super) is_ready: bool,
@@ -19,7 +19,7 @@ pub(super) struct Substream<P> {
     /// Whether this side has rejected the peer.
     pub(super) has_failed: bool,
     /// A long frame that is being sent in parts, and how many of its bytes have been sent.
-    pub(super) rest: Option<(Vec<u8>, usize)>,
+    pub(super) outgoing: Option<(Vec<u8>, usize)>,
     /// The first parts of a long frame from the peer.
     pub(super) parts: Vec<u8>,
     /// The early data of the peer, until the engine is connected.
@@ -30,21 +30,21 @@ pub(super) struct Substream<P> {
     /// Whether a program uses the document, here or at the peer.
     pub(super) is_used: bool,
     /// Whether the substream counts as a comparison.
-    pub(super) is_compared: bool,
+    pub(super) is_comparison: bool,
     /// The terms with which to reopen the substream after it has closed.
-    pub(super) again: Option<Terms>,
+    pub(super) reopen: Option<Terms>,
 }
 
 /// The state of one direction of a substream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Half {
-    Nothing,
+pub(super) enum HalfState {
+    Unopened,
     Open,
     Closed,
 }
 
 impl<P> Substream<P> {
-    pub(super) fn new(number: u64, ours: Half, theirs: Half, terms: Terms) -> Self {
+    pub(super) fn new(number: u64, ours: HalfState, theirs: HalfState, terms: Terms) -> Self {
         Self {
             number,
             alias: None,
@@ -55,20 +55,20 @@ impl<P> Substream<P> {
             is_awaited: false,
             is_declined: false,
             has_failed: false,
-            rest: None,
+            outgoing: None,
             parts: Vec::new(),
             early: None,
             has_sent_early: false,
             deletions: terms.deletions,
             is_used: terms.is_used,
-            is_compared: !terms.is_used,
-            again: None,
+            is_comparison: !terms.is_used,
+            reopen: None,
         }
     }
 
     /// Returns the next part of a long frame.
     pub(super) fn next_part(&mut self, size: usize) -> Option<Vec<u8>> {
-        let (frame, sent) = self.rest.as_mut()?;
+        let (frame, sent) = self.outgoing.as_mut()?;
         let number = self.number;
         let begin = *sent;
         *sent = (begin + size).min(frame.len());
@@ -77,7 +77,7 @@ impl<P> Substream<P> {
             return Some(Frame::Part { number, bytes }.encode());
         }
         let last = Frame::Inner { number, bytes }.encode();
-        self.rest = None;
+        self.outgoing = None;
         Some(last)
     }
 }

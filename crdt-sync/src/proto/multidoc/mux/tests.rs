@@ -37,14 +37,14 @@ impl Side {
                     continue;
                 }
                 Next::Tombstone(_) => unreachable!("no side has announced tombstones"),
-                Next::Engine(_, number, peer) => in_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
+                Next::Engine(_, number, peer) => wrap_frame(number, &peer.to_le_bytes(), peer % 2 == 0),
             });
         }
     }
 
     fn handle(&mut self, frame: &[u8], next_peer: &mut u32, has: impl Fn(&str) -> bool) {
         match self.mux.handle(frame).expect("both sides keep the rules") {
-            MuxEvent::Deletes(_)
+            MuxEvent::KeepsTombstones(_)
             | MuxEvent::Horizon(_)
             | MuxEvent::Members(_)
             | MuxEvent::Tombstone(_)
@@ -52,14 +52,14 @@ impl Side {
                 unreachable!("no side has announced tombstones")
             }
             MuxEvent::Nothing
-            | MuxEvent::Greeted
+            | MuxEvent::Hello
             | MuxEvent::Ranges(_)
             | MuxEvent::Digests(..)
             | MuxEvent::Want(_)
             | MuxEvent::Note(_)
             | MuxEvent::Early(..)
-            | MuxEvent::Long(..) => {}
-            MuxEvent::Asked(name, _) => {
+            | MuxEvent::Reassembled(..) => {}
+            MuxEvent::Opened(name, _) => {
                 *next_peer += 1;
                 if !has(&name) {
                     self.mux.close(&name, CloseReason::Absent);
@@ -74,7 +74,7 @@ impl Side {
             }
             MuxEvent::Ended(name, _, _) => {
                 self.ended += 1;
-                self.mux.ended(&name, CloseReason::Idle(0));
+                self.mux.finish_close(&name, CloseReason::Idle(0));
             }
         }
     }
@@ -82,7 +82,7 @@ impl Side {
     /// The names of the substreams with a connected engine.
     fn live(&self) -> Vec<&str> {
         let live = |(_, substream): &(&Arc<str>, &Substream<u32>)| {
-            substream.peer.is_some() && substream.ours == Half::Open
+            substream.peer.is_some() && substream.ours == HalfState::Open
         };
         self.mux.substreams.iter().filter(live).map(|(name, _)| &**name).collect()
     }
@@ -118,7 +118,7 @@ fn frames_about_deletions_need_the_announcement_of_both_sides() {
 }
 
 #[test]
-fn both_sides_agree_on_every_conversation_however_frames_cross() {
+fn both_sides_agree_on_every_substream_however_frames_cross() {
     let mut ended = 0;
     for seed in 0..200 {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
@@ -174,39 +174,39 @@ fn a_document_that_the_peer_lacks_is_declined_and_leaves_nothing() {
 }
 
 #[test]
-fn a_peer_that_breaks_a_rule_of_the_link_is_refused() {
+fn protocol_violations_are_rejected() {
     let hello = || Frame::Hello { keeps_all: true };
     let open = |number, name| Frame::Open { number, terms: USED, name };
     let accept = || Frame::Accept { number: 1, terms: USED };
-    let greeted = || {
+    let connected_mux = || {
         let mut mux = Mux::<u32>::new(true, true, 1 << 20);
-        assert_eq!(mux.handle(&hello().encode()), Ok(MuxEvent::Greeted));
+        assert_eq!(mux.handle(&hello().encode()), Ok(MuxEvent::Hello));
         mux
     };
-    let refused = |frames: &[Frame<'_>]| {
-        let mut mux = greeted();
+    let assert_rejected = |frames: &[Frame<'_>]| {
+        let mut mux = connected_mux();
         let (last, first) = frames.split_last().expect("a frame");
         first.iter().for_each(|frame| assert!(mux.handle(&frame.encode()).is_ok(), "{frame:?}"));
         assert!(mux.handle(&last.encode()).is_err(), "{last:?} after {first:?}");
     };
-    refused(&[hello()]);
-    refused(&[open(2, "a")]);
-    refused(&[open(1, "")]);
+    assert_rejected(&[hello()]);
+    assert_rejected(&[open(2, "a")]);
+    assert_rejected(&[open(1, "")]);
     let long = "a".repeat(256);
-    refused(&[open(1, &long)]);
-    refused(&[open(1, "a"), open(3, "a")]);
-    refused(&[open(1, "a"), open(1, "b")]);
-    refused(&[Frame::Inner { number: 1, bytes: &[] }]);
-    refused(&[accept()]);
-    refused(&[open(1, "a"), accept()]);
+    assert_rejected(&[open(1, &long)]);
+    assert_rejected(&[open(1, "a"), open(3, "a")]);
+    assert_rejected(&[open(1, "a"), open(1, "b")]);
+    assert_rejected(&[Frame::Inner { number: 1, bytes: &[] }]);
+    assert_rejected(&[accept()]);
+    assert_rejected(&[open(1, "a"), accept()]);
     let close = || Frame::Close { number: 1, reason: CloseReason::Absent };
-    refused(&[open(1, "a"), close(), close()]);
+    assert_rejected(&[open(1, "a"), close(), close()]);
     let malformed =
         [&[][..], &[0], &[7, 1], &[7, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0], &[8, 255, 1], &[9, 1], &[10], &[1, 9]];
     for bytes in
         malformed.into_iter().chain([&[2, 1, 1, 0xff][..], &[2, 1, 8, b'a'], &[4, 1, 9], &[3, 1, 1, 1]])
     {
-        assert!(greeted().handle(bytes).is_err(), "{bytes:?}");
+        assert!(connected_mux().handle(bytes).is_err(), "{bytes:?}");
     }
 }
 
@@ -234,7 +234,7 @@ fn only_some_documents_are_compared_at_the_same_time() {
 }
 
 #[test]
-fn a_document_that_is_opened_while_it_is_declined_gets_another_conversation() {
+fn a_document_opened_while_it_is_declined_gets_another_substream() {
     let (mut sides, mut next_peer) = ([Side::new(true), Side::new(false)], 0);
     sides.iter_mut().for_each(Side::send);
     settle(&mut sides, &mut next_peer, |_| true);
@@ -242,7 +242,7 @@ fn a_document_that_is_opened_while_it_is_declined_gets_another_conversation() {
     sides[0].send();
     // A program opens the document after the second side has looked for it, and before that side responds.
     let frame = sides[0].sent.pop_front().expect("a frame that opens the conversation");
-    assert!(matches!(sides[1].mux.handle(&frame), Ok(MuxEvent::Asked(..))));
+    assert!(matches!(sides[1].mux.handle(&frame), Ok(MuxEvent::Opened(..))));
     sides[1].mux.open("late", USED);
     assert!(sides[1].mux.close("late", CloseReason::Absent));
     sides[1].send();

@@ -4,8 +4,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::frame::{Frame, Terms};
-use super::substream::Half;
-use super::{MAX_PARTED, Mux};
+use super::substream::HalfState;
+use super::{MAX_FRAGMENTED, Mux};
 use crate::proto::digest::Key;
 use crate::proto::machine::substreams::Pending;
 
@@ -37,9 +37,9 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Lets a document overtake others until it has sent its data, because a caller on either side waits for it.
-    pub(crate) fn hurry(&mut self, name: &str) {
-        if let Some(terms) = self.later.get(name).copied().filter(|terms| !terms.is_used) {
-            self.later.remove(name);
+    pub(crate) fn prioritise(&mut self, name: &str) {
+        if let Some(terms) = self.deferred.get(name).copied().filter(|terms| !terms.is_used) {
+            self.deferred.remove(name);
             self.open(name, Terms { is_used: true, ..terms });
         }
         if let Some(substream) = self.substreams.get_mut(name) {
@@ -55,10 +55,10 @@ impl<P: Clone> Mux<P> {
             // Only the hello of the peer tells whether a change of a large document is small.
             pending.bytes = 0;
         }
-        pending.bytes += substream.rest.as_ref().map_or(0, |(frame, sent)| frame.len() - sent);
+        pending.bytes += substream.outgoing.as_ref().map_or(0, |(frame, sent)| frame.len() - sent);
         pending.is_urgent |= substream.is_awaited;
         substream.is_awaited &= pending.is_guess || pending.bytes > 0;
-        if pending.is_asking && substream.rest.is_none() {
+        if pending.has_vector_request && substream.outgoing.is_none() {
             pending.bytes = 0;
         }
         self.schedule.insert(name, pending);
@@ -69,18 +69,18 @@ impl<P: Clone> Mux<P> {
         if let Some(frame) = self.outbox.pop_express() {
             return Some(Next::Frame(frame));
         }
-        while let Some(name) = self.outbox.pop_ready(self.owes_tombstones()) {
-            if let Some(next) = self.turn_of(name, budget) {
+        while let Some(name) = self.outbox.pop_ready(self.has_queued_tombstones()) {
+            if let Some(next) = self.start_turn(name, budget) {
                 return Some(next);
             }
         }
         if let Some(frame) = self.outbox.pop_ordinary() {
             return Some(Next::Frame(frame));
         }
-        if let Some(key) = self.deletions.owed.pop_first() {
+        if let Some(key) = self.deletions.queued.pop_first() {
             return Some(Next::Tombstone(key));
         }
-        if let Some(number) = self.deletions.late_answer.take() {
+        if let Some(number) = self.deletions.deferred_ack.take() {
             return Some(Next::Frame(Frame::Synced(number).encode()));
         }
         // Documents that become ready meanwhile wait for the next turn, so that a busy writer cannot prevent it.
@@ -93,7 +93,7 @@ impl<P: Clone> Mux<P> {
             substream.is_ready = false;
             let Some(peer) = substream.peer.clone() else { continue };
             if self.ready.is_empty() && self.schedule.is_empty() {
-                return self.turn_of(name, budget);
+                return self.start_turn(name, budget);
             }
             self.unmeasured = Some(unmeasured);
             return Some(Next::Measure(name, peer));
@@ -101,10 +101,11 @@ impl<P: Clone> Mux<P> {
         while let Some((first, is_bulk)) = self.schedule.first() {
             // At the limit of fragmented frames, finish one first. Another long frame would be sent whole, and block
             // the link.
-            let must_wait = is_bulk && self.parted.len() >= MAX_PARTED && !self.parted.contains(first);
-            let name = if must_wait { &self.parted[0] } else { first }.clone();
+            let must_wait =
+                is_bulk && self.fragmenting.len() >= MAX_FRAGMENTED && !self.fragmenting.contains(first);
+            let name = if must_wait { &self.fragmenting[0] } else { first }.clone();
             self.schedule.remove(&name);
-            if let Some(next) = self.turn_of(name, budget) {
+            if let Some(next) = self.start_turn(name, budget) {
                 return Some(next);
             }
         }
@@ -127,10 +128,12 @@ impl<P: Clone> Mux<P> {
         self.wake(name);
         match self.substreams.get_mut(name) {
             Some(open)
-                if open.ours == Half::Open && frame.len() > 2 * budget && self.parted.len() < MAX_PARTED =>
+                if open.ours == HalfState::Open
+                    && frame.len() > 2 * budget
+                    && self.fragmenting.len() < MAX_FRAGMENTED =>
             {
-                open.rest = Some((frame, 0));
-                self.parted.push(name.clone());
+                open.outgoing = Some((frame, 0));
+                self.fragmenting.push(name.clone());
                 None
             }
             _ => {
@@ -145,13 +148,14 @@ impl<P: Clone> Mux<P> {
         self.schedule.charge(bytes);
     }
 
-    fn turn_of(&mut self, name: Arc<str>, budget: usize) -> Option<Next<P>> {
-        let substream = self.substreams.get_mut(&name).filter(|substream| substream.ours == Half::Open)?;
+    fn start_turn(&mut self, name: Arc<str>, budget: usize) -> Option<Next<P>> {
+        let substream =
+            self.substreams.get_mut(&name).filter(|substream| substream.ours == HalfState::Open)?;
         let Some(part) = substream.next_part(budget) else {
             return Some(Next::Engine(name, substream.number, substream.peer.clone()?));
         };
-        if substream.rest.is_none() {
-            self.parted.retain(|parted| *parted != name);
+        if substream.outgoing.is_none() {
+            self.fragmenting.retain(|parted| *parted != name);
         }
         self.charge(&name, part.len());
         self.wake(&name);

@@ -11,7 +11,7 @@ struct Side {
     backlog: Backlog,
     state: Option<u64>,
     /// The number of substreams that the peer has opened.
-    asked: usize,
+    opened: usize,
 }
 
 impl LinkContext for Side {
@@ -91,11 +91,11 @@ fn linked() -> [Side; 2] {
         mux: Mux::new(state.is_none(), true, 1 << 20),
         backlog: Backlog::default(),
         state,
-        asked: 0,
+        opened: 0,
     };
     let mut sides = [side(Some(7)), side(None)];
     exchange(&mut sides);
-    assert_eq!((sides[1].backlog.missing(), sides[1].asked), (1, 1));
+    assert_eq!((sides[1].backlog.missing(), sides[1].opened), (1, 1));
     sides
 }
 
@@ -104,13 +104,13 @@ fn exchange(sides: &mut [Side; 2]) {
         let Some(Next::Frame(frame)) = sides[from].mux.next(1_000) else { continue };
         let receiver = &mut sides[1 - from];
         if let Action::Attach(..) = handle(receiver, &frame).unwrap() {
-            receiver.asked += 1;
+            receiver.opened += 1;
         }
     }
 }
 
 #[test]
-fn a_substream_stays_open_until_a_slow_peer_has_answered() {
+fn a_substream_stays_open_until_a_slow_peer_has_responded() {
     let [mut full, _] = linked();
     assert!(!close_idle(&mut full, NAME, 7));
     assert!(full.mux.is_open(NAME));
@@ -121,7 +121,7 @@ fn a_slow_host_asks_again_for_a_document_whose_substream_the_peer_has_closed() {
     let mut sides = linked();
     sides[0].mux.close(NAME, CloseReason::Idle(7));
     exchange(&mut sides);
-    assert_eq!((sides[1].backlog.missing(), sides[1].asked), (1, 2));
+    assert_eq!((sides[1].backlog.missing(), sides[1].opened), (1, 2));
 }
 
 #[test]
@@ -143,8 +143,8 @@ fn a_deletion_leaves_a_name_deferred_because_its_next_document_can_wait_too() {
     sides[1].mux.close(NAME, CloseReason::Later);
     exchange(&mut sides);
     let key = key_of("test", NAME);
-    let report = Report { key, name: None, record: Default::default(), has_document: false };
-    deletion::received(&mut sides[1], &report, true);
+    let report = TombstoneReport { key, name: None, record: Default::default(), has_document: false };
+    deletion::on_received(&mut sides[1], &report, true);
     assert!(sides[1].backlog.deferred().contains_key(&key) && !sides[1].backlog.is_missing(&key));
 }
 

@@ -88,7 +88,7 @@ fn a_deadline_ends_with_its_document() {
 }
 
 #[test]
-fn records_of_random_histories_merge_in_any_order_and_survive_their_bytes() {
+fn random_records_merge_in_any_order_and_round_trip() {
     for seed in 0..100 {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut hosts = <[Tombstone; 3]>::default();
@@ -110,7 +110,7 @@ fn records_of_random_histories_merge_in_any_order_and_survive_their_bytes() {
 }
 
 #[test]
-fn a_record_beyond_its_limits_is_refused() {
+fn an_oversized_record_is_rejected() {
     assert_eq!(Tombstone::decode(&[0, 17]), Err(FrameError::Value));
     assert_eq!(Tombstone::decode(&[0, 1, 5, 0, 0x81, 0x02]), Err(FrameError::Value));
 }
@@ -119,8 +119,8 @@ fn a_record_beyond_its_limits_is_refused() {
 fn changes_after_a_purge_follow_the_purged_deletion_in_both_directions() {
     let absorbed = |ours: &Tombstone, theirs: &Tombstone| {
         let (mut here, mut there) = (ours.clone(), theirs.clone());
-        here.absorb(theirs, 10);
-        there.absorb(ours, 10);
+        here.merge_remote(theirs, 10);
+        there.merge_remote(ours, 10);
         assert_eq!(here, there);
         here
     };

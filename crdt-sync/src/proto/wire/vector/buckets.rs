@@ -35,13 +35,13 @@ pub(in crate::proto) struct Rest {
     /// One bit for each bucket. It is set if both vectors have the same bucket.
     equal: Vec<u8>,
     /// The updates of the sender in the other buckets.
-    others: CausalContext,
+    differing: CausalContext,
     /// The updates of the sender that are not durable. `None` if it has no durable store.
     pub(in crate::proto) unstored: Option<CausalContext>,
 }
 
 impl Buckets {
-    pub(in crate::proto) fn of(vector: &CausalContext) -> Self {
+    pub(in crate::proto) fn new(vector: &CausalContext) -> Self {
         Self::with_bits(vector, bits_for(vector))
     }
 
@@ -59,29 +59,29 @@ impl Buckets {
     }
 
     /// Returns the response of a node whose version vector is `vector`.
-    pub(in crate::proto) fn answer(&self, held: &CausalContext, durable: Option<&CausalContext>) -> Rest {
-        let own = Self::with_bits(held, self.bits);
+    pub(in crate::proto) fn diff(&self, vector: &CausalContext, durable: Option<&CausalContext>) -> Rest {
+        let local = Self::with_bits(vector, self.bits);
         let mut equal = vec![0; self.hashes.len().div_ceil(8)];
-        for (bucket, (own, theirs)) in own.hashes.iter().zip(&self.hashes).enumerate() {
+        for (bucket, (own, theirs)) in local.hashes.iter().zip(&self.hashes).enumerate() {
             equal[bucket / 8] |= u8::from(own == theirs) << (bucket % 8);
         }
-        let others = select(held, |id| !is_set(&equal, bucket(id, self.bits)));
-        Rest { equal, others, unstored: durable.map(|durable| held.difference(durable)) }
+        let differing = select(vector, |id| !is_set(&equal, bucket(id, self.bits)));
+        Rest { equal, differing, unstored: durable.map(|durable| vector.difference(durable)) }
     }
 
-    pub(in crate::proto) fn encode(&self, to: &mut Writer) {
-        to.u8(self.bits);
+    pub(in crate::proto) fn encode(&self, writer: &mut Writer) {
+        writer.u8(self.bits);
         for hash in &self.hashes {
-            to.raw(&hash.to_le_bytes());
+            writer.raw(&hash.to_le_bytes());
         }
     }
 
-    pub(in crate::proto) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        let bits = from.u8()?;
+    pub(in crate::proto) fn decode(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        let bits = reader.u8()?;
         if bits > MAX_BITS {
             return Err(FrameError::Value);
         }
-        let hashes = (0..1 << bits).map(|_| from.array().map(u64::from_le_bytes));
+        let hashes = (0..1 << bits).map(|_| reader.array().map(u64::from_le_bytes));
         Ok(Self { bits, hashes: hashes.collect::<Result<_, _>>()? })
     }
 }
@@ -91,24 +91,24 @@ impl Rest {
     pub(in crate::proto) fn vector(&self, hashed: &CausalContext) -> CausalContext {
         let bits = bits_for(hashed);
         let mut vector = select(hashed, |id| is_set(&self.equal, bucket(id, bits)));
-        vector.union_with(&self.others);
+        vector.union_with(&self.differing);
         vector
     }
 
-    pub(in crate::proto) fn encode(&self, to: &mut Writer) {
-        to.bytes(&self.equal);
-        super::encode(&self.others, to);
-        to.flag(self.unstored.is_some());
+    pub(in crate::proto) fn encode(&self, writer: &mut Writer) {
+        writer.bytes(&self.equal);
+        super::encode(&self.differing, writer);
+        writer.flag(self.unstored.is_some());
         if let Some(unstored) = &self.unstored {
-            super::encode(unstored, to);
+            super::encode(unstored, writer);
         }
     }
 
-    pub(in crate::proto) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
-        let equal = from.bytes()?.to_vec();
-        let others = super::read(from)?;
-        let unstored = if from.flag()? { Some(super::read(from)?) } else { None };
-        Ok(Self { equal, others, unstored })
+    pub(in crate::proto) fn decode(reader: &mut Reader<'_>) -> Result<Self, FrameError> {
+        let equal = reader.bytes()?.to_vec();
+        let differing = super::read(reader)?;
+        let unstored = if reader.flag()? { Some(super::read(reader)?) } else { None };
+        Ok(Self { equal, differing, unstored })
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    fn starts(numbers: Range<u64>, seq: u64) -> CausalContext {
+    fn incarnations(numbers: Range<u64>, seq: u64) -> CausalContext {
         let id =
             |number: u64| ReplicaId::from_u128(u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64);
         numbers.map(|number| Dot::new(id(number), seq)).collect()
@@ -147,24 +147,27 @@ mod tests {
 
     /// Sends `theirs` to a node with `ours`, and returns the bytes in both directions.
     fn send(theirs: &CausalContext, ours: &CausalContext) -> usize {
-        let mut question = Writer::default();
-        Buckets::of(ours).encode(&mut question);
-        let question = question.finish();
-        let mut answer = Writer::default();
-        Buckets::decode(&mut Reader::new(&question))
-            .expect("hashes")
-            .answer(theirs, None)
-            .encode(&mut answer);
-        let answer = answer.finish();
-        assert_eq!(&Rest::decode(&mut Reader::new(&answer)).expect("an answer").vector(ours), theirs);
-        question.len() + answer.len()
+        let mut request = Writer::default();
+        Buckets::new(ours).encode(&mut request);
+        let request = request.finish();
+        let mut response = Writer::default();
+        Buckets::decode(&mut Reader::new(&request)).expect("hashes").diff(theirs, None).encode(&mut response);
+        let response = response.finish();
+        assert_eq!(&Rest::decode(&mut Reader::new(&response)).expect("an answer").vector(ours), theirs);
+        request.len() + response.len()
     }
 
     #[test]
     fn the_receiver_gets_exactly_the_vector_of_the_sender() {
-        let mut gaps = starts(0..500, 1);
-        gaps.union_with(&starts(7..9, 3));
-        let vectors = [starts(0..0, 1), starts(0..1, 1), starts(0..500, 1), starts(3..510, 1), gaps];
+        let mut gaps = incarnations(0..500, 1);
+        gaps.union_with(&incarnations(7..9, 3));
+        let vectors = [
+            incarnations(0..0, 1),
+            incarnations(0..1, 1),
+            incarnations(0..500, 1),
+            incarnations(3..510, 1),
+            gaps,
+        ];
         for theirs in &vectors {
             for ours in &vectors {
                 assert!(send(theirs, ours) <= 600 + 20 * theirs.replicas());
@@ -174,13 +177,13 @@ mod tests {
 
     #[test]
     fn sixteen_thousand_ids_with_five_new_ones_take_less_than_ten_kilobytes() {
-        let old = starts(0..16_000, 1);
+        let old = incarnations(0..16_000, 1);
         assert!(send(&old, &old) < 2_100);
-        assert!(send(&starts(0..16_005, 1), &old) < 10_000);
+        assert!(send(&incarnations(0..16_005, 1), &old) < 10_000);
     }
 
     #[test]
-    fn too_many_or_missing_hashes_are_refused() {
+    fn too_many_or_missing_hashes_are_rejected() {
         assert_eq!(Buckets::decode(&mut Reader::new(&[255])), Err(FrameError::Value));
         assert_eq!(Buckets::decode(&mut Reader::new(&[MAX_BITS, 0])), Err(FrameError::Truncated));
     }

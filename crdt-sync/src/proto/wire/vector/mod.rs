@@ -19,40 +19,40 @@ pub(in crate::proto) use self::packing::{Packing, limit};
 
 /// Writes the replica ids in ascending order, each with its runs as pairs of gap and length. Each vector has
 /// exactly one encoding.
-pub(in crate::proto) fn encode(vector: &CausalContext, to: &mut Writer) {
-    to.count(vector.replicas());
+pub(in crate::proto) fn encode(vector: &CausalContext, writer: &mut Writer) {
+    writer.count(vector.replicas());
     for (id, numbers) in vector.iter() {
-        to.id(id);
-        to.count(numbers.runs());
+        writer.id(id);
+        writer.count(numbers.runs());
         // The lowest number at which the next run can start. Runs do not touch each other, and zero is not a
         // valid number.
-        let mut least = 1;
+        let mut min_start = 1;
         for (first, last) in numbers.iter() {
-            to.number(first - least);
-            to.number(last - first);
-            least = last + 2;
+            writer.number(first - min_start);
+            writer.number(last - first);
+            min_start = last + 2;
         }
     }
 }
 
 /// Reads a vector. It allocates no more than the given bytes can fill, so their length is the only limit. A limit on
 /// replica ids would be wrong, because each incarnation of a writing node adds one.
-pub(in crate::proto) fn read(from: &mut Reader<'_>) -> Result<CausalContext, FrameError> {
+pub(in crate::proto) fn read(reader: &mut Reader<'_>) -> Result<CausalContext, FrameError> {
     let mut vector = CausalContext::default();
     let mut last_id = None;
-    for _ in 0..from.number()? {
-        let id = from.id()?;
-        let runs = from.number()?;
+    for _ in 0..reader.number()? {
+        let id = reader.id()?;
+        let runs = reader.number()?;
         if runs == 0 || last_id.replace(id).is_some_and(|last| last >= id) {
             return Err(FrameError::Order);
         }
-        let mut least = 1u64;
+        let mut min_start = 1u64;
         for _ in 0..runs {
-            let first = least.checked_add(from.number()?).ok_or(FrameError::Order)?;
-            let last = first.checked_add(from.number()?).filter(|last| *last <= Dot::MAX_SEQ);
+            let first = min_start.checked_add(reader.number()?).ok_or(FrameError::Order)?;
+            let last = first.checked_add(reader.number()?).filter(|last| *last <= Dot::MAX_SEQ);
             let last = last.ok_or(FrameError::Order)?;
             vector.insert_range(id, first, last);
-            least = last + 2;
+            min_start = last + 2;
         }
     }
     Ok(vector)
@@ -68,19 +68,19 @@ pub(in crate::proto) struct Run {
 
 impl Run {
     /// Returns the run with only this update.
-    pub(in crate::proto) fn of(update: Dot) -> Self {
+    pub(in crate::proto) fn single(update: Dot) -> Self {
         Self { id: update.replica, first: update.seq, last: update.seq }
     }
 
     /// Adds an update to the run in `open`. If it does not continue that run, starts another one and returns
     /// the old one.
-    pub(in crate::proto) fn extend(open: &mut Option<Self>, number: Dot) -> Option<Self> {
+    pub(in crate::proto) fn extend(open: &mut Option<Self>, update: Dot) -> Option<Self> {
         match open {
-            Some(run) if run.id == number.replica && run.last + 1 == number.seq => {
-                run.last = number.seq;
+            Some(run) if run.id == update.replica && run.last + 1 == update.seq => {
+                run.last = update.seq;
                 None
             }
-            _ => open.replace(Self { id: number.replica, first: number.seq, last: number.seq }),
+            _ => open.replace(Self { id: update.replica, first: update.seq, last: update.seq }),
         }
     }
 
@@ -96,7 +96,7 @@ pub(in crate::proto) fn fits(vector: &CausalContext, replicas: u64, runs: u64) -
 
 /// Returns the vector, shortened to this many replicas and runs. The longest runs stay. The omitted updates
 /// may be transferred again.
-pub(in crate::proto) fn shortened(vector: CausalContext, replicas: u64, runs: u64) -> CausalContext {
+pub(in crate::proto) fn truncated(vector: CausalContext, replicas: u64, runs: u64) -> CausalContext {
     if fits(&vector, replicas, runs) {
         return vector;
     }
@@ -115,7 +115,7 @@ pub(in crate::proto) fn shortened(vector: CausalContext, replicas: u64, runs: u6
 }
 
 /// Returns the part of a vector that these replicas have written.
-pub(in crate::proto) fn of_writers(
+pub(in crate::proto) fn select_writers(
     vector: &CausalContext,
     writers: impl Iterator<Item = ReplicaId>,
 ) -> CausalContext {
@@ -123,7 +123,7 @@ pub(in crate::proto) fn of_writers(
 }
 
 /// Returns `found`, or an error that names the limit if it exceeds `allowed`.
-pub(in crate::proto) fn limited(found: u64, limit: &'static str, allowed: u64) -> Result<u64, PeerError> {
+pub(in crate::proto) fn check_limit(found: u64, limit: &'static str, allowed: u64) -> Result<u64, PeerError> {
     if found <= allowed { Ok(found) } else { Err(PeerError::LimitExceeded { limit, found, allowed }) }
 }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_comes_back_as_it_was() {
+    fn vectors_round_trip() {
         let max = Dot::MAX_SEQ;
         let cases = [
             vector(&[]),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_vector_is_refused() {
+    fn an_invalid_vector_is_rejected() {
         let id = [7; 16];
         let order = Err(FrameError::Order);
         let two_ids = [&[2][..], &id, &[1, 0, 0], &id, &[1, 0, 0]].concat();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_not_believed() {
+    fn huge_counts_fail_as_truncated_input() {
         // This input announces 2^60 replicas or runs, but then it ends.
         let many = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
         assert_eq!(read(&mut Reader::new(&many)), Err(FrameError::Truncated));
@@ -213,9 +213,9 @@ mod tests {
     #[test]
     fn a_vector_is_shortened_to_its_longest_runs() {
         let long = vector(&[(1, 1, 9), (1, 11, 11), (2, 1, 1), (3, 1, 5), (3, 7, 9)]);
-        assert_eq!(shortened(long.clone(), 3, 5), long);
-        assert_eq!(shortened(long.clone(), 3, 3), vector(&[(1, 1, 9), (3, 1, 5), (3, 7, 9)]));
-        assert_eq!(shortened(long, 1, 5), vector(&[(1, 1, 9), (1, 11, 11)]));
+        assert_eq!(truncated(long.clone(), 3, 5), long);
+        assert_eq!(truncated(long.clone(), 3, 3), vector(&[(1, 1, 9), (3, 1, 5), (3, 7, 9)]));
+        assert_eq!(truncated(long, 1, 5), vector(&[(1, 1, 9), (1, 11, 11)]));
     }
 
     #[test]

@@ -7,38 +7,38 @@
 use crdt_core::clock::CausalContext;
 
 /// A shorter vector is not packed, because that costs more than it saves.
-const MANY: usize = 256;
+const MIN_REPLICAS: usize = 256;
 
 /// Decides when a vector is packed, and which of its replicas.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Packing {
     /// The vector after the last packing.
-    before: CausalContext,
+    previous: CausalContext,
 }
 
 impl Packing {
     /// Returns whether enough replicas are new since the last packing, whose cost grows with the number of all
     /// replicas.
     pub(in crate::proto) fn is_due(&self, vector: &CausalContext) -> bool {
-        let new = vector.replicas().saturating_sub(self.before.replicas());
-        new >= MANY && new >= self.step()
+        let new = vector.replicas().saturating_sub(self.previous.replicas());
+        new >= MIN_REPLICAS && new >= self.step()
     }
 
     /// Packs the replicas that wrote nothing since the last packing. Peers probably have all their updates.
-    pub(in crate::proto) fn turn(&mut self, vector: &mut CausalContext) {
+    pub(in crate::proto) fn pack(&mut self, vector: &mut CausalContext) {
         // Many new ids at once come from a store or a state transfer, so their writers have probably ended.
-        let are_old = vector.replicas() > self.before.replicas() + 2 * self.step();
-        vector.pack(&|id, seen| are_old || self.before.get(id) == Some(seen));
-        self.before = vector.clone();
+        let are_old = vector.replicas() > self.previous.replicas() + 2 * self.step();
+        vector.pack(&|id, seen| are_old || self.previous.get(id) == Some(seen));
+        self.previous = vector.clone();
     }
 
     /// Returns whether a vector has enough loose replicas to be packed.
     pub(in crate::proto) fn is_worthwhile(vector: &CausalContext) -> bool {
-        vector.loose_replicas() >= MANY
+        vector.loose_replicas() >= MIN_REPLICAS
     }
 
     fn step(&self) -> usize {
-        self.before.replicas().isqrt().max(MANY)
+        self.previous.replicas().isqrt().max(MIN_REPLICAS)
     }
 }
 
@@ -47,13 +47,13 @@ impl Packing {
 /// forgotten updates again.
 ///
 /// Returns the previous number of replicas if something was forgotten, and 0 otherwise.
-pub(in crate::proto) fn limit(theirs: &mut CausalContext, own: &CausalContext, most: usize) -> usize {
-    if theirs.loose_runs() <= most {
+pub(in crate::proto) fn limit(theirs: &mut CausalContext, local: &CausalContext, max_runs: usize) -> usize {
+    if theirs.loose_runs() <= max_runs {
         return 0;
     }
     let replicas = theirs.replicas();
-    *theirs = theirs.intersection(own);
-    if theirs.loose_runs() > most.max(own.replicas()) {
+    *theirs = theirs.intersection(local);
+    if theirs.loose_runs() > max_runs.max(local.replicas()) {
         let mut firsts = CausalContext::default();
         for (id, seen) in theirs.iter() {
             if let Some((first, last)) = seen.iter().next() {
@@ -83,7 +83,7 @@ mod tests {
         own.insert(update);
         let is_due = packing.is_due(own);
         if is_due {
-            packing.turn(own);
+            packing.pack(own);
             theirs.share(own);
         }
         is_due
@@ -108,8 +108,8 @@ mod tests {
                 assert!(own.is_superset(&theirs) && !theirs.is_superset(&own));
             }
         }
-        assert_eq!(turns, 5_000 / MANY);
-        assert!(theirs.loose_replicas() <= 2 * MANY, "{} ids for itself", theirs.loose_replicas());
+        assert_eq!(turns, 5_000 / MIN_REPLICAS);
+        assert!(theirs.loose_replicas() <= 2 * MIN_REPLICAS, "{} ids for itself", theirs.loose_replicas());
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
         for start in 2_000..3_000 {
             grow(&mut own, dot(start, 1), &mut packing, &mut late);
         }
-        assert!(late.loose_replicas() <= 2 * MANY, "it shares the older ones");
+        assert!(late.loose_replicas() <= 2 * MIN_REPLICAS, "it shares the older ones");
         assert_eq!(own.difference(&late).replicas(), 1_000);
     }
 

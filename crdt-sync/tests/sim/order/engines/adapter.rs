@@ -23,8 +23,8 @@ pub(crate) fn start(name: Option<&str>, limits: Limits, seed: [u8; 32]) -> Box<d
 }
 
 impl Node for Engine<Json> {
-    fn connect(&mut self, connection: u64, peer_name: &str, is_guest: bool, now: Duration) {
-        if is_guest {
+    fn connect(&mut self, connection: u64, peer_name: &str, is_client: bool, now: Duration) {
+        if is_client {
             self.connected_guest(PeerId(connection), peer_name, true, clocks(now));
         } else {
             self.connected(PeerId(connection), peer_name, clocks(now));

@@ -15,7 +15,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// The time of the writes and the faults. The nodes link before it.
 const BUSY: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 const LONGEST_FAULT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The first bytes of a frame *after*: the version of the protocol and the kind.
 const AFTER: [u8; 2] = [1, 35];
 
@@ -43,7 +43,7 @@ impl Reached {
 pub(super) fn play(seed: u64, versions: &[Start], reached: &mut Reached) -> Result<(), String> {
     reached.histories += 1;
     let mut history = History::new(seed, versions, reached);
-    while history.now < BUSY.end + LONGEST_FAULT || !history.is_converged() && history.now < PATIENCE {
+    while history.now < BUSY.end + LONGEST_FAULT || !history.is_converged() && history.now < TIMEOUT {
         history.advance()?;
     }
     history.check_final()
@@ -89,9 +89,9 @@ impl<'a> History<'a> {
         }
 
         let mesh = (0..members).flat_map(|b| (0..b).map(move |a| [a, b]));
-        let guests = [[2, members], [0, members + 1], [1, members + 1]];
+        let clients = [[2, members], [0, members + 1], [1, members + 1]];
         let mut links = Vec::new();
-        for ends in mesh.chain(guests) {
+        for ends in mesh.chain(clients) {
             links.push(Link::new(ends, Duration::from_millis(pick(&mut rng, &[10, 20, 150]))));
         }
         Self {
@@ -176,8 +176,8 @@ impl<'a> History<'a> {
         link.connection = Some(self.last_connection);
         let [a, b] = link.ends;
         for (node, peer) in [(a, b), (b, a)] {
-            let is_guest = peer >= self.members;
-            self.nodes[node].engine.connect(self.last_connection, &name_of(peer), is_guest, self.now);
+            let is_client = peer >= self.members;
+            self.nodes[node].engine.connect(self.last_connection, &name_of(peer), is_client, self.now);
         }
     }
 
@@ -198,7 +198,7 @@ impl<'a> History<'a> {
         let Some(connection) = self.links[link].connection else { return Ok(()) };
         let sender = self.links[link].ends[side];
         let receiver = self.links[link].ends[1 - side];
-        while self.links[link].has_room(side)
+        while self.links[link].has_capacity(side)
             && let Some(message) = self.nodes[sender].engine.send(connection, self.frame_budget, self.now)
         {
             self.links[link].push(side, message, self.now);

@@ -49,7 +49,7 @@ impl Link {
         self.connection.take()
     }
 
-    pub(super) fn has_room(&self, side: usize) -> bool {
+    pub(super) fn has_capacity(&self, side: usize) -> bool {
         self.queues[side].len() < WINDOW
     }
 }

@@ -16,7 +16,7 @@ use crdt_sync::proto;
 use self::history::Reached;
 
 #[test]
-fn no_member_or_guest_shows_a_write_before_its_past() {
+fn members_and_clients_keep_causal_order() {
     let mut reached = Reached::default();
     super::play_all(super::seeds().step_by(10), |seed| history::play(seed, &[adapter::start], &mut reached));
     reached.assert_overtaking(1);

@@ -21,7 +21,7 @@ pub(crate) enum Message {
 }
 
 pub(crate) trait Node {
-    fn connect(&mut self, connection: u64, peer_name: &str, is_guest: bool, now: Duration);
+    fn connect(&mut self, connection: u64, peer_name: &str, is_client: bool, now: Duration);
 
     fn disconnect(&mut self, connection: u64, now: Duration);
 

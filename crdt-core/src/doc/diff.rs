@@ -3,14 +3,14 @@
 use alloc::vec::Vec;
 use core::iter::from_fn;
 
-use super::digest::Known;
+use super::digest::ReplicaDigest;
 use super::index::ReplicaIndex;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::Dot;
 
 /// Dots and entries that one state has and another lacks.
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct DotDiff {
     /// The live dots that the other state has not seen, in dot order, as
     /// `(position in the local id table, block number, dots)`.
     pub(super) live: Vec<(u32, u64, Bits)>,
@@ -18,22 +18,27 @@ pub(super) struct News {
     pub(super) dead: CausalContext,
 }
 
-impl News {
+impl DotDiff {
     /// Adds the differences for one replica. Its dots must come after those already added.
-    pub(super) fn gather<S: Copy>(&mut self, place: u32, replica: &ReplicaIndex<S>, known: &impl Knows) {
-        for (number, here, there) in differing(replica, known) {
-            let unseen = here & !known.seen().mask(number);
+    pub(super) fn add_replica<S: Copy>(
+        &mut self,
+        position: u32,
+        replica: &ReplicaIndex<S>,
+        remote: &impl ReplicaDots,
+    ) {
+        for (number, local_live, remote_live) in differing_blocks(replica, remote) {
+            let unseen = local_live & !remote.seen().mask(number);
             if !unseen.is_empty() {
-                self.live.push((place, number, unseen));
+                self.live.push((position, number, unseen));
             }
             // Entries that the other state still has, but that were removed locally.
-            for bit in (there & !here & replica.context.mask(number)).iter() {
+            for bit in (remote_live & !local_live & replica.context.mask(number)).iter() {
                 self.dead.insert(Dot::new(replica.id, number * BLOCK + bit));
             }
         }
         // Entries that were removed before the other state saw them. Its context needs these dots too.
         for (first, last) in replica.context.iter() {
-            known.seen().for_each_gap(first, last, |from, to| {
+            remote.seen().for_each_gap(first, last, |from, to| {
                 replica.for_each_dead(from, to, |first, last| {
                     self.dead.insert_range(replica.id, first, last);
                 });
@@ -43,7 +48,7 @@ impl News {
 }
 
 /// The seen and the live dots of one replica.
-pub(super) trait Knows {
+pub(super) trait ReplicaDots {
     /// Returns the seen dots.
     fn seen(&self) -> &Intervals;
 
@@ -51,7 +56,7 @@ pub(super) trait Knows {
     fn live(&self) -> impl Iterator<Item = (u64, Bits)> + '_;
 }
 
-impl<S: Copy> Knows for ReplicaIndex<S> {
+impl<S: Copy> ReplicaDots for ReplicaIndex<S> {
     fn seen(&self) -> &Intervals {
         &self.context
     }
@@ -61,7 +66,7 @@ impl<S: Copy> Knows for ReplicaIndex<S> {
     }
 }
 
-impl Knows for Known {
+impl ReplicaDots for ReplicaDigest {
     fn seen(&self) -> &Intervals {
         &self.context
     }
@@ -72,14 +77,17 @@ impl Knows for Known {
 }
 
 /// Returns the blocks whose live dots differ, ascending, as `(block number, local dots, remote dots)`.
-pub(super) fn differing(here: &impl Knows, there: &impl Knows) -> impl Iterator<Item = (u64, Bits, Bits)> {
-    let mut here = here.live().peekable();
-    let mut there = there.live().peekable();
+pub(super) fn differing_blocks(
+    local: &impl ReplicaDots,
+    remote: &impl ReplicaDots,
+) -> impl Iterator<Item = (u64, Bits, Bits)> {
+    let mut local = local.live().peekable();
+    let mut remote = remote.live().peekable();
     let mut pairs = from_fn(move || {
-        let number = here.peek().into_iter().chain(there.peek()).map(|(number, _)| *number).min()?;
-        let here = here.next_if(|(at, _)| *at == number).map_or_else(Bits::default, |(_, bits)| bits);
-        let there = there.next_if(|(at, _)| *at == number).map_or_else(Bits::default, |(_, bits)| bits);
-        Some((number, here, there))
+        let number = local.peek().into_iter().chain(remote.peek()).map(|(number, _)| *number).min()?;
+        let local = local.next_if(|(at, _)| *at == number).map_or_else(Bits::default, |(_, bits)| bits);
+        let remote = remote.next_if(|(at, _)| *at == number).map_or_else(Bits::default, |(_, bits)| bits);
+        Some((number, local, remote))
     });
-    from_fn(move || pairs.find(|(_, here, there)| here != there))
+    from_fn(move || pairs.find(|(_, local, remote)| local != remote))
 }

@@ -11,12 +11,12 @@ use crate::clock::{BLOCK, Bits, CausalContext, Stamp};
 use crate::dot::Dot;
 use crate::few::{Carrier, ColdBox, Few};
 use crate::sort;
-use crate::view::{At, Crdt, Ids, Kept, LocalDot};
+use crate::view::{At, Crdt, Ids, LocalDot, RawEntry};
 
 /// The unreadable entries of a document, stored outside its view.
 #[derive(Clone, Default)]
-pub(super) struct Unread {
-    entries: BTreeMap<LocalDot, Kept>,
+pub(super) struct UnreadableStore {
+    entries: BTreeMap<LocalDot, RawEntry>,
     /// The largest timestamp of any entry since the map was last empty.
     latest: Option<Stamp>,
     /// The number of entries that the view does not [track](At::is_tracked).
@@ -25,38 +25,42 @@ pub(super) struct Unread {
 }
 
 /// Entries as raw bytes, ascending by dot.
-pub(crate) type UnreadEntries = Vec<(Dot, Kept)>;
+pub(crate) type RawEntries = Vec<(Dot, RawEntry)>;
 
 /// The entries of a delta in which some are unreadable or only partly readable. Such deltas are rare, so this struct is
 /// boxed and costs other deltas nothing.
-pub(crate) struct Mixed<T: Crdt> {
-    read: Vec<(Dot, T::Entry)>,
-    unread: UnreadEntries,
+pub(crate) struct MixedEntries<T: Crdt> {
+    readable: Vec<(Dot, T::Entry)>,
+    unreadable: RawEntries,
     /// The original bytes of the entries in `readable` whose key or value was only partly decoded.
-    originals: UnreadEntries,
+    originals: RawEntries,
 }
 
-impl<T: Crdt> Carrier<(Dot, T::Entry)> for ColdBox<Mixed<T>> {
+impl<T: Crdt> Carrier<(Dot, T::Entry)> for ColdBox<MixedEntries<T>> {
     fn items(&self) -> &[(Dot, T::Entry)] {
-        &self.read
+        &self.readable
     }
 
     fn items_mut(&mut self) -> &mut Vec<(Dot, T::Entry)> {
-        &mut self.read
+        &mut self.readable
     }
 
     fn into_items(self) -> Vec<(Dot, T::Entry)> {
-        self.into_inner().read
+        self.into_inner().readable
     }
 }
 
-impl<T: Crdt> Clone for Mixed<T> {
+impl<T: Crdt> Clone for MixedEntries<T> {
     fn clone(&self) -> Self {
-        Self { read: self.read.clone(), unread: self.unread.clone(), originals: self.originals.clone() }
+        Self {
+            readable: self.readable.clone(),
+            unreadable: self.unreadable.clone(),
+            originals: self.originals.clone(),
+        }
     }
 }
 
-impl Unread {
+impl UnreadableStore {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -70,46 +74,47 @@ impl Unread {
         self.latest
     }
 
-    pub(super) fn copy(&self, ids: &Ids, dot: Dot) -> Option<(Dot, Kept)> {
-        Some((dot, self.entries.get(&LocalDot::new(ids.place(dot.replica)?, dot.seq))?.clone()))
+    pub(super) fn get_cloned(&self, ids: &Ids, dot: Dot) -> Option<(Dot, RawEntry)> {
+        Some((dot, self.entries.get(&LocalDot::new(ids.position(dot.replica)?, dot.seq))?.clone()))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (LocalDot, &Kept)> + '_ {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (LocalDot, &RawEntry)> + '_ {
         self.entries.iter().map(|(dot, kept)| (*dot, kept))
     }
 
     /// Returns copies of the entries in `live`, whose items are `(position in the id table, block number, dots)`.
-    pub(super) fn among(&self, ids: &Ids, live: &[(u32, u64, Bits)]) -> UnreadEntries {
+    pub(super) fn entries_in(&self, ids: &Ids, live: &[(u32, u64, Bits)]) -> RawEntries {
         let mut found = Vec::new();
         if self.is_empty() {
             return found;
         }
-        for &(place, number, dots) in live {
+        for &(position, number, dots) in live {
             let base = number * BLOCK;
-            let block =
-                self.entries.range(LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1)));
-            let among = block.filter(|(dot, _)| dots.contains(dot.seq() - base));
-            found.extend(among.map(|(dot, kept)| (ids.dot(*dot), kept.clone())));
+            let block = self
+                .entries
+                .range(LocalDot::new(position, base)..=LocalDot::new(position, base + (BLOCK - 1)));
+            let selected = block.filter(|(dot, _)| dots.contains(dot.seq() - base));
+            found.extend(selected.map(|(dot, kept)| (ids.dot(*dot), kept.clone())));
         }
         found
     }
 
     /// Replaces each dot with the result of `remap`.
-    pub(super) fn move_dots(&mut self, moved: &dyn Fn(LocalDot) -> LocalDot) {
+    pub(super) fn remap_dots(&mut self, remap: &dyn Fn(LocalDot) -> LocalDot) {
         for (dot, kept) in mem::take(&mut self.entries) {
-            self.entries.insert(moved(dot), kept);
+            self.entries.insert(remap(dot), kept);
         }
         if let Some(source) = &mut self.source {
-            source.move_dots(moved);
+            source.remap_dots(remap);
         }
     }
 
-    fn insert(&mut self, dot: LocalDot, kept: Kept) {
+    fn insert(&mut self, dot: LocalDot, kept: RawEntry) {
         self.latest = self.latest.max(kept.stamp);
         self.entries.insert(dot, kept);
     }
 
-    fn remove(&mut self, dot: LocalDot) -> Option<Kept> {
+    fn remove(&mut self, dot: LocalDot) -> Option<RawEntry> {
         let kept = self.entries.remove(&dot);
         if self.entries.is_empty() {
             self.latest = None;
@@ -119,7 +124,7 @@ impl Unread {
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
     pub(super) fn heap_bytes(&self) -> usize {
-        let nodes = 2 * self.entries.len() * size_of::<(LocalDot, Kept)>();
+        let nodes = 2 * self.entries.len() * size_of::<(LocalDot, RawEntry)>();
         let source = self.source.as_ref().map_or(0, |source| source.heap_bytes());
         nodes + source + self.entries.values().map(|kept| kept.bytes.len()).sum::<usize>()
     }
@@ -129,8 +134,8 @@ impl Unread {
 impl<T: Crdt> Doc<T> {
     /// Returns whether one of these dots has a live entry that this build cannot read.
     #[inline(never)]
-    pub(crate) fn has_unread_among(&self, dots: &CausalContext) -> bool {
-        self.unread.iter().any(|(dot, _)| dots.contains(self.ids.dot(dot)))
+    pub(crate) fn has_unreadable_among(&self, dots: &CausalContext) -> bool {
+        self.unreadable.iter().any(|(dot, _)| dots.contains(self.ids.dot(dot)))
     }
 
     /// Returns the number of live entries with a key or value that this build cannot read.
@@ -141,65 +146,65 @@ impl<T: Crdt> Doc<T> {
     /// the path of each one.
     #[must_use]
     pub fn unreadable_len(&self) -> usize {
-        self.unread.len()
+        self.unreadable.len()
     }
 
     /// Returns whether any tombstone could hide an unreadable entry, because the view does not know its key.
     pub(super) fn is_collection_blocked(&self) -> bool {
-        self.unread.untracked > 0
+        self.unreadable.untracked > 0
     }
 
     /// Adds an unreadable entry, unless its dot has been seen.
     #[inline(never)]
-    pub(crate) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
-        let place = self.intern_replica(dot.replica);
-        if !self.index.see(place, dot.seq, dot.seq) {
+    pub(crate) fn join_unreadable(&mut self, dot: Dot, kept: RawEntry) -> bool {
+        let position = self.intern_replica(dot.replica);
+        if !self.index.mark_seen(position, dot.seq, dot.seq) {
             return false;
         }
-        self.index.add_unread(place, dot.seq);
-        self.keep_unread(LocalDot::new(place, dot.seq), kept);
+        self.index.add_unreadable(position, dot.seq);
+        self.insert_unreadable(LocalDot::new(position, dot.seq), kept);
         true
     }
 
     /// Moves a delta's unreadable entries and original bytes into the document. The readable entries stay in the delta.
     #[cold]
     #[inline(never)]
-    pub(super) fn join_unread_of(&mut self, delta: &mut Delta<T>) -> bool {
+    pub(super) fn join_kept_bytes(&mut self, delta: &mut Delta<T>) -> bool {
         let [unread, originals] = delta.take_kept();
         for (dot, original) in originals {
             self.join_original(dot, original);
         }
         let mut changed = false;
         for (dot, kept) in unread {
-            changed |= self.join_unread(dot, kept);
+            changed |= self.join_unreadable(dot, kept);
         }
         changed
     }
 
     /// Stores an unreadable entry. The caller adds its dot to the index.
-    pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept) {
+    pub(super) fn insert_unreadable(&mut self, dot: LocalDot, kept: RawEntry) {
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, true);
-        self.unread.untracked += usize::from(!at.is_tracked);
-        self.unread.insert(dot, kept);
+        self.unreadable.untracked += usize::from(!at.is_tracked);
+        self.unreadable.insert(dot, kept);
     }
 
     /// Removes an unreadable entry and returns whether there was one.
     #[cold]
     #[inline(never)]
-    pub(super) fn remove_unread(&mut self, dot: LocalDot) -> bool {
-        let Some(kept) = self.unread.remove(dot) else { return false };
-        self.index.remove_unread(dot.replica(), dot.seq());
+    pub(super) fn remove_unreadable(&mut self, dot: LocalDot) -> bool {
+        let Some(kept) = self.unreadable.remove(dot) else { return false };
+        self.index.remove_unreadable(dot.replica(), dot.seq());
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, false);
-        self.unread.untracked = self.unread.untracked.saturating_sub(usize::from(!at.is_tracked));
+        self.unreadable.untracked = self.unreadable.untracked.saturating_sub(usize::from(!at.is_tracked));
         true
     }
 
     /// Returns the unreadable entries.
     #[cfg(feature = "codec")]
-    pub(crate) fn unread_entries(&self) -> impl Iterator<Item = (Dot, &Kept)> + '_ {
-        self.unread.iter().map(|(dot, kept)| (self.ids.dot(dot), kept))
+    pub(crate) fn unread_entries(&self) -> impl Iterator<Item = (Dot, &RawEntry)> + '_ {
+        self.unreadable.iter().map(|(dot, kept)| (self.ids.dot(dot), kept))
     }
 }
 
@@ -213,35 +218,36 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the unreadable entries, ascending by dot.
     #[inline]
-    pub(crate) fn unread(&self) -> &[(Dot, Kept)] {
-        self.entries.carrier().map_or(&[], |mixed| &mixed.unread)
+    pub(crate) fn unread(&self) -> &[(Dot, RawEntry)] {
+        self.entries.carrier().map_or(&[], |mixed| &mixed.unreadable)
     }
 
     /// Returns the bytes of the entries whose key or value was read only in part, ascending by dot.
     #[inline]
-    pub(crate) fn originals(&self) -> &[(Dot, Kept)] {
+    pub(crate) fn originals(&self) -> &[(Dot, RawEntry)] {
         self.entries.carrier().map_or(&[], |mixed| &mixed.originals)
     }
 
     /// Adds unreadable entries and original bytes, ascending by dot, to a delta that has none.
     #[inline(never)]
-    pub(crate) fn put_kept(&mut self, [unread, originals]: [UnreadEntries; 2]) {
+    pub(crate) fn put_kept(&mut self, [unread, originals]: [RawEntries; 2]) {
         if !unread.is_empty() || !originals.is_empty() {
             let read = mem::take(&mut self.entries).into_vec();
-            self.entries = Few::Carried(ColdBox::new(Mixed { read, unread, originals }));
+            self.entries =
+                Few::Carried(ColdBox::new(MixedEntries { readable: read, unreadable: unread, originals }));
         }
     }
 
-    pub(crate) fn with_kept(mut self, kept: [UnreadEntries; 2]) -> Self {
+    pub(crate) fn with_kept(mut self, kept: [RawEntries; 2]) -> Self {
         self.put_kept(kept);
         self
     }
 
     /// Removes and returns the unreadable entries and the original bytes.
     #[inline(never)]
-    pub(super) fn take_kept(&mut self) -> [UnreadEntries; 2] {
+    pub(super) fn take_kept(&mut self) -> [RawEntries; 2] {
         let Some(mixed) = self.entries.take_carrier() else { return Default::default() };
-        let Mixed { read, unread, originals } = mixed.into_inner();
+        let MixedEntries { readable: read, unreadable: unread, originals } = mixed.into_inner();
         self.entries = read.into();
         [unread, originals]
     }
@@ -249,10 +255,10 @@ impl<T: Crdt> Delta<T> {
 
 /// Merges the unreadable entries and the original bytes of two deltas, and leaves out the dead dots of both.
 pub(super) fn join_kept(
-    mut one: [UnreadEntries; 2],
-    other: [UnreadEntries; 2],
+    mut one: [RawEntries; 2],
+    other: [RawEntries; 2],
     dead: [&CausalContext; 2],
-) -> [UnreadEntries; 2] {
+) -> [RawEntries; 2] {
     for (kept, more) in one.iter_mut().zip(other) {
         kept.extend(more);
         kept.retain(|(dot, _)| !dead.iter().any(|dead| dead.contains(*dot)));

@@ -11,7 +11,7 @@ use super::SimRng;
 /// The purpose of a random number stream.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
-pub(super) enum Chance {
+pub(super) enum RngStream {
     /// How far the clock of a node is ahead.
     Skew,
     /// The seed of a starting engine.
@@ -36,10 +36,10 @@ pub(super) enum Chance {
 ///
 /// Its output does not depend on earlier draws. This keeps shrinking stable: if a run is repeated without one of its
 /// steps, only the effects of that step change.
-pub(super) fn draws(seed: u64, what: Chance, who: (usize, usize), at: Duration) -> SimRng {
+pub(super) fn derive_rng(seed: u64, stream: RngStream, nodes: (usize, usize), at: Duration) -> SimRng {
     let mut hash = SipHasher13::default();
     let at = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
-    for number in [seed, what as u64, who.0 as u64, who.1 as u64, at] {
+    for number in [seed, stream as u64, nodes.0 as u64, nodes.1 as u64, at] {
         hash.write_u64(number);
     }
     SimRng::seed_from_u64(hash.finish())

@@ -8,9 +8,9 @@ use crate::sort;
 
 /// Dots, as a bitmap per block of each replica, without empty blocks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Todo(BTreeMap<ReplicaId, BTreeMap<u64, Bits>>);
+pub(super) struct DotBitmap(BTreeMap<ReplicaId, BTreeMap<u64, Bits>>);
 
-impl Todo {
+impl DotBitmap {
     pub(super) fn contains(&self, dot: Dot) -> bool {
         self.block(dot).contains(dot.seq % BLOCK)
     }
@@ -43,7 +43,7 @@ impl Todo {
     pub(super) fn remove_run(&mut self, dot: Dot, count: u64) -> bool {
         let Some(blocks) = self.0.get_mut(&dot.replica) else { return false };
         let Some(bits) = blocks.get_mut(&(dot.seq / BLOCK)) else { return false };
-        let was_in = bits.contains(dot.seq % BLOCK);
+        let was_present = bits.contains(dot.seq % BLOCK);
         *bits = *bits & !Bits::range(dot.seq % BLOCK, dot.seq % BLOCK + count - 1);
         if bits.is_empty() {
             blocks.remove(&(dot.seq / BLOCK));
@@ -51,7 +51,7 @@ impl Todo {
         if blocks.is_empty() {
             self.0.remove(&dot.replica);
         }
-        was_in
+        was_present
     }
 
     pub(super) fn len(&self) -> usize {
@@ -60,8 +60,8 @@ impl Todo {
 }
 
 /// Collects blocks by replica. Replicas without blocks are skipped.
-impl FromIterator<(ReplicaId, BTreeMap<u64, Bits>)> for Todo {
+impl FromIterator<(ReplicaId, BTreeMap<u64, Bits>)> for DotBitmap {
     fn from_iter<I: IntoIterator<Item = (ReplicaId, BTreeMap<u64, Bits>)>>(replicas: I) -> Self {
-        Self(sort::map_of(replicas.into_iter().filter(|(_, blocks)| !blocks.is_empty())))
+        Self(sort::collect_map(replicas.into_iter().filter(|(_, blocks)| !blocks.is_empty())))
     }
 }

@@ -6,21 +6,21 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 use rand::RngExt;
 
-use super::{Cluster, Happening};
-use crate::sim::chance::Chance;
-use crate::sim::speed::time_for;
+use super::{Cluster, ScheduledEvent};
+use crate::sim::rng::RngStream;
+use crate::sim::speed::transmit_time;
 
 /// The header overhead of a packet.
-const HEADERS: usize = 60;
+const HEADER_BYTES: usize = 60;
 
 /// The shared inbound link of one node.
 #[derive(Default)]
-pub(super) struct Line {
+pub(super) struct Downlink {
     bits_per_second: Option<u64>,
     /// The queued frames of each sender.
-    queues: BTreeMap<usize, VecDeque<Happening>>,
+    queues: BTreeMap<usize, VecDeque<ScheduledEvent>>,
     /// The frame that is being transmitted.
-    carried: Option<Happening>,
+    in_flight: Option<ScheduledEvent>,
 }
 
 impl<T: Wire> Cluster<T> {
@@ -32,8 +32,8 @@ impl<T: Wire> Cluster<T> {
     #[doc(alias = "bandwidth")]
     pub fn set_line(&mut self, node: usize, bits_per_second: Option<u64>) {
         if let Some(state) = self.nodes.get_mut(node) {
-            state.line.bits_per_second = bits_per_second;
-            self.carry_next(node);
+            state.downlink.bits_per_second = bits_per_second;
+            self.start_next_frame(node);
         }
     }
 
@@ -54,38 +54,41 @@ impl<T: Wire> Cluster<T> {
     }
 
     /// Queues a frame on its receiver's downlink. Returns the event if it need not wait.
-    pub(super) fn pass_line(&mut self, happening: Happening) -> Option<Happening> {
-        let Happening::Frame { pair, side, .. } = happening else { return Some(happening) };
+    pub(super) fn queue_on_downlink(&mut self, event: ScheduledEvent) -> Option<ScheduledEvent> {
+        let ScheduledEvent::Frame { pair, side, .. } = event else { return Some(event) };
         let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
-        let line = &mut self.nodes[node].line;
-        if line.bits_per_second.is_none() && line.carried.is_none() {
-            return Some(happening);
+        let downlink = &mut self.nodes[node].downlink;
+        if downlink.bits_per_second.is_none() && downlink.in_flight.is_none() {
+            return Some(event);
         }
-        line.queues.entry(sender).or_default().push_back(happening);
-        self.carry_next(node);
+        downlink.queues.entry(sender).or_default().push_back(event);
+        self.start_next_frame(node);
         None
     }
 
     /// Delivers the frame in flight, and starts the next one.
-    pub(super) fn carried(&mut self, node: usize) {
-        if let Some(frame) = self.nodes[node].line.carried.take() {
-            self.happen(frame);
+    pub(super) fn finish_frame(&mut self, node: usize) {
+        if let Some(frame) = self.nodes[node].downlink.in_flight.take() {
+            self.dispatch(frame);
         }
-        self.carry_next(node);
+        self.start_next_frame(node);
     }
 
-    fn carry_next(&mut self, node: usize) {
-        let line = &self.nodes[node].line;
-        if line.carried.is_some() || line.queues.is_empty() || line.bits_per_second == Some(0) {
+    fn start_next_frame(&mut self, node: usize) {
+        let downlink = &self.nodes[node].downlink;
+        if downlink.in_flight.is_some() || downlink.queues.is_empty() || downlink.bits_per_second == Some(0) {
             return;
         }
-        let turn =
-            self.draws(Chance::Link, (node, self.planned as usize)).random_range(0..line.queues.len() as u64);
-        let line = &mut self.nodes[node].line;
-        line.carried = line.queues.values_mut().nth(turn as usize).and_then(VecDeque::pop_front);
-        line.queues.retain(|_, queue| !queue.is_empty());
-        let Some(Happening::Frame { settles, .. }) = line.carried else { return };
-        let time = line.bits_per_second.map_or(Duration::ZERO, |rate| time_for(settles + HEADERS, rate));
-        self.plan(self.now + time, Happening::Carried { node });
+        let turn = self
+            .rng(RngStream::Link, (node, self.event_seq as usize))
+            .random_range(0..downlink.queues.len() as u64);
+        let downlink = &mut self.nodes[node].downlink;
+        downlink.in_flight = downlink.queues.values_mut().nth(turn as usize).and_then(VecDeque::pop_front);
+        downlink.queues.retain(|_, queue| !queue.is_empty());
+        let Some(ScheduledEvent::Frame { window_bytes: settles, .. }) = downlink.in_flight else { return };
+        let time = downlink
+            .bits_per_second
+            .map_or(Duration::ZERO, |rate| transmit_time(settles + HEADER_BYTES, rate));
+        self.schedule(self.now + time, ScheduledEvent::DownlinkDone { node });
     }
 }

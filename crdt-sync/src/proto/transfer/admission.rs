@@ -12,24 +12,24 @@ use crate::proto::config::Config;
 use crate::proto::peer_id::PeerId;
 
 /// The first time slice of a client, in units of `walk_timeout`.
-const TURN: u32 = 3;
+const TIME_SLICE: u32 = 3;
 /// A client's time slice doubles each time that it is preempted, so that a large chunk eventually passes a slow link.
 const MAX_DOUBLINGS: u32 = 4;
 /// A client counts as waiting for this long after a request, in units of `walk_retry`.
-const PRESENCE: u32 = 3;
+const WAIT_EXPIRY: u32 = 3;
 
 /// The decision about a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proto) enum DonorPlace {
+pub(in crate::proto) enum Admission {
     Start,
     /// The transfer starts, and the one to this other client is aborted.
-    Replace(PeerId),
+    Preempt(PeerId),
     Wait,
 }
 
 /// The clients that have requested a state transfer on their current connection.
 #[derive(Debug, Default)]
-pub(in crate::proto) struct GuestPlaces {
+pub(in crate::proto) struct ClientSlots {
     tickets: BTreeMap<PeerId, Ticket>,
 }
 
@@ -38,7 +38,7 @@ struct Ticket {
     /// The start of the wait or of the transfer.
     since: Duration,
     /// The time of the last rejected request, while the client waits.
-    refused: Option<Duration>,
+    rejected_at: Option<Duration>,
     doublings: u32,
 }
 
@@ -46,80 +46,81 @@ impl Ticket {
     /// Returns whether the client still requests a slot, and has waited for `walk_timeout`.
     fn is_overdue(&self, now: Duration, config: &Config) -> bool {
         let is_present =
-            self.refused.is_some_and(|at| now.saturating_sub(at) <= config.walk_retry * PRESENCE);
+            self.rejected_at.is_some_and(|at| now.saturating_sub(at) <= config.walk_retry * WAIT_EXPIRY);
         is_present && now.saturating_sub(self.since) >= config.walk_timeout
     }
 
     /// Returns the time from which a waiting client may preempt this running transfer.
-    fn end_of_turn(&self, config: &Config) -> Duration {
-        self.since.saturating_add(config.walk_timeout * (TURN << self.doublings))
+    fn slice_end(&self, config: &Config) -> Duration {
+        self.since.saturating_add(config.walk_timeout * (TIME_SLICE << self.doublings))
     }
 }
 
-impl GuestPlaces {
+impl ClientSlots {
     /// Decides on a request. `served` are the other clients with a running transfer.
     pub(in crate::proto) fn admit<'a>(
         &mut self,
-        guest: PeerId,
+        client: PeerId,
         served: &[PeerId],
         name_of: impl Fn(PeerId) -> &'a str,
         now: Duration,
         config: &Config,
-    ) -> DonorPlace {
-        let ticket = self.tickets.entry(guest).or_default();
-        if ticket.refused.replace(now).is_none() {
+    ) -> Admission {
+        let ticket = self.tickets.entry(client).or_default();
+        if ticket.rejected_at.replace(now).is_none() {
             ticket.since = now;
         }
-        let admission = self.decide(guest, served, name_of, now, config);
-        if let DonorPlace::Replace(other) = admission
+        let admission = self.decide(client, served, name_of, now, config);
+        if let Admission::Preempt(other) = admission
             && let Some(ticket) = self.tickets.get_mut(&other)
         {
             ticket.doublings = (ticket.doublings + 1).min(MAX_DOUBLINGS);
         }
-        if admission != DonorPlace::Wait
-            && let Some(ticket) = self.tickets.get_mut(&guest)
+        if admission != Admission::Wait
+            && let Some(ticket) = self.tickets.get_mut(&client)
         {
             ticket.since = now;
-            ticket.refused = None;
+            ticket.rejected_at = None;
         }
         admission
     }
 
     fn decide<'a>(
         &self,
-        guest: PeerId,
+        client: PeerId,
         served: &[PeerId],
         name_of: impl Fn(PeerId) -> &'a str,
         now: Duration,
         config: &Config,
-    ) -> DonorPlace {
-        let places = config.max_donor_walks.max(2);
-        let share = places / 2;
-        let held = |guest| served.iter().filter(|other| name_of(**other) == name_of(guest)).count();
+    ) -> Admission {
+        let slots = config.max_donor_walks.max(2);
+        let quota = slots / 2;
+        let slots_used = |client| served.iter().filter(|other| name_of(**other) == name_of(client)).count();
         let overdue = self.tickets.iter().filter(|(_, ticket)| ticket.is_overdue(now, config));
         // Names with fewer running transfers have priority, and then the longest wait.
-        let first = overdue.min_by_key(|(id, ticket)| (held(**id), ticket.since)).map(|(id, _)| *id);
+        let first = overdue.min_by_key(|(id, ticket)| (slots_used(**id), ticket.since)).map(|(id, _)| *id);
 
-        let reserved = first.filter(|first| *first != guest && held(*first) < share);
-        let is_namesake = |other: PeerId| name_of(other) == name_of(guest);
-        let has_share = held(guest) + usize::from(reserved.is_some_and(is_namesake)) >= share;
-        if !has_share && served.len() + usize::from(reserved.is_some()) < places {
-            return DonorPlace::Start;
+        let reserved = first.filter(|first| *first != client && slots_used(*first) < quota);
+        let has_same_name = |other: PeerId| name_of(other) == name_of(client);
+        let is_at_quota = slots_used(client) + usize::from(reserved.is_some_and(has_same_name)) >= quota;
+        if !is_at_quota && served.len() + usize::from(reserved.is_some()) < slots {
+            return Admission::Start;
         }
-        if first != Some(guest) {
-            return DonorPlace::Wait;
+        if first != Some(client) {
+            return Admission::Wait;
         }
         // A name that is at its quota may preempt only its own transfers.
-        let rivals = served.iter().filter(|other| !has_share || is_namesake(**other));
-        let turns = rivals.filter_map(|rival| Some((self.tickets.get(rival)?.end_of_turn(config), *rival)));
-        match turns.min() {
-            Some((end, other)) if end <= now => DonorPlace::Replace(other),
-            _ => DonorPlace::Wait,
+        let candidates = served.iter().filter(|other| !is_at_quota || has_same_name(**other));
+        let slice_ends =
+            candidates.filter_map(|rival| Some((self.tickets.get(rival)?.slice_end(config), *rival)));
+        match slice_ends.min() {
+            Some((end, other)) if end <= now => Admission::Preempt(other),
+            _ => Admission::Wait,
         }
     }
 
     /// Handles the end of a connection.
-    pub(in crate::proto) fn forget(&mut self, guest: PeerId) {
-        self.tickets.remove(&guest);
+    pub(in crate::proto) fn forget(&mut self, client: PeerId) {
+        self.tickets.remove(&client);
     }
 }

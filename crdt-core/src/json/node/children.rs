@@ -23,7 +23,7 @@ impl Field {
         (self.key.as_str(), &self.json)
     }
 
-    fn shows(&self) -> bool {
+    fn is_visible(&self) -> bool {
         !Crdt::is_empty(&self.json)
     }
 }
@@ -36,9 +36,12 @@ impl Json {
     }
 
     /// Like `expanded`, but stores the copy in `cache`.
-    pub(in crate::json) fn parts_in<'a>(&'a self, copy: &'a OnceCell<Box<Parts>>) -> Option<&'a Parts> {
+    pub(in crate::json) fn expanded_cached<'a>(
+        &'a self,
+        cache: &'a OnceCell<Box<Parts>>,
+    ) -> Option<&'a Parts> {
         let Some(small) = self.small() else { return self.parts() };
-        Some(copy.get_or_init(|| Box::new(small.clone().into_parts(None))))
+        Some(cache.get_or_init(|| Box::new(small.clone().into_parts(None))))
     }
 
     fn full_map(&self) -> Option<&OrMap<String, Child>> {
@@ -55,15 +58,16 @@ impl Json {
 
     fn small_items(&self) -> impl Iterator<Item = (Dot, &Item)> {
         let items = self.small().map_or(&[][..], Small::items).iter();
-        items.filter_map(|item| Some((self.small()?.head.id(item), item)))
+        items.filter_map(|item| Some((self.small()?.header.id(item), item)))
     }
 
     pub(in crate::json) fn has_fields(&self) -> bool {
-        self.full_map().map_or_else(|| self.small_fields().any(Field::shows), |map| !map.is_empty())
+        self.full_map().map_or_else(|| self.small_fields().any(Field::is_visible), |map| !map.is_empty())
     }
 
     pub(in crate::json) fn field_count(&self) -> usize {
-        self.full_map().map_or_else(|| self.small_fields().filter(|field| field.shows()).count(), OrMap::len)
+        self.full_map()
+            .map_or_else(|| self.small_fields().filter(|field| field.is_visible()).count(), OrMap::len)
     }
 
     /// Returns the value of a key, if it is visible.
@@ -85,7 +89,7 @@ impl Json {
     /// Returns the visible keys and their values, sorted by key.
     pub(in crate::json) fn fields(&self) -> impl Iterator<Item = (&str, &Self)> {
         let full = self.full_map().map(OrMap::sorted).unwrap_or_default().into_iter().map(pair);
-        full.chain(self.small_fields().filter(|field| field.shows()).map(Field::pair))
+        full.chain(self.small_fields().filter(|field| field.is_visible()).map(Field::pair))
     }
 
     /// Visits the visible keys and the leftovers, in any order. The flag is `true` for visible keys.
@@ -98,20 +102,20 @@ impl Json {
                 each(key, &child.json, false);
             }
         }
-        for field in self.small_fields().filter(|field| field.shows() || field.json.is_leftover()) {
-            each(field.key.as_str(), &field.json, field.shows());
+        for field in self.small_fields().filter(|field| field.is_visible() || field.json.is_leftover()) {
+            each(field.key.as_str(), &field.json, field.is_visible());
         }
     }
 
     pub(in crate::json) fn item_count(&self) -> usize {
         self.full_list()
-            .map_or_else(|| self.small_items().filter(|(_, item)| item.shows()).count(), List::len)
+            .map_or_else(|| self.small_items().filter(|(_, item)| item.is_visible()).count(), List::len)
     }
 
     /// Returns the visible items in list order.
     pub(in crate::json) fn items(&self) -> impl Iterator<Item = (Dot, &Self)> {
         let mut full = self.full_list().map(List::pairs);
-        let mut small = self.small_items().filter(|(_, item)| item.shows());
+        let mut small = self.small_items().filter(|(_, item)| item.is_visible());
         core::iter::from_fn(move || match &mut full {
             Some(full) => full.next().map(|(id, child)| (id, &child.json)),
             None => small.next().map(|(id, item)| (id, &item.json)),
@@ -152,7 +156,7 @@ impl Json {
     pub(in crate::json) fn leftover_items(&self) -> impl Iterator<Item = (Dot, &Self)> {
         let full =
             self.full_list().into_iter().flat_map(List::leftovers).map(|(id, child)| (id, &child.json));
-        let small = self.small_items().filter(|(_, item)| !item.shows() && item.json.is_leftover());
+        let small = self.small_items().filter(|(_, item)| !item.is_visible() && item.json.is_leftover());
         full.chain(small.map(|(id, item)| (id, &item.json)))
     }
 }

@@ -11,9 +11,9 @@ use crate::clock::CausalContext;
 
 /// The cached fingerprint and causal context, and the replicas for which they are stale.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Crowd {
+pub(super) struct IndexCache {
     /// The length of the id table at which the replicas without entries are counted again.
-    pub(super) count_at: usize,
+    pub(super) recount_at: usize,
     /// The positions in the id table for which the caches can be outdated, ascending.
     changed: Vec<u32>,
     /// The sum of the hashes of the replicas that were not in `changed` when the sum was computed.
@@ -24,26 +24,26 @@ pub(super) struct Crowd {
     context: OnceBox<CausalContext>,
 }
 
-impl Crowd {
+impl IndexCache {
     /// Marks a replica as changed. Must be called before the replica changes or enters the id table, because `hash` has
     /// to return its old hash.
-    pub(super) fn note_change(&mut self, place: u32, len: usize, hash: &dyn Fn(u32) -> u128) {
+    pub(super) fn mark_changed(&mut self, position: u32, table_len: usize, hash: &dyn Fn(u32) -> u128) {
         if self.sum.get().is_none() && self.context.get().is_none() {
             return;
         }
-        let Err(at) = self.changed.binary_search(&place) else { return };
+        let Err(at) = self.changed.binary_search(&position) else { return };
         // The square root balances the cost of each read against that of filling the caches again.
-        if self.changed.len().pow(2) > len {
+        if self.changed.len().pow(2) > table_len {
             return self.clear_caches();
         }
-        self.changed.insert(at, place);
+        self.changed.insert(at, position);
         if self.sum.get().is_some() {
-            self.outdated_sum = self.outdated_sum.wrapping_add(hash(place));
+            self.outdated_sum = self.outdated_sum.wrapping_add(hash(position));
         }
     }
 
     pub(super) fn clear_caches(&mut self) {
-        *self = Self { count_at: self.count_at, ..Self::default() };
+        *self = Self { recount_at: self.recount_at, ..Self::default() };
     }
 
     /// Returns the sum of the hashes of all replicas in the table. `compute` does that without a cache.

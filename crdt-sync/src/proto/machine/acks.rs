@@ -11,27 +11,28 @@ use crate::proto::wire::vector;
 
 impl Machine {
     /// Starts the delayed-ack timer, unless it is running. The delay lets one ack cover many updates.
-    pub(super) fn report_soon(&mut self) {
-        self.report_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
+    pub(super) fn schedule_ack(&mut self) {
+        self.ack_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
     }
 
     /// Queues the acks of applied updates, if the timer has expired.
-    pub(super) fn report_if_due(&mut self) {
-        if self.report_at.take_if(|at| *at <= self.now).is_none() {
+    pub(super) fn ack_if_due(&mut self) {
+        if self.ack_at.take_if(|at| *at <= self.now).is_none() {
             return;
         }
         let has_store = self.durable().is_some();
-        let is_for_all = self.take_report_to_all();
+        let is_for_all = self.take_ack_to_all();
         if is_for_all {
             self.peers.wake_all();
         }
-        for (_, peer) in self.peers.active_mut().filter(|(_, peer)| !(has_store && peer.is_patient_guest())) {
-            peer.report_applied(is_for_all);
+        for (_, peer) in self.peers.active_mut().filter(|(_, peer)| !(has_store && peer.is_batching_client()))
+        {
+            peer.queue_applied_ack(is_for_all);
         }
     }
 
     /// Acknowledges these updates directly to a mesh peer, which would otherwise wait for their writer's confirmation.
-    pub(super) fn report_directly(&mut self, id: PeerId, updates: &CausalContext) {
+    pub(super) fn ack_directly(&mut self, id: PeerId, updates: &CausalContext) {
         if CAN_BE_MEMBER
             && let Some(peer) = self.peers.get_mut(&id)
             && let Some(link) = &mut peer.mesh
@@ -44,52 +45,53 @@ impl Machine {
 
     /// Makes a durable ack follow a full ack or a vector response, so call it before those. A mesh peer that needs one
     /// of them may get no confirmation of durability either.
-    pub(super) fn follow_with_store(&mut self, id: PeerId) {
+    pub(super) fn follow_with_durable_ack(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
-        if (peer.queue.has(Message::Applied) || peer.queue.has_answer()) && self.durable().is_some() {
-            let untold = self.state.missing(peer.reports.told_durable());
-            self.report_directly(id, &untold);
+        if (peer.queue.has(Message::Applied) || peer.queue.has_vector_response()) && self.durable().is_some()
+        {
+            let unacked = self.state.missing(peer.acks.durable());
+            self.ack_directly(id, &unacked);
         }
     }
 
     /// Returns the next ack frame for a peer. It lists only the updates since the previous ack.
-    pub(super) fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
+    pub(super) fn ack_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if peer.handshake.owes_vector() && peer.capabilities.takes_buckets {
+        if peer.handshake.is_vector_unsent() && peer.capabilities.accepts_buckets {
             // The peer is about to request the vector, and the response includes both kinds of ack.
             peer.queue.cancel(Message::Applied);
             peer.queue.cancel(Message::Durable);
         }
-        let news = if peer.queue.take(Message::Applied) {
-            self.state.missing(peer.reports.told())
+        let unacked = if peer.queue.take(Message::Applied) {
+            self.state.missing(peer.acks.applied())
         } else {
             CausalContext::default()
         };
-        if news.is_empty() {
-            return self.report_durable(id).or_else(|| self.report_awaited(id));
+        if unacked.is_empty() {
+            return self.durable_ack_frame(id).or_else(|| self.awaited_ack_frame(id));
         }
-        peer.reports.add(&news);
-        Some(Frame::Applied(news).encode())
+        peer.acks.add(&unacked);
+        Some(Frame::Applied(unacked).encode())
     }
 
     /// Returns the ack for the updates that have become durable since the last such ack.
-    fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
+    fn durable_ack_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         if !peer.queue.take(Message::Durable) {
             return None;
         }
         let durable = self.disk.as_ref()?.durable()?;
-        let news = durable.difference(peer.reports.told_durable());
-        if news.is_empty() {
+        let unacked = durable.difference(peer.acks.durable());
+        if unacked.is_empty() {
             return None;
         }
-        peer.reports.add_durable(&news);
-        Some(Frame::Durable(news).encode())
+        peer.acks.add_durable(&unacked);
+        Some(Frame::Durable(unacked).encode())
     }
 
     /// Returns the ack that a mesh peer awaits. It lists all updates of the awaited writers, so that no vector gets
     /// gaps.
-    fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
+    fn awaited_ack_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         if !CAN_BE_MEMBER {
             return None;
         }
@@ -99,19 +101,19 @@ impl Machine {
         }
         let link = peer.mesh.as_mut()?;
         let awaited_in =
-            |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
-        let applied = awaited_in(self.state.held()).difference(peer.reports.told());
+            |all: &CausalContext| vector::select_writers(all, link.awaited.iter().map(|(writer, _)| writer));
+        let applied = awaited_in(self.state.held()).difference(peer.acks.applied());
         if !applied.is_empty() {
-            peer.reports.add(&applied);
+            peer.acks.add(&applied);
             // The next call sends the durable ack.
             peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }
         let durable = self.disk.as_ref().and_then(|disk| disk.durable());
-        let stored = durable.map(|durable| awaited_in(durable).difference(peer.reports.told_durable()));
+        let stored = durable.map(|durable| awaited_in(durable).difference(peer.acks.durable()));
         link.awaited = link.awaited.difference(durable.unwrap_or(self.state.held()));
         let stored = stored.filter(|stored| !stored.is_empty())?;
-        peer.reports.add_durable(&stored);
+        peer.acks.add_durable(&stored);
         Some(Frame::Durable(stored).encode())
     }
 }
