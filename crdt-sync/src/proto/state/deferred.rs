@@ -7,6 +7,7 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
 use super::State;
+use super::applied::Source;
 use crate::proto::config::Config;
 use crate::proto::log::{Position, Update};
 use crate::proto::peer_id::PeerId;
@@ -40,7 +41,7 @@ impl State {
     pub(in crate::proto) fn freeze(&mut self) {
         if self.frozen.is_none() {
             let applied_end = self.log.end();
-            let held = self.applied.clone();
+            let held = self.applied.vector().clone();
             self.frozen = Some(Frozen { applied_end, held, senders: VecDeque::new(), bytes: 0, full: false });
         }
     }
@@ -82,28 +83,23 @@ impl State {
     /// Applies the oldest deferred update, which must be staged.
     pub(in crate::proto) fn apply_deferred(&mut self, deferred: &DeferredUpdate) {
         self.merge_staged();
-        let applied = Arc::make_mut(&mut self.applied);
-        match &deferred.group {
-            Some(ids) => applied.union_with(ids),
-            None => applied.insert(deferred.id),
-        };
+        self.applied.advance(Source::Log { id: deferred.id, group: deferred.group.as_ref() });
         if let Some(frozen) = &mut self.frozen {
             frozen.applied_end += 1;
             frozen.bytes -= deferred.cost;
             frozen.senders.pop_front();
         }
-        self.vector_changed();
     }
 
     /// Returns all updates that this node has, applied or deferred.
     pub(in crate::proto) fn held(&self) -> &Arc<CausalContext> {
-        self.frozen.as_ref().map_or(&self.applied, |frozen| &frozen.held)
+        self.frozen.as_ref().map_or(self.applied.vector(), |frozen| &frozen.held)
     }
 
     /// Lets the deferred updates share memory with the applied ones.
     pub(super) fn share_held(&mut self) {
         if let Some(frozen) = &mut self.frozen {
-            Arc::make_mut(&mut frozen.held).share(&self.applied);
+            Arc::make_mut(&mut frozen.held).share(self.applied.vector());
         }
     }
 

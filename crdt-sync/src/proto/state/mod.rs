@@ -19,6 +19,7 @@
 //! - The updates that a frozen node has deferred are the end of `log`, and are never dropped (I26).
 //! - Each state transfer out of `doc` belongs to one of `outgoing_transfers` or to `saving`, and ends with it.
 
+mod applied;
 pub(in crate::proto) mod compaction;
 mod deferred;
 mod recover;
@@ -32,6 +33,7 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Dot, Replica, ReplicaId};
 
+use self::applied::{Applied, Source};
 use self::compaction::Compaction;
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
@@ -48,7 +50,7 @@ use super::persist::snapshot::SnapshotWriter;
 use super::time::{ClockStepDetector, Now};
 use super::transfer::receiver::DonorState;
 use super::transfer::sender::OutgoingTransfer;
-use super::wire::vector::{self, Packing};
+use super::wire::vector;
 
 /// The size in bytes above which a write is merged from its bytes.
 const LARGE_UPDATE: usize = 64 << 10;
@@ -58,22 +60,9 @@ const MEASURED_EXCESS: usize = 16;
 
 /// The data of one node for one document.
 pub(super) struct State<D: ?Sized = dyn Document> {
-    /// The version vector. Tokens for the application share it, so a change may copy it first.
-    applied: Arc<CausalContext>,
-    packing: Packing,
-    /// The hash of `applied`, if it was computed since the last change.
-    cached_hash: Option<u64>,
+    applied: Applied,
     log: Log,
     compaction: Compaction,
-    /// Applied updates that the log has dropped or never had. A peer that lacks one needs a state transfer. Some
-    /// may still be in the log, merged into a group.
-    not_in_log: CausalContext,
-    /// Grows whenever a state transfer brings data that the log lacks. The store and the peers remember the value,
-    /// and so notice that the log no longer suffices for them.
-    generation: u64,
-    /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such
-    /// *fragments*.
-    fragments: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
     outgoing_transfers: Vec<(PeerId, OutgoingTransfer)>,
     /// The size of the largest chunk in a state transfer to a peer, in bytes.
@@ -103,14 +92,9 @@ impl<D> State<D> {
     /// Creates the state of a node with an empty document.
     pub(super) fn new(doc: D) -> Self {
         Self {
-            applied: Arc::default(),
-            packing: Packing::default(),
-            cached_hash: None,
+            applied: Applied::default(),
             log: Log::default(),
             compaction: Compaction::default(),
-            not_in_log: CausalContext::default(),
-            generation: 0,
-            fragments: CausalContext::default(),
             outgoing_transfers: Vec::new(),
             largest_chunk: 0,
             saving: None,
@@ -169,7 +153,7 @@ impl State {
         // A large update in the compact format, such as an import, has two shortcuts. The second one depends on the
         // document before the merge.
         let is_large = CAN_BE_MEMBER && bytes.len() > LARGE_UPDATE && is_v6(&bytes);
-        let is_whole_document = is_large && self.applied.is_empty() && self.doc.context().is_empty();
+        let is_whole_document = is_large && self.applied.vector().is_empty() && self.doc.context().is_empty();
 
         // First shortcut: the staged delta takes more memory than its part of the document, so the document may
         // free it and read the bytes. That leaves an empty delta for `commit`.
@@ -201,7 +185,7 @@ impl State {
     /// already be applied.
     pub(super) fn apply(&mut self, update: Update<'_>) {
         debug_assert!(self.frozen.is_none(), "a frozen node defers updates");
-        debug_assert!(!update.is_in(&self.applied), "an update enters the log only if it is new");
+        debug_assert!(!update.is_in(self.applied.vector()), "an update enters the log only if it is new");
         self.commit(update);
     }
 
@@ -210,9 +194,8 @@ impl State {
     fn commit(&mut self, update: Update<'_>) {
         self.merge_staged();
         // The id counts even if the merge changes nothing. Otherwise peers would send the update forever.
-        update.add_to(Arc::make_mut(&mut self.applied));
+        self.applied.advance(Source::Log { id: update.id, group: update.group });
         self.log.push(update);
-        self.vector_changed();
     }
 
     /// Merges the pending chunks of a complete state transfer, together with the donor's version vector (I14).
@@ -220,34 +203,18 @@ impl State {
     pub(super) fn merge_transfer(&mut self, donor: &DonorState) -> bool {
         self.take_only_update();
         let has_changed = self.doc.merge_pending();
-
-        // The donor's fragments are now in this document too, unless this node has the whole updates already.
-        self.fragments.union_with(&donor.parts);
-        self.vector_changed();
-        self.mark_applied(&donor.updates);
-
-        // A transfer that repairs a divergence brings entries and no new update, and these need a snapshot too. A
-        // mere fragment causes none, so that the store keeps the state without it. If the rest of the fragment never
-        // comes, the document is then whole again when it is next loaded.
-        if has_changed && !self.has_old_fragment() {
-            self.generation += 1;
-        }
+        self.applied.advance(Source::Transfer {
+            updates: &donor.updates,
+            fragments: &donor.parts,
+            has_changed,
+        });
         has_changed
     }
 
     /// Marks these updates as applied. The document must have got their content from a whole state.
     pub(super) fn mark_applied(&mut self, updates: &CausalContext) {
-        let new_updates = updates.difference(&self.applied);
-        if new_updates.is_empty() {
-            return;
-        }
-        Arc::make_mut(&mut self.applied).union_with(&new_updates);
-
-        // A state has no single updates for the log. So peers can get the new ones only by a state transfer, and
-        // the store only by a snapshot.
-        self.not_in_log.union_with(&new_updates);
-        self.generation += 1;
-        self.vector_changed();
+        let fragments = &CausalContext::default();
+        self.applied.advance(Source::Transfer { updates, fragments, has_changed: false });
     }
 
     /// Merges the staged edit of a validated client, and returns its bytes unless it is empty. Such a replica submits
@@ -277,17 +244,6 @@ impl State {
         self.doc.merge();
     }
 
-    /// Refreshes the data that derives from `applied` and `fragments`. Each change of their content must call this.
-    fn vector_changed(&mut self) {
-        // With a stale hash, anti-entropy would take different vectors for equal ones.
-        self.cached_hash = None;
-
-        // A fragment has become whole when all its updates are applied.
-        if !self.fragments.is_empty() && self.applied.is_superset(&self.fragments) {
-            self.fragments = CausalContext::default();
-        }
-    }
-
     /// Removes and returns `only_update`. Client-only builds never set it, and so need no code for it.
     fn take_only_update(&mut self) -> Option<Vec<u8>> {
         if CAN_BE_MEMBER { self.only_update.take() } else { None }
@@ -306,7 +262,7 @@ impl State {
     /// Drops the oldest update or group, and returns how many updates that is. Ask [`may_trim`](Self::may_trim)
     /// first.
     pub(super) fn trim(&mut self, limit: usize) -> Option<u64> {
-        let dropped = self.log.trim(limit, &mut self.not_in_log);
+        let dropped = self.applied.trim(&mut self.log, limit);
         debug_assert!(self.log.start() <= self.applied_end(), "deferred updates stay in the log");
         dropped
     }
@@ -327,20 +283,11 @@ impl State {
     /// Occasionally *packs* the ids of quiet replicas, so that other vectors can share their memory (I28). Returns
     /// whether it did.
     pub(super) fn pack(&mut self) -> bool {
-        if !self.packing.is_due(&self.applied) {
-            return false;
+        let has_packed = self.applied.pack();
+        if has_packed {
+            self.share_held();
         }
-        // The set of ids stays the same, so its hash stays valid.
-        self.packing.pack(Arc::make_mut(&mut self.applied));
-        self.pack_not_in_log();
-        self.share_held();
-        true
-    }
-
-    fn pack_not_in_log(&mut self) {
-        if Packing::is_worthwhile(&self.not_in_log) {
-            self.not_in_log.pack(&|_, _| true);
-        }
+        has_packed
     }
 }
 
@@ -348,12 +295,12 @@ impl State {
 impl State {
     /// Returns the version vector.
     pub(super) fn applied(&self) -> &Arc<CausalContext> {
-        &self.applied
+        self.applied.vector()
     }
 
     /// Returns the hash of the version vector.
     pub(super) fn hash(&mut self) -> u64 {
-        *self.cached_hash.get_or_insert_with(|| vector::hash(&self.applied))
+        self.applied.hash()
     }
 
     /// Returns the hash of all updates that this node holds.
@@ -369,7 +316,7 @@ impl State {
 
     /// Returns the updates that this peer can get only by a state transfer, if it lacks them.
     pub(super) fn beyond_log(&self, peer: &Peer) -> CausalContext {
-        let mut beyond_log = self.not_in_log.clone();
+        let mut beyond_log = self.applied.not_in_log().clone();
         // The log has these, but the node has chosen a state transfer for them.
         beyond_log.union_with(&peer.skipped);
 
@@ -389,8 +336,8 @@ impl State {
         LocalUpdates {
             held: self.held(),
             log: &self.log,
-            not_in_log: &self.not_in_log,
-            generation: self.generation,
+            not_in_log: self.applied.not_in_log(),
+            generation: self.applied.generation(),
         }
     }
 
@@ -400,17 +347,17 @@ impl State {
 
     /// Returns the applied updates that the log has dropped or never had.
     pub(super) fn not_in_log(&self) -> &CausalContext {
-        &self.not_in_log
+        self.applied.not_in_log()
     }
 
     /// Returns a number that grows whenever a state transfer brings data that the log lacks.
     pub(super) fn generation(&self) -> u64 {
-        self.generation
+        self.applied.generation()
     }
 
     /// Returns whether the document may have parts of updates that are not applied.
     pub(super) fn has_old_fragment(&self) -> bool {
-        !self.fragments.is_empty()
+        !self.applied.fragments().is_empty()
     }
 
     /// Returns the id under which this incarnation writes, if it has one yet.

@@ -17,12 +17,11 @@
 //! No replica id is read from the store, because each incarnation writes under a new one (I22).
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use crdt_core::Dot;
-use crdt_core::clock::CausalContext;
 
 use super::State;
+use super::applied::Applied;
 use crate::proto::config::Config;
 use crate::proto::error::RecoverError;
 use crate::proto::log::{Log, Position, Update};
@@ -76,8 +75,7 @@ impl State {
 
         // The vectors in the header can refer to the replica ids of the document, so they are read after the pieces.
         let head = header_reader.read(&self.doc.context())?;
-        self.applied = Arc::new(head.updates);
-        self.fragments = head.fragments;
+        self.applied = Applied::from_snapshot(head.updates, head.fragments);
 
         // New updates must continue the indices of the store, so the log takes over its positions.
         // Only a damaged store has a gap between `head.end` and its first record, and this is not checked. The vector
@@ -98,8 +96,7 @@ impl State {
             return Err(corrupt("records are missing at the end"));
         }
 
-        self.compute_not_in_log();
-        self.vector_changed();
+        self.applied.finish_recovery(&self.log);
         Ok(Some(Content { state_bytes, record_bytes, uses_v6: head.uses_v6 }))
     }
 
@@ -159,7 +156,7 @@ impl State {
             // `merge_stored` leaves nothing staged, so `commit` only adds the update to the vector and the log.
             self.merge_stored(bytes, now, config)?;
             self.commit(update);
-        } else if update.is_in(&self.applied) {
+        } else if update.is_in(self.applied.vector()) {
             // The document has its content. From the log, a peer that was just behind can get it without a
             // state transfer.
             self.log.push(update);
@@ -181,24 +178,6 @@ impl State {
                 "{error}; if fields of the struct have moved, give each its old number by `#[crdt(tag = N)]`"
             ))
         })
-    }
-
-    /// Computes which applied updates the log lacks. Without them, the node would offer no state transfer to a peer
-    /// that needs one.
-    fn compute_not_in_log(&mut self) {
-        let mut logged = CausalContext::default();
-        // Single ids are added at once, because each new replica would otherwise move a part of the vector.
-        let mut single_ids = Vec::new();
-        for update in self.log.since(0) {
-            match update.group {
-                Some(ids) => _ = logged.union_with(ids),
-                None => single_ids.push(update.id),
-            }
-        }
-        logged.union_with(&single_ids.into_iter().collect());
-
-        self.not_in_log = self.applied.difference(&logged);
-        self.pack_not_in_log();
     }
 }
 

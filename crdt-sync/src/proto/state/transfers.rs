@@ -31,8 +31,8 @@ impl State {
         self.stop_outgoing(peer);
         let start = Start {
             id,
-            updates: CausalContext::clone(&self.applied),
-            parts: self.fragments.clone(),
+            updates: CausalContext::clone(self.applied.vector()),
+            parts: self.applied.fragments().clone(),
             unseen: receiver.difference(&self.doc.context()),
             deadline: now.mono + config.walk_timeout,
             pin: self.applied_end(),
@@ -128,20 +128,22 @@ impl State {
 impl State {
     /// Starts a snapshot of the current state.
     pub(in crate::proto) fn start_snapshot(&mut self, config: &Config) {
-        let updates = CausalContext::clone(&self.applied);
-        let parts = self.fragments.clone();
+        let updates = CausalContext::clone(self.applied.vector());
+        let parts = self.applied.fragments().clone();
         let header =
             Header { end: self.applied_end(), updates, fragments: parts, uses_v6: self.doc.uses_v6() };
         self.stop_saving();
         let encoded = self.take_only_update();
-        self.saving = Some(SnapshotWriter::begin(&mut self.doc, (header, encoded), self.generation, config));
+        self.saving =
+            Some(SnapshotWriter::begin(&mut self.doc, (header, encoded), self.applied.generation(), config));
     }
 
     /// Returns whether the updates in the log alone give this state.
     pub(in crate::proto) fn is_all_in_log(&self) -> bool {
-        let has_all =
-            self.log.unmerged_start() == 0 && self.not_in_log.is_empty() && self.fragments.is_empty();
-        has_all && self.generation == 0 && self.frozen.is_none()
+        let has_all = self.log.unmerged_start() == 0
+            && self.applied.not_in_log().is_empty()
+            && self.applied.fragments().is_empty();
+        has_all && self.applied.generation() == 0 && self.frozen.is_none()
     }
 
     /// Starts a snapshot of the empty state before the first update. The log then follows it as records.
@@ -155,8 +157,12 @@ impl State {
         };
         self.stop_saving();
         self.take_only_update();
-        self.saving =
-            Some(SnapshotWriter::begin(&mut self.doc, (header, Some(Vec::new())), self.generation, config));
+        self.saving = Some(SnapshotWriter::begin(
+            &mut self.doc,
+            (header, Some(Vec::new())),
+            self.applied.generation(),
+            config,
+        ));
     }
 
     pub(in crate::proto) fn is_saving(&self) -> bool {

@@ -79,7 +79,7 @@ impl State {
         };
         ids.retain(|spare| {
             Some(spare.id) != self.replica()
-                && ends_at(self.applied.get(spare.id), spare.last_update)
+                && ends_at(self.applied.vector().get(spare.id), spare.last_update)
                 && ends_at(dots.get(spare.id), spare.last_dot)
         });
         ids
@@ -89,7 +89,7 @@ impl State {
     /// document that lost a part would give the same dots to other data. Returns whether it has everything.
     pub(in crate::proto) fn resume(&mut self, mut writer: Writer) -> bool {
         let id = writer.replica.id();
-        let last = self.applied.get(id).map_or(0, Intervals::max);
+        let last = self.applied.vector().get(id).map_or(0, Intervals::max);
         let has_all = last + 1 == writer.next_seq
             && self.doc.last_seen(id) == writer.replica.last().max(writer.last_issued_dot);
         if has_all {
