@@ -28,6 +28,7 @@ use crate::proto::peer::queue::{DigestKind, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::transfer::receiver::DonorState;
+use crate::proto::transfer::receiver::Piece;
 use crate::proto::wire::Reader;
 use crate::proto::wire::vector::Run;
 
@@ -547,7 +548,7 @@ impl Machine {
                 self.handle_compare(id, transfer, index, &spans, now)
             }
             Frame::Chunk { id: transfer, index, last, bytes } => {
-                return self.handle_chunk(id, transfer, (index, last, bytes), now);
+                return self.handle_chunk(id, transfer, Piece { index, ends_chunk: last, bytes }, now);
             }
             Frame::End { id: transfer, chunks } => self.handle_end(id, transfer, chunks, now),
             Frame::Abort { id: transfer, reason } => self.handle_abort(id, transfer, reason, now),

@@ -29,7 +29,7 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 use crate::proto::transfer::admission::Admission;
-use crate::proto::transfer::receiver::{DonorState, Step};
+use crate::proto::transfer::receiver::{DonorState, Piece, Step};
 
 /// The backoff before the next state transfer, if the last one had data that is larger than the peer accepts.
 const TOO_LARGE_BACKOFF: Duration = Duration::from_secs(30);
@@ -113,19 +113,19 @@ impl Machine {
         self.emit(Event::WalkStarted { peer: donor, role: WalkRole::Receiver });
     }
 
-    /// Processes a piece of a chunk: its index, whether it ends the chunk, and its bytes. Returns whether it brought new data.
+    /// Processes a piece of a chunk. Returns whether it brought new data.
     pub(super) fn handle_chunk(
         &mut self,
         donor: PeerId,
         transfer: u64,
-        piece: (u64, bool, &[u8]),
+        piece: Piece<'_>,
         now: Now,
     ) -> Result<bool, PeerError> {
         match self.receiver.chunk((donor, transfer), piece, now.mono, &self.config)? {
             Step::Chunk(bytes) => return self.keep_chunk(donor, &bytes, now),
             Step::Interrupted => self.stop_at_gap(now),
             Step::Part => return Ok(true),
-            Step::Nothing | Step::Complete(_) => {}
+            Step::Ignored | Step::ShortPart | Step::Complete(_) => {}
         }
         Ok(false)
     }
@@ -190,7 +190,7 @@ impl Machine {
         match self.receiver.end((donor, transfer), chunks) {
             Step::Complete(state) => return self.complete_incoming(donor, &state, now),
             Step::Interrupted => self.stop_at_gap(now),
-            Step::Nothing | Step::Part | Step::Chunk(_) => {}
+            Step::Ignored | Step::ShortPart | Step::Part | Step::Chunk(_) => {}
         }
         // This node has abandoned the transfer, but the donor's next updates depend on its state.
         self.start_dropping(donor);

@@ -120,15 +120,22 @@ pub(in crate::proto) struct Unfinished {
     pub(in crate::proto) has_member_donor: bool,
 }
 
+/// The payload of a *chunk* frame.
+#[derive(Clone, Copy)]
+pub(in crate::proto) struct Piece<'a> {
+    /// The position of the frame in its transfer.
+    pub(in crate::proto) index: u64,
+    pub(in crate::proto) ends_chunk: bool,
+    pub(in crate::proto) bytes: &'a [u8],
+}
+
 /// The result of a received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Step {
-    /// The caller has nothing to do, and must not count the frame as new data. This covers two cases:
-    ///
-    /// - The frame was ignored, because it is a duplicate or belongs to another transfer.
-    /// - The frame was accepted, but its piece is shorter than `MIN_PIECE_BYTES` and does not end the chunk. The
-    ///   piece is buffered, and the index and the deadline advance, as for `Part`.
-    Nothing,
+    /// The frame is a duplicate, or belongs to another transfer.
+    Ignored,
+    /// The piece was buffered, but is too short to count as new data. The chunk is not complete yet.
+    ShortPart,
     /// The piece was buffered and counts as new data. The chunk is not complete yet.
     Part,
     /// The chunk is complete.
@@ -198,7 +205,7 @@ impl Receiver {
     pub(in crate::proto) fn chunk(
         &mut self,
         key: TransferKey,
-        (index, is_last, piece): (u64, bool, &[u8]),
+        Piece { index, ends_chunk, bytes }: Piece<'_>,
         now: Duration,
         config: &Config,
     ) -> Result<Step, PeerError> {
@@ -208,7 +215,7 @@ impl Receiver {
         };
 
         // The limit covers all pieces together. Otherwise a donor could fill the memory with a chunk that never ends.
-        let joined_len = progress.partial_chunk.len() + piece.len();
+        let joined_len = progress.partial_chunk.len() + bytes.len();
         if joined_len > config.max_chunk_bytes {
             return Err(PeerError::LimitExceeded {
                 limit: "max_chunk_bytes",
@@ -216,15 +223,15 @@ impl Receiver {
                 allowed: config.max_chunk_bytes as u64,
             });
         }
-        progress.partial_chunk.extend_from_slice(piece);
+        progress.partial_chunk.extend_from_slice(bytes);
 
-        if is_last {
+        if ends_chunk {
             return Ok(Step::Chunk(mem::take(&mut progress.partial_chunk)));
         }
         // A short piece is kept too, but it counts against the donor's limit for redundant traffic. Otherwise tiny
         // pieces could keep the transfer open almost forever.
-        if piece.len() < MIN_PIECE_BYTES {
-            return Ok(Step::Nothing);
+        if bytes.len() < MIN_PIECE_BYTES {
+            return Ok(Step::ShortPart);
         }
         Ok(Step::Part)
     }
@@ -248,7 +255,7 @@ impl Receiver {
 
     /// Handles *end*, which has the number of *chunk* and *compare* frames that the donor has sent.
     pub(in crate::proto) fn end(&mut self, key: TransferKey, sent_frames: u64) -> Step {
-        let Some(transfer) = self.current(key) else { return Step::Nothing };
+        let Some(transfer) = self.current(key) else { return Step::Ignored };
         let Some(progress) = transfer.take_progress() else { return Step::Interrupted };
 
         // No later index reveals the loss of the last frames, so only their number does.
@@ -278,13 +285,13 @@ impl Receiver {
         config: &Config,
     ) -> Result<&mut Progress, Step> {
         // Frames of a transfer that this node has given up can still be on their way.
-        let Some(transfer) = self.current(key) else { return Err(Step::Nothing) };
+        let Some(transfer) = self.current(key) else { return Err(Step::Ignored) };
         // If the transfer is not running yet, *begin* was lost, and with it the donor's version vector.
         let Phase::Running(progress) = &mut transfer.phase else { return Err(Step::Interrupted) };
 
         // A duplicate must not add its piece to the chunk a second time.
         if index < progress.next_index {
-            return Err(Step::Nothing);
+            return Err(Step::Ignored);
         }
         // The donor repeats no frame, so a gap never closes.
         if index > progress.next_index {
@@ -418,14 +425,14 @@ mod tests {
     }
 
     fn chunk(receiver: &mut Receiver, id: u64, index: u64, last: bool) -> Step {
-        let piece = (index, last, &[7][..]);
+        let piece = Piece { index, ends_chunk: last, bytes: &[7] };
         receiver.chunk((DONOR, id), piece, Duration::ZERO, &Config::new("c")).expect("within limits")
     }
 
     #[test]
     fn a_transfer_claims_only_when_every_chunk_came() {
         let (mut receiver, _, id) = begun();
-        assert_eq!(chunk(&mut receiver, id, 0, false), Step::Nothing);
+        assert_eq!(chunk(&mut receiver, id, 0, false), Step::ShortPart);
         assert_eq!(chunk(&mut receiver, id, 1, true), Step::Chunk(vec![7, 7]));
         assert_eq!(receiver.end((DONOR, id), 2), Step::Complete(vector()));
     }
@@ -446,7 +453,7 @@ mod tests {
     fn a_chunk_that_came_before_is_ignored() {
         let (mut receiver, _, id) = begun();
         assert_eq!(chunk(&mut receiver, id, 0, true), Step::Chunk(vec![7]));
-        assert_eq!(chunk(&mut receiver, id, 0, true), Step::Nothing);
+        assert_eq!(chunk(&mut receiver, id, 0, true), Step::Ignored);
         assert_eq!(receiver.end((DONOR, id), 1), Step::Complete(vector()));
     }
 
@@ -460,11 +467,11 @@ mod tests {
     #[test]
     fn pieces_of_other_transfers_are_ignored() {
         let (mut receiver, config, id) = begun();
-        assert_eq!(chunk(&mut receiver, id + 1, 0, true), Step::Nothing);
+        assert_eq!(chunk(&mut receiver, id + 1, 0, true), Step::Ignored);
         let stranger = (PeerId(2), id);
-        let piece = (0, true, &[][..]);
-        assert_eq!(receiver.chunk(stranger, piece, Duration::ZERO, &config), Ok(Step::Nothing));
-        assert_eq!(receiver.end(stranger, 0), Step::Nothing);
+        let piece = Piece { index: 0, ends_chunk: true, bytes: &[] };
+        assert_eq!(receiver.chunk(stranger, piece, Duration::ZERO, &config), Ok(Step::Ignored));
+        assert_eq!(receiver.end(stranger, 0), Step::Ignored);
         assert!(!begin(&mut receiver, id), "begun twice");
     }
 
@@ -472,8 +479,15 @@ mod tests {
     fn a_chunk_has_a_limit() {
         let (mut receiver, mut config, id) = begun();
         config.max_chunk_bytes = 3;
-        let mut take = |index| receiver.chunk((DONOR, id), (index, false, &[0, 0]), Duration::ZERO, &config);
-        assert_eq!(take(0), Ok(Step::Nothing));
+        let mut take = |index| {
+            receiver.chunk(
+                (DONOR, id),
+                Piece { index, ends_chunk: false, bytes: &[0, 0] },
+                Duration::ZERO,
+                &config,
+            )
+        };
+        assert_eq!(take(0), Ok(Step::ShortPart));
         assert!(matches!(take(1), Err(PeerError::LimitExceeded { found: 4, allowed: 3, .. })));
     }
 
