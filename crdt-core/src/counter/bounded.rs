@@ -27,7 +27,7 @@ use core::fmt;
 
 use self::corrections::CORRECTION_ID;
 pub(crate) use self::corrections::{Correction, POOL};
-use self::records::{Line, Lines, Record, Records};
+use self::records::{Line, Lines, Record, Records, Totals};
 use super::undo::undo_bounded;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
@@ -297,7 +297,7 @@ impl Rights for BoundedCounterEditor<'_> {
             return 0;
         }
         let amount = self.rights().min(max_amount);
-        self.add_to_totals(Some(to), (amount, 0));
+        self.add_to_totals(Some(to), Totals::added(amount));
         amount
     }
 
@@ -309,7 +309,7 @@ impl Rights for BoundedCounterEditor<'_> {
         // Unlike `give`, this overdraws the writer. The writer is in `predecessor_ids`, so a second call finds a sum of
         // zero.
         let amount = self.corrected_lines().combined_balance(predecessor_ids);
-        self.add_to_totals(Some(successor), (amount, 0));
+        self.add_to_totals(Some(successor), Totals::added(amount));
         amount
     }
 
@@ -322,7 +322,7 @@ impl BoundedCounterEditor<'_> {
     /// Adds `amount` and creates the same number of rights for this replica. Zero sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        self.add_to_totals(None, (amount.into(), 0));
+        self.add_to_totals(None, Totals::added(amount.into()));
     }
 
     /// Subtracts `amount`. This replica needs that many rights. Zero sends nothing.
@@ -339,7 +339,7 @@ impl BoundedCounterEditor<'_> {
             self.scratch.drawn.set(self.scratch.drawn.get().max(Some(shortfall)));
         }
         checked?;
-        self.add_to_totals(None, (0, amount.into()));
+        self.add_to_totals(None, Totals::subtracted(amount.into()));
         Ok(())
     }
 
@@ -353,7 +353,7 @@ impl BoundedCounterEditor<'_> {
         self.check_rights(amount)?;
         if to != self.tx.replica() {
             self.scratch.transferred.set(self.scratch.transferred.get() || amount > 0);
-            self.add_to_totals(Some(to), (amount.into(), 0));
+            self.add_to_totals(Some(to), Totals::added(amount.into()));
         }
         Ok(())
     }
@@ -376,17 +376,15 @@ impl BoundedCounterEditor<'_> {
     }
 
     /// Increases the totals of the local replica's account, or of its transfers to `to`.
-    fn add_to_totals(&self, to: Option<ReplicaId>, amounts: (u128, u128)) {
-        if amounts != (0, 0) {
-            self.rewrite(to, |before| {
-                (before.0.saturating_add(amounts.0), before.1.saturating_add(amounts.1))
-            });
+    fn add_to_totals(&self, to: Option<ReplicaId>, amounts: Totals) {
+        if amounts != Totals::ZERO {
+            self.rewrite(to, |before| before.saturating_add(amounts));
         }
     }
 
     /// Replaces the entries of one line of this replica. Zero totals get no entry, because a transfer of zero would be
     /// read as the mark of a takeover.
-    fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce((u128, u128)) -> (u128, u128)) {
+    fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce(Totals) -> Totals) {
         let lines = self.live_lines();
         let line = Line { of: self.tx.replica(), to };
         let totals = change(lines.totals(line));
@@ -394,7 +392,7 @@ impl BoundedCounterEditor<'_> {
             self.tx.supersede_total(record.dot);
             self.scratch.records.borrow_mut().remove(record.dot);
         }
-        if totals != (0, 0) {
+        if totals != Totals::ZERO {
             self.scratch.records.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
         }
     }

@@ -9,7 +9,7 @@
 use alloc::collections::BTreeMap;
 
 use super::BoundedCounterEditor;
-use super::records::{Line, Lines, Record};
+use super::records::{Line, Lines, Record, Totals};
 #[cfg(feature = "derive")]
 use super::{BoundedCounter, PATH_MARKER, RightsEntry};
 use crate::dot::ReplicaId;
@@ -35,21 +35,23 @@ pub(crate) enum Correction {
 impl Lines {
     /// Appends the temporary records that represent `corrections`.
     pub(super) fn corrected(mut self, corrections: &[Correction]) -> Self {
-        let mut lines = BTreeMap::<Line, (u128, u128)>::new();
-        let mut add = |of, to, (added, subtracted): (u64, u64)| {
-            let totals = lines.entry(Line { of, to }).or_default();
-            *totals = (totals.0 + u128::from(added), totals.1 + u128::from(subtracted));
+        let mut lines = BTreeMap::<Line, Totals>::new();
+        let mut add = |of, to, amounts| {
+            let totals = lines.entry(Line { of, to }).or_insert(Totals::ZERO);
+            *totals = totals.saturating_add(amounts);
         };
         for correction in corrections {
             match *correction {
-                Correction::Hold(writer, units) => add(writer, Some(CORRECTION_ID), (units, 0)),
+                Correction::Hold(writer, units) => {
+                    add(writer, Some(CORRECTION_ID), Totals::added(units.into()))
+                }
                 Correction::VoidAddition(writer, units) => {
-                    add(writer, Some(CORRECTION_ID), (units, 0));
-                    add(CORRECTION_ID, None, (0, units));
+                    add(writer, Some(CORRECTION_ID), Totals::added(units.into()));
+                    add(CORRECTION_ID, None, Totals::subtracted(units.into()));
                 }
                 Correction::VoidSubtraction(writer, units) => {
-                    add(CORRECTION_ID, None, (units, 0));
-                    add(CORRECTION_ID, Some(writer), (units, 0));
+                    add(CORRECTION_ID, None, Totals::added(units.into()));
+                    add(CORRECTION_ID, Some(writer), Totals::added(units.into()));
                 }
             }
         }

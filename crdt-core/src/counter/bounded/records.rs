@@ -34,8 +34,7 @@ pub(super) struct OverflowTree {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {
     pub(super) line: Line,
-    /// `(added, subtracted)` for an account, and `(transferred, 0)` for a line with a receiver.
-    pub(super) totals: (u128, u128),
+    pub(super) totals: Totals,
     pub(super) dot: LocalDot,
 }
 
@@ -163,8 +162,8 @@ impl Lines {
         self.records.chunk_by(|a, b| a.line == b.line).filter_map(<[Record]>::last)
     }
 
-    pub(super) fn totals(&self, line: Line) -> (u128, u128) {
-        self.newest().find(|record| record.line == line).map_or((0, 0), |record| record.totals)
+    pub(super) fn totals(&self, line: Line) -> Totals {
+        self.newest().find(|record| record.line == line).map_or(Totals::ZERO, |record| record.totals)
     }
 
     pub(super) fn value(&self) -> u128 {
@@ -176,19 +175,20 @@ impl Lines {
     pub(super) fn account_totals(&self) -> (u128, u128) {
         let accounts = self.newest().filter(|record| record.line.to.is_none());
         accounts.fold((0, 0), |(made, used), Record { totals, .. }| {
-            (made.saturating_add(totals.0), used.saturating_add(totals.1))
+            (made.saturating_add(totals.added), used.saturating_add(totals.subtracted))
         })
     }
 
     /// Returns the balance of a replica, or zero if it is negative. Ignores the marks of takeovers.
     pub(super) fn rights(&self, replica: ReplicaId) -> u128 {
-        let (mut credits, mut debits) = self.totals(Line { of: replica, to: None });
+        let Totals { added: mut credits, subtracted: mut debits } =
+            self.totals(Line { of: replica, to: None });
         for Record { line, totals, .. } in self.newest() {
             if line.to == Some(replica) {
-                credits = credits.saturating_add(totals.0);
+                credits = credits.saturating_add(totals.added);
             }
             if line.of == replica && line.to.is_some() {
-                debits = debits.saturating_add(totals.0);
+                debits = debits.saturating_add(totals.added);
             }
         }
         credits.saturating_sub(debits)
@@ -198,17 +198,19 @@ impl Lines {
     ///
     /// Only the sum is clamped. Clamping each balance would drop the debt of a transfer id, and count its takeover twice.
     pub(super) fn combined_balance(&self, replica_ids: &[ReplicaId]) -> u128 {
+        debug_assert!(replica_ids.is_sorted(), "the binary search needs sorted ids");
         let is_included = |id: ReplicaId| replica_ids.binary_search(&id).is_ok();
         let mut credits = 0u128;
         let mut debits = 0u128;
         for Record { line, totals, .. } in self.newest() {
             if is_included(line.of) {
-                let (made, used) = if line.to.is_some() { (0, totals.0) } else { *totals };
+                let (made, used) =
+                    if line.to.is_some() { (0, totals.added) } else { (totals.added, totals.subtracted) };
                 credits = credits.saturating_add(made);
                 debits = debits.saturating_add(used);
             }
             if line.to.is_some_and(is_included) {
-                credits = credits.saturating_add(totals.0);
+                credits = credits.saturating_add(totals.added);
             }
         }
         credits.saturating_sub(debits)
@@ -218,14 +220,14 @@ impl Lines {
     pub(super) fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
         let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
         for Record { line, totals, .. } in self.newest() {
-            let writer = sums.entry(line.of).or_default();
-            match line.to {
-                None => *writer = (writer.0.saturating_add(totals.0), writer.1.saturating_add(totals.1)),
-                Some(to) => {
-                    writer.1 = writer.1.saturating_add(totals.0);
-                    let receiver = sums.entry(to).or_default();
-                    receiver.0 = receiver.0.saturating_add(totals.0);
-                }
+            let (credits, debits) = sums.entry(line.of).or_default();
+            if let Some(receiver) = line.to {
+                *debits = debits.saturating_add(totals.added);
+                let (received, _) = sums.entry(receiver).or_default();
+                *received = received.saturating_add(totals.added);
+            } else {
+                *credits = credits.saturating_add(totals.added);
+                *debits = debits.saturating_add(totals.subtracted);
             }
         }
         sums
@@ -238,22 +240,50 @@ impl Lines {
     }
 }
 
+/// The cumulative amounts of a line. Both only grow, so a newer record compares as greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Totals {
+    /// The units added to an account, or transferred to the line's receiver.
+    pub(super) added: u128,
+    /// Zero on a line with a receiver.
+    pub(super) subtracted: u128,
+}
+
+impl Totals {
+    pub(super) const ZERO: Self = Self::added(0);
+
+    pub(super) const fn added(added: u128) -> Self {
+        Self { added, subtracted: 0 }
+    }
+
+    pub(super) const fn subtracted(subtracted: u128) -> Self {
+        Self { added: 0, subtracted }
+    }
+
+    pub(super) fn saturating_add(self, other: Self) -> Self {
+        Self {
+            added: self.added.saturating_add(other.added),
+            subtracted: self.subtracted.saturating_add(other.subtracted),
+        }
+    }
+}
+
 impl Record {
     pub(super) fn new(of: ReplicaId, dot: LocalDot, entry: RightsEntry) -> Self {
         match entry {
             RightsEntry::Account { made, used } => {
-                Self { line: Line { of, to: None }, totals: (made, used), dot }
+                Self { line: Line { of, to: None }, totals: Totals { added: made, subtracted: used }, dot }
             }
             RightsEntry::Transfers { to, amount } => {
-                Self { line: Line { of, to: Some(to) }, totals: (amount, 0), dot }
+                Self { line: Line { of, to: Some(to) }, totals: Totals::added(amount), dot }
             }
         }
     }
 
     pub(super) fn entry(&self) -> RightsEntry {
         match self.line.to {
-            None => RightsEntry::Account { made: self.totals.0, used: self.totals.1 },
-            Some(to) => RightsEntry::Transfers { to, amount: self.totals.0 },
+            None => RightsEntry::Account { made: self.totals.added, used: self.totals.subtracted },
+            Some(to) => RightsEntry::Transfers { to, amount: self.totals.added },
         }
     }
 }

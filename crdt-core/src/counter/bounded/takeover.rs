@@ -22,14 +22,14 @@
 use alloc::vec::Vec;
 
 use super::BoundedCounterEditor;
-use super::records::{Line, Lines, Record};
+use super::records::{Line, Lines, Record, Totals};
 use crate::dot::ReplicaId;
 use crate::sort;
 
 impl Lines {
     /// Returns the marked ids and their markers, sorted.
     fn settled_ids(&self) -> Vec<ReplicaId> {
-        let marks = self.newest().filter(|record| record.totals.0 == 0);
+        let marks = self.newest().filter(|record| record.totals.added == 0);
         let pairs = marks.filter_map(|record| Some([record.line.of, record.line.to?]));
         let mut settled: Vec<ReplicaId> = pairs.flatten().collect();
         sort::ascending(&mut settled);
@@ -97,10 +97,14 @@ impl BoundedCounterEditor<'_> {
         }
         let line = |id| Line { of: transfer_id, to: Some(id) };
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
-        unmarked.retain(|id| lines.totals(line(*id)) == (0, 0));
+        unmarked.retain(|id| lines.totals(line(*id)) == Totals::ZERO);
         let Some(id) = unmarked.pop() else { return false };
         // `add_to_totals` skips a transfer of zero, so add the record directly.
-        self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
+        self.scratch.records.borrow_mut().add(Record {
+            line: line(id),
+            totals: Totals::ZERO,
+            dot: self.tx.mint(),
+        });
         !unmarked.is_empty()
     }
 }
