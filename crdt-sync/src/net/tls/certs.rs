@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, SanType,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -102,7 +102,7 @@ impl Ca {
     /// If the name does not fit into a URI.
     #[doc(alias("self-signed", "mTLS"))]
     pub fn generate(cluster: &str) -> Result<Self, CertError> {
-        Self::with_key(cluster, KeyPair::generate().map_err(|error| signing_error(&error))?)
+        Self::with_key(cluster, generate_key()?)
     }
 
     /// Makes a certificate for the key of an authority. All certificates for one key and cluster accept the same nodes.
@@ -159,7 +159,7 @@ impl Ca {
     /// If the name does not fit into a URI.
     pub fn issue_for(&self, name: &str, from: SystemTime, life: Duration) -> Result<Identity, CertError> {
         check_name(name)?;
-        let key = KeyPair::generate().map_err(|error| signing_error(&error))?;
+        let key = generate_key()?;
         let mut params = params(name, from, life);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
@@ -342,4 +342,23 @@ fn uri(uri: &str) -> Result<SanType, CertError> {
 
 pub(super) fn signing_error(error: &impl ToString) -> CertError {
     CertError::Signing { reason: error.to_string() }
+}
+
+/// The curve is explicit, because the default of rcgen depends on its version. With P-384, handshakes take several times
+/// the CPU time.
+fn generate_key() -> Result<KeyPair, CertError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| signing_error(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_keys_use_p256() {
+        let ca = Ca::generate("test").unwrap();
+        let node_key = KeyPair::from_pem(&ca.issue("a").unwrap().key_pem).unwrap();
+        assert_eq!(ca.issuer.key().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        assert_eq!(node_key.algorithm(), &PKCS_ECDSA_P256_SHA256);
+    }
 }
