@@ -36,7 +36,7 @@ use crdt_core::{Dot, Replica, ReplicaId};
 use self::applied::{Applied, Source};
 use self::compaction::Compaction;
 use self::deferred::Frozen;
-pub(super) use self::recover::Loaded;
+pub(super) use self::recover::{LeadingGap, Loaded};
 use self::writer::WallClock;
 pub(crate) use self::writer::Writer;
 use super::config::{CAN_BE_MEMBER, Config};

@@ -13,6 +13,7 @@
 //! Stored bytes can be damaged, so they are checked like those of a peer (I23). The records must have consecutive
 //! indices, or the node could show an update without those on which it builds (I15). They must not stop before
 //! `head.end`, or the node would give a position of the log to a second update.
+//! [`LeadingGap`] decides whether they may begin after `head.end`.
 //!
 //! No replica id is read from the store, because each incarnation writes under a new one (I22).
 
@@ -40,6 +41,18 @@ pub(in crate::proto) struct Loaded<'a> {
     pub(in crate::proto) records: &'a mut dyn Iterator<Item = Record>,
     /// The number of leading records that exceed the capacity of the log.
     pub(in crate::proto) early: usize,
+    pub(in crate::proto) leading_gap: LeadingGap,
+}
+
+/// The treatment of records that are missing between the snapshot and the first stored record.
+#[derive(Clone, Copy)]
+pub(in crate::proto) enum LeadingGap {
+    /// A node commits one batch at a time, so only damage can cause the gap.
+    Reject,
+    /// A browser runs several transactions at once, and a later one can commit after an earlier one has failed. The later
+    /// records can be the only copy of offline edits, so keeping them takes precedence over causal order. The version vector
+    /// lacks the missing updates, so a peer that has them sends them.
+    Accept,
 }
 
 impl State {
@@ -49,7 +62,7 @@ impl State {
     /// After an error, the state has a part of the content and must be dropped.
     pub(in crate::proto) fn recover(
         &mut self,
-        Loaded { pieces, records, early }: Loaded<'_>,
+        Loaded { pieces, records, early, leading_gap }: Loaded<'_>,
         now: Now,
         config: &Config,
     ) -> Result<Option<Content>, RecoverError> {
@@ -78,12 +91,13 @@ impl State {
         self.applied = Applied::from_snapshot(head.updates, head.fragments);
 
         // New updates must continue the indices of the store, so the log takes over its positions.
-        // Only a damaged store has a gap between `head.end` and its first record, and this is not checked. The vector
-        // then lacks those updates, so peers send them.
         let log_start = first_index.unwrap_or(head.end);
         // A damaged index near the end of the range would let later positions overflow.
         if log_start > Dot::MAX_SEQ {
             return Err(corrupt("the index of a record is too large"));
+        }
+        if log_start > head.end && matches!(leading_gap, LeadingGap::Reject) {
+            return Err(corrupt("records are missing after the snapshot"));
         }
         self.log = Log::starting_at(log_start);
 
