@@ -2,7 +2,7 @@
 
 use crdt_core::{
     BoundedCounter, Doc, GCounter, GSet, Json, List, LwwRegister, Max, MvRegister, OrMap, OrSet, PnCounter,
-    Text, UndoLog,
+    Text, UndoLog, UndoStep,
 };
 
 use super::replica;
@@ -289,4 +289,26 @@ fn an_edit_that_fails_is_no_step() {
         Err::<(), _>("no")
     });
     assert!(rejected.is_err() && tags.is_empty() && !undo.can_undo());
+}
+
+#[test]
+fn a_redo_beside_a_concurrent_insertion_counts_the_element_once() {
+    let mut doc = Doc::<OrSet<u8>>::default();
+    let mut me = replica(1);
+    let mut log = UndoLog::default();
+    let _ = log.update(&mut doc, &mut me, |set| set.insert(7));
+    let mut other = Doc::<OrSet<u8>>::default();
+    let _ = other.update(&mut replica(2), |set| set.insert(7));
+    doc.merge_from(&other);
+    let _ = log.undo(&mut doc, &mut me).unwrap();
+
+    let redone = log.redo_by(|redo| {
+        let (len, change) = doc.stage(&mut me, |set| {
+            redo(set);
+            Ok::<_, ()>(set.len())
+        })?;
+        assert_eq!(len, 1);
+        Ok::<_, ()>(UndoStep::new(&doc, &change))
+    });
+    assert_eq!(redone, Ok(true));
 }
