@@ -142,7 +142,7 @@ impl NetConfig {
         let seconds = Duration::from_secs;
         let idle_ok = (seconds(1)..=seconds(600)).contains(&self.idle_timeout);
         check("idle_timeout", idle_ok, "takes 1 s to 10 min")?;
-        let keep_alive_ok = !self.keep_alive.is_zero() && self.keep_alive * 2 <= self.idle_timeout;
+        let keep_alive_ok = !self.keep_alive.is_zero() && self.keep_alive <= self.idle_timeout / 2;
         check("keep_alive", keep_alive_ok, "takes up to half of idle_timeout")?;
         let handshake_ok = (Duration::from_millis(100)..=seconds(60)).contains(&self.handshake_timeout);
         check("handshake_timeout", handshake_ok, "takes 100 ms to 1 min")?;
@@ -155,5 +155,16 @@ impl NetConfig {
         check("keep_tombstones", self.keep_tombstones >= seconds(1), "takes at least 1 s")?;
         check("handshakes_per_ip", self.handshakes_per_ip >= 1, "takes at least 1")?;
         check("subscriber_events", (1..=1 << 20).contains(&self.subscriber_events), "takes 1 to 1,048,576")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unlimited_keep_alive_is_an_error() {
+        let config = NetConfig { keep_alive: Duration::MAX, ..NetConfig::default() };
+        assert!(config.validate().unwrap_err().to_string().contains("keep_alive"));
     }
 }
