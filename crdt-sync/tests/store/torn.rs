@@ -173,7 +173,10 @@ fn a_flipped_bit_is_detected_or_harmless() {
         let opened = RedbStore::with_backend("disk", move || flipped.clone());
         match opened.and_then(|mut store| store.load()) {
             Ok(stored) if stored == good => {}
-            Ok(stored) => detected += u64::from(recovery_fails(&stored)),
+            Ok(stored) => {
+                assert!(recovery_fails(&stored), "a flip in byte {at} has changed the data unnoticed");
+                detected += 1;
+            }
             Err(_) => detected += 1,
         }
     }
