@@ -62,10 +62,11 @@ impl<T: Wire> Engine<T> {
         self.machine.erased_mut().retire(name, now)
     }
 
-    /// Retires all nodes that no member knows. Only clusters with data from version 0.1.0 need this call, once, after
-    /// all nodes run a newer version and have been linked. That version kept no list of members, so a node may be
-    /// missing on the list. [`Status::blockers`](crate::proto::Status::blockers) reports this as
-    /// [`Blocker::Unlisted`](crate::proto::Blocker::Unlisted).
+    /// Declares the membership list complete, so that stability rounds stop waiting for nodes that no member knows.
+    ///
+    /// A cluster needs this call if a node has recovered data without a complete list, for example from version 0.1.0 or from
+    /// a custom store that keeps none. [`Status::blockers`](crate::proto::Status::blockers) then reports
+    /// [`Blocker::Unlisted`](crate::proto::Blocker::Unlisted). Call it once, after all nodes have been upgraded and connected.
     ///
     /// An unlisted node is not rejected if it rejoins, but its old writes can then resurrect removed keys.
     pub fn retire_unlisted(&mut self, _: GoneForGood, now: Now) {
