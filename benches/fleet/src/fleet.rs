@@ -19,7 +19,7 @@ const SERVICES: usize = 5;
 
 pub(crate) fn measure<R: Registry>(job: Job, options: &Options) -> Result<Figures> {
     let mut fleet = Fleet::<R>::start(job, options)?;
-    let mut figures = Figures::new();
+    let mut figures = Figures::from([(Figure::StartTime, fleet.begun.elapsed().as_secs_f64())]);
     if job.part == Part::Replaced {
         figures = fleet.replace()?;
         fleet.check().context("after the replacements")?;
@@ -98,7 +98,23 @@ impl<'a, R: Registry> Fleet<'a, R> {
             fleet.add(number)?;
         }
         fleet.check().context("after the start")?;
+        // The data can converge before the mesh is complete. Later handshakes would count as idle traffic.
+        fleet.await_mesh()?;
         Ok(fleet)
+    }
+
+    /// Waits until each node has a link to all others, unless the nodes have few links.
+    fn await_mesh(&self) -> Result<()> {
+        for (number, node) in &self.nodes {
+            retry(|| {
+                let links = node.links()?;
+                let is_linked =
+                    self.options.few_links || links.is_none_or(|links| links + 1 == self.nodes.len());
+                ensure!(is_linked, "{} lacks links", name(*number));
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     /// Starts a node, and waits until the seed has its entries.
@@ -255,18 +271,6 @@ impl Fleet<'_, Ours> {
             sleep(due.saturating_sub(begun.elapsed()));
             node.set(&key, &value)?;
             self.oracle.insert(key, value);
-        }
-        Ok(())
-    }
-
-    /// Waits until each node has a link to all others, unless the nodes have few links.
-    fn await_mesh(&self) -> Result<()> {
-        for (number, node) in &self.nodes {
-            retry(|| {
-                let is_linked = self.options.few_links || node.status()?.links.len() + 1 == self.nodes.len();
-                ensure!(is_linked, "{} lacks links", name(*number));
-                Ok(())
-            })?;
         }
         Ok(())
     }

@@ -98,6 +98,10 @@ impl Registry for Ours {
         });
     }
 
+    fn links(&self) -> Result<Option<usize>> {
+        Ok(Some(self.node.status()?.links.len()))
+    }
+
     fn bytes_sent(&self) -> Result<u64> {
         Ok(self.node.status()?.traffic.bytes_sent)
     }

@@ -62,6 +62,10 @@ pub(crate) trait Registry: Sized + Send {
     fn entries(&self) -> Result<Entries>;
     /// Reports each change from now on.
     fn observe(&self, arrivals: Arc<Mutex<Arrivals>>);
+    /// Returns the number of connections, unless the protocol has none.
+    fn links(&self) -> Result<Option<usize>> {
+        Ok(None)
+    }
     /// Returns the UDP payload since the start.
     fn bytes_sent(&self) -> Result<u64>;
     /// Returns the sizes that can grow with the history.
