@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::head::{count_entries, decode_dots, encode_header};
+use super::header::{count_entries, decode_dots, encode_header};
 use super::{DecodeError, Limits, Reader};
 use crate::clock::CausalContext;
 use crate::doc::Digest;

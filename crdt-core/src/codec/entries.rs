@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::front::front_decode;
 use super::grouped::StepDecoder;
-use super::head::{GROUPED, PLAIN};
+use super::header::{GROUPED, PLAIN};
 use super::unread::{self, DecodedEntry};
 use super::{DecodeError, Reader, Wire};
 use crate::clock::{CausalContext, Intervals};

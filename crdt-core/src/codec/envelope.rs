@@ -22,7 +22,7 @@ use core::cell::Cell;
 use super::entries::{DeltaSink, DocSink, EntryOrder, decode_entries};
 use super::front::FrontEncoder;
 use super::grouped::Groups;
-use super::head::{
+use super::header::{
     FRONT_CODED, GROUPED, PLAIN, TEXTS, begin_envelope, decode_header, encode_dots, encode_header,
 };
 use super::hidden::HiddenRecords;

@@ -162,7 +162,7 @@ mod error;
 mod front;
 mod group;
 mod grouped;
-mod head;
+mod header;
 mod hidden;
 mod initial;
 mod migration;

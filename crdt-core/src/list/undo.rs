@@ -16,9 +16,11 @@ use crate::sequence::{Element, LocalPosition};
 use crate::sort;
 use crate::view::{Change, Crdt, Presence, Standing};
 
-/// The effect of a change on one item, in the order of [`Change::views`]: index 0 has the added entries, and index 1
-/// the removed ones.
+/// The effect of a change on one item, in the order of [`Change::views`].
 type ItemChange<'a, V> = [Option<&'a Item<V>>; 4];
+/// The indices of the added and the removed entries in an [`ItemChange`].
+const ADDED: usize = 0;
+const REMOVED: usize = 1;
 
 /// A planned move of an item back to a former position.
 struct MoveBack {
@@ -50,7 +52,7 @@ impl<V: Crdt> ListEditor<'_, V> {
                 let is_restored = self.is_restored(item);
                 let is_created = is_created(item.is_name() || is_restored, part, change);
                 V::take_back(&self.item(item), &content.as_item(is_created, is_restored));
-                let is_placed_by_change = is_created || (has_moves(part[0]) && self.has_only_moves(item));
+                let is_placed_by_change = is_created || (has_moves(part[ADDED]) && self.has_only_moves(item));
                 if is_placed_by_change && V::reads_empty(&self.item(item)) {
                     self.remove_position(at);
                 } else if !is_created {
@@ -61,7 +63,7 @@ impl<V: Crdt> ListEditor<'_, V> {
                     .stored(item)
                     .is_none_or(|(_, stored)| stored.value.is_empty() && !stored.value.is_leftover())
             {
-                if V::KEEPS_CONTENT && value(part[1]).is_some_and(|old| !old.is_empty()) {
+                if V::KEEPS_CONTENT && value(part[REMOVED]).is_some_and(|old| !old.is_empty()) {
                     V::take_back(&self.item(item), &content);
                 }
                 if V::KEEPS_CONTENT && !V::reads_empty(&self.item(item)) {
@@ -72,7 +74,7 @@ impl<V: Crdt> ListEditor<'_, V> {
             } else if was_removed || change.has_emptied() || is_position_removed(part) {
                 // The item has no insertion. Its content makes it visible again, under the same id.
                 V::take_back(&self.item(item), &content);
-                if part[1].is_some() && !V::reads_empty(&self.item(item)) {
+                if part[REMOVED].is_some() && !V::reads_empty(&self.item(item)) {
                     moves_back.extend(self.to_last_position(item, part, change));
                 }
             } else {
@@ -159,7 +161,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         change: &Change<'_, List<V>>,
         positions: &[LocalPosition],
     ) -> Option<MoveBack> {
-        let target = self.translate(part[1]?.inserted?, &change.removed()?.items);
+        let target = self.translate(part[REMOVED]?.inserted?, &change.removed()?.items);
         let item = self.insert_at((target, positions));
         change.remap_dot(old, item);
         change.rename_item(old, item);
@@ -176,7 +178,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         change: &Change<'_, List<V>>,
     ) -> Option<MoveBack> {
         let (_, stored) = self.stored(item)?;
-        let added_moves = || part[0].into_iter().flat_map(|added| added.moves.keys());
+        let added_moves = || part[ADDED].into_iter().flat_map(|added| added.moves.keys());
         if removed_insertion(part).is_some() && !self.is_restored(item) {
             // Another replica has kept the item.
             return self.to_last_position(item, part, change);
@@ -206,7 +208,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         if let Some(moved) = self.to_superseded_move(item, part, change) {
             return Some(moved);
         }
-        if let Some(inserted) = part[1]?.inserted {
+        if let Some(inserted) = part[REMOVED]?.inserted {
             return Some(MoveBack::to(item, self.translate(inserted, &change.removed()?.items)));
         }
         let stored = self.stored(item);
@@ -227,7 +229,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         part: ItemChange<'_, V>,
         change: &Change<'_, List<V>>,
     ) -> Option<MoveBack> {
-        let moves = &part[1]?.moves;
+        let moves = &part[REMOVED]?.moves;
         let target = self.translate(*moves.values().next_back()?, &change.removed()?.items);
         Some(MoveBack { moves: moves.keys().map(|(_, dot)| *dot).collect(), ..MoveBack::to(item, target) })
     }
@@ -256,9 +258,9 @@ pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Ent
 
 /// Returns whether the change brought an item into the list: by an insertion, or by a move and content.
 fn is_created<V>(needs_move: bool, part: ItemChange<'_, V>, change: &Change<'_, List<V>>) -> bool {
-    let Some((added, list)) = part[0].zip(change.added()) else { return false };
+    let Some((added, list)) = part[ADDED].zip(change.added()) else { return false };
     let had_no_position =
-        needs_move && part[1].is_none_or(|old| old.moves.is_empty() && old.inserted.is_none());
+        needs_move && part[REMOVED].is_none_or(|old| old.moves.is_empty() && old.inserted.is_none());
     added.inserted.is_some()
         || added.moves.values().any(|pos| change.is_first(list.items.sequence.dot(*pos), had_no_position))
 }

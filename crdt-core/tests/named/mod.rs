@@ -18,4 +18,4 @@ mod registers;
 mod screens;
 mod sets;
 mod sites;
-mod walks;
+mod transfers;

@@ -11,20 +11,20 @@
 // - `syntax`: a whole query, and its limits
 // - `plan`: the index for a query, and the ranges to read
 // - `copy`: the file, with its rows and its indexes
-// - `answer`: the page, the count and the sums
+// - `response`: the page, the count and the sums
 // - `search`: reads the rows of one query
 // - `readers`: the connection pool, shared fairly among users
 // - `stale`: the large documents that the copy leaves out until a query needs them
 // - `writer`: the task that follows the feed
 // - `service`: the steps of a query
 
-mod answer;
 mod bookmark;
 mod copy;
 mod error;
 mod key;
 mod plan;
 mod readers;
+mod response;
 mod search;
 mod selector;
 mod service;
@@ -32,9 +32,9 @@ mod stale;
 mod syntax;
 mod writer;
 
-pub(crate) use answer::QueryResult;
 pub use copy::remove_query_copy;
 pub(crate) use error::QueryError;
+pub(crate) use response::QueryResult;
 pub(crate) use service::{QueryService, Requester};
 pub(crate) use syntax::Query;
 pub(crate) use writer::Change;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use crdt_sync::Host;
 use rusqlite::{Connection, Rows, Statement};
 
-use super::answer::{Matches, QueryResult};
 use super::copy;
 use super::error::QueryError;
 use super::key::{self, Document};
 use super::plan::{Index, Plan, truncate_key};
+use super::response::{Matches, QueryResult};
 use super::syntax::Query;
 use crate::access::{Right, User};
 

@@ -8,10 +8,10 @@ use crdt_sync::Host;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::answer::QueryResult;
 use super::copy::{FILE_NAME, Priority};
 use super::error::{QueryError, blocking};
 use super::readers::{ReaderPool, lock};
+use super::response::QueryResult;
 use super::search::{INDEX_THRESHOLD, Search, SearchOutcome};
 use super::syntax::Query;
 use super::writer::{Change, Charge, Encode, Job, JobRequest, Writer};

@@ -2,7 +2,6 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod access;
-mod answers;
 mod away;
 mod backups;
 mod batches;
@@ -29,10 +28,11 @@ mod placement;
 mod places;
 mod queries;
 mod quotas;
-mod refusals;
 mod regions;
+mod rejections;
 mod released;
 mod replicas;
+mod responses;
 mod returns;
 mod routes;
 mod rules;

@@ -9,7 +9,7 @@ use super::document::Typed;
 use super::machine::Machine;
 use super::membership::roster::Roster;
 use super::membership::roster::stored::disown_roster;
-use super::multidoc::mux::{CloseReason, Mux, MuxEvent, Terms};
+use super::multidoc::mux::{CloseReason, Mux, MuxEvent, SubstreamParams};
 use super::peer_id::PeerId;
 use super::time::Now;
 use super::tombstones::tombstone::Tombstone;
@@ -28,12 +28,12 @@ pub fn link(frames: &[&[u8]]) {
         match event {
             MuxEvent::Hello => {
                 mux.announce_deletions(Horizon::default());
-                mux.open("ours", Terms::default());
+                mux.open("ours", SubstreamParams::default());
             }
             MuxEvent::Opened(name, _) if name.starts_with('-') => drop(mux.close(&name, CloseReason::Later)),
-            MuxEvent::Opened(name, terms) => {
+            MuxEvent::Opened(name, params) => {
                 assert!(!running.contains(&name), "a document has one substream");
-                if mux.begin(&name, terms, name.clone()) {
+                if mux.begin(&name, params, name.clone()) {
                     running.push(name);
                 }
             }

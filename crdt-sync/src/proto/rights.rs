@@ -15,7 +15,7 @@
 use super::peer_id::PeerId;
 
 /// The largest number of counters in one request frame.
-pub(super) const MAX_WANTS: usize = 256;
+pub(super) const MAX_RIGHTS_REQUESTS: usize = 256;
 
 /// A node is low on rights if it has less than a fair share divided by this.
 const LOW_WATER_DIVISOR: u128 = 4;
@@ -34,7 +34,7 @@ pub(super) struct Levels {
 
 /// The request for one counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Want {
+pub(super) struct RightsRequest {
     pub(super) levels: Levels,
     pub(super) path: CounterPath,
 }

@@ -358,7 +358,7 @@ impl<T: Wire> Hosts<T> {
         if let Some(host) = outdated {
             // Both sides learn why the link was closed.
             self.events.push_back(HostEvent::Refused { host });
-            self.hosts[host].completeness.mark_refused();
+            self.hosts[host].completeness.mark_rejected();
             for side in closed.iter().chain([&index]) {
                 self.hosts[*side].tasks.is_rejected = true;
             }

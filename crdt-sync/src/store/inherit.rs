@@ -23,7 +23,7 @@ pub(crate) fn inherit(
     let prunable = (predecessors.len() > PRUNE_THRESHOLD).then(|| [&predecessors[..], &ids[1..]].concat());
     engine.escrow_mut().inherit(predecessors, ids[1], store.is_moved(), now);
     if !document.is_empty() {
-        engine.await_listing();
+        engine.await_id_registration();
     }
     if let Some(prunable) = prunable
         && flush(engine, store, (document, is_struct), now)

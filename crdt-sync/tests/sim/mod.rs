@@ -2,7 +2,6 @@
 
 mod clocks;
 mod collect;
-mod cut_transfers;
 mod deletions;
 mod distance;
 mod documents;
@@ -11,6 +10,7 @@ mod few;
 mod fleet;
 mod handoff;
 mod history;
+mod interrupted_transfers;
 mod joins;
 mod liveness;
 mod mesh;

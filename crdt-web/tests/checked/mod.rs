@@ -7,5 +7,5 @@ mod forged;
 mod histories;
 mod pages;
 mod random;
-mod refusals;
+mod rejections;
 mod world;

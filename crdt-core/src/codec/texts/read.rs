@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
 use crate::codec::entries::{DeltaSink, DocSink, EntryOrder, decode_entries};
-use crate::codec::head::{GROUPED, PLAIN, encode_header};
+use crate::codec::header::{GROUPED, PLAIN, encode_header};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, DecodedText, ReplicaTable};
 use crate::codec::v6::copy_budget;

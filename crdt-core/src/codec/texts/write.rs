@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::{FIELD, KEY};
 use crate::clock::CausalContext;
 use crate::codec::grouped::Groups;
-use crate::codec::head::{TEXTS, encode_header};
+use crate::codec::header::{TEXTS, encode_header};
 use crate::codec::pieces::{self, ReplicaTable};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::doc::Doc;

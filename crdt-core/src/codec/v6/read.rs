@@ -12,7 +12,7 @@ use super::{
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::codec::entries::{DeltaSink, EntryOrder};
 use crate::codec::front::front_decode;
-use crate::codec::head::{decode_ids, decode_runs};
+use crate::codec::header::{decode_ids, decode_runs};
 use crate::codec::pieces::{
     Level, ReplicaTable, decode_key, decode_link, decode_stack_change, decode_text, from_zigzag,
     validated_piece,

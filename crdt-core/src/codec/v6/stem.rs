@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{FIELD, KEY, V6, malformed};
-use crate::codec::head::decode_runs;
+use crate::codec::header::decode_runs;
 use crate::codec::path::{decode_step, encode_step};
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::sequence::{OWN, Step};

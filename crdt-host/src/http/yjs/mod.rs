@@ -7,7 +7,7 @@
 // The layers. Each one uses only those above it.
 // - `update`: validates, splits and merges updates
 // - `messages`: the wire format of both protocols
-// - `figures`: metrics
+// - `stats`: metrics
 // - `outbox`: the send queue of one socket
 // - `inbox`: the messages that a socket has read ahead
 // - `handshake`: the acks for a Hocuspocus client while it connects
@@ -23,7 +23,6 @@
 
 mod admission;
 mod audience;
-mod figures;
 mod handshake;
 mod inbox;
 mod lobby;
@@ -35,4 +34,5 @@ mod rooms;
 pub(crate) mod routes;
 mod session;
 mod socket;
+mod stats;
 mod update;

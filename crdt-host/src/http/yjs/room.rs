@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::audience::{Audience, SocketId};
-use super::figures::YjsMetrics;
 use super::messages::{self, MAX_RANGES};
 use super::outbox::{Event, Outbox};
 use super::parts::{MergeScope, Parts, StoredPart, deleted, random};
+use super::stats::YjsMetrics;
 use super::update::encode::Removed;
 use super::update::ranges::{Ranges, Vector};
 use crate::access::User;

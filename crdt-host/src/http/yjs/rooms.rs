@@ -9,8 +9,8 @@ use axum::extract::ws::close_code;
 use crdt_web::server::Refusal;
 use tokio::time::{Instant, sleep};
 
-use super::figures::YjsMetrics;
 use super::room::Room;
+use super::stats::YjsMetrics;
 use crate::http::app::App;
 use crate::http::limits::quotas::lock;
 use crate::http::message::problem::Problem;

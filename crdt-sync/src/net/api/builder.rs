@@ -437,7 +437,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
 async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
     let is_confirmed =
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
-    let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|tombstones| {
+    let (is_enabled, was_confirmed, is_joining) = hub.edit_tombstones(|tombstones| {
         if is_confirmed {
             tombstones.host_record_mut().mark_complete();
         }
@@ -450,7 +450,7 @@ async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
         few_links: hub.few_links,
         has_fixed_peers: !hub.net.dial_members,
         history: is_enabled.then_some(history),
-        origin: StoreOrigin { is_confirmed, was_confirmed: was_sure, is_joining, ..start.origin },
+        origin: StoreOrigin { is_confirmed, was_confirmed, is_joining, ..start.origin },
         ..start
     });
     hub.input(|engine, _| engine.set_complete(is_confirmed));

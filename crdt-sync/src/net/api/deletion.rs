@@ -17,7 +17,7 @@ use crate::net::tasks::wait::within;
 use crate::net::tasks::{deletions, keepers, persist};
 use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::mux::Terms;
+use crate::proto::multidoc::mux::SubstreamParams;
 use crate::proto::{DeletionMark, Silent, Token};
 
 /// How often `wait_for_deletions` checks whether a deletion has arrived.
@@ -76,7 +76,7 @@ impl Host {
         let hub = self.hub();
         let key = hub.key_of(name);
         let is_expired = || hub.documents.contains(&key) && hub.is_expired(&key);
-        let found = hub.boxed(find_or_load(hub, name, Terms::default(), is_expired));
+        let found = hub.boxed(find_or_load(hub, name, SubstreamParams::default(), is_expired));
         is_expired() && found.await.is_ok_and(|document| document.read(|engine| engine.covers(token)))
     }
 

@@ -135,7 +135,7 @@ impl Host {
             node.loaded().promote_draft(self.hub());
         }
         if node.loaded().mark_first_use() {
-            self.hub().offer_for_use(node.loaded());
+            self.hub().open_substreams_for_use(node.loaded());
             evict::enforce_memory_budget(self.hub(), name).await;
         }
         Ok(node)

@@ -361,7 +361,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
         // A named document may not be replicating with any peer yet, in which case no response would arrive.
-        self.hub().offer_once(self.loaded());
+        self.hub().open_substreams_once(self.loaded());
         self.loaded().wait_for_sync(self.hub(), limit).await
     }
 
@@ -374,7 +374,7 @@ impl<T: Replicated> Node<T> {
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
         // A subscriber wants the writes of peers at once, so a named document starts its exchange with all of them now.
-        self.hub().offer_once(self.loaded());
+        self.hub().open_substreams_once(self.loaded());
         let end = self.handle.subscriptions_end.get_or_init(watch::Sender::default);
         Subscription::new(self.hub(), self.loaded(), end.subscribe())
     }

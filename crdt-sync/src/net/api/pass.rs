@@ -10,7 +10,7 @@ use super::host::Host;
 use crate::net::document::typed::{Document, make};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::net::tasks::resting::{self, Content};
+use crate::net::tasks::evicted::{self, Content};
 use crate::proto::Token;
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
@@ -68,7 +68,7 @@ impl Host {
         let hub = self.hub();
         let names = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
         let copy = |content| RestingCopy { hub: Arc::downgrade(hub), content };
-        resting::contents(hub, names).await.into_iter().map(|content| content.map(copy)).collect()
+        evicted::contents(hub, names).await.into_iter().map(|content| content.map(copy)).collect()
     }
 
     /// Announces that the program needs a document only once, for example in an import. Call it before [`open`](Host::open),

@@ -179,7 +179,7 @@ impl Pipe {
         let end = Arc::new(LocalEnd { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
         document.acquire_handle();
-        hub.offer_once(&document);
+        hub.open_substreams_once(&document);
         let pipe =
             Self { hub: hub.clone(), document, peer: hub.next_peer(), local_end: end, is_validated: false };
         pipe.document

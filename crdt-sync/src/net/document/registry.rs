@@ -21,7 +21,7 @@ use crate::net::status::totals::{IdleStats, Totals};
 use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::multidoc::eviction::{FULL_IDLE, Overflow};
-use crate::proto::multidoc::mux::Terms;
+use crate::proto::multidoc::mux::SubstreamParams;
 use crate::store::DocumentInfo;
 
 /// The memory budget for the conflict records of evicted documents. Records beyond it are dropped on eviction.
@@ -537,14 +537,14 @@ impl Documents {
     }
 
     /// Returns the terms on which this host exchanges a document with a peer that may write it.
-    pub(in crate::net) fn terms(&self, key: &Key) -> Option<Terms> {
+    pub(in crate::net) fn params(&self, key: &Key) -> Option<SubstreamParams> {
         let table = self.table();
         let (is_used, is_struct) = match table.loaded.get(key) {
             Some(_) if table.drafts.contains(key) => return None,
             Some(entry) => (entry.loaded.has_handles(), entry.loaded.is_struct),
             None => (false, table.evicted.get(key)?.info.is_struct),
         };
-        Some(Terms { is_used, is_struct, ..Terms::default() })
+        Some(SubstreamParams { is_used, is_struct, ..SubstreamParams::default() })
     }
 
     pub(in crate::net) fn contains(&self, key: &Key) -> bool {

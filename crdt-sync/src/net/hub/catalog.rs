@@ -13,7 +13,7 @@ use crate::net::document::store::{StoreHandle, is_volatile};
 use crate::net::link::connection::Link;
 use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::mux::Terms;
+use crate::proto::multidoc::mux::SubstreamParams;
 
 impl Hub {
     pub(in crate::net) fn key_of(&self, name: &str) -> Key {
@@ -69,22 +69,26 @@ impl Hub {
 
     /// Returns the terms of a substream with a peer. Returns `None` if the peer may not see the document, or if
     /// this host does not have it.
-    pub(in crate::net) fn terms(&self, peer: &str, name: &str) -> Option<Terms> {
-        self.terms_with(self.access(peer, name), name)
+    pub(in crate::net) fn params(&self, peer: &str, name: &str) -> Option<SubstreamParams> {
+        self.params_with(self.access(peer, name), name)
     }
 
-    /// Like `terms`, for a peer with the permission `access`.
-    pub(in crate::net) fn terms_with(&self, access: Access, name: &str) -> Option<Terms> {
+    /// Like `params`, for a peer with the permission `access`.
+    pub(in crate::net) fn params_with(&self, access: Access, name: &str) -> Option<SubstreamParams> {
         let key = self.key_of(name);
-        let terms = self.documents.terms(&key)?;
+        let params = self.documents.params(&key)?;
         if access == Access::None {
             return None;
         }
-        Some(Terms { is_read_only: access == Access::Read, deletions: self.tombstones.hash(&key), ..terms })
+        Some(SubstreamParams {
+            is_read_only: access == Access::Read,
+            deletions: self.tombstones.hash(&key),
+            ..params
+        })
     }
 
     /// Returns the state hash of a document, if this host has it.
-    pub(in crate::net) fn state_of(&self, name: &str) -> Option<u64> {
+    pub(in crate::net) fn state_hash_of(&self, name: &str) -> Option<u64> {
         let key = self.key_of(name);
         self.documents.digests(key..=key, |_| true, Machine::state_hash).pop().map(|(_, state)| state)
     }

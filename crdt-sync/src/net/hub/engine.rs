@@ -144,7 +144,7 @@ impl Loaded {
         // The registry decides under its lock, because another thread may promote or delete the draft concurrently.
         if hub.documents.promote_draft(&hub.key_of(&self.name), self) {
             hub.dirty.add(self, Urgency::Deferrable);
-            hub.offer(&self.name);
+            hub.open_substreams(&self.name);
         }
     }
 
@@ -214,8 +214,8 @@ impl Loaded {
         let must_offer = effects.is_changed && self.needs_offer.swap(false, Ordering::SeqCst);
         match OfferScope::new(must_offer, can_reach_members, effects.lacks_peers) {
             OfferScope::Nobody => {}
-            OfferScope::Holders => hub.offer_change(&self.name),
-            OfferScope::Everybody => hub.offer(&self.name),
+            OfferScope::Holders => hub.open_substreams_for_change(&self.name),
+            OfferScope::Everybody => hub.open_substreams(&self.name),
         }
     }
 

@@ -45,7 +45,7 @@ impl Hub {
 
     /// Records that a peer rejected the local store as older than the cluster's tombstones.
     pub(super) fn mark_store_rejected(&self) {
-        HostContext::completeness(&mut &*self, Completeness::mark_refused);
+        HostContext::completeness(&mut &*self, Completeness::mark_rejected);
     }
 
     /// Edits the tombstones, and schedules a commit if their header has changed.
@@ -114,8 +114,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         }
     }
 
-    fn offer(&mut self, name: &str) {
-        Hub::offer(self, name);
+    fn open_substreams(&mut self, name: &str) {
+        Hub::open_substreams(self, name);
     }
 
     fn dialling(&self) -> DialStatus {
@@ -131,7 +131,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
                 .targets()
                 .filter(|target| target.phase != DialPhase::Local && !links.is_connected(target))
         };
-        let was_linked = |name: &String| links.peers.known().get(name).is_some_and(|met| met.link_count > 0);
+        let was_linked =
+            |name: &String| links.peers.known().get(name).is_some_and(|known_peer| known_peer.link_count > 0);
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
         // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
         let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
@@ -168,8 +169,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         self.documents.contains(&Hub::key_of(self, name))
     }
 
-    fn state_of(&self, name: &str) -> Option<u64> {
-        Hub::state_of(self, name)
+    fn state_hash_of(&self, name: &str) -> Option<u64> {
+        Hub::state_hash_of(self, name)
     }
 
     fn document_count(&self) -> usize {

@@ -14,7 +14,7 @@ use crate::proto::digest::{Digest, Key};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::needs_peers_at_once;
-use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
+use crate::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
 use crate::proto::multidoc::policy::{self, LinkContext};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Now, PeerId};
@@ -31,30 +31,30 @@ impl Hub {
     }
 
     /// Opens substreams for this document with all peers that may see it.
-    pub(in crate::net) fn offer(&self, name: &str) {
+    pub(in crate::net) fn open_substreams(&self, name: &str) {
         self.each_link(|link| policy::open(&mut self.link_context(link), name));
     }
 
     /// Opens the substreams that a document needs when a program begins to use it.
-    pub(in crate::net) fn offer_for_use(&self, document: &Loaded) {
+    pub(in crate::net) fn open_substreams_for_use(&self, document: &Loaded) {
         // Without a persistent store, a document is evicted only after a peer has confirmed its copy.
         if self.store_handle.is_volatile || document.read(needs_peers_at_once) {
-            self.offer_once(document);
+            self.open_substreams_once(document);
         } else {
             self.each_link(|link| policy::open_for_use(&mut self.link_context(link), &document.name));
         }
     }
 
     /// Opens substreams with all peers, for a caller that wants their writes at once. Later calls do nothing.
-    pub(in crate::net) fn offer_once(&self, document: &Loaded) {
+    pub(in crate::net) fn open_substreams_once(&self, document: &Loaded) {
         // Skip the offer if the caller holds the document's lock. The next change then opens the substreams.
         if !document.is_root() && ReentrancyGuard::enter(document).is_ok() && document.mark_first_offer() {
-            self.offer(&document.name);
+            self.open_substreams(&document.name);
         }
     }
 
     /// Opens substreams with all peers, for a caller that is waiting for replication.
-    pub(in crate::net) fn offer_for_replication(&self, name: &str) {
+    pub(in crate::net) fn open_substreams_to_replicate(&self, name: &str) {
         self.each_link(|link| {
             policy::open_for_copy(&mut self.link_context(link), name, |_| self.early_data(name))
         });
@@ -82,7 +82,7 @@ impl Hub {
     }
 
     /// Opens substreams for a changed document with the peers that have it.
-    pub(in crate::net) fn offer_change(&self, name: &str) {
+    pub(in crate::net) fn open_substreams_for_change(&self, name: &str) {
         self.each_link(|link| policy::on_change(&mut self.link_context(link), name));
     }
 
@@ -163,12 +163,12 @@ impl LinkContext for HubLink<'_> {
         self.hub.digests(&self.link.name, keys)
     }
 
-    fn terms(&self, name: &str) -> Option<Terms> {
-        self.hub.terms(&self.link.name, name)
+    fn params(&self, name: &str) -> Option<SubstreamParams> {
+        self.hub.params(&self.link.name, name)
     }
 
-    fn state_of(&self, name: &str) -> Option<u64> {
-        self.hub.state_of(name)
+    fn state_hash_of(&self, name: &str) -> Option<u64> {
+        self.hub.state_hash_of(name)
     }
 
     fn loaded(&self) -> Vec<String> {

@@ -346,7 +346,7 @@ impl PeerTable {
 
     /// Returns whether the peer flooded this node within the last [`BAN_DURATION`].
     pub(in crate::net) fn is_banned(&self, name: &str) -> bool {
-        let failure = self.known.get(name).and_then(|met| met.failure.as_ref());
+        let failure = self.known.get(name).and_then(|known_peer| known_peer.failure.as_ref());
         failure.is_some_and(|Failure { error, at }| {
             matches!(error, LinkError::Protocol(PeerError::Flood { .. })) && at.elapsed() < BAN_DURATION
         })

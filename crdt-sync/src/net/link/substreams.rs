@@ -14,7 +14,7 @@ use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
 use crate::proto::multidoc::backlog::Backlog;
-use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
+use crate::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
 use crate::proto::{PeerError, PeerId};
 
 /// The substreams on one link.
@@ -36,7 +36,7 @@ pub(in crate::net) struct Substreams {
     /// otherwise wait behind thousands of them.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
     /// The documents that are waiting to be loaded, with the peer's terms. Lock order: `mux`, then this queue.
-    pub(in crate::net) load_queue: Mutex<VecDeque<(Arc<str>, Terms)>>,
+    pub(in crate::net) load_queue: Mutex<VecDeque<(Arc<str>, SubstreamParams)>>,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -75,7 +75,7 @@ impl Substreams {
     }
 
     /// Pops the next document to load. Documents that a caller is waiting for take priority.
-    pub(in crate::net) fn next_to_load(&self) -> Option<(Arc<str>, Terms)> {
+    pub(in crate::net) fn next_to_load(&self) -> Option<(Arc<str>, SubstreamParams)> {
         let mux = self.mux();
         let mut queue = self.load_queue.lock();
         let first = queue.iter().position(|(name, _)| mux.expedited_count() == 0 || mux.is_expedited(name));

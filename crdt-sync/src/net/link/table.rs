@@ -97,7 +97,7 @@ impl Links {
         self.peers.targets().filter(|target| target.phase != DialPhase::Local).any(|target| {
             let history = target.name.as_ref().and_then(|name| self.peers.known().get(name));
             is_rejection(target.failure.as_ref())
-                || history.is_some_and(|met| is_rejection(met.failure.as_ref()))
+                || history.is_some_and(|known_peer| is_rejection(known_peer.failure.as_ref()))
         })
     }
 

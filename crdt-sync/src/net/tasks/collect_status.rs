@@ -140,18 +140,22 @@ impl Links {
     ) -> KnownPeer {
         let name = target.and_then(|target| target.name.as_deref()).or(seen.map(|(name, _)| name));
         let link = name.and_then(|name| self.live.get(name));
-        let met = seen.map(|(_, met)| met);
-        let failures =
-            [target.and_then(|target| target.failure.as_ref()), met.and_then(|met| met.failure.as_ref())];
+        let known_peer = seen.map(|(_, known_peer)| known_peer);
+        let failures = [
+            target.and_then(|target| target.failure.as_ref()),
+            known_peer.and_then(|known_peer| known_peer.failure.as_ref()),
+        ];
         let failure: Option<&Failure> = failures.into_iter().flatten().max_by_key(|failure| failure.at);
-        let last_received = link.map(|link| link.last_received()).or(met.and_then(|met| met.last_received));
+        let last_received = link
+            .map(|link| link.last_received())
+            .or(known_peer.and_then(|known_peer| known_peer.last_received));
         let (lag_updates, lag) = lag(engine, name, link.map(|link| link.peer)).unwrap_or_default();
         KnownPeer {
             name: name.map(str::to_owned),
             configured: target.map(|target| target.host.clone()),
-            address: met.map(|met| met.address),
+            address: known_peer.map(|known_peer| known_peer.address),
             state: self.state(name, link, target.map(|target| target.phase).unwrap_or_default()),
-            reconnects: met.map_or(0, |met| met.link_count.saturating_sub(1)),
+            reconnects: known_peer.map_or(0, |known_peer| known_peer.link_count.saturating_sub(1)),
             last_error: failure.map(|failure| failure.error.clone()),
             since_error: failure.map(|failure| failure.at.elapsed()),
             since_heard: last_received.map(|heard| heard.elapsed()),

@@ -21,7 +21,7 @@ use crate::proto::digest::Key;
 use crate::proto::keepers::lookup::is_awaited;
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
-use crate::proto::multidoc::mux::{CloseReason, MAX_NAME, Terms};
+use crate::proto::multidoc::mux::{CloseReason, MAX_NAME, SubstreamParams};
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
 /// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.
@@ -108,7 +108,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
 pub(in crate::net) async fn find_or_load(
     hub: &Arc<Hub>,
     name: &str,
-    peer_terms: Terms,
+    peer_params: SubstreamParams,
     is_wanted: impl FnOnce() -> bool,
 ) -> Result<DocumentGuard, CloseReason<'static>> {
     if let Some(document) = hub.find(name) {
@@ -128,7 +128,7 @@ pub(in crate::net) async fn find_or_load(
             && !is_awaited(&mut &**hub, name);
     let capacity = Capacity { keeps_all, documents: hub.documents.len(), is_full };
     admit(hub.documents.contains(&key), capacity)?;
-    load_any(hub, name, peer_terms.is_struct).await.map_err(|error| {
+    load_any(hub, name, peer_params.is_struct).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
         CloseReason::Absent
     })
@@ -224,17 +224,19 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> BoxFuture<
 /// Transfers this host's escrow rights in a document to a peer, before the document is forgotten.
 async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     let holds_rights = || OpenError::HoldsRights { name: name.to_owned() };
-    if hub.state_of(name).is_none() {
+    if hub.state_hash_of(name).is_none() {
         return Ok(());
     }
-    let Ok(document) = find_or_load(hub, name, Terms::default(), || true).await else { return Ok(()) };
+    let Ok(document) = find_or_load(hub, name, SubstreamParams::default(), || true).await else {
+        return Ok(());
+    };
     if document.has_handles() {
         return Err(OpenError::InUse { name: name.to_owned() });
     }
     if hub.documents.is_untyped(&hub.key_of(name)) {
         return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
-    hub.offer(name);
+    hub.open_substreams(name);
     if !document.input(hub, |engine, now| engine.escrow_mut().relinquish_rights(now)) {
         return Ok(());
     }

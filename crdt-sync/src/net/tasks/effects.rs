@@ -27,7 +27,7 @@ use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::named_config;
-use crate::proto::multidoc::mux::{CloseReason, Terms};
+use crate::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::{Now, Placement, Token};
 
@@ -135,7 +135,7 @@ impl HostEffects for Driver {
 
     async fn find_or_load(&mut self, name: &str) -> Result<DocumentGuard, CloseReason<'static>> {
         let exists = || self.documents.contains(&self.key_of(name));
-        documents::find_or_load(&self.0, name, Terms::default(), exists).await
+        documents::find_or_load(&self.0, name, SubstreamParams::default(), exists).await
     }
 
     async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<DocumentGuard, OpenError> {

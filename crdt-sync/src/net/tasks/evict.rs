@@ -169,7 +169,7 @@ fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dorm
     let (totals, status) = document.sample_status(Duration::ZERO, hub.started.elapsed());
     let stats = IdleStats::of(totals, &status?)?;
     let evict_in = usage.idle_timeout().checked_sub(usage.idle);
-    let refresh_in = document.read(Machine::needs_keepers).then_some(REPLICA_REFRESH);
+    let refresh_in = document.read(Machine::needs_replica_hosts).then_some(REPLICA_REFRESH);
     let wake_at =
         evict_in.into_iter().chain(refresh_in).min().and_then(|wait| env::instant().checked_add(wait));
     Some(Dormant { stats, wake_at })

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
+use super::evicted::{MAX_READ_BYTES, bytes_of};
 use super::persist;
-use super::resting::{MAX_READ_BYTES, bytes_of};
 use super::wait::within;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::panic_error;

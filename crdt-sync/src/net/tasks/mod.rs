@@ -4,7 +4,7 @@
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `persist`: writes to the store
-//! - `resting`: reads copies of evicted documents
+//! - `evicted`: reads copies of evicted documents
 //! - `feed`: reads the change feed
 //! - `documents`: opens, loads and forgets named documents
 //! - `effects`: provides I/O and locking for the duties in `proto`
@@ -37,6 +37,7 @@ pub(super) mod dial;
 pub(super) mod documents;
 mod effects;
 pub(super) mod evict;
+pub(super) mod evicted;
 pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;
@@ -50,7 +51,6 @@ pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod presence;
 pub(super) mod readiness;
-pub(super) mod resting;
 pub(super) mod shutdown;
 pub(super) mod stock;
 pub(super) mod stream;

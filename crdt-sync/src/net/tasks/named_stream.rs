@@ -24,7 +24,7 @@ use crate::net::transport::link_error::{LinkError, sanitize};
 use crate::proto::DeletionMark;
 use crate::proto::duties::links::apply_metadata;
 use crate::proto::multidoc::deletion;
-use crate::proto::multidoc::mux::{CloseReason, Terms};
+use crate::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::proto::multidoc::output::{FRAME_BYTES, take_turn};
 use crate::proto::multidoc::policy::{self, Action, Metadata, Payload, RESUME_AFTER, RETRY_AFTER};
 
@@ -113,19 +113,19 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
 async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substream>>) -> Option<Duration> {
     match action {
         Action::Nothing | Action::Apply(Metadata::Tombstone(_)) => {}
-        Action::Attach(name, peer_terms) => {
+        Action::Attach(name, peer_params) => {
             if link.substreams.mux().is_open(&name) || hub.find(&name).is_some() {
                 // Attach inline, because the peer may send engine frames immediately.
-                accept_substream(hub, link, &name, peer_terms).await;
+                accept_substream(hub, link, &name, peer_params).await;
             } else {
                 // Load in the background, so that this document does not block the others on the link.
                 let task_hub = hub.clone();
                 let link = link.clone();
-                link.substreams.load_queue.lock().push_back((name, peer_terms));
+                link.substreams.load_queue.lock().push_back((name, peer_params));
                 spawn(hub, async move {
                     let _guard = link.substreams.loading.lock().await;
-                    if let Some((name, terms)) = link.substreams.next_to_load() {
-                        accept_substream(&task_hub, &link, &name, terms).await;
+                    if let Some((name, params)) = link.substreams.next_to_load() {
+                        accept_substream(&task_hub, &link, &name, params).await;
                     }
                 });
             }
@@ -200,30 +200,30 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 }
 
 /// Accepts or declines a substream that the peer has opened.
-async fn accept_substream(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, peer_terms: Terms) {
-    let deletions_match = || deletion::has_same_deletions(&mut hub.link_context(link), name, peer_terms);
+async fn accept_substream(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, peer_params: SubstreamParams) {
+    let deletions_match = || deletion::has_same_deletions(&mut hub.link_context(link), name, peer_params);
     let may_see = hub.substream_access(link, name) != Access::None;
     if !hub.allows_substream(link, name) {
         // The placements differ, so readiness must not wait for this document.
         link.substreams.backlog.lock().forget(&hub.key_of(name), hub.started.elapsed());
     }
     let document = if may_see {
-        documents::find_or_load(hub, name, peer_terms, deletions_match).await
+        documents::find_or_load(hub, name, peer_params, deletions_match).await
     } else {
         Err(CloseReason::Absent)
     };
     match document {
         _ if may_see && !deletions_match() => deletion::decline(&mut hub.link_context(link), name),
-        Ok(document) => attach_engine(hub, link, document, peer_terms),
+        Ok(document) => attach_engine(hub, link, document, peer_params),
         Err(reason) => _ = link.substreams.close(name, reason),
     }
     link.substreams.wake.notify_one();
 }
 
 /// Connects the engine of a document to the peer.
-fn attach_engine(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
+fn attach_engine(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: SubstreamParams) {
     document.promote_draft(hub);
-    let Some(ours) = hub.terms_with(hub.substream_access(link, &document.name), &document.name) else {
+    let Some(ours) = hub.params_with(hub.substream_access(link, &document.name), &document.name) else {
         link.substreams.close(&document.name, CloseReason::Absent);
         return;
     };

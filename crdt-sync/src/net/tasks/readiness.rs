@@ -265,15 +265,20 @@ impl Links {
         local_name: &str,
         is_revoked: impl Fn(&str) -> bool,
     ) -> Option<(Option<Instant>, Option<&Failure>)> {
-        let known = || self.peers.known().iter().filter(|(name, _)| !is_revoked(name)).map(|(_, met)| met);
+        let known = || {
+            self.peers.known().iter().filter(|(name, _)| !is_revoked(name)).map(|(_, known_peer)| known_peer)
+        };
         let targets = || self.peers.targets().filter(|target| target.name.as_deref() != Some(local_name));
-        let has_peers = targets().next().is_some() || known().any(|met| met.link_count > 0);
+        let has_peers = targets().next().is_some() || known().any(|known_peer| known_peer.link_count > 0);
         if !self.live.is_empty() || !has_peers {
             return None;
         }
         let failures = targets().filter_map(|target| target.failure.as_ref());
-        let failures = failures.chain(known().filter_map(|met| met.failure.as_ref()));
-        Some((known().filter_map(|met| met.last_received).max(), failures.max_by_key(|failure| failure.at)))
+        let failures = failures.chain(known().filter_map(|known_peer| known_peer.failure.as_ref()));
+        Some((
+            known().filter_map(|known_peer| known_peer.last_received).max(),
+            failures.max_by_key(|failure| failure.at),
+        ))
     }
 }
 

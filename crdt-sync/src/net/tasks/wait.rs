@@ -97,7 +97,7 @@ impl Loaded {
             loop {
                 let _demand = LinkDemand::new(hub, links);
                 // A peer without a substream acknowledges its updates only in a new one.
-                hub.offer_for_replication(&self.name);
+                hub.open_substreams_to_replicate(&self.name);
                 let remaining = limit.saturating_sub(started_at.elapsed());
                 if self.wait_for_replicas(hub, token, count, remaining.min(WIDEN_INTERVAL)).await? {
                     return Ok(());

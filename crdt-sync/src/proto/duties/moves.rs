@@ -195,7 +195,7 @@ impl MoveAttempt {
 
     /// Returns whether all replica hosts have stored the document, or `None` while the attempt continues.
     fn poll(&mut self, host: &mut impl HostContext) -> Option<bool> {
-        host.offer(&self.name);
+        host.open_substreams(&self.name);
         let holders = self.placement.holders(&self.name).unwrap_or_default();
         let is_stored =
             host.input(&self.name, |engine, now| engine.hand_over_to(&mut self.handover, holders, now));
@@ -295,5 +295,5 @@ pub(crate) fn is_arriving(host: &mut impl HostContext, name: &str) -> bool {
 /// Returns whether a document has arrived. A substream creates an empty one first.
 fn has_content(host: &mut impl HostContext, name: &str) -> bool {
     let is_partial = host.input(name, |engine, _| engine.has_old_fragment()) == Some(true);
-    !is_partial && host.state_of(name).is_some_and(|state| state != Machine::empty_state_hash())
+    !is_partial && host.state_hash_of(name).is_some_and(|state| state != Machine::empty_state_hash())
 }

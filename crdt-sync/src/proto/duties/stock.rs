@@ -48,7 +48,7 @@ impl EscrowReview {
         let has_ended = scan.step(host, |host, document, _| {
             let view = ClusterView::capture(host);
             update_replica_hosts(host, &view, document);
-            host.offer(document.as_ref());
+            host.open_substreams(document.as_ref());
             true
         });
         self.pending = scan.pending;
@@ -119,7 +119,7 @@ impl<H: HostEffects> EscrowHandover<H> {
                 (engine.hand_over_stock(handover, &linked, now), engine.escrow_mut().local_units(now))
             });
             if !has_ended {
-                host.offer(name);
+                host.open_substreams(name);
             }
             self.failed_count += usize::from(has_ended && units > 0);
             self.units.insert(name.to_owned(), units);
@@ -172,7 +172,7 @@ impl<H: HostEffects> Reclaim<H> {
             }
             let Some(units) = host.drive(document, |engine, now| engine.escrow_mut().reclaim_stock(now))
             else {
-                host.offer(name);
+                host.open_substreams(name);
                 self.awaited.insert(name.to_owned(), host.read(document, Machine::awaited_members));
                 return false;
             };

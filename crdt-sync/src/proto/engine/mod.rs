@@ -1,7 +1,7 @@
 //! The public engine, typed by its document.
 
 mod checked;
-mod guests;
+mod clients;
 mod retire;
 mod saved;
 mod undo;

@@ -69,7 +69,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
         // A running clone can still sell, so a takeover beside it could duplicate rights again.
         if self.view().roster.clones.running.is_empty() {
-            self.inherit_all(now);
+            self.take_over_predecessors(now);
         }
     }
 

@@ -34,11 +34,11 @@ pub(crate) trait Context {
     /// Prepares a write. Fails if the node is frozen.
     fn begin_write(&mut self, now: Now) -> Result<(), UpdateError>;
     /// Commits the staged delta. Returns its update id, or `None` if it is empty.
-    fn finish_write(&mut self, drawn: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError>;
+    fn finish_write(&mut self, demands: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError>;
     /// Returns whether the node can write without a request from the application.
-    fn may_repair(&self) -> bool;
+    fn may_write_internally(&self) -> bool;
     /// Returns a value that changes whenever the document does.
-    fn progress_mark(&self) -> (u64, u64);
+    fn doc_version(&self) -> (u64, u64);
 
     /// Withholds the latest update from peers until it is durable.
     fn store_before_sending(&mut self);

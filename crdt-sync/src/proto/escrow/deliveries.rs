@@ -46,8 +46,9 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
     fn prepare_taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
         // A partial state can contain a delivery without its shares.
-        let is_ready =
-            !self.view().state.has_old_fragment() && self.node.may_repair() && !self.needs_listing();
+        let is_ready = !self.view().state.has_old_fragment()
+            && self.node.may_write_internally()
+            && !self.needs_id_registration();
         if !is_ready {
             return None;
         }

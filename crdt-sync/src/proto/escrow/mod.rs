@@ -28,7 +28,7 @@ use std::ops::{Deref, DerefMut};
 
 pub(crate) use self::context::{Context, View, ViewMut};
 use self::rights::TRANSFER;
-pub(super) use self::state::{EscrowState, InheritedRights};
+pub(super) use self::state::{EscrowState, PredecessorRights};
 use crate::proto::document::RightsDemand;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -68,13 +68,13 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.move_new_rights(now);
     }
 
-    /// `drawn` has the rights that the edit has used or lacked.
-    pub(super) fn after_write(&mut self, drawn: Vec<RightsDemand>, is_committed: bool, now: Now) {
-        if is_committed && self.needs_listing() {
+    /// `demands` has the rights that the edit has used or lacked.
+    pub(super) fn after_write(&mut self, demands: Vec<RightsDemand>, is_committed: bool, now: Now) {
+        if is_committed && self.needs_id_registration() {
             // No peer may see rights under an id that the next incarnation would not know.
             self.withhold_until_durable();
         }
-        self.handle_usage(drawn, now);
+        self.handle_usage(demands, now);
     }
 
     /// Runs the timers of handovers, requests and grants.
@@ -97,8 +97,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 
     /// Restores the result of [`EscrowState::park`] when an evicted document is loaded again.
-    pub(super) fn after_reload(&mut self, inherited: Option<Box<InheritedRights>>) {
-        self.state_mut().defers_listing = inherited.is_none() && self.doc().gains_rights();
+    pub(super) fn after_reload(&mut self, inherited: Option<Box<PredecessorRights>>) {
+        self.state_mut().defers_id_registration = inherited.is_none() && self.doc().gains_rights();
         self.state_mut().inherited = inherited;
     }
 }
@@ -106,8 +106,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 /// Queries.
 impl<N: Deref<Target: Context>> Escrow<N> {
     /// Returns the units that an edit lacks, if this node can request them from peers.
-    pub(super) fn units_elsewhere(&self, drawn: &[RightsDemand]) -> Option<u64> {
-        let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
+    pub(super) fn units_elsewhere(&self, demands: &[RightsDemand]) -> Option<u64> {
+        let lacking = demands.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
         let units = lacking.max()?;
         (units > 0 && self.moves_rights()).then_some(units)
     }
@@ -126,7 +126,7 @@ impl<N: Deref<Target: Context>> Escrow<N> {
 
 impl EscrowState {
     /// Removes and returns the takeover state, which must survive the document's eviction.
-    pub(super) fn park(&mut self) -> Option<Box<InheritedRights>> {
+    pub(super) fn park(&mut self) -> Option<Box<PredecessorRights>> {
         self.inherited.take()
     }
 

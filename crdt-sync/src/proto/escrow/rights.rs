@@ -17,7 +17,9 @@ use crate::proto::membership::stability::{BATCH_INTERVAL, POLL_INTERVAL};
 use crate::proto::peer::Peer;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, Want, grant_amount, plan, transfer_bytes};
+use crate::proto::rights::{
+    CounterPath, Levels, MAX_RIGHTS_REQUESTS, RightsRequest, grant_amount, plan, transfer_bytes,
+};
 use crate::proto::time::Now;
 
 impl<N: DerefMut<Target: Context>> Escrow<N> {
@@ -46,7 +48,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.node.set_time(now);
         let is_shared = self.moves_rights() && self.view().roster.others().next().is_some();
         if is_shared {
-            self.inherit_all(now);
+            self.take_over_predecessors(now);
             self.begin_handover(Leaving::ToAnyPeer, now);
         }
         is_shared
@@ -112,19 +114,19 @@ const MAX_DIALS: usize = 4;
 /// Requests for rights.
 impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Records the counters at which a local write spent or lacked rights, and requests more if needed.
-    pub(super) fn handle_usage(&mut self, mut drawn: Vec<RightsDemand>, now: Now) {
-        if !drawn.is_empty() {
+    pub(super) fn handle_usage(&mut self, mut demands: Vec<RightsDemand>, now: Now) {
+        if !demands.is_empty() {
             self.withhold_until_durable();
-            drawn.retain(|(_, lacking)| *lacking != TRANSFER);
+            demands.retain(|(_, lacking)| *lacking != TRANSFER);
         }
-        if drawn.is_empty() || !self.moves_rights() || self.state().is_leaving() {
+        if demands.is_empty() || !self.moves_rights() || self.state().is_leaving() {
             return;
         }
         // An edit reports its counters in arbitrary order. Sorting keeps the requests deterministic.
-        drawn.sort_unstable();
-        self.record_shortage(&mut drawn, now);
+        demands.sort_unstable();
+        self.record_shortage(&mut demands, now);
         let max_len = self.max_path_len();
-        for (path, lacking) in drawn {
+        for (path, lacking) in demands {
             if path.len() <= max_len {
                 self.state_mut().record_usage(path, lacking);
             }
@@ -144,7 +146,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let checks = escrow.take_due_checks(config.rights_batch, now.mono, interval);
         let exhausted = checks.iter().filter(|check| check.lacking(u128::MAX) > 0);
         if !self.has_running_clone() {
-            self.inherit_at(exhausted.map(|check| &check.path[..]).collect(), now);
+            self.take_over_at(exhausted.map(|check| &check.path[..]).collect(), now);
         }
         if checks.is_empty() {
             return;
@@ -189,7 +191,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
                 self.state_mut().mark_requested(path, now.mono + allowance, interval);
             }
             for (peer, levels) in requests {
-                self.queue_request(peer, Want { levels, path: path.clone() });
+                self.queue_request(peer, RightsRequest { levels, path: path.clone() });
             }
         }
     }
@@ -211,12 +213,12 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 
     /// Adds a counter to the next request to a peer. Skips a peer that is so slow that its request is full.
-    fn queue_request(&mut self, peer: PeerId, want: Want) {
+    fn queue_request(&mut self, peer: PeerId, want: RightsRequest) {
         let ViewMut { peers, counters, .. } = self.node.view_mut();
         let Some(peer) = peers.get_mut(&peer) else { return };
-        peer.queue.wants.retain(|other| other.path != want.path);
-        if peer.queue.wants.len() < MAX_WANTS {
-            peer.queue.wants.push(want);
+        peer.queue.rights_requests.retain(|other| other.path != want.path);
+        if peer.queue.rights_requests.len() < MAX_RIGHTS_REQUESTS {
+            peer.queue.rights_requests.push(want);
             counters.rights_asked += 1;
         }
     }
@@ -225,7 +227,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 /// Grants of rights.
 impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Processes a peer's request for rights.
-    pub(in crate::proto) fn handle_wants(
+    pub(in crate::proto) fn handle_rights_requests(
         &mut self,
         id: PeerId,
         wants: Vec<(Levels, &[u8])>,
@@ -350,7 +352,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             if has_clones {
                 self.reconcile_clones(now);
             } else {
-                self.inherit_all(now);
+                self.take_over_predecessors(now);
             }
         }
     }
@@ -361,7 +363,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// again. If no takeover can follow from this store, the update need not wait.
     pub(super) fn withhold_until_durable(&mut self) {
         let may_be_inherited = self.state().inherited.is_some()
-            || self.state().defers_listing
+            || self.state().defers_id_registration
             || !self.state().retirements.is_empty();
         if may_be_inherited {
             self.node.store_before_sending();
@@ -387,8 +389,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         self.node.begin_write(now)?;
         let ViewMut { state, config, .. } = self.node.view_mut();
         let (doc, writer) = state.doc_and_replica();
-        let drawn = doc.edit_rights(writer, &paths, &config.update_limits(), each);
-        self.node.finish_write(drawn, now)
+        let demands = doc.edit_rights(writer, &paths, &config.update_limits(), each);
+        self.node.finish_write(demands, now)
     }
 }
 
@@ -449,7 +451,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let had_rights = std::mem::replace(&mut self.state_mut().has_announced_id, has_rights);
         if has_rights && !had_rights {
             self.node.ensure_writer(now);
-            self.list_ids();
+            self.register_ids();
             self.announce();
         }
     }
@@ -556,12 +558,12 @@ impl<N: Deref<Target: Context>> Escrow<N> {
     }
 
     /// Returns whether the store must list this incarnation before it writes the next batch.
-    pub(crate) fn needs_listing(&self) -> bool {
-        self.state().defers_listing && self.doc().has_rights()
+    pub(crate) fn needs_id_registration(&self) -> bool {
+        self.state().defers_id_registration && self.doc().has_rights()
     }
 
     /// Returns whether peers may transfer rights to this incarnation.
     pub(super) fn accepts_rights(&self) -> bool {
-        self.moves_rights() && !self.state().defers_listing
+        self.moves_rights() && !self.state().defers_id_registration
     }
 }

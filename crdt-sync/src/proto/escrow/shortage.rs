@@ -16,9 +16,9 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Remembers the counters at which an edit has lacked rights.
     ///
     /// A stock with several counters reports its whole shortage at each. This divides it by the rights of the peers.
-    pub(super) fn record_shortage(&mut self, drawn: &mut [RightsDemand], now: Now) {
+    pub(super) fn record_shortage(&mut self, demands: &mut [RightsDemand], now: Now) {
         let exhausted: Vec<&mut RightsDemand> =
-            drawn.iter_mut().filter(|(_, lacking)| *lacking > 0).collect();
+            demands.iter_mut().filter(|(_, lacking)| *lacking > 0).collect();
         let Some(lacking) = exhausted.iter().map(|(_, lacking)| *lacking).max() else { return };
         let paths: Vec<_> = exhausted.iter().map(|(path, _)| path.clone()).collect();
         let may_be_one_stock = paths.len() > 1 && self.may_have_stock();
@@ -39,7 +39,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             }
         }
         let number = self.shortage_count() + 1;
-        let mark = self.node.progress_mark();
+        let mark = self.node.doc_version();
         self.state_mut().shortage = Some(Box::new(Shortage { number, mark, paths, lacking }));
     }
 
@@ -54,7 +54,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let typed = members.iter().map(String::as_str).filter(|name| !self.has_untyped_peer(name));
         let takers: Vec<_> = typed.chain([self.view().roster.local_name()]).collect();
         let is_outdated =
-            mark != self.node.progress_mark() || prior_count.is_some_and(|before| number != before + 1);
+            mark != self.node.doc_version() || prior_count.is_some_and(|before| number != before + 1);
         if is_outdated || takers.into_iter().any(|name| self.awaits_share_of(name)) {
             return false;
         }

@@ -7,7 +7,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Replica, ReplicaId};
 
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, clamped, transfer_bytes};
+use crate::proto::rights::{CounterPath, Levels, MAX_RIGHTS_REQUESTS, clamped, transfer_bytes};
 
 /// The largest number of counters that wait for a check. Further ones are skipped until their next
 /// subtraction.
@@ -42,9 +42,9 @@ pub(in crate::proto) struct EscrowState {
     /// Whether the document has changed since the last handover.
     pub(super) has_changed: bool,
     /// Set if the store lists the incarnations of this node.
-    pub(super) inherited: Option<Box<InheritedRights>>,
+    pub(super) inherited: Option<Box<PredecessorRights>>,
     /// Whether the store lists this incarnation only when the document has got rights.
-    pub(super) defers_listing: bool,
+    pub(super) defers_id_registration: bool,
     /// Whether a document that began without rights has announced a replica id for them.
     pub(super) has_announced_id: bool,
     /// Whether a write lacked rights while no peer could give any.
@@ -104,7 +104,7 @@ impl StrandedRights {
     }
 }
 
-/// The rights of a retired member. `transfer_writer` moves them, as in [`InheritedRights`].
+/// The rights of a retired member. `transfer_writer` moves them, as in [`PredecessorRights`].
 #[derive(Debug)]
 pub(super) struct RetiredRights {
     pub(super) transfer_writer: Replica,
@@ -117,7 +117,7 @@ pub(super) struct RetiredRights {
 /// `transfer_writer` moves these rights under a separate id, whose balance becomes negative. The sum over
 /// `predecessor_ids` is then zero, so the next incarnation counts nothing twice.
 #[derive(Debug)]
-pub(in crate::proto) struct InheritedRights {
+pub(in crate::proto) struct PredecessorRights {
     /// The ids of earlier incarnations, and all transfer ids, including this one. Sorted.
     pub(super) predecessor_ids: Vec<ReplicaId>,
     pub(super) transfer_writer: Replica,
@@ -135,7 +135,7 @@ const LATE_SCAN_WINDOW: Duration = Duration::from_secs(10);
 /// The interval between scans for late transfers.
 pub(super) const LATE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-impl InheritedRights {
+impl PredecessorRights {
     pub(super) fn new(
         mut predecessor_ids: Vec<ReplicaId>,
         transfer_id: ReplicaId,
@@ -325,7 +325,7 @@ impl EscrowState {
     }
 
     /// Stores the requests of a peer. They replace its older requests for the same counters. Requests beyond
-    /// `max_bytes` or [`MAX_WANTS`] counters are dropped.
+    /// `max_bytes` or [`MAX_RIGHTS_REQUESTS`] counters are dropped.
     pub(super) fn enqueue_requests(
         &mut self,
         peer: PeerId,
@@ -336,7 +336,7 @@ impl EscrowState {
         for (levels, path) in wants {
             queue.retain(|(_, old)| *old != path);
             let queued_bytes: usize = queue.iter().map(|(_, old)| old.len()).sum();
-            if queue.len() < MAX_WANTS && queued_bytes + path.len() <= max_bytes {
+            if queue.len() < MAX_RIGHTS_REQUESTS && queued_bytes + path.len() <= max_bytes {
                 queue.push_back((levels, path));
             }
         }
@@ -420,9 +420,12 @@ mod tests {
         assert_eq!(served, [(2, 0), (2, 1), (2, 2)]);
         escrow.enqueue_requests(PeerId(1), wants(1), 0);
         assert_eq!(escrow.next_timeout(), None);
-        let many = (0..=MAX_WANTS).map(|name| (levels(1, 1), name.to_le_bytes().into()));
+        let many = (0..=MAX_RIGHTS_REQUESTS).map(|name| (levels(1, 1), name.to_le_bytes().into()));
         escrow.enqueue_requests(PeerId(1), many.collect(), usize::MAX);
-        assert_eq!(escrow.take_due_requests((usize::MAX, usize::MAX), PAUSE, PAUSE).len(), MAX_WANTS);
+        assert_eq!(
+            escrow.take_due_requests((usize::MAX, usize::MAX), PAUSE, PAUSE).len(),
+            MAX_RIGHTS_REQUESTS
+        );
     }
 
     fn path(name: u8) -> CounterPath {

@@ -101,7 +101,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(crate) fn begin_shutdown(&mut self, now: Now) {
         self.node.set_time(now);
         if self.may_have_stock() && !self.state().is_leaving() && !self.is_contested() {
-            self.inherit_all(now);
+            self.take_over_predecessors(now);
             let has_successor = self.state().inherited.is_some();
             self.begin_handover(
                 if has_successor { Leaving::ToEligiblePeers } else { Leaving::ToAnyPeer },

@@ -58,7 +58,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
-use super::state::{InheritedRights, RetiredRights};
+use super::state::{PredecessorRights, RetiredRights};
 use super::{Context, Escrow, ViewMut};
 use crate::proto::config::Config;
 use crate::proto::rights::CounterPath;
@@ -71,7 +71,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     ///
     /// The store must list both before they are used, or the next incarnation would compute a wrong sum.
     pub(crate) fn incarnation_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
-        self.state_mut().defers_listing = !self.doc().has_rights() && self.doc().gains_rights();
+        self.state_mut().defers_id_registration = !self.doc().has_rights() && self.doc().gains_rights();
         if !self.doc().has_rights() {
             return None;
         }
@@ -105,9 +105,9 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         } else if !predecessor_ids.is_empty() {
             roster.adopt_former_ids(config);
         }
-        escrow.inherited = Some(Box::new(InheritedRights::new(predecessor_ids, transfer_id, is_only_copy)));
-        self.list_ids();
-        self.inherit_all(now);
+        escrow.inherited = Some(Box::new(PredecessorRights::new(predecessor_ids, transfer_id, is_only_copy)));
+        self.register_ids();
+        self.take_over_predecessors(now);
         if self.has_clones() {
             self.reconcile_clones(now);
         }
@@ -116,18 +116,18 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Takes over the predecessors' rights at all counters whose paths are short enough for a transfer.
     ///
     /// The call is idempotent. The node repeats it, because a peer's transfer to a predecessor can arrive late.
-    pub(in crate::proto) fn inherit_all(&mut self, now: Now) {
+    pub(in crate::proto) fn take_over_predecessors(&mut self, now: Now) {
         let Some(inherited) = &mut self.state_mut().inherited else { return };
         inherited.awaits_release = false;
         let ids = inherited.predecessor_ids.clone();
         let counter_paths = self.counter_paths_of(&ids);
         for batch in self.split_into_batches(&counter_paths) {
-            self.inherit_at(batch.iter().map(|path| &path[..]).collect(), now);
+            self.take_over_at(batch.iter().map(|path| &path[..]).collect(), now);
         }
     }
 
     /// Takes over the rights of these counters. Writes nothing if the list is empty.
-    pub(super) fn inherit_at(&mut self, counter_paths: Vec<&[u8]>, now: Now) {
+    pub(super) fn take_over_at(&mut self, counter_paths: Vec<&[u8]>, now: Now) {
         // A node that was rejected as a duplicate has returned its rights to the transfer id, and must leave them there.
         // `begin_write` fails only on a frozen node. The rights then stay with the predecessors.
         let must_skip =
@@ -139,14 +139,14 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let ViewMut { escrow, state, roster, config, .. } = self.node.view_mut();
         let Some(inherited) = &mut escrow.inherited else { return };
         let (doc, _) = state.doc_and_replica();
-        let InheritedRights { predecessor_ids, transfer_writer, awaits_release, .. } = &mut **inherited;
+        let PredecessorRights { predecessor_ids, transfer_writer, awaits_release, .. } = &mut **inherited;
         // A store restored from a backup lacks the ids of later incarnations, which may have taken over the same rights.
         // The roster can still have these ids.
         let mut known_ids: Vec<ReplicaId> =
             roster.local_ids().filter(|id| *id != local_id).chain(predecessor_ids.clone()).collect();
         known_ids.sort_unstable();
         known_ids.dedup();
-        let drawn =
+        let demands =
             doc.edit_rights(transfer_writer, &counter_paths, &config.update_limits(), &mut |_, rights| {
                 // Take the smaller sum. If the sum with the roster's ids is smaller, a later incarnation has used some of the
                 // rights. If it is larger, the surplus is stranded, and moves only after an operator has confirmed that.
@@ -158,12 +158,12 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             });
         // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
         // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
-        if let Ok(Some(_)) = self.node.finish_write(drawn, now) {
+        if let Ok(Some(_)) = self.node.finish_write(demands, now) {
             self.withhold_until_durable();
         }
-        self.write_marks(now, |ViewMut { escrow, state, config, .. }| {
+        self.write_takeover_marks(now, |ViewMut { escrow, state, config, .. }| {
             let Some(inherited) = &mut escrow.inherited else { return false };
-            stage_marks(
+            stage_takeover_marks(
                 state,
                 config,
                 &inherited.predecessor_ids,
@@ -176,7 +176,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Commits one update after each call of `stage`, which returns whether more marks must follow.
     ///
     /// Marks change no balance, so peers may receive them before they are durable.
-    fn write_marks(&mut self, now: Now, mut stage: impl FnMut(ViewMut<'_>) -> bool) {
+    fn write_takeover_marks(&mut self, now: Now, mut stage: impl FnMut(ViewMut<'_>) -> bool) {
         loop {
             let has_more = stage(self.node.view_mut());
             // Stop after an error, because the same write would fail forever. A missing mark affects only the reported
@@ -189,7 +189,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
     /// Lists the ids of this node and its predecessors on the roster. If the node is retired, its successor has no other
     /// source for them.
-    pub(in crate::proto) fn list_ids(&mut self) {
+    pub(in crate::proto) fn register_ids(&mut self) {
         if self.doc().has_rights() && self.view().roster.is_enabled() {
             let predecessors =
                 self.state().inherited.iter().flat_map(|inherited| &inherited.predecessor_ids).copied();
@@ -251,15 +251,17 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             let ViewMut { state, config, .. } = self.node.view_mut();
             let (doc, _) = state.doc_and_replica();
             let batch: Vec<&[u8]> = batch.iter().map(|path| &path[..]).collect();
-            let drawn =
+            let demands =
                 doc.edit_rights(transfer_writer, &batch, &config.update_limits(), &mut |_, rights| {
                     rights.inherit(ids, local_id);
                 });
-            if let Some(update) = self.node.finish_write(drawn, now).ok()? {
+            if let Some(update) = self.node.finish_write(demands, now).ok()? {
                 moved.insert(update);
                 self.withhold_until_durable();
             }
-            self.write_marks(now, |view| stage_marks(view.state, view.config, ids, transfer_writer, &batch));
+            self.write_takeover_marks(now, |view| {
+                stage_takeover_marks(view.state, view.config, ids, transfer_writer, &batch)
+            });
         }
         Some(moved)
     }
@@ -297,7 +299,7 @@ impl<N: Deref<Target: Context>> Escrow<N> {
 ///
 /// The caller has sized the batch for one transfer per counter, and a mark is no larger than a transfer. So each update
 /// has at most one mark per counter.
-fn stage_marks(
+fn stage_takeover_marks(
     state: &mut State,
     config: &Config,
     ids: &[ReplicaId],
@@ -305,7 +307,7 @@ fn stage_marks(
     counter_paths: &[&[u8]],
 ) -> bool {
     let mut has_more = false;
-    let drawn = state.doc_mut().edit_rights(
+    let demands = state.doc_mut().edit_rights(
         transfer_writer,
         counter_paths,
         &config.update_limits(),
@@ -313,6 +315,6 @@ fn stage_marks(
             has_more |= rights.mark_inherited(ids);
         },
     );
-    debug_assert!(drawn.is_empty(), "a mark uses no rights");
+    debug_assert!(demands.is_empty(), "a mark uses no rights");
     has_more
 }

@@ -101,7 +101,7 @@ pub(super) use self::stems::Stems;
 pub(super) use self::updates::{Updates, UpdatesWriter};
 use super::config::{Config, PeerLimits};
 use super::error::{FrameError, PeerError};
-use super::rights::{Levels, MAX_WANTS};
+use super::rights::{Levels, MAX_RIGHTS_REQUESTS};
 use super::wire::vector::{self, Buckets, Rest};
 use super::wire::{Reader, Writer};
 
@@ -334,7 +334,7 @@ impl<'a> Frame<'a> {
                 writer.id(*id);
                 writer.flag(*leaving);
             }
-            Self::Want(wants) => encode_wants(wants, &mut writer),
+            Self::Want(wants) => encode_rights_requests(wants, &mut writer),
 
             Self::Part { last, bytes } => {
                 writer.flag(*last);
@@ -397,7 +397,7 @@ impl<'a> Frame<'a> {
             Kind::Abort => Self::Abort { id: from.number()?, reason: AbortReason::from_byte(from.u8()?)? },
 
             Kind::Writer => Self::Writer { id: from.id()?, leaving: from.flag()? },
-            Kind::Want => Self::Want(decode_wants(&mut from)?),
+            Kind::Want => Self::Want(decode_rights_requests(&mut from)?),
 
             Kind::Part => Self::Part { last: from.flag()?, bytes: from.rest() },
             Kind::Limits => Self::Limits(decode_limits(&mut from)?),
@@ -497,7 +497,7 @@ fn decode_writers(reader: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerEr
     Ok(writers)
 }
 
-fn encode_wants(wants: &[(Levels, &[u8])], writer: &mut Writer) {
+fn encode_rights_requests(wants: &[(Levels, &[u8])], writer: &mut Writer) {
     writer.count(wants.len());
     for (levels, counter_path) in wants {
         writer.number(levels.needed);
@@ -506,9 +506,9 @@ fn encode_wants(wants: &[(Levels, &[u8])], writer: &mut Writer) {
     }
 }
 
-fn decode_wants<'a>(reader: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
+fn decode_rights_requests<'a>(reader: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
     // The receiver decodes and keeps each path, so their number has a limit (I16).
-    let count = vector::check_limit(reader.number()?, "wants", MAX_WANTS as u64)?;
+    let count = vector::check_limit(reader.number()?, "wants", MAX_RIGHTS_REQUESTS as u64)?;
     if count == 0 {
         return Err(FrameError::Value.into());
     }

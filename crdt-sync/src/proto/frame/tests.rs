@@ -219,10 +219,10 @@ fn corrupted_frames_are_rejected_or_canonical() {
 fn rights_request_has_a_bounded_counter_count() {
     assert_eq!(decode(&[1, 18, 0]), Err(FrameError::Value.into()));
     let wants = |count| Frame::Want(vec![(levels(1, 1), &b""[..]); count]).encode();
-    assert!(decode(&wants(MAX_WANTS)).is_ok());
-    let (found, allowed) = (MAX_WANTS as u64 + 1, MAX_WANTS as u64);
+    assert!(decode(&wants(MAX_RIGHTS_REQUESTS)).is_ok());
+    let (found, allowed) = (MAX_RIGHTS_REQUESTS as u64 + 1, MAX_RIGHTS_REQUESTS as u64);
     let error = PeerError::LimitExceeded { limit: "wants", found, allowed };
-    assert_eq!(decode(&wants(MAX_WANTS + 1)), Err(error));
+    assert_eq!(decode(&wants(MAX_RIGHTS_REQUESTS + 1)), Err(error));
 }
 
 #[test]

@@ -358,7 +358,7 @@ impl SyncBarrier {
             Some(None) => return true,
             Some(Some(state)) => state,
         };
-        match host.state_of(name) {
+        match host.state_hash_of(name) {
             // A peer sends the inverted hash if its state is not durable yet.
             Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
             // The response has made the hosts open a substream, unless this host accepts no new documents.

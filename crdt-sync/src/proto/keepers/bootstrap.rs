@@ -499,8 +499,8 @@ impl Bootstrap {
         let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + UNREACHABLE_AFTER);
         match (last, reachability) {
             // The peer can have become complete during the pause.
-            (_, Reachability::Linked { comparison, is_incomplete: is_unsure }) => {
-                self.linked_peer_state(last, comparison, is_unsure && !has_just_resumed)
+            (_, Reachability::Linked { comparison, is_incomplete }) => {
+                self.linked_peer_state(last, comparison, is_incomplete && !has_just_resumed)
             }
             (_, Reachability::Passive) => PeerState::Passive,
             // C3. The next link begins another comparison.

@@ -113,7 +113,7 @@ impl Completeness {
     }
 
     /// Records that a peer has found the store older than the tombstones of the cluster.
-    pub(crate) fn mark_refused(&mut self) {
+    pub(crate) fn mark_rejected(&mut self) {
         self.bootstrap.advance(Event::Refused);
     }
 

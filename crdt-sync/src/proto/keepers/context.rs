@@ -36,7 +36,7 @@ pub(crate) trait HostContext {
     /// Visits the backlog of each host whose link has ended, with the name of that host.
     fn each_lost_link(&mut self, each: impl FnMut(&str, &mut Backlog));
     /// Opens substreams for a document with all peers that may see it.
-    fn offer(&mut self, name: &str);
+    fn open_substreams(&mut self, name: &str);
     fn dialling(&self) -> DialStatus;
     /// Returns the time since the last packet of a member whose link has ended, if the transport knows it.
     fn silence(&self, _member: &str) -> Option<Duration> {
@@ -48,7 +48,7 @@ pub(crate) trait HostContext {
     /// Returns the name of a document that the host has. A draft does not count.
     fn name_of(&self, key: &Key) -> Option<String>;
     /// Returns the state hash of a document.
-    fn state_of(&self, name: &str) -> Option<u64>;
+    fn state_hash_of(&self, name: &str) -> Option<u64>;
     fn document_count(&self) -> usize;
     /// Returns whether the host has a document, loaded or evicted. A draft does not count.
     fn has(&self, name: &str) -> bool;

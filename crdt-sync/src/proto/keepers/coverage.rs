@@ -103,7 +103,7 @@ fn lacks_documents_of_lost_links(host: &mut impl HostContext) -> bool {
 
 /// Returns whether the host has the document or the tombstone that a key of a comparison names.
 fn has_arrived(host: &mut impl HostContext, key: &Key) -> bool {
-    let state = host.name_of(key).and_then(|name| host.state_of(&name));
+    let state = host.name_of(key).and_then(|name| host.state_hash_of(&name));
     // An interrupted first transfer leaves an empty document.
     let has_document = state.is_some_and(|state| state != Machine::empty_state_hash());
     has_document

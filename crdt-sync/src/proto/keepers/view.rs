@@ -244,7 +244,7 @@ impl ClusterView {
             .chain(&self.unreached)
             .cloned()
             .collect();
-        host.input(name, |engine, now| engine.set_keepers(participants, now));
+        host.input(name, |engine, now| engine.set_replica_hosts(participants, now));
     }
 
     /// Returns whether each member supports the guarantees of version 0.1.3, and can be linked for a stability round.

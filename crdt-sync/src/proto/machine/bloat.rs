@@ -77,7 +77,8 @@ impl Machine {
     /// Describes each obstacle to garbage collection, with its remedy.
     fn describe_gc_blockers(&self) -> Vec<String> {
         let mut blockers = self.blockers();
-        blockers.extend(self.missing_keepers().into_iter().flatten().map(|name| Blocker::Away { name }));
+        blockers
+            .extend(self.missing_replica_hosts().into_iter().flatten().map(|name| Blocker::Away { name }));
         let mut obstacles: Vec<String> =
             blockers.iter().map(|blocker| format!("{blocker}, so {}", blocker.remedy())).collect();
         if let Some(round) =

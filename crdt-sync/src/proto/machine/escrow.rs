@@ -52,16 +52,16 @@ impl Context for Machine {
         self.begin_write(now)
     }
 
-    fn finish_write(&mut self, drawn: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        self.finish_write(drawn, now)
+    fn finish_write(&mut self, demands: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError> {
+        self.finish_write(demands, now)
     }
 
-    fn may_repair(&self) -> bool {
-        self.may_repair()
+    fn may_write_internally(&self) -> bool {
+        self.may_write_internally()
     }
 
-    fn progress_mark(&self) -> (u64, u64) {
-        self.progress_mark()
+    fn doc_version(&self) -> (u64, u64) {
+        self.doc_version()
     }
 
     fn store_before_sending(&mut self) {

@@ -26,7 +26,7 @@ pub(crate) struct Handover {
 /// The state of a document's stability rounds, for its host.
 #[derive(Debug)]
 pub(crate) struct StabilityNeeds {
-    /// Whether the host must name the [keepers](Machine::set_keepers).
+    /// Whether the host must name the [keepers](Machine::set_replica_hosts).
     pub(crate) keepers: bool,
     /// The members that stability rounds leave out.
     pub(crate) excused: Vec<String>,
@@ -54,7 +54,7 @@ impl Machine {
                 self.escrow_mut().relinquish_rights(now);
             }
             // Held units can become rights of an earlier incarnation, which no other host takes over.
-            self.escrow_mut().inherit_all(now);
+            self.escrow_mut().take_over_predecessors(now);
             if self.state.doc().json().is_some_and(|json| json.has_held_units()) {
                 return false;
             }
@@ -115,7 +115,7 @@ impl Machine {
         let excused = self.roster.excused.clone();
         let restored = self.roster.restored().cloned().collect();
         let departed = self.roster.members_among(departed);
-        StabilityNeeds { keepers: self.needs_keepers(), excused, restored, departed }
+        StabilityNeeds { keepers: self.needs_replica_hosts(), excused, restored, departed }
     }
 
     /// Exempts members from stability rounds. They must have no replica, and admit no client until they have one again.
@@ -138,7 +138,7 @@ impl Machine {
             Blocker::Away { name } | Blocker::OldVersion { name } => Some(name),
             _ => None,
         });
-        absent.chain(self.missing_keepers().into_iter().flatten()).collect()
+        absent.chain(self.missing_replica_hosts().into_iter().flatten()).collect()
     }
 
     fn has_written_since(&self, token: &Token) -> bool {

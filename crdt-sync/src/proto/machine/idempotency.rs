@@ -6,7 +6,7 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use super::guest_changes::MAX_RUN_BYTES;
+use super::client_changes::MAX_RUN_BYTES;
 use crate::proto::time::Now;
 
 impl Machine {
@@ -17,7 +17,7 @@ impl Machine {
             return;
         };
         // A fragment can have a value without the change that replaced it.
-        if self.state.has_old_fragment() || !self.may_repair() {
+        if self.state.has_old_fragment() || !self.may_write_internally() {
             self.last_dedup_counts = None;
             return;
         }
@@ -44,12 +44,12 @@ impl Machine {
         let has_work = json.has_held_units()
             || json.has_open_deliveries()
             || json.repeats() > 0 && !json.repair_repeats(&json.context(), 1).is_empty();
-        has_work && self.may_repair()
+        has_work && self.may_write_internally()
     }
 
     /// Stages some releases or deduplications for causally stable requests. Returns whether there are any.
     pub(super) fn stage_stable_requests(&mut self, stable: &CausalContext, limit: usize) -> bool {
-        self.may_repair()
+        self.may_write_internally()
             && (self.state.doc_mut().stage_json(&|json| json.release_units(stable, limit))
                 || self.state.doc_mut().stage_json(&|json| json.repair_repeats(stable, limit)))
     }

@@ -90,7 +90,7 @@ impl Machine {
         let generation = Some(self.state.generation());
         let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked_generation != generation);
         // A fragment may contain only a part of the winning run.
-        if !is_due || self.state.has_old_fragment() || !self.may_repair() {
+        if !is_due || self.state.has_old_fragment() || !self.may_write_internally() {
             return;
         }
         let Some(repair) = &mut self.migrations else { return };

@@ -474,7 +474,7 @@ impl Machine {
             }
             Frame::Want(wants) => {
                 peer.mark_urgent(now.mono);
-                self.escrow_mut().handle_wants(id, wants, now)?;
+                self.escrow_mut().handle_rights_requests(id, wants, now)?;
             }
             frame => return self.handle_vector_frame(id, frame, now),
         }

@@ -71,7 +71,9 @@ impl Machine {
         Some(Pending {
             bytes,
             since: since.max(peer.relay.connected_at),
-            is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || blocks_peer && bytes > 0,
+            is_urgent: now < peer.urgent_until
+                || !queue.rights_requests.is_empty()
+                || blocks_peer && bytes > 0,
             is_guess: !peer.is_live(),
             has_vector_request: self.has_vector_request(id),
         })

@@ -23,7 +23,7 @@ use crate::proto::checked::GuestKey;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{RightsDemand, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
-use crate::proto::escrow::InheritedRights;
+use crate::proto::escrow::PredecessorRights;
 use crate::proto::event::Event;
 use crate::proto::peer::Role;
 use crate::proto::state::Writer;
@@ -252,7 +252,7 @@ impl Machine {
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
         // If this member is retired, its successor takes over the rights of only those ids that the roster lists.
         if self.state.replica() != earlier_id {
-            self.escrow_mut().list_ids();
+            self.escrow_mut().register_ids();
         }
         // The state has read the wall clock, and may have found a step back.
         self.emit_clock_step();
@@ -305,7 +305,7 @@ impl Machine {
 /// never copied or stored (I7).
 pub(crate) struct ParkedWriter {
     writer: Writer,
-    inherited: Option<Box<InheritedRights>>,
+    inherited: Option<Box<PredecessorRights>>,
 }
 
 impl Machine {

@@ -6,13 +6,13 @@
 //! A host pushes a changed tombstone to all its peers. The comparison finds any missed tombstones, as it does for
 //! documents.
 
-use super::mux::{CloseReason, Terms, TombstoneReport};
+use super::mux::{CloseReason, SubstreamParams, TombstoneReport};
 use super::policy::{self, LinkContext, tombstone_report};
 use crate::proto::digest::Key;
 use crate::proto::tombstones::paired_key;
 
 /// Returns whether the peer's terms name the same deletions as this host, so that a substream may begin.
-pub(crate) fn has_same_deletions(link: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
+pub(crate) fn has_same_deletions(link: &mut impl LinkContext, name: &str, theirs: SubstreamParams) -> bool {
     let key = link.key_of(name);
     !link.mux(|mux| mux.shares_deletions())
         || link.tombstones(|tombstones| tombstones.record(&key).deletions_hash()) == theirs.deletions

@@ -12,7 +12,7 @@ use std::time::Duration;
 use self::comparison::{compare_all, handle_digests, handle_ranges, open_differing, send_fence};
 use super::backlog::{Backlog, STALL_TIMEOUT};
 use super::mux::notes::Note;
-use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, Terms, TombstoneReport};
+use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, SubstreamParams, TombstoneReport};
 use crate::proto::digest::{Digest, Key, Range};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
@@ -50,8 +50,8 @@ pub(crate) trait LinkContext {
     /// Returns the digests of the visible documents among these, sorted.
     fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest>;
     /// Returns `None` if the host lacks the document, or if the peer may not see it.
-    fn terms(&self, name: &str) -> Option<Terms>;
-    fn state_of(&self, name: &str) -> Option<u64>;
+    fn params(&self, name: &str) -> Option<SubstreamParams>;
+    fn state_hash_of(&self, name: &str) -> Option<u64>;
     /// Returns the names of the documents in memory.
     fn loaded(&self) -> Vec<String>;
     /// Makes the next change of a loaded document call [`on_change`] for each link.
@@ -75,7 +75,7 @@ pub(crate) enum Action<'a, P> {
     Nothing,
     /// Load the document if [`admit`](super::eviction::admit) allows it, and call [`Mux::begin`]. Otherwise close the
     /// substream.
-    Attach(Arc<str>, Terms),
+    Attach(Arc<str>, SubstreamParams),
     /// Pass the data to the engine of this peer.
     Deliver(P, Payload<'a>),
     /// Call [`Mux::resume`] after [`RESUME_AFTER`].
@@ -186,8 +186,8 @@ pub(crate) fn handle<'a, H: LinkContext>(
 
 /// Opens a substream, if this host has the document and the peer may see it.
 pub(crate) fn open(link: &mut impl LinkContext, name: &str) {
-    if let Some(terms) = link.terms(name) {
-        link.mux(|mux| mux.open(name, terms));
+    if let Some(params) = link.params(name) {
+        link.mux(|mux| mux.open(name, params));
     }
 }
 
@@ -240,24 +240,24 @@ pub(crate) fn open_for_copy<H: LinkContext>(
     name: &str,
     early_data: impl FnOnce(&H) -> Option<Vec<u8>>,
 ) {
-    let Some(terms) = link.terms(name) else { return };
+    let Some(params) = link.params(name) else { return };
     let pending = link.mux(|mux| {
-        mux.open(name, terms);
+        mux.open(name, params);
         mux.prioritise(name);
         mux.pending_open(name)
     });
     if let Some(number) = pending
         && let Some(bytes) = early_data(link)
-        && let Some(terms) = link.terms(name)
+        && let Some(params) = link.params(name)
     {
-        link.mux(|mux| mux.send_early(name, (number, terms.deletions), &bytes));
+        link.mux(|mux| mux.send_early(name, (number, params.deletions), &bytes));
     }
 }
 
 /// Opens a substream for a changed document, if the peer has the document.
 pub(crate) fn on_change(link: &mut impl LinkContext, name: &str) {
-    if let Some(terms) = link.terms(name) {
-        link.mux(|mux| mux.open_if_shared(name, terms));
+    if let Some(params) = link.params(name) {
+        link.mux(|mux| mux.open_if_shared(name, params));
     }
 }
 
@@ -266,7 +266,7 @@ pub(crate) fn connect<'a, H: LinkContext>(
     link: &mut H,
     document: &str,
     (peer, name): (PeerId, &'a str),
-    ours: Terms,
+    ours: SubstreamParams,
 ) -> impl FnOnce(&mut Machine, Now) + use<'a, H> {
     let key = link.key_of(document);
     let (activity, keeps_all) = link.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
@@ -309,7 +309,7 @@ pub(crate) fn track(
     let now = link.now();
     if let Some((peer, has_all)) = measured {
         link.backlog(|backlog| backlog.update_lag(key, &peer, has_all, now));
-    } else if new_updates > 0 && link.mux(|mux| mux.peer_accepts(name)) && link.terms(name).is_some() {
+    } else if new_updates > 0 && link.mux(|mux| mux.peer_accepts(name)) && link.params(name).is_some() {
         link.backlog(|backlog| backlog.record_updates(key, new_updates, now));
     }
 }
@@ -327,8 +327,8 @@ pub(crate) fn drain_backlog(link: &mut impl LinkContext) {
         return;
     }
     for key in link.backlog(|backlog| backlog.awaited().collect::<Vec<_>>()) {
-        match link.name_of(&key).and_then(|name| Some((link.terms(&name)?, name))) {
-            Some((terms, name)) => link.mux(|mux| mux.open(&name, terms)),
+        match link.name_of(&key).and_then(|name| Some((link.params(&name)?, name))) {
+            Some((params, name)) => link.mux(|mux| mux.open(&name, params)),
             None => link.backlog(|backlog| backlog.mark_delivered(&key)),
         }
     }
@@ -351,7 +351,7 @@ fn flush_tombstones(link: &mut impl LinkContext) {
 
 /// Returns this host's tombstone of a document, which can be empty.
 pub(super) fn tombstone_report(link: &impl LinkContext, key: Key, name: Option<&str>) -> TombstoneReport {
-    let has_document = link.name_of(&key).is_some_and(|name| link.terms(&name).is_some());
+    let has_document = link.name_of(&key).is_some_and(|name| link.params(&name).is_some());
     let record = link.tombstones(|tombstones| tombstones.record(&key));
     TombstoneReport { key, name: name.map(str::to_owned), has_document, record }
 }
@@ -436,7 +436,7 @@ fn restart_substreams(link: &mut impl LinkContext) {
         return;
     }
     for (name, _) in link.mux(|mux| mux.substreams()) {
-        if let Some(state) = link.state_of(&name)
+        if let Some(state) = link.state_hash_of(&name)
             && let Some(peer) = link.mux(|mux| mux.release(&name, CloseReason::Idle(state)))
         {
             link.detach(peer);
@@ -492,7 +492,7 @@ fn on_hello(link: &mut impl LinkContext) {
     }
     // The peer may not have these documents yet, so it must learn which ones are in use.
     for name in &loaded {
-        if link.terms(name).is_some_and(|terms| terms.is_used) {
+        if link.params(name).is_some_and(|params| params.is_used) {
             open(link, name);
         }
     }
@@ -522,7 +522,7 @@ fn record_new(link: &mut impl LinkContext, keys: &[Key]) {
 fn record_open(link: &mut impl LinkContext, name: &str) {
     if link.mux(|mux| mux.keeps_all())
         || link.backlog(|backlog| backlog.is_compared())
-        || link.terms(name).is_none()
+        || link.params(name).is_none()
     {
         return;
     }
@@ -544,7 +544,7 @@ fn handle_close<'a, H: LinkContext>(
 ) -> Action<'a, H::Peer> {
     let key = link.key_of(&name);
     let now = link.now();
-    let state = link.state_of(&name);
+    let state = link.state_hash_of(&name);
     let reason = match reason {
         // Version 0.1.1 gives a hello only ten seconds, also on a busy link.
         CloseReason::Fault(OLD_HELLO_TIMEOUT) => CloseReason::Later,
@@ -578,15 +578,15 @@ fn handle_close<'a, H: LinkContext>(
             open(link, &name);
             return Action::Nothing;
         }
-        CloseReason::Absent if !link.mux(|mux| mux.peer_accepts(&name)) || link.terms(&name).is_none() => {
+        CloseReason::Absent if !link.mux(|mux| mux.peer_accepts(&name)) || link.params(&name).is_none() => {
             link.backlog(|backlog| backlog.forget(&key, now));
         }
         CloseReason::Idle(_) | CloseReason::Absent => {
             link.backlog(|backlog| backlog.mark_rejected(&key, now))
         }
         CloseReason::Later => {
-            if let Some(terms) = link.terms(&name) {
-                link.mux(|mux| mux.defer(&name, terms));
+            if let Some(params) = link.params(&name) {
+                link.mux(|mux| mux.defer(&name, params));
             }
             return Action::Resume;
         }
@@ -604,7 +604,7 @@ fn handle_close<'a, H: LinkContext>(
 fn watch_from(link: &mut impl LinkContext, name: &str, state: u64) {
     link.watch(name);
     // An update that came before this line opens no substream by itself.
-    if link.state_of(name) != Some(state) {
+    if link.state_hash_of(name) != Some(state) {
         on_change(link, name);
     }
 }

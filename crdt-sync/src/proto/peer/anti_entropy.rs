@@ -87,9 +87,9 @@ mod tests {
     #[test]
     fn intervals_spread_over_half_to_one_and_a_half() {
         let mut rng = ChaCha12Rng::seed_from_u64(2);
-        let drawn: Vec<u128> =
+        let demands: Vec<u128> =
             (0..1000).map(|_| jittered(Duration::from_secs(1), &mut rng).as_millis()).collect();
-        assert!(drawn.iter().all(|ms| (500..=1_500).contains(ms)));
-        assert!(drawn.iter().any(|ms| *ms < 600) && drawn.iter().any(|ms| *ms > 1_400));
+        assert!(demands.iter().all(|ms| (500..=1_500).contains(ms)));
+        assert!(demands.iter().any(|ms| *ms < 600) && demands.iter().any(|ms| *ms > 1_400));
     }
 }

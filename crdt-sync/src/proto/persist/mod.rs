@@ -16,7 +16,7 @@
 //! - An update that moves or uses rights of a bounded counter leaves the node only after it is durable (I18).
 
 mod batch;
-mod head;
+mod header;
 #[cfg(all(feature = "quic", feature = "redb"))]
 mod outline;
 pub(in crate::proto) mod snapshot;
@@ -28,7 +28,7 @@ use std::sync::Arc;
 use crdt_core::clock::CausalContext;
 
 pub use self::batch::{Batch, Record, Snapshot, Stored};
-pub(super) use self::head::Header;
+pub(super) use self::header::Header;
 use super::config::{CAN_BE_MEMBER, Config};
 use super::log::{Log, Position, Update};
 use super::wire::vector;

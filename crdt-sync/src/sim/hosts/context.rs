@@ -98,8 +98,8 @@ impl<T: Wire> HostContext for Host<T> {
         }
     }
 
-    fn offer(&mut self, name: &str) {
-        Host::offer(self, name);
+    fn open_substreams(&mut self, name: &str) {
+        Host::open_substreams(self, name);
     }
 
     fn dialling(&self) -> DialStatus {
@@ -130,7 +130,7 @@ impl<T: Wire> HostContext for Host<T> {
         self.loaded.contains_key(name) || self.evicted.contains_key(name)
     }
 
-    fn state_of(&self, name: &str) -> Option<u64> {
+    fn state_hash_of(&self, name: &str) -> Option<u64> {
         self.engine(name).map(Machine::state_hash).or_else(|| Some(self.evicted.get(name)?.state))
     }
 

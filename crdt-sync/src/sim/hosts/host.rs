@@ -349,7 +349,7 @@ impl<T: Wire> Host<T> {
     }
 
     /// Opens substreams for a document with all peers that may see it.
-    pub(super) fn offer(&mut self, name: &str) {
+    pub(super) fn open_substreams(&mut self, name: &str) {
         self.each_link(|link| policy::open(link, name));
     }
 
@@ -393,7 +393,7 @@ impl<T: Wire> Host<T> {
             loaded.open_count += u64::from(is_clustered);
             let is_first_use = loaded.open_count <= 1;
             if is_first_use && needs_peers_at_once(loaded.machine.erased()) {
-                self.offer(name);
+                self.open_substreams(name);
             } else if is_first_use {
                 self.each_link(|link| policy::open_for_use(link, name));
             }
@@ -514,7 +514,7 @@ impl<T: Wire> Host<T> {
         {
             OfferScope::Nobody => {}
             OfferScope::Holders => self.each_link(|link| policy::on_change(link, name)),
-            OfferScope::Everybody => self.offer(name),
+            OfferScope::Everybody => self.open_substreams(name),
         }
         if let Some(is_urgent) = store {
             self.commit_soon(is_urgent);
@@ -540,9 +540,9 @@ impl<T: Wire> Host<T> {
 
     fn evict_if_idle(&mut self, document: &Arc<str>) {
         let name = &**document;
-        if !self.is_clustered() && self.engine(name).is_some_and(Machine::needs_keepers) {
+        if !self.is_clustered() && self.engine(name).is_some_and(Machine::needs_replica_hosts) {
             // A plain host knows only the members that have exchanged the document.
-            self.input(name, |machine, now| machine.set_keepers(Vec::new(), now));
+            self.input(name, |machine, now| machine.set_replica_hosts(Vec::new(), now));
         }
         let (usage, _) = idle::sweep(self, document, |host| host.usage(name));
         let Some(engine) = self.loaded.get_mut(name).map(|loaded| loaded.machine.erased_mut()) else {
@@ -630,7 +630,7 @@ impl<T: Wire> Host<T> {
 
     fn commit_document(&mut self, name: &str) {
         let mut store = self.disk.store.clone();
-        if self.engine(name).is_some_and(|engine| engine.escrow().needs_listing()) {
+        if self.engine(name).is_some_and(|engine| engine.escrow().needs_id_registration()) {
             self.input(name, |engine, now| {
                 inherit(engine, &mut store, (name, true), now).expect(NO_DISK_FAULTS)
             });

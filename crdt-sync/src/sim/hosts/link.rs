@@ -16,7 +16,7 @@ use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::deletion;
-use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
+use crate::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
 use crate::proto::multidoc::output::take_turn;
 use crate::proto::multidoc::policy::{self, Action, LinkContext, Metadata, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::tombstones::Tombstones;
@@ -170,7 +170,7 @@ impl<T: Wire> HostLink<'_, T> {
         let now = self.host.now.mono;
         match action {
             Action::Nothing => {}
-            Action::Attach(name, remote_terms) => self.attach(&name, remote_terms),
+            Action::Attach(name, remote_params) => self.attach(&name, remote_params),
             Action::Deliver(peer, payload) => {
                 let Some((_, name)) = self.host.substreams.get(&peer).cloned() else { return Ok(()) };
                 self.host.confirmations += u64::from(payload.is_confirmation());
@@ -220,7 +220,7 @@ impl<T: Wire> HostLink<'_, T> {
         }
     }
 
-    fn attach(&mut self, name: &str, remote_terms: Terms) {
+    fn attach(&mut self, name: &str, remote_params: SubstreamParams) {
         let host = &*self.host;
         let key = self.key_of(name);
         let link = &host.links[&self.to];
@@ -230,7 +230,7 @@ impl<T: Wire> HostLink<'_, T> {
             self.link().mux.close(name, CloseReason::Absent);
             return;
         }
-        if !deletion::has_same_deletions(self, name, remote_terms) {
+        if !deletion::has_same_deletions(self, name, remote_params) {
             return deletion::decline(self, name);
         }
         if let Err(reason) = run(self.host.find_or_load(name)) {
@@ -238,13 +238,13 @@ impl<T: Wire> HostLink<'_, T> {
             return;
         }
         let peer = self.host.new_peer();
-        let Some(terms) = self.local_terms(name) else { return };
-        self.link().is_read_only = remote_terms.is_read_only;
-        if self.link().mux.begin(name, terms, peer) {
+        let Some(params) = self.local_params(name) else { return };
+        self.link().is_read_only = remote_params.is_read_only;
+        if self.link().mux.begin(name, params, peer) {
             self.host.substreams.insert(peer, (self.to, name.to_owned()));
             deletion::on_substream_open(self, name);
             let peer_name = self.link().name.clone();
-            let connect = policy::connect(self, name, (peer, &peer_name), terms);
+            let connect = policy::connect(self, name, (peer, &peer_name), params);
             let has_same_role = self.link().mux.peer_keeps_all() == Some(self.host.settings.keeps_all);
             let takes_share = has_same_role && self.peer_holds(name);
             self.host.input(name, |machine, now| {
@@ -257,11 +257,11 @@ impl<T: Wire> HostLink<'_, T> {
     }
 
     /// Returns this side's terms for a substream, whether or not the name is placed on the peer.
-    fn local_terms(&self, name: &str) -> Option<Terms> {
+    fn local_params(&self, name: &str) -> Option<SubstreamParams> {
         let is_used = self.host.is_open(name);
         let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
         let is_read_only = self.host.settings.readers.contains(&self.to);
-        self.host.has(name).then_some(Terms { is_used, is_struct: true, is_read_only, deletions })
+        self.host.has(name).then_some(SubstreamParams { is_used, is_struct: true, is_read_only, deletions })
     }
 
     /// Returns the state hash for anti-entropy. It is inverted until the state is durable, because a peer treats an
@@ -269,7 +269,7 @@ impl<T: Wire> HostLink<'_, T> {
     fn compared_hash(&self, name: &str) -> Option<u64> {
         match self.host.engine(name) {
             Some(engine) if !engine.is_stored() => Some(!engine.state_hash()),
-            _ => self.state_of(name),
+            _ => self.state_hash_of(name),
         }
     }
 
@@ -329,13 +329,13 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
         visible.filter_map(|(key, name)| Some((*key, self.compared_hash(name)?))).collect()
     }
 
-    fn terms(&self, name: &str) -> Option<Terms> {
-        let terms = self.local_terms(name)?;
-        self.may_see(name).then_some(terms)
+    fn params(&self, name: &str) -> Option<SubstreamParams> {
+        let params = self.local_params(name)?;
+        self.may_see(name).then_some(params)
     }
 
-    fn state_of(&self, name: &str) -> Option<u64> {
-        self.host.state_of(name)
+    fn state_hash_of(&self, name: &str) -> Option<u64> {
+        self.host.state_hash_of(name)
     }
 
     fn loaded(&self) -> Vec<String> {

@@ -11,7 +11,7 @@ use super::{Content, Elements, Label, NONE, Part, Tree};
 use crate::clock::CausalContext;
 use crate::codec::Writer;
 use crate::codec::front::front_encode;
-use crate::codec::head::encode_runs;
+use crate::codec::header::encode_runs;
 use crate::codec::pieces::{Level, ReplicaTable, encode_start, zigzag};
 use crate::codec::v6::{
     BASE_BUDGET, BUDGET_PER_BYTE, ENTRY, FIELD, ITEM, KEY, KNOWN_KEY, LONG_NAME, MIN_STEM_DEPTH, NAME,

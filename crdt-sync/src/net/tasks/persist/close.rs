@@ -97,7 +97,7 @@ fn write_named(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
 fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
     let engine: &mut Machine = &mut *document.engine.write();
     engine.persist_failed(hub.now());
-    if engine.escrow().needs_listing()
+    if engine.escrow().needs_id_registration()
         && let Err(error) = inherit(engine, store, (&document.name, document.is_struct), hub.now())
     {
         tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");

@@ -40,7 +40,7 @@ pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result
             update_health(hub, None);
         }
     }
-    if Machine::escrow(&*lock(hub, document)?).needs_listing() {
+    if Machine::escrow(&*lock(hub, document)?).needs_id_registration() {
         record_incarnation(hub, document).await?;
     }
     let is_roster_only = document.is_root() && !hub.has_root;

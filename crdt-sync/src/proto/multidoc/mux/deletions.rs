@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::frame::Frame;
 use super::notes::Note;
-use super::{CloseReason, Mux, MuxEvent, Terms};
+use super::{CloseReason, Mux, MuxEvent, SubstreamParams};
 use crate::proto::digest::{Key, Range};
 use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
@@ -154,8 +154,8 @@ impl<P: Clone> Mux<P> {
     }
 
     /// Returns terms that the peer can read.
-    pub(super) fn compatible_terms(&self, terms: Terms) -> Terms {
-        if self.shares_deletions() { terms } else { Terms { deletions: 0, ..terms } }
+    pub(super) fn compatible_params(&self, params: SubstreamParams) -> SubstreamParams {
+        if self.shares_deletions() { params } else { SubstreamParams { deletions: 0, ..params } }
     }
 
     pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> Result<MuxEvent<'a, P>, PeerError> {

@@ -20,8 +20,8 @@ const MAX_ITEMS: usize = 4 * MAX_PER_FRAME;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
     Hello { keeps_all: bool },
-    Open { number: u64, terms: Terms, name: &'a str },
-    Accept { number: u64, terms: Terms },
+    Open { number: u64, params: SubstreamParams, name: &'a str },
+    Accept { number: u64, params: SubstreamParams },
     Close { number: u64, reason: CloseReason<'a> },
     Inner { number: u64, bytes: &'a [u8] },
     Datagram { number: u64, bytes: &'a [u8] },
@@ -38,7 +38,7 @@ pub(super) enum Frame<'a> {
 
 /// The parameters that one side announces when it opens or accepts a substream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct SubstreamParams {
     /// An application uses the document on the sending side.
     pub(crate) is_used: bool,
     /// The type of the document is a struct, so that other hosts can keep it without the type.
@@ -49,7 +49,7 @@ pub(crate) struct Terms {
     pub(crate) deletions: u64,
 }
 
-impl Terms {
+impl SubstreamParams {
     fn write(self, writer: &mut Writer) {
         let flags = u8::from(self.is_used) | u8::from(self.is_struct) << 1 | u8::from(self.is_read_only) << 2;
         writer.u8(flags | u8::from(self.deletions != 0) << 3);
@@ -93,16 +93,16 @@ impl<'a> Frame<'a> {
                 writer.u8(VERSION);
                 writer.flag(*keeps_all);
             }
-            Self::Open { number, terms, name } => {
+            Self::Open { number, params, name } => {
                 writer.u8(2);
                 writer.number(*number);
-                terms.write(&mut writer);
+                params.write(&mut writer);
                 writer.raw(name.as_bytes());
             }
-            Self::Accept { number, terms } => {
+            Self::Accept { number, params } => {
                 writer.u8(3);
                 writer.number(*number);
-                terms.write(&mut writer);
+                params.write(&mut writer);
             }
             Self::Close { number, reason } => {
                 writer.u8(4);
@@ -164,10 +164,10 @@ impl<'a> Frame<'a> {
             },
             2 => Self::Open {
                 number: from.number()?,
-                terms: Terms::read(&mut from)?,
+                params: SubstreamParams::read(&mut from)?,
                 name: parse_name(from.rest())?,
             },
-            3 => Self::Accept { number: from.number()?, terms: Terms::read(&mut from)? },
+            3 => Self::Accept { number: from.number()?, params: SubstreamParams::read(&mut from)? },
             4 => Self::Close { number: from.number()?, reason: CloseReason::read(&mut from)? },
             5 => Self::Inner { number: from.number()?, bytes: from.rest() },
             6 => Self::Datagram { number: from.number()?, bytes: from.rest() },

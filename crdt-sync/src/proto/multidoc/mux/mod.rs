@@ -46,7 +46,7 @@ use std::time::Duration;
 use self::deletions::Deletions;
 pub(crate) use self::deletions::TombstoneReport;
 use self::frame::Frame;
-pub(crate) use self::frame::{CloseReason, Terms};
+pub(crate) use self::frame::{CloseReason, SubstreamParams};
 use self::notes::{Note, Notes};
 use self::outbox::Outbox;
 pub(crate) use self::probes::PROBE_TTL;
@@ -86,7 +86,7 @@ pub(crate) struct Mux<P> {
     /// The documents that the peer has, as far as it keeps only some.
     shared: BTreeSet<Arc<str>>,
     /// Documents to compare when other comparisons have ended.
-    deferred: BTreeMap<Arc<str>, Terms>,
+    deferred: BTreeMap<Arc<str>, SubstreamParams>,
     /// The number of substreams that only compare documents.
     comparing: usize,
     /// The adaptive limit for `comparing`. It drops to half of that count when a side lacks memory, and grows by one
@@ -139,7 +139,7 @@ pub(crate) enum MuxEvent<'a, P> {
     Sync(u64),
     /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
-    Opened(Arc<str>, Terms),
+    Opened(Arc<str>, SubstreamParams),
     /// Pass the frame to the engine.
     Frame(P, &'a [u8]),
     /// Pass the frame to the engine. It came in parts.
@@ -186,33 +186,33 @@ impl<P: Clone> Mux<P> {
 
     /// Opens a substream for a document, unless one exists or the peer is not a host. If the existing one is closing,
     /// another one follows.
-    pub(crate) fn open(&mut self, name: &str, terms: Terms) {
+    pub(crate) fn open(&mut self, name: &str, params: SubstreamParams) {
         if self.peer_keeps_all.is_none() {
             return;
         }
         if let Some(substream) = self.substreams.get_mut(name) {
-            substream.is_used |= terms.is_used;
+            substream.is_used |= params.is_used;
             // A side that has not responded yet may be about to decline.
             if substream.ours != HalfState::Open || substream.theirs == HalfState::Closed {
-                substream.reopen = Some(terms);
+                substream.reopen = Some(params);
             }
             return;
         }
         let name: Arc<str> = name.into();
-        if !terms.is_used && self.comparing >= self.window && !self.is_expedited(&name) {
-            self.deferred.insert(name, terms);
+        if !params.is_used && self.comparing >= self.window && !self.is_expedited(&name) {
+            self.deferred.insert(name, params);
             return;
         }
         let number = self.next_number;
         self.next_number += 2;
-        self.add(name.clone(), Substream::new(number, HalfState::Open, HalfState::Unopened, terms));
-        self.send(&Frame::Open { number, terms: self.compatible_terms(terms), name: &name });
+        self.add(name.clone(), Substream::new(number, HalfState::Open, HalfState::Unopened, params));
+        self.send(&Frame::Open { number, params: self.compatible_params(params), name: &name });
     }
 
     /// Opens a substream for a document that has changed, if the peer has the document.
-    pub(crate) fn open_if_shared(&mut self, name: &str, terms: Terms) {
+    pub(crate) fn open_if_shared(&mut self, name: &str, params: SubstreamParams) {
         if self.peer_accepts(name) {
-            self.open(name, terms);
+            self.open(name, params);
         }
     }
 
@@ -279,7 +279,7 @@ impl<P: Clone> Mux<P> {
 
     /// Takes part in a substream that the peer opened or accepted. Returns `false` if it has ended
     /// meanwhile. The driver connects the engine afterwards.
-    pub(crate) fn begin(&mut self, name: &str, terms: Terms, peer: P) -> bool {
+    pub(crate) fn begin(&mut self, name: &str, params: SubstreamParams, peer: P) -> bool {
         self.mark_shared(name);
         let Some(substream) = self.substreams.get_mut(name) else { return false };
         if substream.ours == HalfState::Closed
@@ -292,9 +292,9 @@ impl<P: Clone> Mux<P> {
         substream.reopen = None;
         if substream.ours == HalfState::Unopened {
             substream.ours = HalfState::Open;
-            substream.is_used |= terms.is_used;
+            substream.is_used |= params.is_used;
             let number = substream.number;
-            self.send(&Frame::Accept { number, terms: self.compatible_terms(terms) });
+            self.send(&Frame::Accept { number, params: self.compatible_params(params) });
         }
         true
     }
@@ -360,16 +360,16 @@ impl<P: Clone> Mux<P> {
             Frame::Members(names) => Ok(MuxEvent::Members(names)),
             Frame::Sync(number) => Ok(MuxEvent::Sync(number)),
             Frame::Synced(number) => Ok(self.handle_synced(number)),
-            Frame::Open { number, terms, name } => self.handle_open(number, terms, name),
-            Frame::Accept { number, terms } => {
+            Frame::Open { number, params, name } => self.handle_open(number, params, name),
+            Frame::Accept { number, params } => {
                 let (name, substream) = self.substream(number, "accept")?;
                 if substream.theirs != HalfState::Unopened {
                     return Err(PeerError::Unexpected { frame: "accept" });
                 }
                 substream.theirs = HalfState::Open;
-                substream.is_used |= terms.is_used;
+                substream.is_used |= params.is_used;
                 Ok(if substream.ours == HalfState::Open {
-                    MuxEvent::Opened(name, terms)
+                    MuxEvent::Opened(name, params)
                 } else {
                     MuxEvent::Nothing
                 })
@@ -386,7 +386,7 @@ impl<P: Clone> Mux<P> {
     fn handle_open<'a>(
         &mut self,
         number: u64,
-        terms: Terms,
+        params: SubstreamParams,
         name: &str,
     ) -> Result<MuxEvent<'a, P>, PeerError> {
         let is_theirs = number % 2 != self.next_number % 2;
@@ -395,12 +395,12 @@ impl<P: Clone> Mux<P> {
         }
         let Some((name, substream)) = self.substreams.get_key_value(name) else {
             let name: Arc<str> = name.into();
-            self.add(name.clone(), Substream::new(number, HalfState::Unopened, HalfState::Open, terms));
+            self.add(name.clone(), Substream::new(number, HalfState::Unopened, HalfState::Open, params));
             if self.substreams.len() > MAX_SUBSTREAMS {
                 self.close(&name, CloseReason::Later);
                 return Ok(MuxEvent::Nothing);
             }
-            return Ok(MuxEvent::Opened(name, terms));
+            return Ok(MuxEvent::Opened(name, params));
         };
         if substream.theirs != HalfState::Unopened {
             return Err(PeerError::Unexpected { frame: "open" });
@@ -410,8 +410,8 @@ impl<P: Clone> Mux<P> {
         let Some(substream) = self.substreams.get_mut(&name) else { return Ok(MuxEvent::Nothing) };
         substream.alias = Some(number);
         substream.theirs = HalfState::Open;
-        substream.is_used |= terms.is_used;
-        Ok(if substream.ours == HalfState::Open { MuxEvent::Opened(name, terms) } else { MuxEvent::Nothing })
+        substream.is_used |= params.is_used;
+        Ok(if substream.ours == HalfState::Open { MuxEvent::Opened(name, params) } else { MuxEvent::Nothing })
     }
 
     fn handle_inner<'a>(&mut self, number: u64, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
@@ -492,32 +492,32 @@ impl<P: Clone> Mux<P> {
         if substream.is_declined {
             // The next document would find no capacity either, so leave the retry to a timer or the end of another
             // substream.
-            if let Some(terms) = substream.reopen {
-                self.deferred.insert(name.into(), terms);
+            if let Some(params) = substream.reopen {
+                self.deferred.insert(name.into(), params);
             }
             return;
         }
         self.window = (self.window + 1).min(MAX_COMPARED);
-        if let Some(terms) = substream.reopen {
-            self.open(name, terms);
+        if let Some(params) = substream.reopen {
+            self.open(name, params);
         }
         self.resume();
     }
 
     /// Defers a document because one side has no capacity for it, and shrinks the window. It is reopened when another
     /// substream has ended.
-    pub(crate) fn defer(&mut self, name: &str, terms: Terms) {
+    pub(crate) fn defer(&mut self, name: &str, params: SubstreamParams) {
         self.window = (self.comparing / 2).max(1);
-        self.deferred.insert(name.into(), terms);
+        self.deferred.insert(name.into(), params);
     }
 
     /// Opens deferred substreams, as far as the window allows.
     pub(crate) fn resume(&mut self) {
         while self.comparing < self.window
-            && let Some((next, terms)) = self.deferred.pop_first()
+            && let Some((next, params)) = self.deferred.pop_first()
         {
-            self.open(&next, terms);
-            if terms.is_used {
+            self.open(&next, params);
+            if params.is_used {
                 // A substream in use does not count against the window, so the loop would open all of them.
                 break;
             }

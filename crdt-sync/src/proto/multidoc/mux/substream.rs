@@ -1,6 +1,6 @@
 //! The state of one substream.
 
-use super::frame::{Frame, Terms};
+use super::frame::{Frame, SubstreamParams};
 
 pub(super) struct Substream<P> {
     /// The number of this side, or that of the peer if only the peer opened the substream.
@@ -32,7 +32,7 @@ pub(super) struct Substream<P> {
     /// Whether the substream counts as a comparison.
     pub(super) is_comparison: bool,
     /// The terms with which to reopen the substream after it has closed.
-    pub(super) reopen: Option<Terms>,
+    pub(super) reopen: Option<SubstreamParams>,
 }
 
 /// The state of one direction of a substream.
@@ -44,7 +44,7 @@ pub(super) enum HalfState {
 }
 
 impl<P> Substream<P> {
-    pub(super) fn new(number: u64, ours: HalfState, theirs: HalfState, terms: Terms) -> Self {
+    pub(super) fn new(number: u64, ours: HalfState, theirs: HalfState, params: SubstreamParams) -> Self {
         Self {
             number,
             alias: None,
@@ -59,9 +59,9 @@ impl<P> Substream<P> {
             parts: Vec::new(),
             early: None,
             has_sent_early: false,
-            deletions: terms.deletions,
-            is_used: terms.is_used,
-            is_comparison: !terms.is_used,
+            deletions: params.deletions,
+            is_used: params.is_used,
+            is_comparison: !params.is_used,
             reopen: None,
         }
     }

@@ -5,7 +5,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 
-const USED: Terms = Terms { is_used: true, is_struct: false, is_read_only: false, deletions: 0 };
+const USED: SubstreamParams =
+    SubstreamParams { is_used: true, is_struct: false, is_read_only: false, deletions: 0 };
 
 /// One side of a link. A substream is identified by a number that no other one has.
 struct Side {
@@ -130,9 +131,9 @@ fn both_sides_agree_on_every_substream_however_frames_cross() {
             let side = rng.random_range(0..2);
             let name = ["a", "b"][rng.random_range(0..2)];
             match rng.random_range(0..10) {
-                0 | 1 => {
-                    sides[side].mux.open(name, if rng.random_bool(0.5) { USED } else { Terms::default() })
-                }
+                0 | 1 => sides[side]
+                    .mux
+                    .open(name, if rng.random_bool(0.5) { USED } else { SubstreamParams::default() }),
                 2 => _ = sides[side].mux.close(name, CloseReason::Idle(1)),
                 3 => sides[side].mux.wake(name),
                 _ => _ = deliver(&mut sides, side, &mut next_peer, |_| true),
@@ -176,8 +177,8 @@ fn a_document_that_the_peer_lacks_is_declined_and_leaves_nothing() {
 #[test]
 fn protocol_violations_are_rejected() {
     let hello = || Frame::Hello { keeps_all: true };
-    let open = |number, name| Frame::Open { number, terms: USED, name };
-    let accept = || Frame::Accept { number: 1, terms: USED };
+    let open = |number, name| Frame::Open { number, params: USED, name };
+    let accept = || Frame::Accept { number: 1, params: USED };
     let connected_mux = || {
         let mut mux = Mux::<u32>::new(true, true, 1 << 20);
         assert_eq!(mux.handle(&hello().encode()), Ok(MuxEvent::Hello));
@@ -216,7 +217,7 @@ fn only_some_documents_are_compared_at_the_same_time() {
     sides.iter_mut().for_each(Side::send);
     settle(&mut sides, &mut next_peer, |_| true);
     let names: Vec<String> = (0..2 * MAX_COMPARED + 9).map(|at| at.to_string()).collect();
-    names.iter().for_each(|name| sides[0].mux.open(name, Terms::default()));
+    names.iter().for_each(|name| sides[0].mux.open(name, SubstreamParams::default()));
     sides[0].mux.open("in use", USED);
     assert_eq!(sides[0].mux.substreams.len(), MAX_COMPARED + 1);
     let mut compared = BTreeSet::new();

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::frame::{Frame, Terms};
+use super::frame::{Frame, SubstreamParams};
 use super::substream::HalfState;
 use super::{MAX_FRAGMENTED, Mux};
 use crate::proto::digest::Key;
@@ -38,9 +38,9 @@ impl<P: Clone> Mux<P> {
 
     /// Lets a document overtake others until it has sent its data, because a caller on either side waits for it.
     pub(crate) fn prioritise(&mut self, name: &str) {
-        if let Some(terms) = self.deferred.get(name).copied().filter(|terms| !terms.is_used) {
+        if let Some(params) = self.deferred.get(name).copied().filter(|params| !params.is_used) {
             self.deferred.remove(name);
-            self.open(name, Terms { is_used: true, ..terms });
+            self.open(name, SubstreamParams { is_used: true, ..params });
         }
         if let Some(substream) = self.substreams.get_mut(name) {
             substream.is_awaited = true;

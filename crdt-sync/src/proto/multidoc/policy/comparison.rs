@@ -203,14 +203,14 @@ fn record_differences(link: &mut impl LinkContext, range: Option<Range>, theirs:
 /// Opens a substream for a document of which the peer has another state, or none.
 pub(super) fn open_differing(link: &mut impl LinkContext, key: Key) {
     let name = link.name_of(&key);
-    let Some((terms, name)) = name.and_then(|name| Some((link.terms(&name)?, name))) else {
+    let Some((params, name)) = name.and_then(|name| Some((link.params(&name)?, name))) else {
         return offer_tombstone(link, key);
     };
     let now = link.now();
     link.backlog(|backlog| backlog.mark_peer_behind(key, now));
     link.mux(|mux| {
         mux.mark_shared(&name);
-        mux.open(&name, terms);
+        mux.open(&name, params);
     });
 }
 

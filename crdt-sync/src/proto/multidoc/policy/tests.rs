@@ -58,11 +58,11 @@ impl LinkContext for Side {
         digest.into_iter().filter(|(key, _)| keys.contains(key)).collect()
     }
 
-    fn terms(&self, _: &str) -> Option<Terms> {
-        self.state.map(|_| Terms::default())
+    fn params(&self, _: &str) -> Option<SubstreamParams> {
+        self.state.map(|_| SubstreamParams::default())
     }
 
-    fn state_of(&self, _: &str) -> Option<u64> {
+    fn state_hash_of(&self, _: &str) -> Option<u64> {
         self.state
     }
 

@@ -107,7 +107,7 @@ impl<T: Wire> ClientChanges for Parts<T> {
         host: &mut Replica,
         entries_read: &mut usize,
     ) -> Result<bool, Rejection> {
-        let Offer { user, policy: terms, .. } = *offer;
+        let Offer { user, policy: params, .. } = *offer;
         let mut changes = Vec::new();
         let (mut client_ids, mut sources) = offer.decode_changes(&mut |bytes, limits| {
             changes.push(Delta::<T>::decode(bytes, limits)?);
@@ -144,7 +144,7 @@ impl<T: Wire> ClientChanges for Parts<T> {
         {
             return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_from_rule: true });
         }
-        let rule = terms.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
+        let rule = params.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
         if let Some(rule) = rule
             && !change.is_empty()
         {
@@ -161,7 +161,7 @@ impl<T: Wire> ClientChanges for Parts<T> {
             self.ledger.adopt_conversions(doc, change, offer.bytes());
         }
         self.staged =
-            self.ledger.seal_group((&self.doc, host), change, (user, &sources), (terms.quota, offer.now))?;
+            self.ledger.seal_group((&self.doc, host), change, (user, &sources), (params.quota, offer.now))?;
         Ok(is_whole)
     }
 

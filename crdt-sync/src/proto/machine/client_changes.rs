@@ -14,7 +14,7 @@ use crdt_core::guest::Ledger;
 
 use super::{Content, Machine};
 use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, ValidationPolicy};
-use crate::proto::document::guest_changes::{Offer, Rejection};
+use crate::proto::document::client_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
@@ -208,7 +208,7 @@ impl Machine {
 
     /// Removes the dots that two hosts have accepted with different contents.
     pub(super) fn remove_conflicting_dots(&mut self, now: Now) {
-        if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_repair() {
+        if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_write_internally() {
             return;
         }
         let max_runs = self.config.max_update_bytes / MAX_RUN_BYTES;
@@ -224,7 +224,7 @@ impl Machine {
     }
 
     /// Returns whether this node is a member whose updates reach the others.
-    pub(super) fn may_repair(&self) -> bool {
+    pub(super) fn may_write_internally(&self) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
         let can_replicate = members.peek().is_none() || members.any(|peer| peer.capabilities.accepts_updates);
         self.content == Content::Readable
@@ -257,7 +257,7 @@ impl Machine {
         }
         let is_responsible =
             self.clients.had_clients || self.roster.others().all(|name| name > self.roster.local_name());
-        is_responsible && self.may_repair()
+        is_responsible && self.may_write_internally()
     }
 
     /// Returns whether this document has had clients or has their receipts. Any member can accept the same clients.
