@@ -31,7 +31,7 @@ struct Node {
 }
 
 impl OverflowTrees {
-    /// Returns whether there is no chain.
+    /// Returns whether no chain has a tree.
     pub(super) fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }

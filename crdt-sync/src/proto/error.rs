@@ -135,7 +135,7 @@ pub enum PeerError {
         /// The name in the peer's hello.
         announced: String,
     },
-    /// The peer has another limit. It is a node of the first release, which accepts only its own value. The
+    /// The peer has another limit. It is a node of version 0.1.0, which accepts only its own value. The
     /// next connection succeeds if this node's limit is at least as high.
     #[error("the peer requires its own value of {limit}: {ours} here, {theirs} at the peer")]
     LimitMismatch {

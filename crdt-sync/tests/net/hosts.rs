@@ -232,7 +232,7 @@ async fn small_documents_overtake_a_large_one_on_the_same_link() {
     assert_eq!(there.read(|set| set.len()), Ok(180));
 }
 
-/// The first release knows frames up to kind 19, and one stream. Its hello names no later feature.
+/// Version 0.1.0 knows frames up to kind 19, and one stream. Its hello names no later feature.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
     const FEATURES: usize = 3;

@@ -113,7 +113,7 @@ fn data_above_the_limit_of_a_peer_waits_for_that_peer_alone() {
     assert!(has(&mut lab, "low", &large) && has(&mut lab, "low", "later"));
 }
 
-/// Nodes of the first release do not announce per-link limits. They reject peers with different limits.
+/// Nodes of version 0.1.0 do not announce per-link limits. They reject peers with different limits.
 #[test]
 fn a_peer_that_requires_equal_limits_is_sent_its_own_limits() {
     let mut lab = SetLab::new(&["old"], &low_limits());

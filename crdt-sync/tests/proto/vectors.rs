@@ -56,7 +56,7 @@ fn a_new_link_costs_only_the_differences_of_long_vectors() {
     assert_eq!(lab.elements("b"), Vec::from_iter(1..INCARNATIONS + 2));
 }
 
-/// A node of the first release neither announces nor reads the features 16 and 64.
+/// A node of version 0.1.0 neither announces nor reads the features 16 and 64.
 #[test]
 fn a_peer_without_buckets_gets_the_whole_vector_after_the_hello() {
     let mut lab = old_cluster();

@@ -185,7 +185,7 @@ async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     assert!(node.shutdown().await);
     drop(node);
 
-    // This is all that the first release does with a file.
+    // This is all that version 0.1.0 does with a file.
     let (mut store, now) = (RedbStore::open(&file).unwrap(), Now::default());
     let stored = store.load().unwrap();
     let mut old = Engine::<OrSet<String>>::recover(Config::new("shop"), [7; 32], now, &stored).unwrap();

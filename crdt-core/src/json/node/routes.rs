@@ -9,7 +9,7 @@ use crate::list::{ListPart, ListSlot};
 use crate::text::TextSlot;
 use crate::view::LocalDot;
 
-/// The position of an entry below a [`Child`](crate::json::Child).
+/// The position of an entry below a `Child`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChildSlot {
     /// The route to the node of the entry, or [`HERE`].

@@ -19,7 +19,7 @@ use crate::proto::duties::idle;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::{Overflow, SWEEP_INTERVAL, Usage};
 
-/// The sweep interval per active document, used if the total exceeds [`SWEEP`]. This limits the sweep to a small share
+/// The sweep interval per active document, used if the total exceeds [`SWEEP_INTERVAL`]. This limits the sweep to a small share
 /// of one core.
 const SWEEP_PER_DOCUMENT: Duration = Duration::from_micros(30);
 /// A document becomes dormant after this time without a use.

@@ -1,6 +1,6 @@
 //! The substreams for named documents on one link.
 //!
-//! They use a second stream of the connection, which the dialling side opens. Nodes of the first release neither
+//! They use a second stream of the connection, which the dialling side opens. Nodes of version 0.1.0 neither
 //! open nor read it.
 
 use std::sync::Arc;

@@ -37,7 +37,7 @@ const CLOCK_WARNING_TTL: Duration = Duration::from_secs(3600);
 /// within that time.
 const SPLIT_WARNING_BACKOFFS: u32 = 4;
 
-/// Returns all problems of the node.
+/// Returns the problems of the node.
 pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     if hub.is_stopped() {
         return Readiness::new(vec![Reason::Stopped]);

@@ -1,4 +1,4 @@
-//! The parts of a node that escrow may use. Escrow sees no frames, state transfers, clients or events.
+//! The parts of a node that escrow may use. Escrow has no access to timers, events or the receiver of state transfers.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(crate) trait Context {
     fn begin_write(&mut self, now: Now) -> Result<(), UpdateError>;
     /// Commits the staged delta. Returns its update id, or `None` if it is empty.
     fn finish_write(&mut self, demands: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError>;
-    /// Returns whether the node can write without a request from the application.
+    /// Returns whether the node is a member that can write now, and whose updates reach the others.
     fn may_write_internally(&self) -> bool;
     /// Returns a value that changes whenever the document does.
     fn doc_version(&self) -> (u64, u64);

@@ -1,8 +1,9 @@
 //! Escrow: distributes the rights of bounded counters among nodes.
 //!
-//! Rights move by ordinary updates, so the gossip loop needs no knowledge of them. It calls the hooks in this file, and
-//! passes on the frames *writer* and *want*. Only this module can change the [`EscrowState`], and it reaches the rest of
-//! the node only through [`Context`].
+//! Rights move by ordinary updates, so a reader of the gossip can skip this module. The machine calls [`Escrow`] after
+//! writes, inputs and timeouts, and passes it the content of the frames *writer* and *want*.
+//!
+//! Only this module can change the [`EscrowState`], and it reaches the rest of the node only through [`Context`].
 //!
 //! A *right* permits one replica to subtract one unit without coordination, as in the bounded counter of Balegas et al.
 //! (2015). A *stock* is such a counter in a `Json` document.
@@ -105,7 +106,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 
 /// Queries.
 impl<N: Deref<Target: Context>> Escrow<N> {
-    /// Returns the units that an edit lacks, if this node can request them from peers.
+    /// Returns the largest shortfall of an edit at one counter, if this node can request it from peers.
     pub(super) fn units_elsewhere(&self, demands: &[RightsDemand]) -> Option<u64> {
         let lacking = demands.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
         let units = lacking.max()?;

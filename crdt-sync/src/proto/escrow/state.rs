@@ -446,7 +446,11 @@ mod tests {
         }
         assert_eq!(names(&escrow.take_due_checks(3, Duration::ZERO, PAUSE)), [3, 2, 5]);
         assert_eq!(escrow.next_timeout(), Some(PAUSE));
-        assert_eq!(names(&escrow.take_due_checks(3, PAUSE / 2, PAUSE)), [0u8; 0], "a pause is a pause");
+        assert_eq!(
+            names(&escrow.take_due_checks(3, PAUSE / 2, PAUSE)),
+            [0u8; 0],
+            "the interval has not passed"
+        );
         escrow.record_usage(path(5), 0);
         assert_eq!(names(&escrow.take_due_checks(3, PAUSE, PAUSE)), [4, 5]);
         assert_eq!(escrow.next_timeout(), None);
@@ -490,7 +494,7 @@ mod tests {
             served.into_iter().map(|(peer, _, path)| (peer.0, path[0])).collect::<Vec<_>>()
         };
         assert_eq!(serve(usize::MAX, Duration::ZERO), [(1, 1), (2, 9)]);
-        assert_eq!(serve(usize::MAX, PAUSE / 2), [], "a pause is a pause");
+        assert_eq!(serve(usize::MAX, PAUSE / 2), [], "the interval has not passed");
         assert_eq!(serve(0, PAUSE), [(1, 2)], "one at least");
         assert_eq!(serve(usize::MAX, 2 * PAUSE), [(1, 3)]);
         assert_eq!(escrow.next_timeout(), None);

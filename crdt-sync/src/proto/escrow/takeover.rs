@@ -30,6 +30,8 @@
 //! 3. **No predecessor still runs, and there is one successor.** For a retired member, the operator confirms the
 //!    former, and the roster names the latter. `clones.rs` handles two incarnations from one cloned disk.
 //!
+//! Finally the successor writes a *mark* for each predecessor: a transfer of zero, which labels that id as taken over.
+//!
 //! # Crash points
 //!
 //! After a restart (`store/inherit.rs` drives the first steps):

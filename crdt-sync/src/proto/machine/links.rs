@@ -247,7 +247,7 @@ impl Machine {
         self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
     }
 
-    /// Stores the limits of a peer of the first release, which accepts only limits equal to its own. If this
+    /// Stores the limits of a peer of version 0.1.0, which accepts only limits equal to its own. If this
     /// node's limits are at least as high, it announces the peer's values at the next connection. You can
     /// therefore raise a limit before all nodes are upgraded.
     fn remember_limits(&mut self, name: String, limits: Option<PeerLimits>) {
@@ -265,7 +265,7 @@ fn flag_if(is_set: bool, flag: u64) -> u64 {
 
 /// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
 const HELLO_IDS: u64 = 256;
-/// The hello with a longer vector has this many of its ids. A node of the first release takes them for the whole
+/// The hello with a longer vector has this many of its ids. A node of version 0.1.0 takes them for the whole
 /// vector. If the hello had none, an empty node would report equal updates with different states.
 const SAMPLE_IDS: usize = 8;
 

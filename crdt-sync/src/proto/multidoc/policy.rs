@@ -298,7 +298,7 @@ pub(crate) fn close_idle(link: &mut impl LinkContext, name: &str, state: u64) ->
 }
 
 /// Updates the backlog of a loaded document, which has this many new updates. `measured` is from
-/// [`Machine::standing`], if the engine is connected to the peer.
+/// [`Machine::sync_status`], if the engine is connected to the peer.
 pub(crate) fn track(
     link: &mut impl LinkContext,
     name: &str,

@@ -33,7 +33,7 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) is_untyped: bool,
     /// Whether it only keeps the member list, and has no document.
     pub(in crate::proto) has_no_document: bool,
-    /// Whether the peer supports separate limits for each link. Nodes of the first release reject a peer with different
+    /// Whether the peer supports separate limits for each link. Nodes of version 0.1.0 reject a peer with different
     /// limits.
     pub(in crate::proto) per_link_limits: bool,
     /// Whether it exchanges long vectors by their differences.

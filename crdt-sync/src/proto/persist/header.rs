@@ -9,7 +9,7 @@
 //! updates   the version vector of all other applied updates
 //! parts     the version vector of the updates of which the document may have only parts
 //! ```
-//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. The first release cannot
+//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. Version 0.1.0 cannot
 //! read version 3. A node therefore writes it only if that release would reject this many ids, both by default and with
 //! this configuration.
 
@@ -25,7 +25,7 @@ use crate::proto::wire::{Reader, Writer};
 const WITH_IDS: u8 = 2;
 const WITH_COUNTS: u8 = 3;
 const WITH_V6: u8 = 4;
-/// The default limit of replica ids in the first release.
+/// The default limit of replica ids in version 0.1.0.
 const OLD_LIMIT: usize = 16_384;
 
 /// The metadata of a snapshot.

@@ -78,7 +78,7 @@ impl Applied {
         log.trim(limit, &mut self.not_in_log)
     }
 
-    /// Packs the ids of quiet replicas if that is due, and returns whether it was.
+    /// Packs the ids of inactive replicas if that is due, and returns whether it was.
     pub(super) fn pack(&mut self) -> bool {
         if !self.packing.is_due(&self.vector) {
             return false;
@@ -109,7 +109,7 @@ impl Applied {
     /// that needs one.
     pub(super) fn finish_recovery(&mut self, log: &Log) {
         let mut logged = CausalContext::default();
-        // Single ids are added at once, because each new replica would otherwise move a part of the vector.
+        // Single ids are added at once, because inserting each new replica would shift the whole sorted vector.
         let mut single_ids = Vec::new();
         for update in log.since(0) {
             match update.group {

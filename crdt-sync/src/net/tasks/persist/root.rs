@@ -108,7 +108,7 @@ async fn write_root(hub: &Arc<Hub>) {
             // immediate retry.
             () = sleep(jitter(backoff.next_delay())), if has_failed => {}
             input = inputs.changed(), if !has_failed => {
-                // The store works, so reset the backoff. The reset must come after `failed` above, which `select!`
+                // The store works, so reset the backoff. The reset must come after `next_delay` above, which `select!`
                 // calls even if that branch is disabled.
                 backoff.reset();
                 if input.is_err() {

@@ -12,7 +12,7 @@ use crate::proto::wire::{Reader, Writer};
 const VERSION: u8 = 1;
 /// The depth that encodes digests without a range.
 const NO_RANGE: u8 = 255;
-/// The maximum number of ranges, digests or keys in a frame. A range at the deepest level can have more than [`MOST`]
+/// The maximum number of ranges, digests or keys in a frame. A range at the deepest level can have more than [`MAX_PER_FRAME`]
 /// digests.
 const MAX_ITEMS: usize = 4 * MAX_PER_FRAME;
 
