@@ -317,7 +317,8 @@ def check(cluster, adapters, tests):
 
 
 def check_that_each_row_has_a_test(tests):
-    section = (ROOT / "docs/concepts/promises.md").read_text().split("## While a host is unreachable")[1].split("\n## ")[0]
+    page = (ROOT / "docs/concepts/promises.md").read_text()
+    section = page.split("## While a host is unreachable")[1].split("\n## ")[0]
     rows = re.findall(r"^\| (.*?) \|", section, re.MULTILINE)[1:]
     for call, beginning in zip(rows, dict(tests), strict=True):
         assert call.startswith(beginning), f"the row {call!r} has no test"
