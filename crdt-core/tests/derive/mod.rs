@@ -383,7 +383,7 @@ fn the_crate_may_have_another_name() {
     assert_eq!(here.value.get(), Some(&9));
 }
 
-/// A struct with a field of every kind, including another struct.
+/// A struct with the five basic types, an `OrMap` and another struct.
 #[derive(Crdt, Debug)]
 struct Member {
     visits: GCounter,

@@ -1,4 +1,4 @@
-//! The laws of every type, one test each.
+//! The laws of counters, registers, flags, sets, maps and derived structs, one test each.
 
 use super::subjects::{Entangled, Profile};
 use crdt_core::crdt_laws;

@@ -48,7 +48,7 @@ pub struct Plan {
 
 impl Default for Plan {
     /// Returns a plan with 30 writes in 20 seconds, and two faults of each kind. Disks do not fail, and no
-    /// node is frozen.
+    /// node is frozen or restored from a backup.
     fn default() -> Self {
         Self {
             duration: Duration::from_secs(20),

@@ -109,7 +109,7 @@ fn myers_search<T>(
     matches: &dyn Fn(&T, &T) -> bool,
 ) -> (Vec<Pair>, Pair) {
     let max_edits = max_edits.min(old.len() + new.len());
-    // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + most + 1.
+    // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + `middle`.
     let mut furthest = vec![0_usize; 2 * max_edits + 3];
     let middle = max_edits + 1;
     let mut steps = Vec::new();

@@ -116,7 +116,7 @@ pub(in crate::net) struct HandshakeError {
     /// The name in the peer's certificate, if there is one. The peer may still reject the certificate of this
     /// node.
     pub(in crate::net) name: Option<String>,
-    /// The peer's reason for closing, if it gave one.
+    /// The reason that either side gave for closing, if any.
     pub(in crate::net) close: Option<Close>,
     pub(in crate::net) error: LinkError,
 }

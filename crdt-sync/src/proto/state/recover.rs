@@ -15,7 +15,7 @@
 //! `head.end`, or the node would give a position of the log to a second update.
 //! [`LeadingGap`] decides whether they may begin after `head.end`.
 //!
-//! No replica id is read from the store, because each incarnation writes under a new one (I22).
+//! The store never supplies the replica id under which this incarnation writes (I22).
 
 use std::borrow::Cow;
 
@@ -29,7 +29,7 @@ use crate::proto::log::{Log, Position, Update};
 use crate::proto::persist::{Content, Header, Record};
 use crate::proto::time::Now;
 
-/// Early records leave the log in batches of this many, so that the log can use its memory for a while.
+/// Early records leave the log in batches of this many, so that the log does not allocate again for each one.
 const EARLY_RECORDS_PER_DROP: usize = 1_024;
 
 /// The content of a store. Each owned piece and record is freed after it was read, so that the growing document can use
