@@ -93,7 +93,8 @@ pack_host() {
     fi
     if [[ -z "$program" ]]; then
         profile="${profile:-release-lto}"
-        cargo build --locked --package crdt-host --profile "$profile"
+        # The variable replaces the flags that `.cargo/config.toml` has for the tests.
+        RUSTFLAGS="${RUSTFLAGS:-}" cargo build --locked --package crdt-host --profile "$profile"
         case "$profile" in
         dev | test) profile=debug ;;
         bench) profile=release ;;
