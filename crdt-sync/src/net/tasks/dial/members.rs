@@ -68,6 +68,8 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
             _ = retries.changed() => with_schedule(&hub, |calls, now| calls.retry_now(now, &mut jitter)),
         }
     }
+    // Each dial serves its link, and the shutdown needs the links. Dropping the set would close them.
+    while dials.join_next().await.is_some() {}
 }
 
 /// Returns the members to dial now.
