@@ -86,6 +86,9 @@ pub mod store;
 #[cfg(feature = "quic")]
 mod net;
 
+#[cfg(all(feature = "quic", feature = "sim"))]
+#[doc(hidden)]
+pub use net::Simulation;
 #[cfg(feature = "quic")]
 pub use net::{
     Builder, Host, HostBuilder, Identity, NetConfig, Node, NodeError, Pipe, Replicated, StartError,

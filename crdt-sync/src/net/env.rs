@@ -1,13 +1,19 @@
-//! The only source of time and randomness for a node.
+//! The only source of time, randomness, DNS results and blocking threads for a node.
 #![expect(clippy::disallowed_methods, reason = "the driver gives the protocol its time and its seed")]
 
+use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rand::Rng;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use rand::{Rng, RngExt};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
+
+#[cfg(feature = "sim")]
+use super::simulation::Simulation;
 
 /// A boxed future that is compiled in this crate.
 ///
@@ -27,6 +33,10 @@ pub(super) fn until_tick(start: Instant) -> Duration {
 
 /// Returns the time of the system clock.
 pub(super) fn wall() -> SystemTime {
+    #[cfg(feature = "sim")]
+    if let Some(simulation) = Simulation::current() {
+        return simulation.wall();
+    }
     SystemTime::now()
 }
 
@@ -40,6 +50,11 @@ pub(super) fn wall_ms() -> u64 {
 /// both processes would draw the same bytes and write under the same replica id.
 pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
+    #[cfg(feature = "sim")]
+    if let Some(simulation) = Simulation::current() {
+        simulation.fill(&mut bytes);
+        return bytes;
+    }
     UnwrapErr(SysRng).fill_bytes(&mut bytes);
     bytes
 }
@@ -51,5 +66,24 @@ pub(super) fn reseed() {
 
 /// Returns a random 50–100% of `delay`. Jitter only shortens the delay, so an upper limit still holds.
 pub(super) fn jitter(delay: Duration) -> Duration {
-    delay.mul_f64(UnwrapErr(SysRng).random_range(0.5..1.0))
+    let fraction = f64::from(u32::from_le_bytes(random())) / 2f64.powi(32);
+    delay.mul_f64(0.5 + fraction / 2.0)
+}
+
+/// Runs work that may block. A simulation keeps it on its own thread, because a second one would race with the nodes.
+pub(super) fn spawn_blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> JoinHandle<R> {
+    #[cfg(feature = "sim")]
+    if Simulation::current().is_some() {
+        return tokio::spawn(async { work() });
+    }
+    tokio::task::spawn_blocking(work)
+}
+
+/// Returns all addresses of `host:port`.
+pub(super) async fn look_up(host: &str) -> io::Result<Vec<SocketAddr>> {
+    #[cfg(feature = "sim")]
+    if let Some(simulation) = Simulation::current() {
+        return simulation.look_up(host);
+    }
+    Ok(tokio::net::lookup_host(host).await?.collect())
 }

@@ -23,7 +23,8 @@
 //! - No lock is held across an await, and a panic in a user's closure does not damage the node.
 
 // The layers. Each one uses only those above it.
-// - `env`: time and randomness
+// - `simulation`: an in-memory network for tests
+// - `env`: time, randomness, DNS and blocking threads
 // - `replicated`: the types that a node can replicate
 // - `config`: limits and intervals of the connections
 // - `tls`: certificates and their verification
@@ -44,6 +45,8 @@ mod error;
 mod hub;
 mod link;
 mod replicated;
+#[cfg(feature = "sim")]
+mod simulation;
 mod status;
 mod tasks;
 mod tls;
@@ -63,6 +66,8 @@ pub use config::{Congestion, NetConfig};
 pub use document::access::Access;
 pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
 pub use replicated::Replicated;
+#[cfg(feature = "sim")]
+pub use simulation::Simulation;
 pub use status::conflicts::{ConflictCounts, ConflictKind, ConflictRecord};
 pub use status::inbound::InboundStatus;
 pub use status::notice::Notice;

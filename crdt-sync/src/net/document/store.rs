@@ -6,9 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
-use crate::net::env;
+use crate::net::env::{self, spawn_blocking};
 use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
 
 /// The upper limit for [`Store::longest_wait`]. A store may return any duration, which could overflow the clock.

@@ -6,12 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::net::document::summary::ScanResult;
 use crate::net::document::typed::{DocumentFactory, Entry};
-use crate::net::env;
+use crate::net::env::{self, spawn_blocking};
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::named_config;

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
-
 use super::evicted::{MAX_READ_BYTES, bytes_of};
 use super::persist;
 use super::wait::within;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::panic_error;
 use crate::net::document::typed::{AnyDocument, DocumentFactory};
-use crate::net::env::{self, BoxFuture};
+use crate::net::env::{self, BoxFuture, spawn_blocking};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, SanType,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -347,7 +347,19 @@ pub(super) fn signing_error(error: &impl ToString) -> CertError {
 /// The curve is explicit, because the default of rcgen depends on its version. With P-384, handshakes take several times
 /// the CPU time.
 fn generate_key() -> Result<KeyPair, CertError> {
+    #[cfg(feature = "sim")]
+    if crate::net::simulation::Simulation::current().is_some() {
+        // The length of an ECDSA signature is random, so a history would not replay.
+        return ed25519_key(env::random());
+    }
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| signing_error(&error))
+}
+
+pub(super) fn ed25519_key(seed: [u8; 32]) -> Result<KeyPair, CertError> {
+    /// An Ed25519 key in PKCS #8 consists of these bytes and its seed (RFC 8410, section 7).
+    const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+    let der = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], &seed[..]].concat());
+    KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).map_err(|error| signing_error(&error))
 }
 
 #[cfg(test)]

@@ -1,14 +1,9 @@
 //! Identities from a secret that all nodes of a cluster share.
 
-use rcgen::{KeyPair, PKCS_ED25519};
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use sha2::{Digest, Sha256};
 
-use super::certs::{Ca, CertError, Identity, signing_error};
+use super::certs::{Ca, CertError, Identity, ed25519_key};
 use crate::net::env;
-
-/// An Ed25519 key in PKCS #8 consists of these bytes and its seed (RFC 8410, section 7).
-const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 impl Identity {
     /// Returns an identity for the node `name`, without any file. It links to all nodes with the same cluster name and secret.
@@ -40,9 +35,7 @@ impl Identity {
             .chain_update(digits)
             .chain_update(cluster)
             .finalize();
-        let der = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], &seed[..]].concat());
-        let key = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)
-            .map_err(|error| signing_error(&error))?;
+        let key = ed25519_key(seed.into())?;
         // Expiry would protect nothing, because the secret can sign a new certificate. The dates ignore the clock,
         // because an embedded device may start before its clock is set.
         Ca::with_key(cluster, key)?.issue_for(name, std::time::UNIX_EPOCH, std::time::Duration::MAX)

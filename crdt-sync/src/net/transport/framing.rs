@@ -4,13 +4,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quinn::{Connection, PathStats, SendStream, WriteError};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use super::encoding::Encoding;
 use super::quic::SEND_WINDOW;
 use super::slow_start::Ramp;
-use crate::net::env;
+use crate::net::env::{self, spawn_blocking};
 
 /// Bytes that the node passes to the stream at once. The stream copies them. With twice as much, a new node
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.

@@ -39,6 +39,12 @@ pub(in crate::net) fn open(
     config: EndpointConfig,
     server: ServerConfig,
 ) -> io::Result<(Endpoint, Rebinder)> {
+    #[cfg(feature = "sim")]
+    if let Some(simulation) = crate::net::simulation::Simulation::current() {
+        let mut config = config;
+        config.rng_seed(Some(crate::net::env::random()));
+        return open_endpoint(simulation.bind(listen)?, Arc::default(), true, config, server);
+    }
     open_with_socket(bind(listen)?, listen.port() != 0, config, server)
 }
 
@@ -74,8 +80,17 @@ fn open_with_socket(
     server: ServerConfig,
 ) -> io::Result<(Endpoint, Rebinder)> {
     let shared = Arc::new(Shared::default());
-    let socket = Socket::new(socket, &shared)?;
-    let preferred = socket.address;
+    open_endpoint(Socket::new(socket, &shared)?, shared, is_configured, config, server)
+}
+
+fn open_endpoint(
+    socket: Arc<dyn AsyncUdpSocket>,
+    shared: Arc<Shared>,
+    is_configured: bool,
+    config: EndpointConfig,
+    server: ServerConfig,
+) -> io::Result<(Endpoint, Rebinder)> {
+    let preferred = socket.local_addr()?;
     let endpoint = Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))?;
     Ok((endpoint, Rebinder { preferred, is_configured, is_at_preferred: true, shared }))
 }

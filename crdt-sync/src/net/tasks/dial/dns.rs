@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::lookup_host;
 use tokio::time::sleep_until;
 
 use super::configured;
@@ -65,7 +64,7 @@ pub(in crate::net) async fn look_up(hub: &Hub, host: &str) -> io::Result<Vec<Soc
         return Ok(found.clone());
     }
     let _ = hub;
-    Ok(lookup_host(host).await?.collect())
+    env::look_up(host).await
 }
 
 /// Returns the addresses that a socket bound to `local` can send to. If none is usable, returns all of them, so that

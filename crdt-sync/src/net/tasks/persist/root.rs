@@ -16,14 +16,14 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::close::{CloseGuard, close};
 use super::commit::{RETRY_BACKOFF, commit, next_batch};
 use super::{deletions, named};
 use crate::net::document::registry::DocumentGuard;
-use crate::net::env::{self, jitter};
+use crate::net::env::{self, jitter, spawn_blocking};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
