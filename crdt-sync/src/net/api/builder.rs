@@ -12,7 +12,7 @@ use tracing::Instrument;
 use super::node::Node;
 use crate::net::config::NetConfig;
 use crate::net::document::access::AccessRule;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
 use crate::net::document::summary::Summaries;

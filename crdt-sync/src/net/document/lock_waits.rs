@@ -12,19 +12,12 @@ use std::time::Duration;
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::node_task;
+
 /// How long an ordinary write may hold an engine's lock.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(2);
 /// By default only a longer wait counts as a stall. Shorter ones are common on a busy machine, and each would cost a thread.
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
-
-tokio::task_local! {
-    static NODE_TASK: ();
-}
-
-/// Marks a task that the node spawns. It never runs in a `LocalSet`, where `block_in_place` panics.
-pub(in crate::net) fn node_task<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    NODE_TASK.scope((), task)
-}
 
 /// The contention state of one engine's lock.
 #[derive(Default)]
@@ -73,8 +66,10 @@ impl LockWaits {
         // zero forever.
         let increment = usize::from(!is_stalled);
         self.stalled.fetch_add(increment, Ordering::Relaxed);
-        let may_block = is_configured || NODE_TASK.try_with(|()| ()).is_ok();
-        let guard = if may_block && is_on_multi_thread_runtime() {
+        let may_block = is_on_multi_thread_runtime();
+        let guard = if may_block && node_task::is_current() {
+            node_task::block_in_place(wait)
+        } else if may_block && is_configured {
             tokio::task::block_in_place(wait)
         } else {
             wait()

@@ -1,10 +1,11 @@
-//! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
+//! One loaded document, and the table of all documents. Nothing here uses a connection.
 //!
 //! - `access`: peers' permissions for documents
 //! - `placed`: the host's placement and completeness
 //! - `store`: the open store of a host
 //! - `activity`: the loaded documents that periodic tasks can skip
 //! - `weight`: the memory use and last access of a loaded document
+//! - `node_task`: the context of the node's own tasks
 //! - `lock_waits`: handling of contention on an engine's lock
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents with uncommitted changes
@@ -20,6 +21,7 @@ pub(super) mod activity;
 pub(super) mod dirty;
 pub(super) mod loaded;
 pub(super) mod lock_waits;
+pub(super) mod node_task;
 pub(super) mod placed;
 pub(super) mod presence;
 pub(super) mod reentrancy;

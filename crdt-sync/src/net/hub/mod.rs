@@ -55,7 +55,7 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
 use crate::proto::machine::Machine;

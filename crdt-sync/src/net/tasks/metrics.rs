@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::collect_status;
 use super::readiness;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::readiness;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};

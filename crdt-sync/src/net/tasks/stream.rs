@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
 use super::{named_stream, presence};
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::configured::{DialGuard, connect};
 use super::dns::usable_addresses;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::{Hub, spawn};
 use crate::net::tasks::handshake::{ExpectedPeer, serve};

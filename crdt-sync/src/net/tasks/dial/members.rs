@@ -15,7 +15,7 @@ use tracing::Instrument;
 use super::configured::{DialGuard, connect};
 use super::dns::{look_up, usable_addresses};
 use super::overlay::OverlayMaintenance;
-use crate::net::document::lock_waits::node_task;
+use crate::net::document::node_task::node_task;
 use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
 use crate::net::link::table::STABLE_LINK_AGE;
