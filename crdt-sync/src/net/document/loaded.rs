@@ -349,7 +349,7 @@ impl Loaded {
 
     /// Locks the engine of this document for a change.
     pub(in crate::net) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
-        self.waits.lock(|timeout| engine.try_write_for(timeout), || engine.write())
+        self.waits.write(engine)
     }
 
     /// Write-locks the engine, or returns `None` if another writer holds it beyond `SHORT_WAIT`. It does wait for

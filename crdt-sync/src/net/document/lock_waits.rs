@@ -4,20 +4,26 @@
 //! |---|---|---|
 //! | tasks of the node wait to write | they occupy all workers, so unrelated tasks and keep-alives stop | they wait in `block_in_place` |
 //! | further readers queue behind such a task | the same | they overtake it, one at a time |
+//! | a link waits again for each frame | replication falls behind | it gets [priority](super::priority) after its first wait |
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard};
+use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::node_task;
+use super::priority::Priority;
+use crate::net::env;
 
 /// How long an ordinary write may hold an engine's lock.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(2);
 /// By default only a longer wait counts as a stall. Shorter ones are common on a busy machine, and each would cost a thread.
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
+/// A shorter wait earns no priority, because waking a thread can take this long.
+const MIN_PRIORITY: Duration = Duration::from_micros(200);
 
 /// The contention state of one engine's lock.
 #[derive(Default)]
@@ -29,6 +35,8 @@ pub(in crate::net) struct LockWaits {
     stalled: AtomicUsize,
     /// Overtaking readers never overlap, so the writer gets the lock soon after the slow reader.
     overtaker: ReentrantMutex<()>,
+    /// Most documents never have contention, so the first grant allocates this.
+    priority: OnceLock<Arc<Priority>>,
 }
 
 /// An engine that is locked for a read.
@@ -41,10 +49,46 @@ pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
 impl LockWaits {
     pub(super) fn read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
         let plain_guard = |engine| ReadLock { engine, _overtaker: None };
-        self.lock(
-            |timeout| lock.try_read_for(timeout).map(plain_guard),
-            || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
-        )
+        let wait = || {
+            self.lock(
+                |timeout| lock.try_read_for(timeout).map(plain_guard),
+                || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
+            )
+        };
+        self.with_priority(lock.try_read().map(plain_guard), wait, Duration::ZERO)
+    }
+
+    pub(super) fn write<'a, M: ?Sized>(&self, lock: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
+        let wait = || self.lock(|timeout| lock.try_write_for(timeout), || lock.write());
+        // Links always wait briefly for a loop of short writes, which would lose throughput if it gave way each time.
+        self.with_priority(lock.try_write(), wait, SHORT_WAIT)
+    }
+
+    /// Returns `uncontended`, or else waits for the lock. A task earns priority by that wait. The application gives way once, if
+    /// more than `negligible` remains of a priority.
+    fn with_priority<G>(&self, uncontended: Option<G>, wait: impl Fn() -> G, negligible: Duration) -> G {
+        let guard = uncontended.unwrap_or_else(|| {
+            let started_at = env::instant();
+            let guard = wait();
+            self.grant_priority(started_at.elapsed());
+            guard
+        });
+        // The check follows the acquisition, because this thread may have queued before the grant.
+        match self.priority.get() {
+            Some(priority) if priority.remaining() > negligible && !node_task::is_current() => {
+                drop(guard);
+                priority.wait();
+                wait()
+            }
+            _ => guard,
+        }
+    }
+
+    fn grant_priority(&self, waited: Duration) {
+        if waited >= MIN_PRIORITY && node_task::is_current() {
+            let priority = self.priority.get_or_init(Arc::default).clone();
+            node_task::hold_until_yield(priority.grant(waited.min(STALL_THRESHOLD)));
+        }
     }
 
     /// Takes a read lock ahead of waiting writers. Returns `None` if a writer holds the lock.

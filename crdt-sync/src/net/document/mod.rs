@@ -6,6 +6,7 @@
 //! - `activity`: the loaded documents that periodic tasks can skip
 //! - `weight`: the memory use and last access of a loaded document
 //! - `node_task`: the context of the node's own tasks
+//! - `priority`: the share of these tasks in the time of a lock
 //! - `lock_waits`: handling of contention on an engine's lock
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents with uncommitted changes
@@ -24,6 +25,7 @@ pub(super) mod lock_waits;
 pub(super) mod node_task;
 pub(super) mod placed;
 pub(super) mod presence;
+mod priority;
 pub(super) mod reentrancy;
 pub(super) mod registry;
 pub(super) mod store;
