@@ -10,6 +10,7 @@ use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::keepers::join::{Dials, Untried};
+use crate::proto::machine::Machine;
 
 /// How long startup waits for a replica id handoff. The node still accepts an id that arrives later.
 const MAX_ID_WAIT: Duration = Duration::from_secs(2);
@@ -35,7 +36,14 @@ pub(in crate::net) fn await_id(hub: &Hub) -> BoxFuture<'_, ()> {
 /// Advances the join. Returns whether the node is still waiting for data.
 pub(super) fn advance(hub: &Hub) -> bool {
     let Some(dials) = dials(hub) else { return false };
-    hub.read(|engine| hub.placement.join.lock().advance(engine, dials, hub.started.elapsed()))
+    hub.read(|engine| advance_locked(hub, engine, dials))
+}
+
+/// Like [`advance`], for a caller that has locked the engine.
+pub(super) fn advance_locked(hub: &Hub, engine: &Machine, mut dials: Dials) -> bool {
+    let mut join = hub.placement.join.lock();
+    dials.has_untried_members = join.is_waiting() && hub.net.dial_members && engine.has_untried_members();
+    join.advance(engine, dials, hub.started.elapsed())
 }
 
 /// Passes the state of the join to the engine.
@@ -43,7 +51,7 @@ pub(super) fn publish(hub: &Hub) {
     hub.input(|engine, _| hub.placement.join.lock().publish(engine));
 }
 
-/// Returns the current dial state, or `None` once the join has finished.
+/// Returns the state of the links and the configured peers, or `None` once the join has finished.
 pub(super) fn dials(hub: &Hub) -> Option<Dials> {
     if hub.placement.join.lock().has_ended() {
         return None;
@@ -54,6 +62,7 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
         links: links.live.len(),
         is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
         is_rejected: links.is_rejected(),
+        ..Dials::default()
     })
 }
 

@@ -113,8 +113,7 @@ fn read_root(hub: &Hub) -> Option<RootSnapshot> {
     hub.root.try_read(ROOT_LOCK_TIMEOUT, |engine| RootSnapshot {
         status: engine.status(),
         is_partial: engine.has_old_fragment(),
-        is_joining: dials
-            .is_some_and(|dials| hub.placement.join.lock().advance(engine, dials, hub.started.elapsed())),
+        is_joining: dials.is_some_and(|dials| join::advance_locked(hub, engine, dials)),
         unretirable: engine.unretirable(),
         warnings: warnings_of("", engine),
     })

@@ -13,9 +13,9 @@
 //!
 //! | | the node waits | failure that the rule prevents |
 //! |---|---|---|
-//! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to respond is new too |
+//! | N1 | for the first attempt to dial each configured address, and for the hello on each link; until a complete peer has delivered, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
-//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself | its only peer is new, and has yet to find the others |
+//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself | a DNS lookup fails; its only peer is new, and has yet to find the others |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
 //!
 //! | | exception and end | failure that the rule prevents |
@@ -65,10 +65,12 @@ pub(crate) struct Wait {
     last_behind_at: Duration,
 }
 
-/// A node's progress in connecting to its configured peers.
+/// A node's progress in connecting to its peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dials {
     pub(crate) untried: Untried,
+    /// Whether a discovered member has no link, and no dial to it has failed.
+    pub(crate) has_untried_members: bool,
     /// The number of links. The engine learns of a new one a moment later.
     pub(crate) links: usize,
     /// Whether the node is younger than the time limit of one dial.
@@ -192,16 +194,18 @@ impl Wait {
 
     /// Returns whether the node must still wait for links (N1, N3).
     fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
+        let seeks_donor = self.delivered_at.is_none() && now < self.last_behind_at + STRAGGLER_TIMEOUT;
+        if seeks_donor && dials.has_untried_members {
+            return true;
+        }
         let peers: Vec<Source<'_>> = engine.sources().collect();
         if peers.is_empty() {
-            return dials.links > 0 || dials.untried != Untried::None;
+            return dials.is_starting || dials.links > 0 || dials.untried != Untried::None;
         }
         let is_connecting = dials.untried == Untried::Dialling || peers.len() < dials.links;
         if !dials.is_starting {
             // The link to the only donor can have ended.
-            return is_connecting
-                && self.delivered_at.is_none()
-                && now < self.last_behind_at + STRAGGLER_TIMEOUT;
+            return is_connecting && seeks_donor;
         }
         // Two new nodes that have met only each other both claim to be complete, so that claim does not end N1.
         let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;

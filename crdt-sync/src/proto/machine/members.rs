@@ -36,6 +36,15 @@ impl Machine {
         self.members.dial_schedule.get_or_insert_with(|| Box::new(DialSchedule::new(&self.config, backoff)))
     }
 
+    /// Returns whether a discovered member awaits its first dial, or a peer has yet to send its member list.
+    #[cfg(feature = "quic")]
+    pub(crate) fn has_untried_members(&self) -> bool {
+        let Some(schedule) = &self.members.dial_schedule else { return false };
+        // A linked member is on the list once its own list has arrived.
+        self.peers.values().any(|peer| peer.is_member() && !self.members.has(&peer.name))
+            || self.wanted_members(0).iter().any(|member| schedule.is_untried(member))
+    }
+
     /// Returns the links that neither side needs. No state transfer uses them.
     pub(crate) fn spare_links(&self, min_reachable: usize) -> Vec<PeerId> {
         let mut spare = self.members.spare(min_reachable, &self.config);

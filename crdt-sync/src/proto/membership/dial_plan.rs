@@ -80,6 +80,8 @@ struct DialState {
     addresses: Vec<String>,
     is_linked: bool,
     was_ever_linked: bool,
+    /// Whether the member has had neither a link nor a failed attempt since its last sign of life.
+    is_untried: bool,
     /// An attempt is in progress, or its link still exists.
     is_active: bool,
     backoff: Backoff,
@@ -108,6 +110,7 @@ impl DialState {
         if self.addresses != member.addresses || was_unreachable && !self.is_unreachable {
             self.addresses.clone_from(&member.addresses);
             self.last_seen = now;
+            self.is_untried = true;
             self.retry_now(now, jitter);
         }
     }
@@ -238,6 +241,7 @@ impl DialSchedule {
                 self.first_dials.refund();
             }
             dial.is_linked = is_linked;
+            dial.is_untried &= !is_linked && !barred.contains(&member.name);
             let needs_dial = !is_linked && !dial.is_active;
             if needs_dial && !member.addresses.is_empty() && !barred.contains(&member.name) {
                 if dial.due <= now {
@@ -268,6 +272,7 @@ impl DialSchedule {
             charged: Duration::ZERO,
             is_linked: false,
             was_ever_linked: false,
+            is_untried: true,
             is_active: false,
             backoff: self.backoff,
             due: now + head_start + jitter(initial_delay(self.backoff)),
@@ -281,11 +286,20 @@ impl DialSchedule {
         active.map(|(name, dial)| (name.clone(), dial.is_linked)).collect()
     }
 
+    /// Returns whether the first attempt to dial a reachable member has yet to begin or to end.
+    #[cfg(feature = "quic")]
+    pub(crate) fn is_untried(&self, member: &Member) -> bool {
+        member.state == MemberState::Here
+            && !member.addresses.is_empty()
+            && self.members.get(&member.name).is_none_or(|dial| dial.is_untried)
+    }
+
     /// Records a failed attempt or the end of its link.
     pub(crate) fn ended(&mut self, name: &str, was_linked: bool, now: Duration, jitter: Jitter<'_>) {
         let Some(dial) = self.members.get_mut(name) else { return };
         dial.is_active = false;
         dial.is_linked = false;
+        dial.is_untried = false;
         if was_linked {
             dial.backoff.reset();
         }

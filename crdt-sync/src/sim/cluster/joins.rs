@@ -54,7 +54,7 @@ impl<T: Wire> Cluster<T> {
         let untried = if is_dialling { Untried::Dialling } else { Untried::None };
         let machine = engine.machine();
         machine.check_sure();
-        joiner.join.advance(machine, Dials { untried, links, is_starting, is_rejected: false }, age);
+        joiner.join.advance(machine, Dials { untried, links, is_starting, ..Dials::default() }, age);
         joiner.join.publish(machine);
     }
 }

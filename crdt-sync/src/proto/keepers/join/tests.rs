@@ -142,6 +142,9 @@ fn a_node_that_found_no_data_waits_again_when_a_peer_has_some() {
         let mut old = node(2, 9, true);
         if meets_empty_peer {
             pod.sync_with(&mut node(1, 0, true));
+        } else {
+            assert!(!pod.is_ready(), "a peer can still respond");
+            pod.dials.is_starting = false;
         }
         assert!(pod.is_ready());
         handshake(&mut pod.node, &mut old);
@@ -194,6 +197,7 @@ fn a_hung_member_delays_a_node_with_the_data_of_another_one_only_for_a_while() {
 #[test]
 fn a_rejected_node_without_data_is_not_ready() {
     let mut pod = Pod::new();
+    pod.dials.is_starting = false;
     pod.dials.is_rejected = true;
     assert!(!pod.is_ready());
 }
