@@ -122,6 +122,8 @@ impl DialTarget {
         let is_first = self.address.replace(address).is_none();
         // The peer at the old address may be linked, and another one can be at the new address.
         self.is_name_stale = self.name.is_some() && self.expected.is_none();
+        // A joining node must wait for the first dial to the new address.
+        self.failure = None;
         self.wake.notify_one();
         is_first
     }

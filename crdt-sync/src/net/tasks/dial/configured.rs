@@ -44,7 +44,7 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
             continue;
         }
         let started_at = env::instant();
-        let is_self = attempt(&hub, target, address, snapshot.expected).await == Some(Close::SelfDial);
+        let is_self = attempt(&hub, target, address, &snapshot).await == Some(Close::SelfDial);
         if started_at.elapsed() >= STABLE_LINK_AGE.min(hub.net.dial_backoff_max) {
             backoff.reset();
         }
@@ -86,16 +86,22 @@ pub(in crate::net) async fn redial_once(hub: Arc<Hub>, name: String, address: So
 }
 
 /// Dials, and serves the link while it lasts. If it was not kept, returns the reason.
-async fn attempt(
-    hub: &Arc<Hub>,
-    target: u64,
-    address: SocketAddr,
-    expected: Option<String>,
-) -> Option<Close> {
+async fn attempt(hub: &Arc<Hub>, target: u64, address: SocketAddr, snapshot: &DialTarget) -> Option<Close> {
     set_phase(hub, target, DialPhase::Dialling);
     let dial_guard = DialGuard::begin(hub);
-    let expected_peer = expected.as_deref().map_or(ExpectedPeer::Any, ExpectedPeer::Configured);
-    let result = connect(hub, address, expected_peer).await;
+    let expected_peer = snapshot.expected.as_deref().map_or(ExpectedPeer::Any, ExpectedPeer::Configured);
+    let address_changed = async {
+        while target_snapshot(hub, target).is_some_and(|(_, current)| current == address) {
+            snapshot.wake.notified().await;
+        }
+        // The signal must also interrupt the backoff.
+        snapshot.wake.notify_one();
+    };
+    let result = tokio::select! {
+        result = connect(hub, address, expected_peer) => result,
+        // The timeout at the old address would outlast the wait of a restarted seed for its cluster.
+        () = address_changed => return None,
+    };
     drop(dial_guard);
     match result {
         Ok(established) => {

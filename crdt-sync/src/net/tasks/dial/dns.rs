@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::sleep_until;
 
@@ -14,6 +15,9 @@ use crate::net::link::peer_table::DialPhase;
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
 use crate::proto::backoff::Backoff;
+
+/// The longest interval between the lookups of a starting node without a link. It is about to assume that its cluster is new.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Resolves a target's host name in a loop, and spawns a dial task for each new address.
 ///
@@ -36,7 +40,10 @@ pub(in crate::net) async fn resolve_loop(hub: Arc<Hub>, target: u64, host: Strin
             }
         }
         let was_connected = hub.links().all_connected(target);
-        let delay = if was_connected { hub.net.dial_backoff_max } else { backoff.next_delay() };
+        let mut delay = if was_connected { hub.net.dial_backoff_max } else { backoff.next_delay() };
+        if hub.started.elapsed() < hub.net.handshake_timeout && hub.links().live.is_empty() {
+            delay = delay.min(STARTUP_INTERVAL.max(hub.net.dial_backoff_min));
+        }
         let due = env::instant() + jitter(delay);
         loop {
             let is_over = tokio::select! {
