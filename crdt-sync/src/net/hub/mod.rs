@@ -58,6 +58,7 @@ use super::transport::trust::Trust;
 use crate::net::document::node_task::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
+use crate::proto::duties::drain::is_received;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::{Now, PeerId};
@@ -438,6 +439,15 @@ impl Hub {
         self.is_stopped() || self.is_orphaned()
     }
 
+    /// Returns whether the node makes new links. During a shutdown, it does so only to save data that it would otherwise lose.
+    pub(super) fn wants_links(&self) -> bool {
+        if !self.is_stopping() {
+            return true;
+        }
+        let has_ended = self.is_orphaned() || *self.ended.borrow();
+        !has_ended && !self.store_handle.is_configured && !self.read(is_received)
+    }
+
     pub(super) fn is_stopped(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
@@ -496,7 +506,7 @@ impl Hub {
         *self.validity.lock() = validity;
     }
 
-    /// Rejects writes and new links from now on. Existing links stay open.
+    /// Rejects writes from now on, and [most](Self::wants_links) new links. Existing links stay open.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         for link in self.links().live.values() {

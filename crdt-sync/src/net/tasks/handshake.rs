@@ -275,10 +275,10 @@ fn lock_name<'a>(hub: &'a Hub, name: &'a str) -> Result<NameGuard<'a>, Close> {
 
 /// Registers `link` as the only connection to its peer, and closes the previous one.
 fn register(hub: &Arc<Hub>, link: Arc<Link>) -> Result<RegisteredLink, Close> {
-    let mut links = hub.links();
-    if hub.is_stopping() {
+    if !hub.wants_links() {
         return Err(Close::Shutdown);
     }
+    let mut links = hub.links();
     if links.all_partitioned || links.partitioned.contains(&link.name) {
         return Err(Close::Partitioned);
     }

@@ -69,7 +69,7 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
 impl Links {
     /// Returns whether any address is still untried. Checks every address of each configured host, because one name can
     /// resolve to both established and new nodes.
-    fn untried(&self) -> Untried {
+    pub(super) fn untried(&self) -> Untried {
         self.peers.numbered().map(|(_, target)| self.untried_state(target)).max().unwrap_or_default()
     }
 

@@ -22,6 +22,7 @@ use crate::proto::duties::drain::{
 };
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
+use crate::proto::keepers::join::Untried;
 use crate::proto::machine::Machine;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.
@@ -58,6 +59,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
             while !drain.flush(host).await {
                 sleep(POLL_INTERVAL).await;
             }
+            deliver_to_new_peer(hub).await;
         };
         let flush = async { tokio::join!(write, flush) };
         let remaining = limit.saturating_sub(started_at.elapsed());
@@ -90,6 +92,21 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
         report
     })
+}
+
+/// Waits for the first dials of a node that has the only copy of some writes. For example, its seed has just stopped.
+async fn deliver_to_new_peer(hub: &Hub) {
+    while hub.wants_links() && expects_peer(hub) {
+        sleep(POLL_INTERVAL).await;
+        hub.root.wait_flushed(hub).await;
+        hub.root.wait_replicated(hub).await;
+    }
+}
+
+fn expects_peer(hub: &Hub) -> bool {
+    let has_untried_members = hub.net.dial_members && hub.read(Machine::has_untried_members);
+    let links = hub.links();
+    has_untried_members || links.untried() != Untried::None || !links.live.is_empty()
 }
 
 async fn wait_for_id_handoff(hub: &Hub) {

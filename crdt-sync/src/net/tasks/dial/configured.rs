@@ -29,7 +29,7 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         // Usually the first address of a host name is enough.
         sleep(jitter(HEAD_START)).await;
     }
-    while !hub.is_stopping() {
+    while hub.wants_links() {
         changes.mark_unchanged();
         retries.mark_unchanged();
         let Some((snapshot, address)) = target_snapshot(&hub, target) else { return };

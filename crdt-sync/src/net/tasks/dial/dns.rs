@@ -26,7 +26,7 @@ pub(in crate::net) async fn resolve_loop(hub: Arc<Hub>, target: u64, host: Strin
     let mut changes = hub.link_changes();
     let mut retries = hub.retries();
     let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
-    while hub.links().peers.target(target).is_some() && !hub.is_stopping() {
+    while hub.wants_links() && hub.links().peers.target(target).is_some() {
         changes.mark_unchanged();
         retries.mark_unchanged();
         let found = look_up(&hub, &host).await.unwrap_or_default();
@@ -51,7 +51,7 @@ pub(in crate::net) async fn resolve_loop(hub: Arc<Hub>, target: u64, host: Strin
                 _ = retries.changed() => true,
                 // A disconnected peer may come back at another address.
                 changed = changes.changed() => {
-                    changed.is_err() || hub.is_stopping() || was_connected != hub.links().all_connected(target)
+                    changed.is_err() || was_connected != hub.links().all_connected(target)
                 }
             };
             if is_over {

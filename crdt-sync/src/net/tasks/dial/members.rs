@@ -40,7 +40,7 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
     let mut addresses = KnownAddresses::default();
     let mut overlay = hub.few_links.then(OverlayMaintenance::new);
     let mut dials = JoinSet::new();
-    while !hub.is_stopping() {
+    while hub.wants_links() {
         changes.mark_unchanged();
         addresses.update_engine(&hub);
         let next_close = overlay.as_mut().and_then(|upkeep| upkeep.run(&hub));
