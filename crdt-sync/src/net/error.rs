@@ -243,6 +243,9 @@ pub enum OpenError {
     /// The host was shut down, or its runtime is gone.
     #[error("{0}")]
     Host(#[from] NodeError),
+    /// The node has [`evict_after`](crate::Builder::evict_after), which is not safe for named documents.
+    #[error("cannot open a named document on a node with `evict_after`; use `retire_after` instead")]
+    EvictsMembers,
 }
 
 /// The reason why a fallible update failed. Nothing was changed.

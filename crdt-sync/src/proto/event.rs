@@ -158,6 +158,11 @@ pub enum Event {
         /// The removal.
         update: Dot,
     },
+    /// This node has [evicted](super::Config::evict_after) a member. The other nodes adopt the eviction without an event.
+    Evicted {
+        /// The name of the member.
+        name: String,
+    },
 }
 
 /// The role of a node in a state transfer.

@@ -101,7 +101,7 @@ pub enum Blocker {
 impl Blocker {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
-            Self::Away { .. } => "start it, retire it, or set `retire_after`",
+            Self::Away { .. } => "start it, retire it, or set `retire_after` or `evict_after`",
             Self::OldVersion { .. } => "upgrade it",
             Self::Unlisted => {
                 "call `retire_unlisted` after an upgrade from 0.1.0, or else raise `max_members`"

@@ -77,6 +77,7 @@ pub(in crate::net) struct Settings {
     few_links: bool,
     reuse_replica_ids: bool,
     retire_after: Option<Duration>,
+    evict_after: Option<Duration>,
     #[cfg(feature = "mdns")]
     finds_peers: bool,
     pub(in crate::net) keeps_all: bool,
@@ -248,6 +249,17 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Lets garbage collection continue without a member that has been unreachable for this long, such as a crashed pod. The
+    /// member can rejoin at any time, and loses no write.
+    ///
+    /// Choose more than the longest partition: see [`Config::evict_after`]. Escrow rights and named documents need
+    /// [`retire_after`](Self::retire_after) instead. The start fails with both settings, and for a type with `Json` or
+    /// `BoundedCounter`.
+    pub fn evict_after(mut self, absence: Duration) -> Self {
+        self.settings.evict_after = Some(absence);
+        self
+    }
+
     /// Retires any member that has been unreachable for this long, provided that a majority is reachable. Read
     /// [`Config::retire_after`] first, because retirement is permanent.
     pub fn retire_after(mut self, absence: Duration) -> Self {
@@ -323,6 +335,7 @@ impl Settings {
         config.few_links |= self.few_links;
         config.reuse_replica_ids |= self.reuse_replica_ids;
         config.retire_after = self.retire_after.or(config.retire_after);
+        config.evict_after = self.evict_after.or(config.evict_after);
         if config.few_links && !self.placement.is_empty() {
             return Err(PlacementError::Unsupported.into());
         }
@@ -413,6 +426,9 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     }
     spawn(hub, presence::refresh(hub.clone()));
     spawn(hub, monitor::close_expired_links(hub.clone()));
+    if hub.documents.len() > 0 {
+        hub.input(|engine, _| hub.disable_eviction(engine));
+    }
     if hub.has_root {
         let join = hub.read(|engine| Join::new(engine, !peers.is_empty()));
         hub.input(|engine, _| join.publish(engine));

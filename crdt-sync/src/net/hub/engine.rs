@@ -254,9 +254,12 @@ impl Loaded {
         let mut is_changed = false;
         while let Some(event) = engine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
-            if matches!(event, Event::PeerUp { .. }) {
+            if let Event::PeerUp { peer, .. } = event {
                 // A caller of `replicated` watches this count, because a new peer does not know of its wait.
                 self.hello_count.fetch_add(1, Ordering::Relaxed);
+                if engine.is_host(peer) {
+                    hub.disable_eviction(engine);
+                }
             }
             self.record_event(hub, &event);
             self.notify(Notice::Event(event));
@@ -285,6 +288,7 @@ impl Loaded {
                 // The dialling tasks read the member list again, because they may have a new member to dial.
                 hub.links_changed();
             }
+            Event::Evicted { name } => tracing::info!(member = name, "member evicted"),
             Event::Diverged { peer, ours, theirs } => {
                 tracing::error!(
                     document,

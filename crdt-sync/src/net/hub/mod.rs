@@ -105,6 +105,8 @@ pub(super) struct Hub {
     pub(super) volatile_store: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
     pub(super) keeps_all: bool,
+    /// Whether the node is configured to evict unreachable members.
+    pub(super) evicts_members: bool,
     /// Whether the node links to its neighbours only.
     pub(super) few_links: bool,
     access: Option<AccessRule>,
@@ -187,6 +189,7 @@ impl Hub {
             volatile_store: StoreHandle::in_memory(),
             has_root,
             keeps_all,
+            evicts_members: config.evict_after.is_some(),
             few_links,
             access,
             placement: PlacementState::default(),
@@ -467,6 +470,14 @@ impl Hub {
         let links = self.links();
         links.retired_by.len()
             > links.live.values().filter(|link| link.since.elapsed() >= STABLE_LINK_AGE).count()
+    }
+
+    /// Stops the evictions of the root's engine, because the cluster has named documents. Their escrow rights and their placement
+    /// assume that a departed member has no data.
+    pub(super) fn disable_eviction(&self, root: &mut Machine) {
+        if root.disable_eviction() {
+            tracing::error!(node = %self.name, "`evict_after` disabled: the cluster has named documents, which need `retire_after`");
+        }
     }
 
     /// Returns the address that the node listens on.

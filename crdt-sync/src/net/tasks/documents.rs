@@ -35,6 +35,9 @@ pub(in crate::net) fn open<'a>(
     hub.boxed(async move {
         check_name(name)?;
         hub.check_running()?;
+        if hub.evicts_members {
+            return Err(OpenError::EvictsMembers);
+        }
         if !hub.store_of(name).supports_named {
             return Err(OpenError::OneDocument { place: hub.store_of(name).place.clone() });
         }

@@ -201,6 +201,9 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 
 /// Accepts or declines a substream that the peer has opened.
 async fn accept_substream(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, peer_params: SubstreamParams) {
+    if hub.evicts_members {
+        hub.input(|engine, _| hub.disable_eviction(engine));
+    }
     let deletions_match = || deletion::has_same_deletions(&mut hub.link_context(link), name, peer_params);
     let may_see = hub.substream_access(link, name) != Access::None;
     if !hub.allows_substream(link, name) {

@@ -199,8 +199,9 @@ pub(crate) fn named_config(config: &Config) -> Config {
     Config {
         // The document of the empty name keeps the member list. An engine without a name keeps none.
         name: String::new(),
-        // The links belong to the host.
+        // The links and the members belong to the host.
         few_links: false,
+        evict_after: None,
         // Deletions of named documents refer to replica ids.
         reuse_replica_ids: false,
         // Substreams lose no frames, and their ends compare the documents too. Thousands of them are open at once.
