@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.6 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.7 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 
 mod root {
@@ -21,10 +21,11 @@ mod certs {
 mod proto {
     use crdt_sync::proto::{
         AbsenceCheck, AbsentPeer, Answer, Batch, Blocker, Checks, Config, ConfigError, Counters, Coverage,
-        DeletionMark, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey, HostState,
-        LimitUse, MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError, PeerId, PeerState,
-        PeerStatus, Placement, PlacementError, Record, RecoverError, RetireError, Silent, Snapshot, Status,
-        StoreFormat, Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole, Written,
+        DeletionMark, Dependence, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey,
+        HostState, LimitUse, Lookup, MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError,
+        PeerId, PeerState, PeerStatus, Placement, PlacementError, Record, RecoverError, RetireError, Silent,
+        Snapshot, Status, StoreFormat, Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole,
+        Written,
     };
 }
 

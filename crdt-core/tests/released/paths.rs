@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.6 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.7 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 #![expect(deprecated, reason = "deprecated paths must stay too")]
 
@@ -6,7 +6,7 @@ mod root {
     use crdt_core::{
         Anchor, BoundedCounter, BoundedCounterEditor, Changes, Conflict, CounterScratch, Crdt, Delta, Digest,
         DisabledFirst, Disagreement, Doc, Dot, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor, Fork, GCounter,
-        GCounterEditor, GSet, GSetEditor, Highest, Holder, IdGen, InsufficientRights, Journal, Json,
+        GCounterEditor, GSet, GSetEditor, Garbage, Highest, Holder, IdGen, InsufficientRights, Journal, Json,
         JsonEditor, JsonEntry, JsonScratch, JsonSlot, Latest, List, ListChange, ListEditor, ListEntry,
         ListScratch, ListSlot, Listed, LwwMap, LwwMapEditor, LwwRegister, LwwRegisterEditor, Max, MaxEditor,
         Min, MinEditor, MvRegister, MvRegisterEditor, Objection, Observed, Offered, OrMap, OrMapEditor,

@@ -18,6 +18,7 @@ mod memory;
 #[cfg(unix)]
 mod reads;
 mod relative;
+mod released;
 mod restore;
 mod rights;
 mod stocks;
