@@ -2,14 +2,14 @@
 # The steps of `.ci/full` that build an earlier release or other CRDT crates. They need a clone with history.
 
 # Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
-# The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3.
+# The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3. Overtaking frames begin with 0.1.6.
 declare -rA COMMITS=(
     [0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75 [0.1.5]=61e64fb8 [0.1.6]=1a589324
     [0.1.7]=4db1795f
 )
 readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7)
 # shellcheck disable=SC2034 # `.ci/full` makes a step for each version
-readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}")
+readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}") PROTOCOL_VERSIONS=("${VERSIONS[@]:6}")
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
 
@@ -123,10 +123,10 @@ step_nodes() {
     timeout 300 target/debug/upgrade-test "$BUILT/$1/gossip-node" target/debug/gossip-node
 }
 
-# Engines of the last release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
+# Engines of a release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
 # because the workspace must build in a clone without history.
 step_protocol() {
-    local version="${VERSIONS[-1]}" folder=target/releases/protocol
+    local version="$1" folder=target/releases/protocol
     released_sources "$version"
     mkdir -p "$folder"
     cp Cargo.lock "$folder"
