@@ -4,6 +4,7 @@
 //! `released_core` and `released_sync`. `MIXED_SEEDS=0..1000` selects the histories.
 
 mod adapter;
+mod eviction;
 mod history;
 mod link;
 mod model;
