@@ -10,7 +10,7 @@ use super::context::HostContext;
 use super::review::review;
 use super::shares;
 use super::view::{ClusterView, Member, Silent};
-use crate::proto::multidoc::backlog::Freshness;
+use crate::proto::multidoc::probe_results::Freshness;
 use crate::proto::tombstones::MemberFlags;
 
 /// The condition that a request waits for.
@@ -211,7 +211,7 @@ pub(crate) fn may_report_not_found(host: &mut impl HostContext, name: &str) -> b
     host.each_link(|link| {
         if link.backlog.freshness(&key, resumed, None) != Freshness::Current || link.backlog.is_failed(&key) {
             // A document that a comparison or a probe has found exists, however long its transfer takes.
-            let exists = link.backlog.is_expected(&key) || link.backlog.is_found(&key);
+            let exists = link.backlog.is_expected(&key) || link.backlog.probes.is_found(&key);
             is_expected |= link.mux.peer_keeps_all() == Some(true) && exists;
         } else if let Some(keepers) = &mut unknown {
             keepers.remove(link.name);

@@ -16,7 +16,7 @@ use super::context::{HostContext, LinkParts};
 use super::review::tick;
 use super::view::Silent;
 use crate::proto::digest::Key;
-use crate::proto::multidoc::backlog::Freshness;
+use crate::proto::multidoc::probe_results::Freshness;
 
 /// A peer with which the host has caught up counts as partitioned after this time without a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::mux::PROBE_TTL;
+use super::probe_results::{Freshness, ProbeResults};
 use crate::proto::digest::{Digest, FENCE, Key, Range};
 use crate::proto::status::PeerStatus;
 use crate::proto::tombstones::paired_key;
@@ -58,33 +58,11 @@ pub(crate) struct Backlog {
     started_at: Option<Duration>,
     /// The end of the last pause of the process during this comparison.
     resumed: Option<Duration>,
-    /// Recent probe results, by the prefix of the probed range.
-    probed: BTreeMap<u32, ProbeResult>,
-    /// Missing documents whose substream the peer has closed as absent. Only a further probe shows whether it still has them.
-    interrupted: BTreeSet<Key>,
+    pub(crate) probes: ProbeResults,
     /// Whether the access rule has changed since the start of the comparison.
     pub(super) has_new_access: bool,
     /// Whether later changes are ignored, because the host is shutting down.
     is_final: bool,
-}
-
-/// Whether this host is up to date with one peer's copy of a document and its tombstone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Freshness {
-    Current,
-    /// Neither the comparison nor a probe has reached the name.
-    Unknown,
-    /// The digests differ, and the exchange has not ended.
-    Stale,
-}
-
-/// The result of a probe.
-#[derive(Debug)]
-struct ProbeResult {
-    sent_at: Duration,
-    received_at: Duration,
-    /// The keys of which the peer may still have more.
-    missing: Vec<Key>,
 }
 
 /// The data of one document that a peer has not acknowledged.
@@ -220,30 +198,19 @@ impl Backlog {
         !std::mem::replace(&mut self.found_new, true)
     }
 
-    /// Records the result of a probe.
-    pub(super) fn record_probe(&mut self, range: Range, sent_at: Duration, missing: Vec<Key>, now: Duration) {
-        self.interrupted.retain(|key| !range.contains(key) || missing.contains(key));
-        self.probed.insert(range.prefix, ProbeResult { sent_at, received_at: now, missing });
-    }
-
-    pub(super) fn forget_probes(&mut self, now: Duration) {
-        self.probed.retain(|_, probe| now < probe.received_at + PROBE_TTL);
-    }
-
     /// Records that the peer has closed a substream as absent. A peer also does that for a copy that survives a
     /// deletion, so the first close is inconclusive. The second is final, so that a copy which the peer cannot load
     /// does not block the name forever.
     pub(super) fn closed_as_absent(&mut self, key: Key) {
-        if !self.interrupted.remove(&key) && self.freshness(&key, None, None) == Freshness::Stale {
-            self.interrupted.insert(key);
-            self.probed.remove(&Range::containing(&key).prefix);
+        if !self.probes.end_interruption(&key) && self.freshness(&key, None, None) == Freshness::Stale {
+            self.probes.interrupt(key);
         }
     }
 
     /// Records the end of a process pause, which invalidates all probe results.
     pub(super) fn record_pause(&mut self, resumed: Option<Duration>) {
         self.resumed = resumed;
-        self.probed.clear();
+        self.probes.invalidate();
     }
 
     /// Returns whether a pause that ended at this time is new to this link.
@@ -263,14 +230,12 @@ impl Backlog {
             return Freshness::Unknown;
         }
         let keys = [*key, paired_key(*key)];
-        let is_missing = keys.iter().any(|key| self.is_missing(key)) || self.interrupted.contains(key);
+        let is_missing = keys.iter().any(|key| self.is_missing(key)) || self.probes.is_interrupted(key);
         if since.is_none() && self.is_compared() && self.started_at >= resumed && !is_missing {
             return Freshness::Current;
         }
-        let probe = self.probed.get(&Range::containing(key).prefix);
-        match probe.filter(|probe| Some(probe.sent_at) >= since.max(resumed)) {
-            Some(probe) if keys.iter().any(|key| probe.missing.contains(key)) => Freshness::Stale,
-            Some(_) => Freshness::Current,
+        match self.probes.freshness(&keys, since.max(resumed)) {
+            Some(freshness) => freshness,
             None if is_missing => Freshness::Stale,
             None => Freshness::Unknown,
         }
@@ -312,7 +277,7 @@ impl Backlog {
     /// Updates the lag of a document from its engine's status of the peer.
     pub(super) fn update_lag(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
         if has_all {
-            self.interrupted.remove(&key);
+            self.probes.end_interruption(&key);
             self.mark_received(&key, now);
         }
         let updates = peer.lag_updates.unwrap_or(1);
@@ -354,7 +319,7 @@ impl Backlog {
     /// Records that both hosts have deleted a document. The key stays deferred, because a re-created document of that
     /// name can be waiting.
     pub(super) fn mark_deleted(&mut self, key: &Key, now: Duration) {
-        self.interrupted.remove(key);
+        self.probes.end_interruption(key);
         let deferred = self.deferred.remove_entry(key);
         self.forget(key, now);
         self.deferred.extend(deferred);
@@ -530,11 +495,6 @@ impl Backlog {
         self.is_missing(key) || self.is_failed(key)
     }
 
-    /// Returns whether a probe has found a document, and it has not arrived since.
-    pub(crate) fn is_found(&self, key: &Key) -> bool {
-        self.probed.get(&Range::containing(key).prefix).is_some_and(|probe| probe.missing.contains(key))
-    }
-
     /// Returns whether a document was missing when its exchange failed.
     pub(crate) fn is_failed(&self, key: &Key) -> bool {
         self.failed.get(key) == Some(&true)
@@ -628,9 +588,7 @@ impl Backlog {
         self.failed.remove(key);
         self.deferred.remove(key);
         self.new_arrived(key);
-        if let Some(probe) = self.probed.get_mut(&Range::containing(key).prefix) {
-            probe.missing.retain(|other| other != key);
-        }
+        self.probes.mark_received(key);
         if self.missing.remove(key) {
             self.arrived += 1;
             self.last_progress = now;

@@ -373,7 +373,7 @@ pub(crate) fn tick(link: &mut impl LinkContext) {
     follow_transfers(link);
     let now = link.now();
     link.mux(|mux| mux.forget_probes(now));
-    link.backlog(|backlog| backlog.forget_probes(now));
+    link.backlog(|backlog| backlog.probes.expire(now));
     if link.mux(|mux| now < mux.activity.received.last_progress() + STALL_TIMEOUT) && is_receiving(link, now)
     {
         return;
@@ -563,7 +563,7 @@ fn handle_close<'a, H: LinkContext>(
         }
         let keeps_all = link.mux(|mux| mux.keeps_all());
         let is_wanted =
-            link.backlog(|backlog| backlog.is_missing(&key) || keeps_all && backlog.is_found(&key));
+            link.backlog(|backlog| backlog.is_missing(&key) || keeps_all && backlog.probes.is_found(&key));
         if matches!(reason, CloseReason::Idle(_)) && is_wanted {
             // Version 0.1.2 closes a substream that a slow host has not accepted yet.
             link.mux(|mux| mux.want(&[key]));

@@ -186,7 +186,7 @@ fn record_differences(link: &mut impl LinkContext, range: Option<Range>, theirs:
         && let Some(sent_at) = link.mux(|mux| mux.record_probe_response(range, theirs))
     {
         let missing = [&differing[..], &plan.missing].concat();
-        link.backlog(|backlog| backlog.record_probe(range, sent_at, missing, now));
+        link.backlog(|backlog| backlog.probes.record(range, sent_at, missing, now));
     }
     link.backlog(|backlog| {
         if let Some(range) = range {
