@@ -1,8 +1,8 @@
 //! Creates, renews and loads the certificate files of a cluster.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use crdt_sync::Identity;
 use crdt_sync::certs::Ca;
@@ -33,16 +33,21 @@ pub fn renew(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> 
     // Fail early, because `issue` would create a new authority that no peer trusts.
     read(&dir.join("ca.key"))?;
     for identity in issue(cluster, dir, names)? {
-        for extension in ["key", "pem"] {
-            let path = dir.join(format!("{}.{extension}", identity.name()));
-            if path.exists() {
-                fs::remove_file(&path)
-                    .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
-            }
-        }
-        identity.save(dir).map_err(|error| error.to_string())?;
+        replace_pair(&identity, dir)
+            .map_err(|error| format!("cannot renew {} in {}: {error}", identity.name(), dir.display()))?;
     }
     Ok(())
+}
+
+/// Stores both new files before it replaces an old one, so that a full disk leaves the old pair intact.
+fn replace_pair(identity: &Identity, dir: &Path) -> io::Result<()> {
+    let staging = tempfile::tempdir_in(dir)?;
+    identity.save(&staging).map_err(io::Error::other)?;
+    let files = ["key", "pem"].map(|extension| format!("{}.{extension}", identity.name()));
+    for file in &files {
+        fs::File::options().write(true).open(staging.path().join(file))?.sync_all()?;
+    }
+    files.iter().try_for_each(|file| fs::rename(staging.path().join(file), dir.join(file)))
 }
 
 /// Issues all identities in memory, so that an invalid name fails before any of them is written.

@@ -4,6 +4,7 @@ mod mistakes;
 
 use std::fs;
 use std::net::UdpSocket;
+use std::process::Command;
 
 use crdt_sync::Identity;
 
@@ -196,6 +197,20 @@ fn certificates_are_added_and_renewed_in_the_cluster_of_their_directory() {
     }
     expect(&["certs", "--dir", &certs, "tokyo"], 0, "cluster shop");
     expect(&["certs", "--dir", &certs, "--renew", "ca"], 1, "authority");
+}
+
+#[test]
+fn a_renewal_without_space_keeps_the_old_certificate_and_key() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    expect(&["certs", "--dir", &certs, "tokyo"], 0, "made");
+    let old = Identity::load(&certs, "tokyo").unwrap();
+    let mut renew = Command::new("sh");
+    renew.args(["-c", r#"trap "" XFSZ; ulimit -f 0; exec "$@""#, "sh", env!("CARGO_BIN_EXE_crdt-host")]);
+    let (code, messages) = run_command(renew.args(["certs", "--dir", &certs, "--renew", "tokyo"]));
+    assert_eq!(code, 1, "{messages}");
+    assert_eq!(Identity::load(&certs, "tokyo").unwrap().cert_pem(), old.cert_pem());
+    assert_eq!(fs::read_dir(&certs).unwrap().count(), 4);
 }
 
 #[test]
