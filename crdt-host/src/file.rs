@@ -97,7 +97,7 @@ pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
         return Ok(());
     }
     let Some(directory) = file.parent() else { return Ok(()) };
-    match File::open(directory)?.sync_all() {
+    match File::open(directory).and_then(|directory| directory.sync_all()) {
         Err(error) if matches!(error.kind(), InvalidInput | Unsupported | PermissionDenied) => Ok(()),
         synced => synced,
     }
@@ -117,5 +117,19 @@ mod tests {
         fs::create_dir(dir.path().join("a.new")).unwrap();
         assert!(replace(&file, b"lost").is_err());
         assert_eq!(fs::read(&file).unwrap(), b"short");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_replacement_succeeds_in_a_directory_that_cannot_be_listed() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("a.txt");
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o300)).unwrap();
+        let replaced = replace(&file, b"text");
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)).unwrap();
+        replaced.unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"text");
     }
 }
