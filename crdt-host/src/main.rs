@@ -50,7 +50,7 @@ fn main() -> ExitCode {
         }
         Err(Failure::Task(error)) => fail(&error, 1),
         Err(Failure::Unresponsive(names)) => fail(
-            &format!("no answer from {names}; the file is written, but lacks changes that only they have"),
+            &format!("no answer from {names}; the file is written, but may lack changes that only they have"),
             3,
         ),
     }
