@@ -1,17 +1,15 @@
 //! Requests during a catch-up. The oracle is a plain map with the last confirmed credit of each account: a host that lets a
 //! conditional write, a creation or a deletion run must show that credit (I57).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crdt_core::Json;
 use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::sim::HostEvent;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::rand::seq::SliceRandom;
-use crdt_sync::sim::{HostEvent, Hosts, HostsConfig, LinkSpeed};
 
-use super::client::Client;
-use super::oracle::{Broken, Verdict, number, read, require};
+use super::ledger::{Ledger, with_ledger};
+use super::oracle::{Broken, Verdict, require};
 
 /// On a working link, each request runs within this time.
 const MAX_WAIT: Duration = Duration::from_secs(6);
@@ -31,48 +29,7 @@ enum Outage {
 
 const OUTAGES: [Outage; 4] = [Outage::Partition, Outage::Crash, Outage::ShortPause, Outage::LongPause];
 
-struct Ledger<'a> {
-    client: Client<'a>,
-    /// `None` is a name without a document.
-    credits: BTreeMap<String, Option<i64>>,
-    /// The size of the note that each write adds, which does not compress.
-    note_bytes: usize,
-}
-
-impl<'a> Ledger<'a> {
-    fn new(hosts: &'a mut Hosts<Json>, count: usize, seed: u64) -> Self {
-        let mut client = Client::new(hosts, (0..count).collect(), seed);
-        client.edit(0, "first", |json| json.set(0));
-        client.wait(6_000);
-        Self { client, credits: BTreeMap::new(), note_bytes: 0 }
-    }
-
-    fn write(&mut self, host: usize, name: &str, credit: Option<i64>) {
-        self.credits.insert(name.to_owned(), credit);
-        let Client { hosts, rng, .. } = &mut self.client;
-        let Some(credit) = credit else {
-            hosts.delete(host, name).expect("a disk without faults");
-            return;
-        };
-        let note: String = (0..self.note_bytes).map(|_| rng.random_range('a'..='z')).collect();
-        let written = hosts.try_write(host, name, |json| {
-            json.set_at("/credit", credit)?;
-            json.set_at("/note", note)
-        });
-        written.expect("a small update").expect("a map");
-        hosts.close(host, name);
-    }
-
-    fn credit(&self, host: usize, name: &str) -> Option<i64> {
-        read(self.client.hosts, host, name, |json| json.kind().map(|_| number(json, "/credit"))).flatten()
-    }
-
-    fn throttle(&mut self, bits_per_second: u64) {
-        for peer in 1..self.client.members.len() {
-            self.client.hosts.set_speed(0, peer, LinkSpeed::new(bits_per_second, Duration::from_millis(80)));
-        }
-    }
-
+impl Ledger<'_> {
     /// Changes, creates, deletes and recreates accounts during an outage of host 0, and ends that outage.
     fn diverge(&mut self, outage: Outage, accounts: usize, note_bytes: usize) {
         let names: Vec<String> = (0..accounts).map(|at| format!("accounts/{at}")).collect();
@@ -200,11 +157,6 @@ impl<'a> Ledger<'a> {
         let end = hosts.elapsed() + Duration::from_secs(5);
         std::iter::from_fn(|| hosts.next_event(end)).any(|event| matches!(event, HostEvent::CaughtUp { .. }))
     }
-}
-
-fn with_ledger(count: usize, seed: u64, history: impl FnOnce(&mut Ledger<'_>)) {
-    let mut hosts = Hosts::cluster(&HostsConfig::new(count), seed).expect("the default configuration");
-    history(&mut Ledger::new(&mut hosts, count, seed));
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
 //! - `returns`: the calls directly after a partition, a freeze or a restart, for each seventh seed
 //! - `regions`: the calls of a client with one host, also during a long transfer
-//! - `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
+//! - `ledger`, `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
 //! - `written`: scripted histories for races that few seeds hit
 //!
@@ -18,6 +18,7 @@
 mod catch_up;
 mod client;
 mod judge;
+mod ledger;
 mod life;
 mod oracle;
 mod outage;
