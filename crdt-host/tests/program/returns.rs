@@ -1,57 +1,14 @@
 //! Two hosts that rejoin after a partition, and a host without peers.
 
-use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::net::UdpSocket;
 
 use serde_json::{Value, json};
 
+use crate::relay::{Relay, Throttled};
 use crate::{Dir, Host, expect, header, run, until};
 
 const ORDERS: usize = 60;
 const COUNT_POSTS: &str = r#"{"prefix": "posts/", "selector": {}, "limit": 0, "count": true}"#;
-/// The relay always forwards packets up to this size. That includes acks, which keep a stalled link alive.
-const SHORT_PACKET: usize = 150;
-
-/// A UDP relay between a host and the one peer that dials it. It can stall the host's traffic.
-struct Relay {
-    address: String,
-    /// The bytes that the host may still send in long packets.
-    budget: Arc<AtomicI64>,
-}
-
-impl Relay {
-    fn to(host: &Host) -> Self {
-        let target: SocketAddr = host.peer_addr.parse().unwrap();
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        let relay =
-            Self { address: socket.local_addr().unwrap().to_string(), budget: Arc::new(i64::MAX.into()) };
-        let budget = Arc::downgrade(&relay.budget);
-        std::thread::spawn(move || {
-            let mut packet = vec![0; 1 << 16];
-            let mut peer = None;
-            while let Some(budget) = budget.upgrade() {
-                let Ok((len, sender)) = socket.recv_from(&mut packet) else { continue };
-                let receiver = if sender == target { peer } else { Some(target) };
-                if sender != target {
-                    peer = Some(sender);
-                } else if len > SHORT_PACKET && budget.fetch_sub(len as i64, Ordering::Relaxed) <= 0 {
-                    continue;
-                }
-                if let Some(receiver) = receiver {
-                    let _ = socket.send_to(&packet[..len], receiver);
-                }
-            }
-        });
-        relay
-    }
-
-    fn allow(&self, bytes: i64) {
-        self.budget.store(bytes, Ordering::Relaxed);
-    }
-}
 
 fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
     let certs = dir.join("certs");
@@ -62,7 +19,7 @@ fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
 fn start_pair(dir: &Dir) -> (Host, Host, Relay) {
     expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "lima"], 0, "");
     let lima = start(dir, "lima", &[]);
-    let relay = Relay::to(&lima);
+    let relay = Relay::to(&lima, Throttled::Host);
     let tokyo = start(dir, "tokyo", &["--peer", &relay.address]);
     until("the link", || tokyo.request("PUT /documents/posts/1?copies=1", "1").0 == 200);
     for host in [&tokyo, &lima] {
@@ -135,6 +92,7 @@ fn a_host_rejects_conditions_and_deletions_until_it_has_the_changes_of_a_linked_
     tokyo.change("POST /admin/heal", "");
     until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
 
+    assert_eq!(tokyo.request_with("GET /documents", "Prefer: host=linked\r\n", "").1["isolated"], true);
     let put = format!("PUT {credit}");
     let patch = r#"[{"op": "test", "path": "/credit", "value": 1}, {"op": "remove", "path": "/credit"}]"#;
     for (line, headers, body) in [
@@ -153,7 +111,8 @@ fn a_host_rejects_conditions_and_deletions_until_it_has_the_changes_of_a_linked_
         503
     );
     assert_eq!(tokyo.request_with(&format!("GET {credit}"), "Prefer: wait=0.1\r\n", ""), (200, json!(1)));
-    tokyo.change("POST /documents/account", r#"[{"op": "add", "at": "/views", "amount": 1}]"#);
+    let view = r#"[{"op": "add", "at": "/views", "amount": 1}]"#;
+    assert_eq!(tokyo.request_with("POST /documents/account", "Prefer: host=linked\r\n", view).0, 200);
 
     relay.allow(i64::MAX);
     until("the condition fails", || tokyo.request_with(&put, &if_match, "2").0 == 412);

@@ -14,7 +14,7 @@ use crdt_sync::proto::{Dependence, Lookup, Need};
 use crdt_sync::{Host, OpenError, Silent};
 use serde::Deserialize;
 
-use super::isolation::HostPreference;
+use super::isolation::{HostPreference, Scope};
 use super::placement::{Reroute, not_ready};
 use super::reuse::Reuse;
 use super::seen::SEEN;
@@ -235,7 +235,7 @@ impl Call {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(());
         }
-        self.preference.check(&self.app, &self.name)
+        self.preference.check(&self.app, Scope::Document(&self.name))
     }
 
     /// Returns a redirect or retry hint if this host cannot serve the document. Users without read permission get
@@ -262,11 +262,12 @@ impl Call {
 
     /// Waits until this host has the states that the request names, and the changes of the document that it has missed.
     pub(crate) async fn wait_for_session(&self) -> Result<(), Failure> {
+        let until = self.until.within(SESSION_TIMEOUT);
         self.wait_for_tokens().await?;
         let Some(dependence) = self.dependence else { return Ok(()) };
         let documents = &self.app.documents;
-        let until = self.until.within(SESSION_TIMEOUT);
-        self.look_up(dependence).await?;
+        let fetch = || look_up(documents.host(), &self.name, dependence, until.limit(SESSION_TIMEOUT));
+        fetch().await?;
         let is_known = || documents.knows(&self.name);
         if is_known() {
             return Ok(());
@@ -275,9 +276,10 @@ impl Call {
             wait_for_arrival(documents.host(), &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
         known.map_err(|unmet| unmet.into_failure(|_| not_ready()))?;
         // More peers may have connected during that wait.
-        if dependence.accepts_stale_data() { Ok(()) } else { self.look_up(dependence).await }
+        if dependence.accepts_stale_data() { Ok(()) } else { fetch().await }
     }
 
+    #[cfg(feature = "yjs")]
     pub(crate) async fn look_up(&self, dependence: Dependence) -> Result<(), Failure> {
         look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(SESSION_TIMEOUT)).await
     }

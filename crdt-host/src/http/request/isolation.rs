@@ -28,6 +28,13 @@ pub(crate) enum HostPreference {
     Linked,
 }
 
+/// The documents that a request covers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scope<'a> {
+    Document(&'a str),
+    Prefix(&'a str),
+}
+
 impl HostPreference {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
         match preference(headers, "host") {
@@ -39,10 +46,15 @@ impl HostPreference {
         }
     }
 
-    /// Declines a request for a name or prefix if another host may have newer data.
-    pub(crate) fn check(self, app: &App, name: &str) -> Result<(), Failure> {
+    /// Declines a request if another host may have newer data, and this host cannot fetch that data first.
+    pub(crate) fn check(self, app: &App, scope: Scope<'_>) -> Result<(), Failure> {
+        let (Scope::Document(name) | Scope::Prefix(name)) = scope;
         let host = app.documents.host();
         if self == Self::Any || !host.is_isolated(name) || !host.holds(name) {
+            return Ok(());
+        }
+        // The clients of a rejoining region must stay here, because the majority does not wait for their writes.
+        if matches!(scope, Scope::Document(_)) && host.can_look_up(name) {
             return Ok(());
         }
         let coverage = host.coverage(name);
@@ -63,16 +75,16 @@ impl HostPreference {
 
     /// Like `check`, for a listing. Skipped without read permission, so that the replica hosts are not revealed.
     pub(crate) fn check_prefix(self, app: &App, caller: &Caller, prefix: &str) -> Result<(), Failure> {
-        if caller.0.can_read_under(prefix) { self.check(app, prefix) } else { Ok(()) }
+        if caller.0.can_read_under(prefix) { self.check(app, Scope::Prefix(prefix)) } else { Ok(()) }
     }
 
     /// Waits until [`check`](Self::check) fails. An event stream then ends, because the writers have failed over to
     /// other hosts.
-    pub(crate) async fn wait_until_declined(self, app: &App, name: &str) {
+    pub(crate) async fn wait_until_declined(self, app: &App, scope: Scope<'_>) {
         if self == Self::Any {
             return pending().await;
         }
-        while self.check(app, name).is_ok() {
+        while self.check(app, scope).is_ok() {
             sleep(STREAM_CHECK_INTERVAL).await;
         }
     }

@@ -23,7 +23,7 @@ use crate::http::limits::followers::{Kind, NoSlot, Permit};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
-use crate::http::request::isolation::HostPreference;
+use crate::http::request::isolation::{HostPreference, Scope};
 use crate::http::request::session::SessionToken;
 use crate::http::request::wait::{Deadline, poll};
 
@@ -94,7 +94,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
 async fn wait_for_end(app: Arc<App>, caller: Caller, name: String, preference: HostPreference) {
     tokio::select! {
         () = app.stopped() => {}
-        () = preference.wait_until_declined(&app, &name) => {}
+        () = preference.wait_until_declined(&app, Scope::Document(&name)) => {}
         _ = app.access_ends(&caller.0, &name, Right::Read) => {}
     }
 }

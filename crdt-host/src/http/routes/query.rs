@@ -30,7 +30,7 @@ use crate::http::message::conditions::{Digest, digest};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, numbers};
-use crate::http::request::isolation::HostPreference;
+use crate::http::request::isolation::{HostPreference, Scope};
 use crate::http::request::overview::{Gaps, wait_for_new_links, wait_for_prefix};
 use crate::http::request::placement::{Reroute, not_ready, retry_later};
 use crate::http::request::session::{AFTER, SESSION, SessionToken, tokens};
@@ -199,7 +199,7 @@ impl QueryRequest {
         if !requester.user.can_read_under(&query.prefix) {
             return Ok((QueryResult::empty(query).map_err(problem)?, Gaps::default()));
         }
-        preference.check(app, &query.prefix)?;
+        preference.check(app, Scope::Prefix(&query.prefix))?;
         let queries = self.queries()?;
         let placement = app.placements.load(Ordering::SeqCst);
         let until = Deadline::from_headers(headers)?;
@@ -403,7 +403,7 @@ impl Follower {
         tokio::select! {
             () = change => {}
             () = expiry => {}
-            () = request.preference.wait_until_declined(&request.app, &request.query.prefix) => {}
+            () = request.preference.wait_until_declined(&request.app, Scope::Prefix(&request.query.prefix)) => {}
             _ = reloads.changed() => {}
         }
     }

@@ -67,7 +67,14 @@ impl Host {
         absence::may_report_not_found(&mut &**self.hub(), name)
     }
 
-    /// Returns whether requests for `name` should go to its other replica hosts, because this host is starting,
+    /// Returns whether the host is ready and connected, so that `look_up` can fetch the missed changes of `name`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_look_up(&self, name: &str) -> bool {
+        absence::can_look_up(&mut &**self.hub(), name)
+    }
+
+    /// Returns whether the other replica hosts of `name` can have newer data, because this host is starting,
     /// partitioned from them or lagging behind them.
     #[doc(hidden)]
     #[must_use]

@@ -153,14 +153,23 @@ pub(crate) fn are_unreachable(host: &mut impl HostContext, silent: &Silent) -> b
     silent.names.iter().all(|name| unreachable.contains(name))
 }
 
-/// Returns whether a document's other replica hosts should serve its requests, because this host is starting,
-/// partitioned from them or lagging.
+/// Returns whether a document's other replica hosts can have newer data, because this host is starting, partitioned
+/// from them or lagging.
 pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
     if is_settled(host) {
         return false;
     }
-    let keepers = review_replica_hosts(host, name);
+    let keepers = review(host).replica_hosts(host, name);
     host.completeness(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
+}
+
+/// Returns whether the host is ready, and either has a link to a replica host of a document or is the only one.
+#[cfg(feature = "quic")]
+pub(crate) fn can_look_up(host: &mut impl HostContext, name: &str) -> bool {
+    let review = review(host);
+    let others = review.assigned_hosts(host, name);
+    review.state.is_ready()
+        && (others.is_empty() || review.view.links().any(|(peer, _)| others.contains(peer)))
 }
 
 /// Checks that `count` other members can store a change to a document.
@@ -204,38 +213,32 @@ pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
 /// Returns whether the host may report a document that it lacks as not found. Until then a call waits, with
 /// [`Need::Certainty`].
 pub(crate) fn may_report_not_found(host: &mut impl HostContext, name: &str) -> bool {
-    let mut unknown = if is_settled(host) { None } else { Some(review_replica_hosts(host, name)) };
+    let mut unknown = if is_settled(host) { None } else { Some(review(host).replica_hosts(host, name)) };
     let key = host.key_of(name);
     let resumed = host.completeness(|ours| ours.bootstrap.resumed());
     let mut is_expected = false;
     host.each_link(|link| {
         if link.backlog.freshness(&key, resumed, None) != Freshness::Current || link.backlog.is_failed(&key) {
-            // A document that a comparison or a probe has found exists, however long its transfer takes.
+            // A document that a comparison or a probe has found exists, even if its transfer is slow.
             let exists = link.backlog.is_expected(&key) || link.backlog.probes.is_found(&key);
             is_expected |= link.mux.peer_keeps_all() == Some(true) && exists;
         } else if let Some(keepers) = &mut unknown {
             keepers.remove(link.name);
         }
     });
-    !is_expected
-        && unknown.is_none_or(|keepers| {
-            host.completeness(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other)))
-        })
+    let knows_name = unknown.is_none_or(|keepers| {
+        host.completeness(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other)))
+    });
+    if knows_name && !is_expected {
+        return true;
+    }
+    let Some(quorum) = review(host).quorum(host, name, None) else { return false };
+    !host.completeness(|ours| ours.bootstrap.expects_link(|other| !quorum.contains(other)))
 }
 
 pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
     let now = host.now().mono;
     host.completeness(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
-}
-
-/// Updates the host's bootstrap state, and returns the other replica hosts of a document.
-pub(super) fn review_replica_hosts(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
-    let view = review(host).view;
-    view.replica_hosts(host, name, Some(&[]))
-        .map(|(other, _)| other)
-        .chain(&view.unreached)
-        .cloned()
-        .collect()
 }
 
 /// Returns the members that block some calls now, and the configured peers that count as members.

@@ -57,15 +57,15 @@
 //!
 //! No host knows which side of a partition has accepted writes, so both sides apply these rules. A host is
 //! *outnumbered* if it and its [current](PeerState::Current) peers are at most half of the hosts. While it is behind,
-//! such a host advises clients to prefer another one. In a cluster of two, both hosts are outnumbered on each new link,
-//! so that fact must never delay a call.
+//! such a host advises clients to prefer another one for lists and queries. In a cluster of two, both hosts are
+//! outnumbered on each new link, so that fact must never delay a call.
 //!
 //! | | rule | failure that the rule prevents |
 //! |---|---|---|
 //! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a partition, a host rejects logins that were created on the other side |
 //! | C2 | after a gap of [`PROCESS_PAUSE`] in its own timer, a host is behind all links, and only a later comparison counts | a resumed host takes old packets for live links, and a deletion finds nothing to delete |
 //! | C3 | if such a link ends, the peer is unreachable; but a resumed host waits [`UNREACHABLE_AFTER`] for the next link | a resumed host reports documents as missing until it reconnects |
-//! | C4 | a call waits for new links at most for [`GRACE`], except for the [lookup](super::lookup) of its own document | a restored link blocks the hosts that served during the partition |
+//! | C4 | a call waits for new links at most for [`GRACE`], except for the [lookup](super::lookup) of its own document on a host without a quorum | a restored link blocks the hosts that served during the partition |
 //! | C5 | a host is not behind a comparison without progress for [`STALL_TIMEOUT`] | a hung peer, or a constantly changing document, keeps a host behind forever |
 //! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a pause (C2) | a lone host waits for the join of its first peer |
 //!
@@ -399,7 +399,7 @@ impl Bootstrap {
             && (has_current_peer || self.peers.values().all(PeerState::is_current))
     }
 
-    /// Returns whether a document's other replica hosts should serve its requests.
+    /// Returns whether a document's other replica hosts can have newer data.
     pub(super) fn is_isolated(&self, is_replica: impl Fn(&str) -> bool) -> bool {
         let is_starting = !self.state.is_ready() && self.peers.keys().any(|name| is_replica(name));
         let summary = self.summarise_peers(is_replica);

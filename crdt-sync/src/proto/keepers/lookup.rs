@@ -1,8 +1,9 @@
 //! Decides whether a request for one document may run on a host that may be behind its peers.
 //!
-//! **A write that depends on the current document runs only after the host has all changes that each connected,
-//! responsive replica host had for it when their link began** (I57). For example, Oslo has a credit of 1 and Tokyo one
-//! of 100 when they reconnect. If Oslo accepted "set 2 if the credit is 1" at once, that write would replace the 100.
+//! For example, Oslo has a credit of 1 and Tokyo one of 100 when they reconnect. If Oslo accepted "set 2 if the credit
+//! is 1" at once, that write would replace the 100. So **a write that depends on the current document waits until the
+//! host has caught up on it with a [quorum](super::quorum), or with each connected, responsive replica host** (I57). A
+//! quorum also waits for the other hosts in the [`GRACE`] period of their links, which suffices on a healthy network.
 //!
 //! The comparison of all documents would show the difference, but it can take minutes. So the host probes the one name, and
 //! fetches its document first. If the comparison has already cleared the name, a lookup sends nothing.
@@ -10,10 +11,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::absence::{is_settled, review_replica_hosts};
+use super::absence::is_settled;
 use super::bootstrap::GRACE;
 use super::context::{HostContext, LinkParts};
-use super::review::tick;
+use super::review::{review, tick};
 use super::view::Silent;
 use crate::proto::digest::Key;
 use crate::proto::multidoc::probe_results::Freshness;
@@ -86,11 +87,21 @@ impl<'a> Lookup<'a> {
             return Ok(());
         }
 
-        let replicas = review_replica_hosts(host, name);
+        let review = review(host);
+        let mut replicas = review.replica_hosts(host, name);
         // Hashes do not show which side is behind. One rejoining host must not slow down the reads of the majority.
         let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| replicas.contains(it)));
         if self.dependence.accepts_stale_data() && !is_outnumbered {
             return Ok(());
+        }
+        if let Some(quorum) = review.quorum(host, name, None) {
+            // Neither a series of new links nor a slow response to a deletion's probe may prolong the wait.
+            if now >= begun + GRACE && review.quorum(host, name, since).is_some() {
+                return Ok(());
+            }
+            host.completeness(|ours| {
+                replicas.retain(|peer| quorum.contains(peer) || ours.bootstrap.expects_link(|it| it == peer));
+            });
         }
         Silent::check(&self.send_probes(host, &required, replicas))
     }

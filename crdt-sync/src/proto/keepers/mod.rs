@@ -7,6 +7,7 @@
 //! - `view`: a snapshot of the cluster, and the replica hosts of each document
 //! - `shares`: when a host may take its share of new escrow rights
 //! - `review`: decides whether this host has all its data
+//! - `quorum`: whether this host has caught up with a majority of a document's replica hosts
 //! - `sole_holder`: whether this host is a document's only replica host
 //! - `barrier`: waits until all replica hosts have acknowledged a sync
 //! - `absence`: fails a wait early if it depends on unreachable members
@@ -21,6 +22,7 @@ pub(crate) mod context;
 pub(crate) mod coverage;
 pub(crate) mod join;
 pub(crate) mod lookup;
+mod quorum;
 pub(crate) mod review;
 pub(crate) mod shares;
 mod sole_holder;

@@ -10,6 +10,7 @@
 //! - `returns`: the calls directly after a partition, a freeze or a restart, for each seventh seed
 //! - `regions`: the calls of a client with one host, also during a long transfer
 //! - `ledger`, `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
+//! - `quorum`: the calls of a majority beside a bad member, and those of a host outside a majority
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
 //! - `written`: scripted histories for races that few seeds hit
 //!
@@ -23,6 +24,7 @@ mod life;
 mod oracle;
 mod outage;
 mod plan;
+mod quorum;
 mod regions;
 mod returns;
 mod single_host;
