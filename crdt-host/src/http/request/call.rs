@@ -265,23 +265,23 @@ impl Call {
         let until = self.until.within(SESSION_TIMEOUT);
         self.wait_for_tokens().await?;
         let Some(dependence) = self.dependence else { return Ok(()) };
-        let documents = &self.app.documents;
-        let fetch = || look_up(documents.host(), &self.name, dependence, until.limit(SESSION_TIMEOUT));
-        fetch().await?;
-        let is_known = || documents.knows(&self.name);
+        let host = self.app.documents.host();
+        let mut lookup = Lookup::new(&self.name, dependence);
+        look_up(host, &mut lookup, until.limit(SESSION_TIMEOUT)).await?;
+        let is_known = || host.is_listed(&self.name) || host.may_report_missing_after(&lookup);
         if is_known() {
             return Ok(());
         }
-        let known =
-            wait_for_arrival(documents.host(), &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
+        let known = wait_for_arrival(host, &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
         known.map_err(|unmet| unmet.into_failure(|_| not_ready()))?;
         // More peers may have connected during that wait.
-        if dependence.accepts_stale_data() { Ok(()) } else { fetch().await }
+        look_up(host, &mut lookup, until.limit(SESSION_TIMEOUT)).await
     }
 
     #[cfg(feature = "yjs")]
     pub(crate) async fn look_up(&self, dependence: Dependence) -> Result<(), Failure> {
-        look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(SESSION_TIMEOUT)).await
+        let mut lookup = Lookup::new(&self.name, dependence);
+        look_up(self.app.documents.host(), &mut lookup, self.until.limit(SESSION_TIMEOUT)).await
     }
 
     pub(crate) async fn wait_for_tokens(&self) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use crdt_sync::proto::{AbsenceCheck, Dependence, Lookup, Need};
+use crdt_sync::proto::{AbsenceCheck, Lookup, Need};
 use crdt_sync::{Host, Silent};
 use tokio::time::{Instant, sleep};
 
@@ -102,20 +102,14 @@ pub(crate) async fn wait_for_arrival(
 }
 
 /// Fetches the changes of a document that this host has missed, as far as the request depends on them.
-pub(crate) async fn look_up(
-    host: &Host,
-    name: &str,
-    dependence: Dependence,
-    limit: Duration,
-) -> Result<(), Failure> {
+pub(crate) async fn look_up(host: &Host, lookup: &mut Lookup<'_>, limit: Duration) -> Result<(), Failure> {
     let deadline = Instant::now() + limit;
-    let mut lookup = Lookup::new(name, dependence);
-    let result = poll(|| match host.look_up(&mut lookup) {
+    let result = poll(|| match host.look_up(lookup) {
         Err(_) if Instant::now() < deadline => None,
         result => Some(result),
     });
     match result.await {
-        Err(peers) if !dependence.accepts_stale_data() => {
+        Err(peers) if !lookup.is_optional() => {
             let text = format!(
                 "nothing was read or written: this host may lack changes of the document from {}; try again",
                 peers.names.join(", ")

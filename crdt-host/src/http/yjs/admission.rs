@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
-use crdt_sync::proto::Dependence;
+use crdt_sync::proto::{Dependence, Lookup};
 use crdt_web::server::Refusal;
 use tokio::time::{sleep, timeout};
 
@@ -98,7 +98,7 @@ pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) ->
         .await
         .map_err(|error| error.into_failure(|_| not_ready()))?;
     if !host.is_listed(name) {
-        look_up(host, name, Dependence::Absence, until.limit(SESSION_TIMEOUT))
+        look_up(host, &mut Lookup::new(name, Dependence::Absence), until.limit(SESSION_TIMEOUT))
             .await
             .map_err(|_| not_ready())?;
         let known =

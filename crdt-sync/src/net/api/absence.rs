@@ -67,6 +67,13 @@ impl Host {
         absence::may_report_not_found(&mut &**self.hub(), name)
     }
 
+    /// Like `may_report_missing_of`, but counts the time that a request has already waited in its lookup.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_report_missing_after(&self, lookup: &Lookup<'_>) -> bool {
+        lookup.may_report_not_found(&mut &**self.hub())
+    }
+
     /// Returns whether the host is ready and connected, so that `look_up` can fetch the missed changes of `name`.
     #[doc(hidden)]
     #[must_use]

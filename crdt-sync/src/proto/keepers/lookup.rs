@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::absence::is_settled;
+use super::absence::{is_settled, may_report_not_found};
 use super::bootstrap::GRACE;
 use super::context::{HostContext, LinkParts};
 use super::review::{review, tick};
@@ -65,6 +65,12 @@ impl<'a> Lookup<'a> {
         Self { name, dependence, begun: None }
     }
 
+    /// Returns whether the request runs even if this lookup does not end in time.
+    #[must_use]
+    pub fn is_optional(&self) -> bool {
+        self.dependence.accepts_stale_data()
+    }
+
     /// Checks that the request may run. Otherwise fetches its document from the peers.
     ///
     /// # Errors
@@ -104,6 +110,14 @@ impl<'a> Lookup<'a> {
             });
         }
         Silent::check(&self.send_probes(host, &required, replicas))
+    }
+
+    /// Returns whether the request may treat a document that the host lacks as not found. With a quorum, it waits for
+    /// only one grace period, even if a flapping member begins another.
+    pub(crate) fn may_report_not_found(&self, host: &mut impl HostContext) -> bool {
+        let is_overdue = self.begun.is_some_and(|begun| host.now().mono >= begun + GRACE);
+        may_report_not_found(host, self.name)
+            || is_overdue && review(host).quorum(host, self.name, None).is_some()
     }
 
     /// Sends the probes that are due, and returns the replica hosts to wait for.

@@ -39,6 +39,10 @@ impl<T: Wire> Hosts<T> {
         self.drive(host, |host| absence::may_report_not_found(host, name))
     }
 
+    pub fn may_report_missing_after(&mut self, host: usize, lookup: &Lookup<'_>) -> bool {
+        self.drive(host, |host| lookup.may_report_not_found(host))
+    }
+
     pub fn is_isolated(&mut self, host: usize, name: &str) -> bool {
         self.drive(host, |host| absence::is_isolated(host, name))
     }

@@ -153,7 +153,7 @@ impl Ledger<'_> {
     /// Applies the checks of `crdt-host` to a request.
     fn may_run(&mut self, host: usize, name: &str, lookup: &mut Lookup<'_>) -> bool {
         self.client.hosts.look_up(host, lookup).is_ok()
-            && (self.credit(host, name).is_some() || self.client.hosts.may_report_missing_of(host, name))
+            && (self.credit(host, name).is_some() || self.client.hosts.may_report_missing_after(host, lookup))
     }
 
     /// Retries a conditional write for some seconds, and checks its data. Returns whether it ran.
@@ -266,14 +266,10 @@ fn written_history_of_two_restarted_hosts_that_do_not_outvote_the_survivor() {
 }
 
 #[test]
-fn written_history_of_a_minority_whose_peer_stalls_with_a_known_change() {
-    with_ledger(2, 0, |ledger| {
-        Layout::full(2, 1).diverge(ledger);
-        ledger.client.partitioned.clear();
-        ledger.client.wait(2_000);
-        ledger.client.hosts.freeze(1);
-        assert!(!ledger.confirms(0, "changed-by-majority", 25));
-    });
+fn written_history_of_a_new_link_at_the_end_of_a_lookup() {
+    let layout = Layout::full(4, 1);
+    let latencies = layout.play(210, |ledger| layout.latencies(ledger, Fault::Flapping));
+    assert!(latencies.iter().all(|time| time.is_some_and(|time| time <= GRACE_MS)), "{latencies:?}");
 }
 
 #[test]
