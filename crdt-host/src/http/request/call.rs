@@ -14,7 +14,7 @@ use crdt_sync::proto::{Dependence, Lookup, Need};
 use crdt_sync::{Host, OpenError, Silent};
 use serde::Deserialize;
 
-use super::isolation::HostPreference;
+use super::isolation::{HostPreference, Scope};
 use super::placement::{Reroute, not_ready};
 use super::reuse::Reuse;
 use super::seen::SEEN;
@@ -235,7 +235,7 @@ impl Call {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(());
         }
-        self.preference.check(&self.app, &self.name)
+        self.preference.check(&self.app, Scope::Document(&self.name))
     }
 
     /// Returns a redirect or retry hint if this host cannot serve the document. Users without read permission get
@@ -262,24 +262,26 @@ impl Call {
 
     /// Waits until this host has the states that the request names, and the changes of the document that it has missed.
     pub(crate) async fn wait_for_session(&self) -> Result<(), Failure> {
+        let until = self.until.within(SESSION_TIMEOUT);
         self.wait_for_tokens().await?;
         let Some(dependence) = self.dependence else { return Ok(()) };
-        let documents = &self.app.documents;
-        let until = self.until.within(SESSION_TIMEOUT);
-        self.look_up(dependence).await?;
-        let is_known = || documents.knows(&self.name);
+        let host = self.app.documents.host();
+        let mut lookup = Lookup::new(&self.name, dependence);
+        look_up(host, &mut lookup, until.limit(SESSION_TIMEOUT)).await?;
+        let is_known = || host.is_listed(&self.name) || host.may_report_missing_after(&lookup);
         if is_known() {
             return Ok(());
         }
-        let known =
-            wait_for_arrival(documents.host(), &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
+        let known = wait_for_arrival(host, &self.name, until.limit(SESSION_TIMEOUT), is_known).await;
         known.map_err(|unmet| unmet.into_failure(|_| not_ready()))?;
         // More peers may have connected during that wait.
-        if dependence.accepts_stale_data() { Ok(()) } else { self.look_up(dependence).await }
+        look_up(host, &mut lookup, until.limit(SESSION_TIMEOUT)).await
     }
 
+    #[cfg(feature = "yjs")]
     pub(crate) async fn look_up(&self, dependence: Dependence) -> Result<(), Failure> {
-        look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(SESSION_TIMEOUT)).await
+        let mut lookup = Lookup::new(&self.name, dependence);
+        look_up(self.app.documents.host(), &mut lookup, self.until.limit(SESSION_TIMEOUT)).await
     }
 
     pub(crate) async fn wait_for_tokens(&self) -> Result<(), Failure> {
