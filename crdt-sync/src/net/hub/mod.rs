@@ -58,7 +58,6 @@ use super::transport::trust::Trust;
 use crate::net::document::node_task::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
-use crate::proto::duties::drain::is_received;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::{Now, PeerId};
@@ -123,6 +122,7 @@ pub(super) struct Hub {
     pub(super) started: Instant,
     next_peer: AtomicU64,
     stopping: AtomicBool,
+    wants_links: AtomicBool,
     /// Whether the runtime is gone, and all tasks of the node with it.
     orphaned: AtomicBool,
     ended: watch::Sender<bool>,
@@ -202,6 +202,7 @@ impl Hub {
             started: env::instant(),
             next_peer: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
+            wants_links: AtomicBool::new(true),
             orphaned: AtomicBool::new(false),
             ended: watch::Sender::new(false),
             link_changes: watch::Sender::new(0),
@@ -442,13 +443,14 @@ impl Hub {
         self.is_stopped() || self.is_orphaned()
     }
 
-    /// Returns whether the node makes new links. During a shutdown, it does so only to save data that it would otherwise lose.
+    /// Returns whether the node makes new links. During a shutdown, it does so only while it looks for a peer that stays.
     pub(super) fn wants_links(&self) -> bool {
-        if !self.is_stopping() {
-            return true;
-        }
-        let has_ended = self.is_orphaned() || *self.ended.borrow();
-        !has_ended && !self.store_handle.is_configured && !self.read(is_received)
+        self.wants_links.load(Ordering::Acquire) && !self.is_orphaned() && !*self.ended.borrow()
+    }
+
+    pub(super) fn set_wants_links(&self, wants_links: bool) {
+        self.wants_links.store(wants_links, Ordering::Release);
+        self.links_changed();
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -517,7 +519,7 @@ impl Hub {
         *self.validity.lock() = validity;
     }
 
-    /// Rejects writes from now on, and [most](Self::wants_links) new links. Existing links stay open.
+    /// Rejects writes from now on. Existing links stay open.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         for link in self.links().live.values() {

@@ -42,7 +42,7 @@ pub(super) fn advance(hub: &Hub) -> bool {
 /// Like [`advance`], for a caller that has locked the engine.
 pub(super) fn advance_locked(hub: &Hub, engine: &Machine, mut dials: Dials) -> bool {
     let mut join = hub.placement.join.lock();
-    dials.has_untried_members = join.is_waiting() && hub.net.dial_members && engine.has_untried_members();
+    dials.has_untried_members = join.is_waiting() && engine.has_untried_members();
     join.advance(engine, dials, hub.started.elapsed())
 }
 

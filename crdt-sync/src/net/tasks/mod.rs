@@ -22,6 +22,7 @@
 //! - `admin`: operator actions
 //! - `evict`: closes idle substreams and evicts documents
 //! - `stock`: rebalances, hands off and reclaims escrow rights
+//! - `survivors`: makes the links that a shutdown lacks
 //! - `shutdown`: graceful shutdown
 //! - `collect_status`: builds the status
 //! - `readiness`: runs the health checks
@@ -54,5 +55,6 @@ pub(super) mod readiness;
 pub(super) mod shutdown;
 pub(super) mod stock;
 pub(super) mod stream;
+mod survivors;
 pub(super) mod timers;
 pub(super) mod wait;

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
-use super::{join, persist};
+use super::{join, persist, survivors};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, BoxFuture};
@@ -22,7 +22,6 @@ use crate::proto::duties::drain::{
 };
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
-use crate::proto::keepers::join::Untried;
 use crate::proto::machine::Machine;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.
@@ -36,6 +35,9 @@ const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
     hub.boxed(async move {
         hub.stop();
+        if !hub.is_orphaned() && (hub.store_handle.is_configured || hub.documents.len() > 0) {
+            survivors::finish_first_dials(hub).await;
+        }
         let host = &mut Driver(hub.clone());
         let started_at = env::instant();
         let limit = hub.net.drain_timeout;
@@ -55,13 +57,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         let mut tombstones_saved = false;
         // After an error, the final commit retries the write, and the store's health reports the failure.
         let write = async { tombstones_saved = persist::deletions::write(hub).await.is_ok() };
-        let flush = async {
-            while !drain.flush(host).await {
-                sleep(POLL_INTERVAL).await;
-            }
-            deliver_to_new_peer(hub).await;
-        };
-        let flush = async { tokio::join!(write, flush) };
+        let flush = async { tokio::join!(write, flush(host, &mut drain)) };
         let remaining = limit.saturating_sub(started_at.elapsed());
         // The file of the store may have been removed since the last commit.
         let loss_check = within(remaining.min(STORE_STALL_TIMEOUT), persist::data_loss::check(hub));
@@ -77,7 +73,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         // depart.
         if !hub.store_handle.is_configured && report.only_here + report.stock_documents == 0 {
             let remaining = limit.saturating_sub(started_at.elapsed());
-            within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), depart(hub)).await;
+            within(remaining.max(MIN_SHUTDOWN_TIME), depart(hub)).await;
         }
         // Review now, because the periodic review may miss a join that has just finished.
         hub.review();
@@ -94,19 +90,20 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
     })
 }
 
-/// Waits for the first dials of a node that has the only copy of some writes. For example, its seed has just stopped.
-async fn deliver_to_new_peer(hub: &Hub) {
-    while hub.wants_links() && expects_peer(hub) {
-        sleep(POLL_INTERVAL).await;
-        hub.root.wait_flushed(hub).await;
-        hub.root.wait_replicated(hub).await;
+/// Waits until the store and the peers have all data. Without a store, the node also dials peers, if none has received it.
+async fn flush(host: &mut Driver, drain: &mut Drain<Driver>) {
+    let hub = host.0.clone();
+    let flush_links = async {
+        while !drain.flush(host).await {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if hub.store_handle.is_configured {
+        return flush_links.await;
     }
-}
-
-fn expects_peer(hub: &Hub) -> bool {
-    let has_untried_members = hub.net.dial_members && hub.read(Machine::has_untried_members);
-    let links = hub.links();
-    has_untried_members || links.untried() != Untried::None || !links.live.is_empty()
+    tokio::join!(flush_links, survivors::deliver(&hub, is_received));
+    // A link may have begun after the flush.
+    hub.root.wait_replicated(&hub).await;
 }
 
 async fn wait_for_id_handoff(hub: &Hub) {
@@ -123,8 +120,17 @@ async fn depart(hub: &Hub) {
     }) {
         return;
     }
-    while !hub.input(|engine, _| engine.depart()) {
-        sleep(POLL_INTERVAL).await;
+    loop {
+        let announce = async {
+            while !hub.input(|engine, _| engine.depart()) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        within(MAX_DEPARTURE_TIME, announce).await;
+        // Peers that depart too have now said so. A new peer needs the announcement again, because a hello revokes it.
+        if !survivors::deliver(hub, Machine::is_held_by_survivors).await {
+            return;
+        }
     }
 }
 

@@ -185,7 +185,12 @@ impl Machine {
         self.roster.set_departed(&self.config.name, true, &self.config);
         let mut is_known = true;
         for (id, peer) in self.peers.iter() {
-            is_known &= !peer.is_live() || !self.roster.is_supported(*id) || self.roster.poll_in_sync(*id);
+            is_known &= if peer.is_live() {
+                !self.roster.is_supported(*id) || self.roster.poll_in_sync(*id)
+            } else {
+                // The hello on a new link would revoke the departure.
+                !peer.is_member() || peer.has_failed()
+            };
         }
         is_known
     }

@@ -68,3 +68,35 @@ impl Machine {
             && self.disk.as_ref().is_none_or(|disk| disk.holds(self.updates_to_drain().updates()))
     }
 }
+
+/// The search for a *survivor*: a member that has not departed.
+#[cfg(feature = "quic")]
+impl Machine {
+    /// Returns whether each update of this node is on a connected survivor.
+    pub(crate) fn is_held_by_survivors(&self) -> bool {
+        let held = CausalContext::clone(self.state.held());
+        self.linked_survivors().fold(held, |rest, peer| rest.difference(peer.updates.applied())).is_empty()
+    }
+
+    /// Returns whether a survivor is connected, or awaits its first dial. A node with few links requests such dials.
+    pub(crate) fn seek_survivor(&mut self, now: Now) -> bool {
+        /// As many as the neighbours of a node with few links.
+        const DIALS: usize = 8;
+        if self.linked_survivors().next().is_some() {
+            return true;
+        }
+        let Some(schedule) = &self.members.dial_schedule else { return false };
+        let departed = self.departed();
+        let untried = self.members().into_iter().filter(|member| schedule.is_untried(member));
+        let names: Vec<String> = untried.map(|member| member.name).filter(|name| !departed.contains(name)).take(DIALS).collect();
+        self.seek_members(&names, now);
+        !names.is_empty()
+    }
+
+    fn linked_survivors(&self) -> impl Iterator<Item = &crate::proto::peer::Peer> {
+        let departed = self.departed();
+        // A hello revokes the departure of an earlier incarnation.
+        let members = self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed());
+        members.filter(move |peer| !peer.is_live() || !departed.contains(&peer.name))
+    }
+}

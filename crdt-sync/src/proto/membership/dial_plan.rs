@@ -53,6 +53,8 @@ pub(crate) struct DialSchedule {
     absent_budget: TokenBucket,
     /// The number of dials charged to that budget.
     turns: u32,
+    /// Whether first attempts skip their delay, because the node is shutting down.
+    pub(crate) is_urgent: bool,
 }
 
 /// Limits the rate of dials to members that were never linked.
@@ -153,6 +155,7 @@ impl DialSchedule {
             first_dials: FirstDialLimiter::default(),
             absent_budget: TokenBucket::default(),
             turns: 0,
+            is_urgent: false,
         }
     }
 
@@ -244,7 +247,7 @@ impl DialSchedule {
             dial.is_untried &= !is_linked && !barred.contains(&member.name);
             let needs_dial = !is_linked && !dial.is_active;
             if needs_dial && !member.addresses.is_empty() && !barred.contains(&member.name) {
-                if dial.due <= now {
+                if dial.due <= now || self.is_urgent && dial.is_untried {
                     dial.is_active = true;
                     due.push((dial.due, member.clone()));
                 } else {

@@ -39,12 +39,17 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     let mut addresses = KnownAddresses::default();
     let mut overlay = hub.few_links.then(OverlayMaintenance::new);
+    // Each dial serves its link, and a shutdown needs the links. So this task runs until the node has terminated.
     let mut dials = JoinSet::new();
-    while hub.wants_links() {
+    loop {
         changes.mark_unchanged();
         addresses.update_engine(&hub);
+        if hub.is_stopping() {
+            // A spare link may lead to the only peer that stays.
+            overlay = None;
+        }
         let next_close = overlay.as_mut().and_then(|upkeep| upkeep.run(&hub));
-        let next = if hub.net.dial_members { plan(&hub) } else { Plan::default() };
+        let next = if hub.net.dial_members && hub.wants_links() { plan(&hub) } else { Plan::default() };
         for member in next.dial_now {
             let dial = dial_member(hub.clone(), member, handshakes.clone());
             dials.spawn(node_task(dial.instrument(hub.span())));
@@ -65,11 +70,9 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
                 }
                 sleep(DEBOUNCE).await;
             }
-            _ = retries.changed() => with_schedule(&hub, |calls, now| calls.retry_now(now, &mut jitter)),
+            _ = retries.changed(), if hub.net.dial_members => with_schedule(&hub, |calls, now| calls.retry_now(now, &mut jitter)),
         }
     }
-    // Each dial serves its link, and the shutdown needs the links. Dropping the set would close them.
-    while dials.join_next().await.is_some() {}
 }
 
 /// Returns the members to dial now.
@@ -80,7 +83,9 @@ fn plan(hub: &Hub) -> Plan {
     let is_blocked = |name: &String| hub.links().peers.is_removed(name) || hub.is_blocked(Some(name));
     let blocked =
         members.iter().map(|member| &member.name).filter(|name| is_blocked(name)).cloned().collect();
-    with_schedule(hub, |calls, now| calls.plan(members, &links, &blocked, now, &mut jitter))
+    with_schedule(hub, |calls, now| {
+calls.is_urgent = hub.is_stopping();
+calls.plan(members, &links, &blocked, now, &mut jitter)})
 }
 
 fn with_schedule<R>(hub: &Hub, action: impl FnOnce(&mut DialSchedule, Duration) -> R) -> R {

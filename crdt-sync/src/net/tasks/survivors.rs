@@ -1,0 +1,55 @@
+//! Makes the links that a graceful shutdown lacks. The existing ones may all lead to members that stop too, for example in
+//! a blue-green deployment.
+//!
+//! Nodes without a store announce their departure. Each one then stays until all its updates are on *survivors*: peers that
+//! have not departed. If such a peer departs later, it has the same duty. So the last holder of an update never just exits.
+//!
+//! Nodes with a store do not depart, and named documents have no common version vector. There, the shutdown only finishes the first
+//! dials, so that the flush includes each known member.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::effects::POLL_INTERVAL;
+use super::wait::within;
+use crate::net::hub::Hub;
+use crate::proto::keepers::join::Untried;
+use crate::proto::machine::Machine;
+
+/// A live member responds within this time, even on another continent.
+const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
+
+/// Waits for the first dials. A node with a store and without a link is offline, and does not wait.
+pub(super) async fn finish_first_dials(hub: &Hub) {
+    let has_link = !hub.links().live.is_empty();
+    if has_link || !hub.store_handle.is_configured {
+        let dials = async {
+            while awaits_seed(hub) || hub.read(Machine::has_untried_members) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        within(hub.net.drain_timeout.min(MAX_DIAL_TIME), dials).await;
+    }
+    hub.set_wants_links(false);
+}
+
+/// Makes links until `is_delivered` holds, or no survivor is in reach. Returns whether it had to wait.
+pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bool {
+    let mut has_waited = false;
+    while !hub.read(is_delivered) && (awaits_seed(hub) || hub.input(Machine::seek_survivor)) {
+        hub.set_wants_links(true);
+        sleep(POLL_INTERVAL).await;
+        has_waited = true;
+    }
+    hub.set_wants_links(false);
+    has_waited
+}
+
+/// Returns whether the node is still making its first link.
+fn awaits_seed(hub: &Hub) -> bool {
+    // The engine learns of a new link a moment after the table.
+    let has_peer = hub.read(|engine| engine.sources().next().is_some());
+    let links = hub.links();
+    !has_peer && (!links.live.is_empty() || links.counts.made == 0 && links.untried() != Untried::None)
+}
