@@ -1,0 +1,15 @@
+//! Deployments of real nodes and hosts with the default settings, on a simulated network in virtual time.
+//!
+//! `DEPLOYMENT_SEEDS=0..1000` selects the generated histories. A failing one prints its steps.
+
+mod cluster;
+#[path = "../store/disk.rs"]
+#[expect(dead_code, reason = "only power failures are injected here")]
+mod disk;
+mod eviction;
+mod generator;
+mod model;
+mod network;
+mod pod;
+mod shutdown;
+mod startup;
