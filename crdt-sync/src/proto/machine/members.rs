@@ -124,6 +124,7 @@ impl Machine {
     /// Starts batching the next changes, if the cluster is large and all earlier changes were sent to the peer.
     pub(super) fn start_batching_members(&mut self, id: PeerId) {
         let should_batch = self.members.len() > MANY_MEMBERS
+            && self.shutdown_vector.is_none()
             && !self.members.has_pending(id)
             && !self.roster.has_pending(id);
         if should_batch && let Some(peer) = self.peers.get_mut(&id) {

@@ -15,6 +15,10 @@ impl Machine {
         if self.shutdown_vector.is_none() {
             self.shutdown_vector = Some(self.state.held().clone());
             self.handoff_leave();
+            // New members may know each other only through this node.
+            for peer in self.peers.values_mut() {
+                peer.batch_until = None;
+            }
         }
         self.escrow_mut().leave(now);
     }
@@ -88,7 +92,8 @@ impl Machine {
         let Some(schedule) = &self.members.dial_schedule else { return false };
         let departed = self.departed();
         let untried = self.members().into_iter().filter(|member| schedule.is_untried(member));
-        let names: Vec<String> = untried.map(|member| member.name).filter(|name| !departed.contains(name)).take(DIALS).collect();
+        let names: Vec<String> =
+            untried.map(|member| member.name).filter(|name| !departed.contains(name)).take(DIALS).collect();
         self.seek_members(&names, now);
         !names.is_empty()
     }

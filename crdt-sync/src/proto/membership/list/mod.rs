@@ -457,6 +457,11 @@ impl Members {
         if name == self.local_name {
             let own = self.rows.get(&name).map(|entry| &entry.row);
             if own.is_some_and(|own| row > *own) {
+                if self.gossiped_version == 0 {
+                    // Until this refutation, new members ignore a restarted node. If their seed stopped meanwhile, they would
+                    // never find it.
+                    self.next_version_at = now;
+                }
                 self.gossiped_version = self.gossiped_version.max(row.version);
                 self.refresh_local_row(now, config);
             }
