@@ -136,6 +136,13 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
         // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
         let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
+        // `targets` omits the silent addresses of a host name as soon as one responds, even if that one is this host.
+        let has_untried_address = is_starting
+            && is_empty
+            && links
+                .peers
+                .numbered()
+                .any(|(_, target)| target.phase != DialPhase::Local && !links.is_connected(target));
         // `members` is empty unless the host is starting.
         let awaits_member = members
             .iter()
@@ -143,7 +150,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         DialStatus {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
-            awaits_peers: has_untried_peer || awaits_member,
+            awaits_peers: has_untried_peer || has_untried_address || awaits_member,
             is_rejected: links.is_rejected(),
         }
     }

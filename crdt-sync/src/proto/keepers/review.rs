@@ -312,14 +312,15 @@ fn reachability(view: &ClusterView, unreachable: &BTreeSet<String>, name: &str) 
 
 fn summarise(view: &ClusterView, is_empty: bool) -> LinkSummary {
     let hosts = || view.links().map(|(_, link)| link).filter(|link| link.may_be_host);
+    let is_complete = |link: &LinkState| link.status.as_ref().is_some_and(|(note, _)| note.trust.is_complete);
     LinkSummary {
         hosts: hosts().count(),
         comparing: hosts().filter(|link| !link.is_compared).count(),
         missing: hosts().map(|link| link.missing).max().unwrap_or(0),
         found_new: hosts().any(|link| link.found_new),
         has_failed: hosts().any(|link| link.has_failed),
-        // With few links, the host never dials most peers.
-        awaits_peers: view.dialling.awaits_peers && !(view.few_links && hosts().next().is_some()),
+        // With few links, the host never dials most peers. But a peer that is new too is not enough.
+        awaits_peers: view.dialling.awaits_peers && !(view.few_links && hosts().any(is_complete)),
         is_rejected: view.dialling.is_rejected,
         is_empty,
     }
