@@ -46,6 +46,23 @@ fn two_crashes_among_three_pods_block_garbage_collection_only_for_the_timeout() 
 }
 
 #[test]
+fn a_member_that_crashes_together_with_its_only_relay_is_evicted() {
+    simulate(1, async |network| {
+        let pods = [start(0).await, start(1).await, start(2).await, start(3).await];
+        network
+            .routes()
+            .blocked
+            .extend([(0, 3), (3, 0), (1, 3), (3, 1)].map(|(from, to)| (address(from), address(to))));
+        pass(2 * TIMEOUT).await;
+        assert_eq!(pods[0].status().unwrap().engine.blockers.len(), 1, "a relayed member stays");
+        network.simulation.unbind(address(2));
+        network.simulation.unbind(address(3));
+        pass(2 * TIMEOUT).await;
+        assert_eq!(pods[0].status().unwrap().engine.blockers, []);
+    });
+}
+
+#[test]
 fn only_a_partition_beyond_the_timeout_undoes_a_reset_and_none_loses_a_write() {
     for (duration, balance) in [(TIMEOUT / 2, 1), (3 * TIMEOUT, 101)] {
         simulate(1, async |network| {

@@ -336,6 +336,20 @@ impl Members {
         if entry.links == 0 {
             entry.lost_at = Some(now);
             self.schedule_check(now.saturating_add(config.missed_after));
+            if config.evict_after.is_some() {
+                self.suspect_again(now);
+            }
+        }
+    }
+
+    /// Restarts the failure timeout of each unconnected member that has refuted this node's mark. The peer through which it did
+    /// so may be gone, and then nobody would evict it.
+    fn suspect_again(&mut self, now: Duration) {
+        for entry in self.rows.values_mut() {
+            if entry.is_reported && entry.links == 0 && !entry.row.is_unreachable() {
+                entry.is_reported = false;
+                entry.lost_at = Some(now);
+            }
         }
     }
 
