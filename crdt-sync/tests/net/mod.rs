@@ -33,6 +33,7 @@ mod placement;
 mod presence;
 mod proxy;
 mod raw;
+mod readers;
 mod rejected;
 mod releases;
 mod sizes;

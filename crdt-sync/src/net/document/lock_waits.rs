@@ -77,7 +77,10 @@ impl LockWaits {
         match self.priority.get() {
             Some(priority) if priority.remaining() > negligible && !node_task::is_current() => {
                 drop(guard);
-                priority.wait();
+                let limit = priority.remaining();
+                let wait_briefly =
+                    |timeout| (priority.wait(limit.min(timeout)) || limit <= timeout).then_some(());
+                self.lock(wait_briefly, || _ = priority.wait(limit));
                 wait()
             }
             _ => guard,

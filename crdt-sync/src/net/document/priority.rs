@@ -42,10 +42,10 @@ impl Priority {
         self.deadline.lock().map_or(Duration::ZERO, |deadline| deadline - env::instant())
     }
 
-    /// Blocks while a task has priority. Later grants do not extend the time limit, so the application cannot starve.
-    pub(super) fn wait(&self) {
-        let limit = self.remaining();
-        self.released.wait_while_for(&mut self.deadline.lock(), |_| self.is_granted(), limit);
+    /// Blocks while a task has priority. The limit keeps later grants from starving the application.
+    /// Returns whether all grants have ended.
+    pub(super) fn wait(&self, limit: Duration) -> bool {
+        !self.released.wait_while_for(&mut self.deadline.lock(), |_| self.is_granted(), limit).timed_out()
     }
 
     fn is_granted(&self) -> bool {
