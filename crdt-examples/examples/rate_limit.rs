@@ -17,9 +17,8 @@ pub(crate) type Requests = OrMap<Key, GCounter>;
 const PER_MINUTE: u128 = 10;
 /// An update locks the node, so each one removes at most this many counters.
 const KEYS_PER_UPDATE: usize = 1_000;
-/// Garbage collection waits for a crashed gateway until a majority retires it, so run at least three. Choose more than the
-/// longest network partition: a retired gateway gets `NodeError::Retired`, and must restart with a new name.
-pub(crate) const RETIRE_AFTER: Duration = Duration::from_secs(600);
+/// Garbage collection waits this long for a crashed gateway. After a longer network partition, removed counts can return.
+pub(crate) const EVICT_AFTER: Duration = Duration::from_secs(600);
 
 /// Counts a request, unless the client has reached its limit.
 pub(crate) fn count(requests: &OrMapEditor<'_, Key, GCounter>, minute: u64, client: &str) -> bool {
@@ -65,7 +64,7 @@ fn remove(gateway: &Node<Requests>, keys: &[Key]) -> Result<(), NodeError> {
 async fn start(name: &str, secret: &str, peers: &[SocketAddr]) -> Result<Node<Requests>, Box<dyn Error>> {
     let identity = Identity::from_secret("gateways", name, secret)?;
     let builder = Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).peers(peers);
-    let gateway = builder.retire_after(RETIRE_AFTER).reuse_replica_ids().start().await?;
+    let gateway = builder.evict_after(EVICT_AFTER).reuse_replica_ids().start().await?;
     while !gateway.readiness().is_ready() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

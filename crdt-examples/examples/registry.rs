@@ -18,8 +18,8 @@ pub(crate) type Registry = OrMap<String, OrSet<Instance>>;
 type Editor<'a> = OrMapEditor<'a, String, OrSet<Instance>>;
 type Routes = BTreeMap<String, BTreeSet<SocketAddr>>;
 
-/// Choose more than the longest network partition, because a retired pod must restart with a new name.
-const RETIRE_AFTER: Duration = Duration::from_secs(600);
+/// The cluster stops waiting for a crashed pod after this time. The pod can still rejoin later.
+const EVICT_AFTER: Duration = Duration::from_secs(600);
 
 /// Writes only if the instance is missing.
 pub(crate) fn register(registry: &Editor<'_>, service: &str, instance: &Instance) {
@@ -62,8 +62,8 @@ pub(crate) async fn advertise(
     }
 }
 
-/// Removes the pods that have left the member list: retired ones, and those that stopped long ago. Call it once a minute on any
-/// ready node.
+/// Removes the pods that are not on the member list, such as those that stopped before this node started. Call it once a minute
+/// on each ready node.
 pub(crate) fn prune(node: &Node<Registry>) -> Result<(), NodeError> {
     let observed = node.read(|registry| registry.observe())?; // spares a pod that joins during this call
     let status = node.status()?;
@@ -92,7 +92,7 @@ pub(crate) async fn start(
 ) -> Result<Node<Registry>, Box<dyn Error>> {
     let identity = Identity::from_secret("registry", name, secret)?;
     let builder = Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).peers(peers);
-    Ok(builder.retire_after(RETIRE_AFTER).start().await?)
+    Ok(builder.evict_after(EVICT_AFTER).start().await?)
 }
 
 #[tokio::main]

@@ -117,7 +117,7 @@ impl Soak {
         self.pods_started += 1;
         let mut config = Config::new("soak");
         config.name = format!("web-{:05}-{:08x}", self.pods_started, self.rng.random::<u32>());
-        config.retire_after = Some(rate_limit::RETIRE_AFTER);
+        config.evict_after = Some(rate_limit::EVICT_AFTER);
         config.reuse_replica_ids = self.plan.reuse_replica_ids;
         let instance = (config.name.clone(), address(self.pods_started));
         let before = self.mesh.bytes;
@@ -130,9 +130,9 @@ impl Soak {
         Ok(join_bytes)
     }
 
-    /// Kills a pod that has an unsent write, replaces it, and waits for `retire_after`.
+    /// Kills a pod that has an unsent write, replaces it, and waits for `evict_after`.
     fn crash(&mut self) -> Result<(), Failure> {
-        // An engine treats a clock step of more than five seconds as a process pause, and restarts the wait.
+        // An engine treats a clock step of more than five seconds as a process pause, which does not count.
         const STEP: Duration = Duration::from_secs(5);
         let victim = self.mesh.numbers()[self.rng.random_range(0..self.plan.pods)];
         // Only the QUIC driver reports a graceful close, so engines need 70 seconds to mark the last deployment's pods
@@ -144,7 +144,7 @@ impl Soak {
         self.start_pod()?;
         self.idle(6, STEP)?;
         self.check()?;
-        self.idle(rate_limit::RETIRE_AFTER.as_secs() / STEP.as_secs(), STEP)
+        self.idle(rate_limit::EVICT_AFTER.as_secs() / STEP.as_secs(), STEP)
     }
 
     /// Lets these pods write concurrently.
