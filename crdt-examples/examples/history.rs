@@ -39,7 +39,7 @@ impl Record {
 #[derive(Default)]
 struct Journal {
     records: Vec<Record>,
-    /// How many events were lost, or came without their changes because the node was away for long.
+    /// How many events were lost, or came without their changes.
     gaps: u64,
 }
 
@@ -65,6 +65,8 @@ impl Journal {
                     }
                 }
             }
+            // A state transfer brings no single updates. A connected node gets one too, if it lags.
+            Some(Notice::Event(Event::WalkMerged { .. })) => self.gaps += 1,
             Some(Notice::Lagged { missed, .. }) => self.gaps += missed,
             Some(_) => {}
             None => return Ok(false),
