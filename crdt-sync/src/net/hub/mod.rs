@@ -478,7 +478,7 @@ impl Hub {
     /// assume that a departed member has no data.
     pub(super) fn disable_eviction(&self, root: &mut Machine) {
         if root.disable_eviction() {
-            tracing::error!(node = %self.name, "`evict_after` disabled: the cluster has named documents, which need `retire_after`");
+            tracing::error!(node = %self.name, hint = "use `retire_after`", "eviction disabled, the cluster has named documents");
         }
     }
 
