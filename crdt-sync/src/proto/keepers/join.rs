@@ -15,7 +15,7 @@
 //! |---|---|---|
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link; until a complete peer has delivered, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
-//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself | a DNS lookup fails; its only peer is new, and has yet to find the others |
+//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
 //!
 //! | | exception and end | failure that the rule prevents |
@@ -209,7 +209,10 @@ impl Wait {
         }
         // Two new nodes that have met only each other both claim to be complete, so that claim does not end N1.
         let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;
-        is_connecting || is_postponed || !peers.iter().any(|peer| peer.is_complete)
+        is_connecting
+            || is_postponed
+            || engine.lacks_member_list()
+            || !peers.iter().any(|peer| peer.is_complete)
     }
 }
 

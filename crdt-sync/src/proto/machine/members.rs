@@ -36,6 +36,11 @@ impl Machine {
         self.members.dial_schedule.get_or_insert_with(|| Box::new(DialSchedule::new(&self.config, backoff)))
     }
 
+    /// Returns whether no peer has sent its member list yet. A list includes its sender.
+    pub(crate) fn lacks_member_list(&self) -> bool {
+        self.members.is_enabled() && self.members.len() == 1
+    }
+
     /// Returns whether a discovered member awaits its first dial, or a peer has yet to send its member list.
     #[cfg(feature = "quic")]
     pub(crate) fn has_untried_members(&self) -> bool {
@@ -121,10 +126,11 @@ impl Machine {
         self.peers.get(&peer).is_some_and(|peer| peer.batch_until.is_some())
     }
 
-    /// Starts batching the next changes, if the cluster is large and all earlier changes were sent to the peer.
+    /// Starts batching the next changes, if the cluster is large and the peer has been sent the table and all changes.
     pub(super) fn start_batching_members(&mut self, id: PeerId) {
         let should_batch = self.members.len() > MANY_MEMBERS
             && self.shutdown_vector.is_none()
+            && self.members.has_compared(id)
             && !self.members.has_pending(id)
             && !self.roster.has_pending(id);
         if should_batch && let Some(peer) = self.peers.get_mut(&id) {

@@ -32,6 +32,11 @@ impl Members {
         self.is_enabled() && self.links.get(&peer).is_some_and(Link::has_pending)
     }
 
+    /// Returns whether the peer's first hash has arrived. The response to it is the whole table.
+    pub(in crate::proto) fn has_compared(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some_and(|link| link.comparison.has_begun())
+    }
+
     /// Appends the peers that have a [pending](Self::has_pending) frame.
     pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
         if self.is_enabled() {
