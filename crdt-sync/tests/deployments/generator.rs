@@ -145,6 +145,10 @@ impl History {
             self.cluster.start(spec);
         }
         self.cluster.until_ready().await;
+        if self.settings.has_stores && self.settings.keeps_names && !self.settings.has_service {
+            // A pod with stored data is ready before its first link. Nobody can tell it of the others if its only seed stops then.
+            self.cluster.run(Duration::from_secs(2)).await;
+        }
     }
 
     async fn crash(&mut self, names: &[String]) {
