@@ -84,8 +84,9 @@ fn plan(hub: &Hub) -> Plan {
     let blocked =
         members.iter().map(|member| &member.name).filter(|name| is_blocked(name)).cloned().collect();
     with_schedule(hub, |calls, now| {
-calls.is_urgent = hub.is_stopping();
-calls.plan(members, &links, &blocked, now, &mut jitter)})
+        calls.is_urgent = hub.is_stopping();
+        calls.plan(members, &links, &blocked, now, &mut jitter)
+    })
 }
 
 fn with_schedule<R>(hub: &Hub, action: impl FnOnce(&mut DialSchedule, Duration) -> R) -> R {
