@@ -75,6 +75,8 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
             let remaining = limit.saturating_sub(started_at.elapsed());
             within(remaining.max(MIN_SHUTDOWN_TIME), depart(hub)).await;
         }
+        // A new link would revoke the departure.
+        hub.set_wants_links(false);
         // Review now, because the periodic review may miss a join that has just finished.
         hub.review();
         join::advance(hub);

@@ -35,6 +35,8 @@ pub(super) async fn finish_first_dials(hub: &Hub) {
 }
 
 /// Makes links until `is_delivered` holds, or no survivor is in reach. Returns whether it had to wait.
+///
+/// The node still accepts links afterwards, because the peer that has received the data may depart too.
 pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bool {
     let mut has_waited = false;
     while !hub.read(is_delivered) && (awaits_seed(hub) || hub.input(Machine::seek_survivor)) {
@@ -42,7 +44,6 @@ pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bo
         sleep(POLL_INTERVAL).await;
         has_waited = true;
     }
-    hub.set_wants_links(false);
     has_waited
 }
 
