@@ -1,6 +1,5 @@
 //! Random histories of deployments, scaling and faults.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use crdt_sync::sim::SimRng;
@@ -276,10 +275,11 @@ fn play(seed: u64) -> u64 {
     })
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(range) = std::env::var("DEPLOYMENT_SEEDS") else { return 0..8 };
+/// The default seeds fail without the rules for shutdown, DNS outages and the member list, and include stores and hosts.
+fn seeds() -> Vec<u64> {
+    let Ok(range) = std::env::var("DEPLOYMENT_SEEDS") else { return vec![3, 6, 11, 32, 295, 407] };
     let (first, end) = range.split_once("..").expect("DEPLOYMENT_SEEDS is a range, such as 0..1000");
-    first.parse().expect("a seed")..end.parse().expect("a seed")
+    (first.parse().expect("a seed")..end.parse().expect("a seed")).collect()
 }
 
 #[test]
@@ -293,14 +293,14 @@ fn deployments_lose_no_write_serve_no_empty_pod_and_resume_garbage_collection() 
             .join()
             .is_err()
     };
-    let failed: Vec<u64> = seeds().filter(fails).collect();
-    assert!(failed.is_empty(), "these seeds of {:?} fail: {failed:?}", seeds());
+    let failed: Vec<u64> = seeds().into_iter().filter(fails).collect();
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }
 
 #[test]
 #[cfg(tokio_unstable)]
 fn a_seed_replays_its_packets() {
-    let seeds = || seeds().step_by(4);
+    let seeds = || seeds().into_iter().step_by(4);
     let traces: Vec<u64> = seeds().map(play).collect();
     assert_eq!(seeds().map(play).collect::<Vec<_>>(), traces);
     assert!(traces.windows(2).all(|pair| pair[0] != pair[1]));

@@ -1,8 +1,9 @@
-//! Graceful shutdowns of pods without a store, whose seed has gone.
+//! Graceful shutdowns of pods whose seed is no help.
 
-use crdt_sync::{Host, Node};
-use tokio::time::Instant;
+use crdt_sync::{Builder, Host, Node};
+use tokio::time::{Duration, Instant, sleep};
 
+use crate::disk::{Disk, try_open};
 use crate::model::App;
 use crate::network::simulate;
 use crate::pod::{address, builder, identity, pass, until_ready};
@@ -71,4 +72,27 @@ fn a_node_without_a_reachable_peer_reports_its_loss_in_time() {
             assert!(started.elapsed().as_millis() < 2_500, "{:?}", started.elapsed());
         }
     });
+}
+
+#[test]
+fn a_node_that_stops_together_with_its_only_peer_delivers_to_a_new_pod() {
+    for has_stores in [false, true] {
+        simulate(1, async |network| {
+            let start = async |pod: Builder<App>| {
+                let pod = if has_stores { pod.store(try_open(&Disk::default()).unwrap()) } else { pod };
+                pod.start().await.unwrap()
+            };
+            let seed = start(builder(0)).await;
+            let writer = start(builder(2)).await;
+            pass(3).await;
+            // The new pod has the lower name, and its first dial to the writer is lost.
+            network.routes().blocked.insert((address(1), address(2)));
+            let new = start(builder(1)).await;
+            sleep(Duration::from_millis(400)).await;
+            network.routes().blocked.clear();
+            fill(&writer);
+            assert_eq!(tokio::join!(seed.shutdown(), writer.shutdown()), (true, true));
+            assert_eq!(new.read(|app| app.journal.len()), Ok(KEYS), "stores: {has_stores}");
+        });
+    }
 }

@@ -1,9 +1,12 @@
 //! Replication and exits while the application holds the lock of a document.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use crdt_core::Doc;
 use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use tokio::runtime::{Builder, Runtime};
@@ -37,18 +40,23 @@ fn a_link_applies_its_backlog_without_waiting_for_a_reader_after_each_frame() {
         }
         thread::sleep(Duration::from_millis(500));
     };
-    reader.read(write_backlog).unwrap();
-    let mut lengths = Vec::new();
-    while lengths.last() != Some(&(WRITES + 1)) {
-        let length = reader.read(|set| {
+    let lengths = Mutex::new(BTreeSet::new());
+    let read_until_complete = || {
+        let read = |set: &Doc<Set>| {
+            lengths.lock().unwrap().insert(set.len());
             thread::sleep(Duration::from_millis(45));
             set.len()
-        });
-        lengths.push(length.unwrap());
-        assert!(lengths.len() < 10 * WRITES, "{lengths:?}");
-    }
-    lengths.dedup();
-    assert!(lengths.len() < WRITES / 2, "{lengths:?}");
+        };
+        assert!((0..10 * WRITES).any(|_| reader.read(read) == Ok(WRITES + 1)));
+    };
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(read_until_complete);
+        }
+        reader.read(write_backlog).unwrap();
+    });
+    let lengths = lengths.into_inner().unwrap();
+    assert!(lengths.len() < WRITES / 3, "{lengths:?}");
 }
 
 #[test]
