@@ -1,6 +1,8 @@
 //! Deployments of real nodes and hosts with the default settings, on a simulated network in virtual time.
 //!
 //! `DEPLOYMENT_SEEDS=0..1000` selects the generated histories. A failing one prints its steps.
+#![expect(clippy::disallowed_methods, reason = "the tests read the paused clock")]
+#![expect(clippy::unwrap_used, reason = "a failed step of a history fails its test")]
 
 mod cluster;
 #[path = "../store/disk.rs"]
