@@ -96,3 +96,23 @@ fn a_node_that_stops_together_with_its_only_peer_delivers_to_a_new_pod() {
         });
     }
 }
+
+#[test]
+fn nodes_that_stop_together_return_false_only_if_a_connected_peer_stays_without_their_data() {
+    for has_hung_peer in [false, true] {
+        simulate(1, async |network| {
+            let pods = [builder::<App>(0).start().await.unwrap(), builder(1).start().await.unwrap()];
+            if !has_hung_peer {
+                network.routes().far_side.insert(address(2));
+            }
+            let _third = builder::<App>(2).start().await.unwrap();
+            pass(3).await;
+            network.routes().far_side.insert(address(2));
+            pods[0].update(|app| app.hits.add(1)).unwrap();
+            assert_eq!(
+                tokio::join!(pods[0].shutdown(), pods[1].shutdown()),
+                (!has_hung_peer, !has_hung_peer)
+            );
+        });
+    }
+}

@@ -63,7 +63,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         let loss_check = within(remaining.min(STORE_STALL_TIMEOUT), persist::data_loss::check(hub));
         let (flushed, _) = tokio::join!(within(remaining, flush), loss_check);
         let flushed = flushed.is_some();
-        let report = build_report(hub, &mut drain, flushed, tombstones_saved);
+        let mut report = build_report(hub, &mut drain, flushed, tombstones_saved);
         if report.only_here > 0 || !flushed {
             log_unresponsive(hub).await;
         }
@@ -73,7 +73,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         // depart.
         if !hub.store_handle.is_configured && report.only_here + report.stock_documents == 0 {
             let remaining = limit.saturating_sub(started_at.elapsed());
-            within(remaining.max(MIN_SHUTDOWN_TIME), depart(hub)).await;
+            let has_timed_out = within(remaining.max(MIN_SHUTDOWN_TIME), depart(hub)).await.is_none();
+            // The copies that the report has counted are on peers that depart too.
+            if has_timed_out && hub.read(Machine::are_survivors_behind) {
+                report = DrainReport { is_complete: false, only_here: 1, unsaved: 1, ..report };
+            }
         }
         // A new link would revoke the departure.
         hub.set_wants_links(false);

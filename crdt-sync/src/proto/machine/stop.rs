@@ -78,8 +78,12 @@ impl Machine {
 impl Machine {
     /// Returns whether each update of this node is on a connected survivor.
     pub(crate) fn is_held_by_survivors(&self) -> bool {
-        let held = CausalContext::clone(self.state.held());
-        self.linked_survivors().fold(held, |rest, peer| rest.difference(peer.updates.applied())).is_empty()
+        self.survivors_hold(self.state.held())
+    }
+
+    /// Returns whether survivors are connected, but lack some of the [updates to drain](Self::updates_to_drain).
+    pub(crate) fn are_survivors_behind(&self) -> bool {
+        self.linked_survivors().next().is_some() && !self.survivors_hold(self.updates_to_drain().updates())
     }
 
     /// Returns whether a survivor is connected, or awaits its first dial. A node with few links requests such dials.
@@ -96,6 +100,12 @@ impl Machine {
             untried.map(|member| member.name).filter(|name| !departed.contains(name)).take(DIALS).collect();
         self.seek_members(&names, now);
         !names.is_empty()
+    }
+
+    fn survivors_hold(&self, updates: &CausalContext) -> bool {
+        self.linked_survivors()
+            .fold(updates.clone(), |rest, peer| rest.difference(peer.updates.applied()))
+            .is_empty()
     }
 
     fn linked_survivors(&self) -> impl Iterator<Item = &crate::proto::peer::Peer> {
