@@ -13,7 +13,7 @@
 //!
 //! | | the node waits | failure that the rule prevents |
 //! |---|---|---|
-//! | N1 | for the first attempt to dial each configured address, and for the hello on each link; until a complete peer has delivered, also for each discovered member | the first peer to respond is new too |
+//! | N1 | for the first attempt to dial each configured address, and for the hello on each link; while no peer is complete, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
 //! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
@@ -195,10 +195,11 @@ impl Wait {
     /// Returns whether the node must still wait for links (N1, N3).
     fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
         let seeks_donor = self.delivered_at.is_none() && now < self.last_behind_at + STRAGGLER_TIMEOUT;
-        if seeks_donor && dials.has_untried_members {
+        let peers: Vec<Source<'_>> = engine.sources().collect();
+        let has_complete_peer = peers.iter().any(|peer| peer.is_complete);
+        if seeks_donor && !has_complete_peer && dials.has_untried_members {
             return true;
         }
-        let peers: Vec<Source<'_>> = engine.sources().collect();
         if peers.is_empty() {
             return dials.is_starting || dials.links > 0 || dials.untried != Untried::None;
         }
@@ -209,10 +210,7 @@ impl Wait {
         }
         // Two new nodes that have met only each other both claim to be complete, so that claim does not end N1.
         let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;
-        is_connecting
-            || is_postponed
-            || engine.lacks_member_list()
-            || !peers.iter().any(|peer| peer.is_complete)
+        is_connecting || is_postponed || engine.lacks_member_list() || !has_complete_peer
     }
 }
 

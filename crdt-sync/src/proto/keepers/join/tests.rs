@@ -161,6 +161,9 @@ fn a_node_gives_a_new_peer_the_time_to_find_the_others() {
     let mut pod = Pod::new();
     pod.sync_with(&mut node(1, 0, false));
     assert!(!pod.is_ready());
+    pod.dials = Dials { has_untried_members: true, ..Dials::default() };
+    assert!(!pod.is_ready(), "a discovered member can have data");
+    pod.dials.is_starting = true;
     pod.sync_with(&mut node(2, 0, true));
     assert!(pod.is_ready());
 }
