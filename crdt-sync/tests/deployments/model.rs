@@ -96,9 +96,9 @@ impl Model {
                 Edit::Add(amount) => app.balance.add_signed(amount),
                 Edit::Reset => app.balance.reset(),
                 Edit::Assign => app.last.set(id),
-                Edit::Tag(key) => _ = app.tags.insert(key),
+                Edit::Tag(key) => app.tags.insert(key),
                 Edit::Untag(key) => _ = app.tags.remove(&key),
-                Edit::Set(key) => _ = app.settings.insert(key, id),
+                Edit::Set(key) => app.settings.insert(key, id),
                 Edit::Unset(key) => _ = app.settings.remove(&key),
             }
         });

@@ -108,7 +108,9 @@ fn nodes_that_stop_together_return_false_only_if_a_connected_peer_stays_without_
             let _third = builder::<App>(2).start().await.unwrap();
             pass(3).await;
             network.routes().far_side.insert(address(2));
-            pods[0].update(|app| app.hits.add(1)).unwrap();
+            for pod in &pods {
+                pod.update(|app| app.hits.add(1)).unwrap();
+            }
             assert_eq!(
                 tokio::join!(pods[0].shutdown(), pods[1].shutdown()),
                 (!has_hung_peer, !has_hung_peer)
