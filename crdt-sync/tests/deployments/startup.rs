@@ -137,3 +137,17 @@ fn empty_hosts_that_find_only_themselves_and_each_other_wait_for_a_silent_addres
         assert!(hosts.iter().all(|host| host.readiness().is_ready()));
     });
 }
+
+#[test]
+fn new_pods_with_few_links_search_the_one_address_that_leads_to_their_cluster() {
+    for seed in 0..3 {
+        simulate(seed, async |network| {
+            let _donor = donor().await;
+            // The first address is a new pod, and most others are silent.
+            network.simulation.set_addresses(SERVICE, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 0].map(address).into());
+            let _first = unseeded::<App>(1).few_links().peers([address(2)]).start().await.unwrap();
+            let second = unseeded::<App>(2).few_links().peers([SERVICE]).start().await.unwrap();
+            assert_eq!(hits_when_ready(&second).await, 300, "seed {seed}");
+        });
+    }
+}

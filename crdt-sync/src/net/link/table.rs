@@ -101,12 +101,13 @@ impl Links {
         })
     }
 
-    /// Requests a dial of one random idle target without a link.
-    pub(in crate::net) fn dial_random(&mut self, random: u64) {
+    /// Requests a dial of one random idle target without a link, except at these addresses.
+    pub(in crate::net) fn dial_random(&mut self, random: u64, skipped: &BTreeSet<SocketAddr>) {
         let unlinked = self
             .peers
             .numbered()
-            .filter(|(_, target)| target.phase == DialPhase::Idle && !self.is_connected(target));
+            .filter(|(_, target)| target.phase == DialPhase::Idle && !self.is_connected(target))
+            .filter(|(_, target)| target.address.is_none_or(|address| !skipped.contains(&address)));
         let unlinked: Vec<u64> = unlinked.map(|(number, _)| number).collect();
         if !unlinked.is_empty() {
             self.peers.request_dial(unlinked[random as usize % unlinked.len()]);

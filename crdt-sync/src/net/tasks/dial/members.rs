@@ -48,14 +48,14 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
             // A spare link may lead to the only peer that stays.
             overlay = None;
         }
-        let next_close = overlay.as_mut().and_then(|upkeep| upkeep.run(&hub));
+        let next_upkeep = overlay.as_mut().and_then(|upkeep| upkeep.run(&hub));
         let next = if hub.net.dial_members && hub.wants_links() { plan(&hub) } else { Plan::default() };
         for member in next.dial_now {
             let dial = dial_member(hub.clone(), member, handshakes.clone());
             dials.spawn(node_task(dial.instrument(hub.span())));
         }
         let now = hub.now().mono;
-        let waits = next.next_at.into_iter().chain(next_close).map(|at| at.saturating_sub(now));
+        let waits = next.next_at.into_iter().chain(next_upkeep).map(|at| at.saturating_sub(now));
         let delay = waits.fold(env::until_tick(hub.started), Duration::min);
         tokio::select! {
             () = sleep(delay) => {}

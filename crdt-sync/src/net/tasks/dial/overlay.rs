@@ -1,6 +1,6 @@
 //! Maintains the partial mesh under `few_links`: closes spare links, and occasionally probes configured peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
 use crate::proto::PeerId;
 use crate::proto::backoff::Backoff;
+use crate::proto::machine::Machine;
 use crate::proto::membership::dial_plan::spare_link_deadline;
 
 /// The maximum interval between probe dials. A probe discovers members if two parts of a cluster have never been
@@ -19,6 +20,8 @@ use crate::proto::membership::dial_plan::spare_link_deadline;
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(300);
 /// The delay before the first probe dial. It then doubles, because most parts find each other while the cluster starts.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between the dials of a starting node that has found no data yet.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The state of partial mesh maintenance.
 pub(in crate::net) struct OverlayMaintenance {
@@ -26,24 +29,43 @@ pub(in crate::net) struct OverlayMaintenance {
     spare_since: BTreeMap<PeerId, Duration>,
     next_probe: Instant,
     interval: Backoff,
+    /// The age of the node at its next dial in search of a donor.
+    next_search: Duration,
 }
 
 impl OverlayMaintenance {
     pub(in crate::net) fn new() -> Self {
         let mut interval = Backoff::new(MIN_PROBE_INTERVAL, MAX_PROBE_INTERVAL);
         let next_probe = env::instant() + jitter(interval.next_delay());
-        Self { spare_since: BTreeMap::new(), next_probe, interval }
+        Self { spare_since: BTreeMap::new(), next_probe, interval, next_search: MIN_PROBE_INTERVAL }
     }
 
-    /// Closes spare links, and dials a configured peer if a probe is due. Returns when the next spare link should
-    /// close.
+    /// Closes spare links, and dials a configured peer if a probe is due. Returns when to call this again.
     pub(in crate::net) fn run(&mut self, hub: &Hub) -> Option<Duration> {
         let now = env::instant();
         if self.next_probe <= now {
-            hub.links().dial_random(u64::from_le_bytes(env::random()));
+            hub.links().dial_random(u64::from_le_bytes(env::random()), &BTreeSet::new());
             self.next_probe = now + jitter(self.interval.next_delay());
         }
-        self.close_spare_links(hub)
+        self.close_spare_links(hub).into_iter().chain(self.search_donor(hub)).min()
+    }
+
+    /// Lets a joining node dial the configured addresses that belong to no known member. New nodes that have met only each
+    /// other would otherwise become ready as a new cluster.
+    fn search_donor(&mut self, hub: &Hub) -> Option<Duration> {
+        let age = hub.started.elapsed();
+        let awaits_root = hub.placement.join.lock().is_waiting();
+        let is_joining = awaits_root || hub.placement.completeness.read().bootstrap.started_empty();
+        if !is_joining || age >= hub.net.handshake_timeout {
+            return None;
+        }
+        if age >= self.next_search {
+            let addresses = hub.read(Machine::members).into_iter().flat_map(|member| member.addresses);
+            let known = addresses.filter_map(|address| address.parse().ok()).collect();
+            hub.links().dial_random(u64::from_le_bytes(env::random()), &known);
+            self.next_search = age + SEARCH_INTERVAL;
+        }
+        Some(self.next_search)
     }
 
     fn close_spare_links(&mut self, hub: &Hub) -> Option<Duration> {
