@@ -131,6 +131,7 @@ fn empty_hosts_that_find_only_themselves_and_each_other_wait_for_a_silent_addres
             let host = Host::builder().listen(address(number)).identity(identity(&format!("host-{number}")));
             hosts.push(host.few_links().keep_all().peers([SERVICE]).start().await.unwrap());
         }
+        let _early = hosts[0].open::<App>("app").await.unwrap();
         pass(4).await;
         assert!(hosts.iter().all(|host| !host.readiness().is_ready()));
         pass(2).await;

@@ -124,6 +124,10 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let members =
             if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
         let is_empty = self.documents.len() == 0;
+        let lacks_donor = is_starting && {
+            let completeness = self.placement.completeness.read();
+            completeness.bootstrap.started_empty() && !completeness.is_complete()
+        };
         let links = self.links();
         let unlinked = || {
             links
@@ -137,8 +141,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
         let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
         // `targets` omits the silent addresses of a host name as soon as one responds, even if that one is this host.
-        let has_untried_address = is_starting
-            && is_empty
+        let has_untried_address = lacks_donor
             && links
                 .peers
                 .numbered()

@@ -312,7 +312,7 @@ fn reachability(view: &ClusterView, unreachable: &BTreeSet<String>, name: &str) 
 
 fn summarise(view: &ClusterView, is_empty: bool) -> LinkSummary {
     let hosts = || view.links().map(|(_, link)| link).filter(|link| link.may_be_host);
-    let is_complete = |link: &LinkState| link.status.as_ref().is_some_and(|(note, _)| note.trust.is_complete);
+    let is_complete = |link: &LinkState| link.compared.as_ref().is_some_and(|theirs| theirs.is_complete);
     LinkSummary {
         hosts: hosts().count(),
         comparing: hosts().filter(|link| !link.is_compared).count(),
