@@ -207,7 +207,7 @@ impl Machine {
 
     /// Takes the unconnected members, if a stability round waits only for them. Each stability check yields them once.
     pub(crate) fn take_missing(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.stability.missing)
+        std::mem::take(&mut self.stability.missing).into_vec()
     }
 
     pub(crate) fn retire_unlisted(&mut self, now: Now) {

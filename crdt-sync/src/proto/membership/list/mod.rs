@@ -134,7 +134,7 @@ pub(in crate::proto) struct Members {
     /// The name of this node. A node without a name keeps no table.
     local_name: String,
     /// Its listening addresses, if others can use them.
-    listen_addresses: Vec<String>,
+    listen_addresses: Box<[String]>,
     rows: BTreeMap<String, MemberEntry>,
     /// The sum of the hashes of all rows.
     sum: u64,
@@ -176,7 +176,7 @@ impl Members {
         }
         Self {
             local_name: config.name.clone(),
-            listen_addresses: Vec::new(),
+            listen_addresses: Box::default(),
             sum: rows.get(&config.name).map_or(0, |own| own.hash),
             rings: Rings::default(),
             rows,
@@ -394,7 +394,7 @@ impl Members {
         let mut seen: Vec<_> = counts.into_iter().collect();
         seen.sort_by_key(|(address, count)| (usize::MAX - count, *address));
         let mut addresses = if config.advertise.is_empty() {
-            self.listen_addresses.clone()
+            self.listen_addresses.to_vec()
         } else {
             config.advertise.clone()
         };
