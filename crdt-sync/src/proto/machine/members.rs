@@ -130,7 +130,7 @@ impl Machine {
     pub(super) fn start_batching_members(&mut self, id: PeerId) {
         let should_batch = self.members.len() > MANY_MEMBERS
             && self.shutdown_vector.is_none()
-            && self.members.has_compared(id)
+            && !self.members.awaits_first_table(id)
             && !self.members.has_pending(id)
             && !self.roster.has_pending(id);
         if should_batch && let Some(peer) = self.peers.get_mut(&id) {

@@ -32,9 +32,13 @@ impl Members {
         self.is_enabled() && self.links.get(&peer).is_some_and(Link::has_pending)
     }
 
-    /// Returns whether the peer's first hash has arrived. The response to it is the whole table.
-    pub(in crate::proto) fn has_compared(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.comparison.has_begun())
+    /// Returns whether the peer has yet to request the table with its first hash, in a cluster whose members dial each other.
+    pub(in crate::proto) fn awaits_first_table(&self, peer: PeerId) -> bool {
+        #[cfg(any(feature = "quic", feature = "sim"))]
+        if self.dial_schedule.is_none() {
+            return false;
+        }
+        self.links.get(&peer).is_some_and(|link| !link.comparison.has_begun())
     }
 
     /// Appends the peers that have a [pending](Self::has_pending) frame.
