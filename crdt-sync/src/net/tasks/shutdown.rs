@@ -35,6 +35,7 @@ const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
     hub.boxed(async move {
         hub.stop();
+        let links_made = hub.links().counts.made;
         if !hub.is_orphaned() && (hub.store_handle.is_configured || hub.documents.len() > 0) {
             survivors::finish_first_dials(hub).await;
         }
@@ -73,14 +74,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         // depart.
         if !hub.store_handle.is_configured && report.only_here + report.stock_documents == 0 {
             let remaining = limit.saturating_sub(started_at.elapsed());
-            let has_timed_out = within(remaining.max(MIN_SHUTDOWN_TIME), depart(hub)).await.is_none();
-            // The copies that the report has counted are on peers that depart too.
-            if has_timed_out && hub.read(Machine::are_survivors_behind) {
+            if !depart(hub, remaining.max(MIN_SHUTDOWN_TIME), links_made).await {
+                // The copies that the report has counted are on peers that depart too.
                 report = DrainReport { is_complete: false, only_here: 1, unsaved: 1, ..report };
             }
         }
-        // A new link would revoke the departure.
-        hub.set_wants_links(false);
         // Review now, because the periodic review may miss a join that has just finished.
         hub.review();
         join::advance(hub);
@@ -120,23 +118,34 @@ async fn wait_for_id_handoff(hub: &Hub) {
 
 /// Announces that peers need not wait for this host, which has no store and has delivered all data. Does nothing while
 /// the host holds or expects escrow rights.
-async fn depart(hub: &Hub) {
+///
+/// Returns `false` if the peers that stay still lack data after `limit`. `links_made` is the count before the shutdown.
+async fn depart(hub: &Hub, limit: Duration, links_made: u64) -> bool {
     if hub.loaded().iter().any(|document| {
         document.read(|engine| engine.escrow().holds_rights() || engine.escrow().awaits_rights())
     }) {
-        return;
+        return true;
     }
-    loop {
-        let announce = async {
-            while !hub.input(|engine, _| engine.depart()) {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        within(MAX_DEPARTURE_TIME, announce).await;
-        // Peers that depart too have now said so. A new peer needs the announcement again, because a hello revokes it.
-        if !survivors::deliver(hub, Machine::is_held_by_survivors).await {
-            return;
+    let deliver = async {
+        // After an announcement, the peers that depart too have said so.
+        within(MAX_DEPARTURE_TIME, announce_departure(hub)).await;
+        while survivors::deliver(hub, Machine::is_held_by_survivors).await {
+            within(MAX_DEPARTURE_TIME, announce_departure(hub)).await;
         }
+    };
+    let is_delivered = within(limit, deliver).await.is_some() || !hub.read(Machine::are_survivors_behind);
+    // The hello on a new link revokes the departure, so the last announcement must follow the last link.
+    hub.set_wants_links(false);
+    let has_new_links = hub.links().counts.made > links_made;
+    if has_new_links {
+        within(MAX_DEPARTURE_TIME, announce_departure(hub)).await;
+    }
+    is_delivered
+}
+
+async fn announce_departure(hub: &Hub) {
+    while !hub.input(|engine, _| engine.depart()) {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
