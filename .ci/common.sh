@@ -5,6 +5,8 @@
 readonly TOOLS="${XDG_CACHE_HOME:-$HOME/.cache}/crdt-ci"
 readonly ROOT="$PWD"
 export CARGO_TERM_COLOR=never
+# A first build without incremental data is a fifth faster.
+export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
 
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
@@ -172,11 +174,11 @@ node_tools() {
     fi
 }
 
-# Builds the programs that `cargo test --workspace` leaves in target/debug, once in a run. After the step `tests`, this
+# Builds the programs that `cargo test-optimised` leaves in target/debug, once in a run. After the step `tests`, this
 # compiles nothing. Another set of packages or features would compile the libraries again.
 programs() {
     if [[ ! -e "$scratch/programs" ]]; then
-        cargo test --locked --quiet --workspace --tests --no-run && touch "$scratch/programs"
+        cargo test-optimised --locked --quiet --workspace --tests --no-run && touch "$scratch/programs"
     fi
 }
 

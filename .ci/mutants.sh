@@ -18,8 +18,6 @@ readonly FILES=(
     crdt-core/src/doc/{merge,delta}.rs
 )
 readonly OUTCOMES=(caught missed timeout unviable)
-readonly TEST_PACKAGE=crdt-core-tests
-readonly CARGO_OPTIONS=(--locked --config=profile.dev.package.crdt-core.opt-level=0)
 
 mutants() {
     cargo mutants --package crdt-core "${FILES[@]/#/--file=}" "$@"
@@ -35,16 +33,20 @@ sample() {
 
 # stage PROGRAM: runs a test program on the mutants that are still missed.
 stage() {
-    local options=("${CARGO_OPTIONS[@]}" "--test=$1") patterns begin outcome status=0
-    # The baseline of cargo-mutants would test the mutated package, but the tests are in another one.
-    cargo nextest run --package "$TEST_PACKAGE" "${options[@]}" --no-run
+    local package=crdt-core-tests options=(--locked "--test=$1") patterns begin outcome status=0
+    if [[ "$1" == unit ]]; then
+        package=crdt-core
+        options=(--locked --lib)
+    fi
+    # The baseline of cargo-mutants would test the mutated package, but most tests are in another one.
+    cargo nextest run --package "$package" "${options[@]}" --no-run
     begin=$SECONDS
-    cargo nextest run --package "$TEST_PACKAGE" "${options[@]}" --status-level fail
+    cargo nextest run --package "$package" "${options[@]}" --status-level fail
 
     mapfile -t patterns < <(sed 's/[][\\.*+?(){}|^$]/\\&/g; s/.*/--re=^&$/' "$LOGS/missed.txt")
     # Nextest stops at the first failed test.
     mutants "${patterns[@]}" --in-place --baseline skip --timeout $((60 + 5 * (SECONDS - begin))) --output "$LOGS/$1" \
-        --test-tool nextest --test-package "$TEST_PACKAGE" "${options[@]/#/--cargo-arg=}" || status=$?
+        --test-tool nextest --test-package "$package" "${options[@]/#/--cargo-arg=}" || status=$?
     # The status is 2 for a missed mutant, and 3 for a timeout.
     if ((status != 0 && status != 2 && status != 3)); then
         return "$status"

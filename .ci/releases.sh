@@ -67,7 +67,7 @@ released_package() {
 
 # The committed files of all releases open. This needs no build of a release.
 step_stored() {
-    cargo test --locked --workspace --tests -- released golden
+    cargo test-optimised --locked --workspace --tests -- released golden
 }
 
 # Deterministic costs, compared with those of the last release.

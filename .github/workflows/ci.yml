@@ -15,6 +15,9 @@ concurrency:
   group: ci-${{ github.ref }}-${{ github.event_name }}
   cancel-in-progress: true
 
+env:
+  CARGO_INCREMENTAL: "0"
+
 defaults:
   run:
     shell: bash
