@@ -94,7 +94,7 @@ pack_host() {
     if [[ -z "$program" ]]; then
         profile="${profile:-release-lto}"
         # The variable replaces the flags that `.cargo/config.toml` has for the tests.
-        RUSTFLAGS="${RUSTFLAGS:-}" cargo build --locked --package crdt-host --profile "$profile"
+        RUSTFLAGS="${RUSTFLAGS:-}" cargo build --locked --package crdt-host --features aws-lc-rs --profile "$profile"
         case "$profile" in
         dev | test) profile=debug ;;
         bench) profile=release ;;

@@ -5,6 +5,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
+#[cfg(feature = "aws-lc-rs")]
+use rustls::crypto::aws_lc_rs as backend;
+#[cfg(not(feature = "aws-lc-rs"))]
+use rustls::crypto::ring as backend;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
@@ -60,11 +64,12 @@ fn load_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     Ok(Arc::new(config))
 }
 
-/// Returns the crypto provider for both the HTTPS server and the client.
+/// Returns the crypto provider for the HTTPS server, the client and the mirror.
+#[doc(hidden)]
 #[allow(
     deprecated,
-    reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"
+    reason = "rustls deprecates ring from 0.23.48 on, since it has no post-quantum algorithms"
 )]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(backend::default_provider())
 }

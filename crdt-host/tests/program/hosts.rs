@@ -100,11 +100,7 @@ fn a_host_with_a_certificate_serves_https() {
     let host = Host::start(&dir.0, &["--tls-cert", &cert, "--tls-key", &key]);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(self_signed.cert.der().clone()).unwrap();
-    #[allow(
-        deprecated,
-        reason = "newer versions of rustls recommend another provider, which hosts do not use"
-    )]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crdt_host::tls::provider();
     let config =
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = config.with_root_certificates(roots).with_no_client_auth();
@@ -114,6 +110,8 @@ fn a_host_with_a_certificate_serves_https() {
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("[]\n"), "{response}");
+    let group = stream.conn.negotiated_key_exchange_group().unwrap().name();
+    assert_eq!(group == rustls::NamedGroup::X25519MLKEM768, cfg!(feature = "aws-lc-rs"), "{group:?}");
     let url = format!("https://localhost:{}", host.http.port());
     crate::expect(&["status", "--url", &url, "--url-ca", &cert], 0, "no problems");
     assert!(host.stop());

@@ -10,6 +10,7 @@ mod cluster;
 mod disk;
 mod eviction;
 mod generator;
+mod handshakes;
 mod model;
 mod network;
 mod pod;

@@ -32,7 +32,10 @@ impl Tls {
     /// `ca_file` is `--database-ca`, and `is_local` is true if all servers are on this machine.
     pub(super) fn new(params: &Parameters, ca_file: Option<&Path>, is_local: bool) -> Result<Self, String> {
         if ca_file.is_some() && params.is_explicit("sslrootcert") {
-            return Err(format!("--database-ca and {} both name authorities", params.name("sslrootcert")));
+            return Err(format!(
+                "--database-ca and {} both specify CA certificates; use only one",
+                params.name("sslrootcert")
+            ));
         }
         let (custom_ca, trusts_system) = match (ca_file, params.get("sslrootcert")) {
             (Some(file), _) => (Some((file.into(), "--database-ca".to_owned())), false),
@@ -66,8 +69,10 @@ impl Tls {
         if let Some(file) = in_home(".postgresql/root.crl")
             && verifies_server
         {
-            let warning =
-                format!("the mirror does not support lists of revocations, such as {}", file.display());
+            let warning = format!(
+                "the mirror does not support certificate revocation lists, such as {}",
+                file.display()
+            );
             tracing::warn!(warning, "setting ignored");
         }
         Ok(Self { mode, verifies_server, custom_ca, trusts_system })
@@ -75,8 +80,7 @@ impl Tls {
 
     /// Builds the client configuration. Reloads the certificate files on each call.
     pub(super) fn config(&self, params: &Parameters) -> Result<ClientConfig, String> {
-        #[allow(deprecated, reason = "newer versions of rustls prefer a provider that needs a larger build")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crdt_host::tls::provider();
         let custom_roots = match &self.custom_ca {
             Some((file, name)) if self.verifies_server => certificates(file, name)?,
             _ => Vec::new(),
@@ -98,7 +102,10 @@ impl Tls {
         let versions = match (params.get("ssl_min_protocol_version"), params.get("ssl_max_protocol_version"))
         {
             (Some("TLSv1.3"), Some("TLSv1.2")) => {
-                return Err(format!("{} is above the maximum", params.name("ssl_min_protocol_version")));
+                return Err(format!(
+                    "{} is above ssl_max_protocol_version",
+                    params.name("ssl_min_protocol_version")
+                ));
             }
             (Some("TLSv1.3"), _) => vec![&TLS13],
             (_, Some("TLSv1.2")) => vec![&TLS12],
@@ -131,7 +138,8 @@ fn load_identity(params: &Parameters, provider: &CryptoProvider) -> Result<Optio
     let bytes = read(&file, params.name("sslkey"))?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().or_else(|| PrivateKeyDer::try_from(bytes).ok());
     let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok());
-    let key = key.ok_or_else(|| invalid("no supported key without a passphrase"))?;
+    let key =
+        key.ok_or_else(|| invalid("found no supported private key; use a PEM key without a passphrase"))?;
     let leaf = verifier::parse(&chain[0]).map_err(|error| format!("{}: {error}", params.name("sslcert")))?;
     if key.public_key().is_some_and(|public| *public != *leaf.public_key().raw) {
         return Err(invalid("the key does not belong to the certificate"));

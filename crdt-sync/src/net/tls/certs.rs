@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, SanType,
+    KeyPair, KeyUsagePurpose, PKCS_ED25519, SanType,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -76,7 +76,7 @@ pub enum CertError {
     NoName,
     /// The secret of a cluster does not consist of 64 hexadecimal digits.
     #[error(
-        "a secret has 64 random hexadecimal digits; make one with `openssl rand -hex 32` or Identity::new_secret"
+        "a secret must have 64 random hexadecimal digits; make one with `openssl rand -hex 32` or Identity::new_secret"
     )]
     Secret,
     /// Generating or signing failed.
@@ -264,6 +264,10 @@ impl Identity {
         self.validity().map(|validity| validity.until)
     }
 
+    pub(super) fn trust(&mut self, authority: Ca) {
+        self.authorities.push(authority.cert);
+    }
+
     /// Returns whether the certificate has expired or is not yet valid, but would otherwise be accepted.
     pub(in crate::net) fn is_outside_validity(&self) -> bool {
         let Some(validity) = self.validity() else { return false };
@@ -344,15 +348,14 @@ pub(super) fn signing_error(error: &impl ToString) -> CertError {
     CertError::Signing { reason: error.to_string() }
 }
 
-/// The curve is explicit, because the default of rcgen depends on its version. With P-384, handshakes take several times
-/// the CPU time.
+/// Follows the default algorithm of rcgen, so that its maintainers can retire a curve.
 fn generate_key() -> Result<KeyPair, CertError> {
     #[cfg(feature = "sim")]
     if crate::net::simulation::Simulation::current().is_some() {
         // The length of an ECDSA signature is random, so a history would not replay.
         return ed25519_key(env::random());
     }
-    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| signing_error(&error))
+    KeyPair::generate().map_err(|error| signing_error(&error))
 }
 
 pub(super) fn ed25519_key(seed: [u8; 32]) -> Result<KeyPair, CertError> {
@@ -367,10 +370,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generated_keys_use_p256() {
+    fn generated_keys_use_the_default_algorithm_of_rcgen() {
+        let default = KeyPair::generate().unwrap().algorithm();
         let ca = Ca::generate("test").unwrap();
         let node_key = KeyPair::from_pem(&ca.issue("a").unwrap().key_pem).unwrap();
-        assert_eq!(ca.issuer.key().algorithm(), &PKCS_ECDSA_P256_SHA256);
-        assert_eq!(node_key.algorithm(), &PKCS_ECDSA_P256_SHA256);
+        assert_eq!(ca.issuer.key().algorithm(), default);
+        assert_eq!(node_key.algorithm(), default);
     }
 }

@@ -12,14 +12,21 @@ pub(super) mod secret;
 pub(super) mod validity;
 pub(super) mod verifier;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 
 /// Returns the cryptography of every connection. It does not depend on the process-wide default of `rustls`:
 /// a program that enables two providers has no default until it installs one.
+#[cfg(feature = "aws-lc-rs")]
+fn provider() -> CryptoProvider {
+    rustls::crypto::aws_lc_rs::default_provider()
+}
+
+/// Returns the cryptography of the default features. A second provider would make a program's own calls of `rustls` panic.
+#[cfg(not(feature = "aws-lc-rs"))]
 #[allow(
     deprecated,
     reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"
 )]
 fn provider() -> CryptoProvider {
-    ring::default_provider()
+    rustls::crypto::ring::default_provider()
 }

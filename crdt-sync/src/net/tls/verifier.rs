@@ -258,3 +258,52 @@ impl ClientCertVerifier for PeerVerifier {
         self.clients.supported_verify_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rustls::{ClientConnection, Connection, NamedGroup, ServerConnection};
+
+    use super::*;
+    use crate::net::tls::certs::Ca;
+
+    /// Runs a handshake between the configurations of two nodes. quinn does not report the group.
+    fn negotiate(client: CryptoProvider, server: CryptoProvider) -> NamedGroup {
+        let identity = Ca::generate("test").unwrap().issue("a").unwrap();
+        let verifier = Tls::new(&identity, Revoked::default(), true).unwrap().verifier;
+        let client = client_config(&identity, client.into(), verifier.clone(), true).unwrap();
+        let server = server_config(&identity, &server.into(), verifier, true).unwrap();
+        let mut sender =
+            Connection::from(ClientConnection::new(client.into(), "node".try_into().unwrap()).unwrap());
+        let mut receiver = Connection::from(ServerConnection::new(server.into()).unwrap());
+        while sender.is_handshaking() || receiver.is_handshaking() {
+            let mut flight = std::collections::VecDeque::new();
+            while sender.wants_write() {
+                sender.write_tls(&mut flight).unwrap();
+            }
+            assert!(!flight.is_empty(), "the handshake has stalled");
+            while !flight.is_empty() {
+                receiver.read_tls(&mut flight).unwrap();
+                receiver.process_new_packets().unwrap();
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        sender.negotiated_key_exchange_group().unwrap().name()
+    }
+
+    #[test]
+    fn the_key_exchange_is_post_quantum_exactly_with_the_feature() {
+        let expected =
+            if cfg!(feature = "aws-lc-rs") { NamedGroup::X25519MLKEM768 } else { NamedGroup::secp384r1 };
+        assert_eq!(negotiate(provider(), provider()), expected);
+    }
+
+    #[test]
+    #[allow(deprecated, reason = "released nodes use this provider")]
+    fn a_peer_with_any_single_group_of_ring_connects_in_both_directions() {
+        let ring = rustls::crypto::ring::default_provider;
+        for group in ring().kx_groups {
+            let peer = || CryptoProvider { kx_groups: vec![group], ..ring() };
+            assert_eq!([negotiate(provider(), peer()), negotiate(peer(), provider())], [group.name(); 2]);
+        }
+    }
+}
