@@ -3,6 +3,7 @@
 // The layers. Each one uses only those above it.
 // - `log`: the log of a running host
 // - `progress`: the progress of a long copy
+// - `secret_file`: the identity from `--secret-file`
 // - `settings`: the values of all options
 // - `options`: the table of options
 // - `commands`: the table of commands
@@ -32,6 +33,7 @@ mod options;
 mod progress;
 pub(crate) mod remote;
 pub(crate) mod run;
+mod secret_file;
 pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod transfer;

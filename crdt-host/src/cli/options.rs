@@ -84,16 +84,16 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
     (
         "Signed tokens (JWT); they count as --tokens",
         options! {
-            "jwt-secret-file" "FILE", jwt.secret_file = path, "the secret that the login shares with the host; at least 32 bytes";
-            "jwt-keys" "FILE|URL", jwt.keys = text, "the public keys of the login, as a JWKS";
-            "jwt-issuer" "TEXT...", jwt.issuers += text, "a value of the claim `iss`; required";
-            "jwt-audience" "TEXT...", jwt.audiences += text, "a value of the claim `aud`, or without it of `client_id` or `azp`; required";
-            "jwt-rights" "RIGHT...", jwt.rights += text, "a right of all users with a signed token, such as users/{user}/=write";
-            #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further rights, or a JSON Pointer; default rights";
-            #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the name of the user, or a JSON Pointer; default sub";
-            #[rare] "jwt-algorithm" "NAME", jwt.algorithm = text, "for the secret, or for RSA keys without `alg`; default HS256 and RS256";
-            #[rare] "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the tolerated difference between the clocks; default 5";
-            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the authorities for the URL; default those of the system";
+            "jwt-secret-file" "FILE", jwt.secret_file = path, "the HMAC secret shared with the identity provider; at least 32 bytes";
+            "jwt-keys" "FILE|URL", jwt.keys = text, "the public keys of the identity provider, as a JWKS";
+            "jwt-issuer" "TEXT...", jwt.issuers += text, "an accepted issuer (claim `iss`); required for JWT";
+            "jwt-audience" "TEXT...", jwt.audiences += text, "an accepted audience (claim `aud`, or else `client_id` or `azp`); required for JWT";
+            "jwt-rights" "RIGHT...", jwt.rights += text, "a permission for every JWT user, such as users/{user}/=write";
+            #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further permissions, as a name or JSON Pointer; default rights";
+            #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the user name, as a name or JSON Pointer; default sub";
+            #[rare] "jwt-algorithm" "NAME", jwt.algorithm = text, "the algorithm for the secret, or for RSA keys without `alg`; default HS256 and RS256";
+            #[rare] "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the clock skew allowed when checking a token's validity period; default 5";
+            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the CA certificates for the URL of --jwt-keys; default the system's";
         },
     ),
     (
@@ -101,18 +101,18 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         options! {
             "name" "NAME", name = text, "the name of this host; default host";
             "cluster" "NAME", cluster = text, "the name of the cluster; default that of the certificates, or crdt-host";
-            "secret-file" "FILE", secret_file = path, "the output of `crdt-host secret`, equal on all hosts; instead of --certs";
-            "certs" "DIR", certs = path, "has ca.pem, NAME.pem and NAME.key; by default the host makes them in DATA/certs";
-            "listen" "ADDRESS", listen = address, "where other hosts connect (UDP); default 127.0.0.1:0";
-            "peer" "HOST:PORT...", peers += text, "another host; give all, or one with --must-join. NAME@HOST:PORT also checks its name";
-            "must-join" "", must_join = flag, "an empty host is not ready until a peer with data, or each peer, has answered";
-            "advertise" "HOST:PORT...", config.advertise += text, "the address of this host for others, behind port forwarding";
-            "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
-            #[rare] "revoke" "NAME...", revoked += text, "refuse the host with this name";
-            "placement" "FILE", placement = path, "which hosts hold which names, and their URLs; the same file on all hosts";
-            #[rare] "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 100 hosts";
-            #[rare] "retire-after" "SECONDS", config.retire_after = period, "retire a host for good that is away this long, while most are present; default never";
-            #[rare] "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
+            "secret-file" "FILE", secret_file = path, "the cluster's secret from `crdt-host secret`, instead of --certs; a second line is trusted too";
+            "certs" "DIR", certs = path, "the directory with ca.pem, NAME.pem and NAME.key; by default generated in DATA/certs";
+            "listen" "ADDRESS", listen = address, "the UDP address for connections from other hosts; default 127.0.0.1:0";
+            "peer" "HOST:PORT...", peers += text, "a peer's address; list all, or one with --must-join. NAME@HOST:PORT also checks its name";
+            "must-join" "", must_join = flag, "keep an empty host unready until a peer with data, or every peer, has responded";
+            "advertise" "HOST:PORT...", config.advertise += text, "the address at which other hosts reach this one, such as behind port forwarding";
+            "allow-from" "NETWORK...", allowed += text, "accept peer connections only from these networks, such as 10.0.0.0/8";
+            #[rare] "revoke" "NAME...", revoked += text, "reject connections with the host of this name";
+            "placement" "FILE", placement = path, "assigns document prefixes to hosts, and lists their URLs; the same file on all hosts";
+            #[rare] "few-links" "", config.few_links = flag, "connect to only about eight members; set it on every host if there are over 100";
+            #[rare] "retire-after" "SECONDS", config.retire_after = period, "permanently remove a host unreachable for this long, if a majority is up; default never";
+            #[rare] "only-peers" "", net.dial_members = negated_flag, "connect only to the hosts in --peer, and not to discovered members";
         },
     ),
     (

@@ -177,17 +177,24 @@ fn build_app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, me
 fn warn_about_settings(settings: &Settings) {
     if settings.tokens.is_none() && !settings.has_jwt() {
         tracing::warn!(
+            hint = "authentication is off; enable it with --tokens FILE",
             "no tokens: every program on this machine has all rights, also a proxy or a forwarded port"
         );
     }
     if settings.has_jwt() && settings.guests == Some(Guests::Open) {
-        tracing::warn!("--guests open: each user who may write a document can damage it on all hosts");
+        tracing::warn!(
+            hint = "changes from browsers are not validated; use --guests checked",
+            "--guests open: each user who may write a document can damage it on all hosts"
+        );
     }
     if let Some(pages) = settings.pages.as_ref().filter(|pages| !pages.is_dir()) {
         tracing::warn!(pages = %pages.display(), "the folder of --pages does not exist");
     }
     if settings.limits.followers >= settings.limits.connections {
-        tracing::warn!("followers can take all connections; raise --max-connections above --max-followers");
+        tracing::warn!(
+            hint = "event streams and browser clients can leave no connection for other requests",
+            "followers can take all connections; raise --max-connections above --max-followers"
+        );
     }
 }
 
@@ -195,11 +202,18 @@ fn warn_about_settings(settings: &Settings) {
 async fn drain(host: &Host) -> Result<(), String> {
     let report = host.drain().await;
     if report.only_here > 0 {
-        tracing::warn!(documents = report.only_here - report.unsaved, "documents are only on this disk");
+        tracing::warn!(
+            documents = report.only_here - report.unsaved,
+            hint = "no peer has confirmed a copy; keep this disk, and restart while a peer is running",
+            "documents are only on this disk"
+        );
     } else if report.is_complete {
         tracing::info!("no document is only on this disk");
     } else {
-        tracing::warn!("stopped before another host or the store had all data");
+        tracing::warn!(
+            hint = "the shutdown timed out; restart the host, and raise --stop-timeout",
+            "stopped before another host or the store had all data"
+        );
     }
     match report.unsaved {
         0 => Ok(()),
@@ -224,7 +238,12 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
         app.note_reload(files, &reloaded);
         match reloaded {
             Ok(()) => tracing::info!(files, "files read again"),
-            Err(error) => tracing::warn!(files, error, "invalid files, kept the old content"),
+            Err(error) => tracing::warn!(
+                files,
+                error,
+                hint = "the reload failed; correct the files, and send SIGHUP again",
+                "invalid files, kept the old content"
+            ),
         }
     }
 }

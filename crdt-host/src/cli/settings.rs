@@ -1,6 +1,6 @@
 //! The values of all options, and the files that they name.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
@@ -15,8 +15,9 @@ use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
-use crdt_sync::certs::CertError;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
+
+use super::secret_file;
 
 /// The default cluster name in new certificates.
 pub(crate) const DEFAULT_CLUSTER: &str = "crdt-host";
@@ -216,7 +217,7 @@ impl Settings {
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         let made = builder.recursive(true).create(&self.data);
-        made.map_err(|error| format!("cannot make {}: {error}", self.data.display()))
+        made.map_err(|error| format!("cannot create {}: {error}", self.data.display()))
     }
 
     pub(crate) fn identity(&self) -> Result<Identity, String> {
@@ -229,7 +230,7 @@ impl Settings {
         let identity = certificates::load(name, &ca, &cert, &key)?;
         match &self.cluster {
             Some(cluster) if cluster != identity.cluster() => Err(format!(
-                "the certificate is for the cluster {:?}, and --cluster names {cluster:?}",
+                "the certificate is for the cluster {:?}, but --cluster is {cluster:?}",
                 identity.cluster()
             )),
             _ => Ok(identity),
@@ -237,26 +238,13 @@ impl Settings {
     }
 
     fn identity_from_secret(&self, file: &Path) -> Result<Identity, String> {
-        /// Rejects low-entropy secrets. Of 32 random bytes, about 30 are distinct.
-        const MIN_DISTINCT_BYTES: usize = 18;
         if self.certs.is_some() {
-            return Err("--secret-file and --certs exclude each other".to_owned());
+            return Err("--secret-file and --certs cannot be combined; use only one".to_owned());
         }
         if self.name == Self::default().name {
-            return Err("--secret-file needs --name, with another name for each host".to_owned());
+            return Err("--secret-file needs --name, with a different name for each host".to_owned());
         }
-        let secret = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-        let weak = format!(
-            "{} needs 64 random hexadecimal digits; make them with `crdt-host secret`",
-            file.display()
-        );
-        match Identity::from_secret(self.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER), &self.name, &secret) {
-            Err(CertError::Secret) => Err(weak),
-            _ if secret.trim().as_bytes().chunks(2).collect::<HashSet<_>>().len() < MIN_DISTINCT_BYTES => {
-                Err(weak)
-            }
-            identity => identity.map_err(|error| error.to_string()),
-        }
+        secret_file::identity(file, self.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER), &self.name)
     }
 
     /// Returns the builder of the host, without its address, its peers and its store.
@@ -316,7 +304,7 @@ impl Settings {
     /// Returns the placement. Without one, all hosts hold all documents.
     pub(crate) fn placement(&self) -> Result<Option<PlacementFile>, String> {
         if self.placement.is_some() && self.config.few_links {
-            return Err("--placement needs links between all hosts; leave out --few-links".to_owned());
+            return Err("--placement needs connections between all hosts; leave out --few-links".to_owned());
         }
         self.placement.as_deref().map(PlacementFile::load).transpose()
     }
@@ -331,7 +319,7 @@ impl Settings {
         let half = self.config.max_update_bytes / 2;
         if self.max_yjs_bytes > Some(half) {
             return Err(format!(
-                "--max-yjs-bytes is at most {half}, half of --max-update-bytes; raise that on all hosts"
+                "--max-yjs-bytes must be at most {half}, half of --max-update-bytes; raise that on all hosts"
             ));
         }
         Ok(YjsOptions {
@@ -345,10 +333,11 @@ impl Settings {
     pub(crate) fn guests(&self) -> Result<Guests, String> {
         let needs_validation = self.rules.is_some() || self.guest_quota.is_some();
         match self.guests {
-            Some(Guests::Open) if needs_validation => {
-                Err("--rules and --guest-quota need --guests checked: an open page could ignore them"
-                    .to_owned())
-            }
+            Some(Guests::Open) if needs_validation => Err(
+                "--rules and --guest-quota need --guests checked, because --guests open does not validate \
+                    changes from browsers"
+                    .to_owned(),
+            ),
             Some(guests) => Ok(guests),
             None => Ok(if needs_validation || self.has_jwt() { Guests::Checked } else { Guests::Open }),
         }
@@ -374,7 +363,7 @@ impl Settings {
 
     /// Returns the users. Without tokens, only this machine may connect.
     pub(crate) fn users(&self) -> Result<Users, String> {
-        let advice = "make some with `crdt-host token`, and start the host with --tokens FILE";
+        let advice = "create tokens with `crdt-host token`, and start the host with --tokens FILE";
         match &self.tokens {
             Some(path) => Ok(Users::File { path: path.clone(), tokens: RwLock::new(Tokens::load(path)?) }),
             None if self.has_jwt() => Ok(Users::without_file()),

@@ -6,8 +6,12 @@ use serde_json::json;
 
 use crate::{Dir, Host, expect, program, run, run_command, until};
 
+fn new_secret() -> String {
+    String::from_utf8(run(&["secret"]).stdout).unwrap()
+}
+
 fn secret_file(dir: &Dir, name: &str) -> String {
-    fs::write(dir.join(name), run(&["secret"]).stdout).unwrap();
+    fs::write(dir.join(name), new_secret()).unwrap();
     dir.join(name)
 }
 
@@ -36,10 +40,40 @@ fn a_weak_or_misplaced_secret_is_rejected() {
     let expect_rejected =
         |more: &[&str], text| expect(&[&["--data", &data, "--secret-file", &file], more].concat(), 1, text);
     expect_rejected(&[], "needs --name");
-    expect_rejected(&["--name", "a", "--certs", &folder], "exclude each other");
+    expect_rejected(&["--name", "a", "--certs", &folder], "cannot be combined");
     expect_rejected(&["--name", "a", "--pages", &folder], "would publish");
     for weak in ["hunter2".to_owned(), "0".repeat(64), "0123456789abcdef".repeat(4)] {
         fs::write(&file, &weak).unwrap();
         assert!(!expect_rejected(&["--name", "a"], "crdt-host secret").contains(&weak));
+        fs::write(&file, new_secret() + &weak).unwrap();
+        assert!(!expect_rejected(&["--name", "a"], "crdt-host secret").contains(&weak));
     }
+    fs::write(&file, new_secret().repeat(3)).unwrap();
+    expect_rejected(&["--name", "a"], "has 3 secrets");
+}
+
+#[test]
+fn a_second_line_is_trusted_until_a_reload_removes_it() {
+    let dir = Dir::new();
+    let (old, new) = (new_secret(), new_secret());
+    let start = |name: &str, lines: String, more: &[&str]| {
+        let file = dir.join(&format!("{name}.secret"));
+        fs::write(&file, lines).unwrap();
+        Host::start(&dir.0.join(name), &[&["--name", name, "--secret-file", &file], more].concat())
+    };
+    let reload = |host: &Host, file: &str| {
+        fs::write(dir.join(file), &new).unwrap();
+        host.signal("-HUP");
+    };
+    let tokyo = start("tokyo", format!("{new}{old}"), &[]);
+    let oslo =
+        start("oslo", format!("{old}\u{feff}{new}\n").replace('\n', "\r\n"), &["--peer", &tokyo.peer_addr]);
+    tokyo.change("PUT /documents/plan", "7");
+    oslo.wait_for("/documents/plan", &json!(7));
+
+    reload(&tokyo, "tokyo.secret");
+    until("the old secret is rejected", || tokyo.exchange("GET /status", "", "").1.contains("isolated"));
+    reload(&oslo, "oslo.secret");
+    tokyo.change("PUT /documents/plan", "8");
+    oslo.wait_for("/documents/plan", &json!(8));
 }

@@ -14,5 +14,6 @@ mod handshakes;
 mod model;
 mod network;
 mod pod;
+mod rotation;
 mod shutdown;
 mod startup;
