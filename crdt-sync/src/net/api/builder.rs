@@ -445,7 +445,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     spawn(hub, expiry::run(hub.clone()));
     monitor::spawn(hub);
     spawn(hub, handover::run(hub.clone(), history));
-    #[cfg(feature = "metrics")]
+    #[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
     crate::net::tasks::metrics::spawn(hub);
 }
 

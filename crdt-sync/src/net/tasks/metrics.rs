@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use metrics::{counter, describe_counter, describe_gauge, gauge, with_recorder};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -28,22 +27,60 @@ use crate::proto::{MemberState, PeerState};
 /// The maximum number of node names whose totals are kept. Beyond it, a new name evicts another.
 const MAX_NODES: usize = 1_024;
 
+/// A name, a help text and a value.
+type Metric<V> = (&'static str, &'static str, V);
+type Labels = [(&'static str, String)];
 /// Sums by the name of the counter.
 type Sums = BTreeMap<&'static str, u64>;
 
-/// The exported totals of all incarnations of each node, keyed by recorder address and node name.
-static EXPORTED_TOTALS: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new());
+/// The exported totals of all incarnations of each node, keyed by facade, recorder address and node name.
+static EXPORTED_TOTALS: Mutex<BTreeMap<(&str, usize, String), Sums>> = Mutex::new(BTreeMap::new());
+
+/// One version of the `metrics` crate. Each version has its own recorder, which receives nothing from the others.
+struct Facade {
+    version: &'static str,
+    recorder_address: fn() -> usize,
+    set_counter: fn(Metric<u64>, &Labels),
+    set_gauge: fn(Metric<f64>, &Labels),
+}
+
+macro_rules! facade {
+    ($metrics:ident) => {
+        Facade {
+            version: stringify!($metrics),
+            recorder_address: || $metrics::with_recorder(|recorder| std::ptr::from_ref(recorder).addr()),
+            set_counter: |(name, help, value), labels| {
+                $metrics::describe_counter!(name, help);
+                $metrics::counter!(name, labels).absolute(value);
+            },
+            set_gauge: |(name, help, value), labels| {
+                $metrics::describe_gauge!(name, help);
+                $metrics::gauge!(name, labels).set(value);
+            },
+        }
+    };
+}
+
+const FACADES: &[Facade] = &[
+    #[cfg(feature = "metrics")]
+    facade!(metrics),
+    #[cfg(feature = "metrics-0-25")]
+    facade!(metrics_0_25),
+];
 
 /// Exports the metrics every second, and once more after the node has stopped.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let mut ended = hub.ended();
     hub.runtime.clone().spawn(node_task(async move {
-        let mut counters = Counters::default();
+        let mut exports: Vec<_> = FACADES.iter().map(|facade| (facade, Counters::default())).collect();
         loop {
             let status = collect_status::status(&hub);
-            counters.export(&status);
-            export_gauges(&status, &readiness::readiness(&hub));
+            let readiness = readiness::readiness(&hub);
+            for (facade, counters) in &mut exports {
+                counters.export(facade, &status);
+                export_gauges(facade, &status, &readiness);
+            }
             if *ended.borrow_and_update() {
                 return;
             }
@@ -65,32 +102,30 @@ struct Counters {
 }
 
 impl Counters {
-    fn export(&mut self, status: &NodeStatus) {
-        let recorder = with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
+    fn export(&mut self, facade: &Facade, status: &NodeStatus) {
+        let recorder = (facade.recorder_address)();
         if self.recorder != recorder {
             *self = Self { recorder, exported: Sums::new() };
         }
         let mut all = EXPORTED_TOTALS.lock();
-        let key = (recorder, status.name.clone());
+        let key = (facade.version, recorder, status.name.clone());
         if all.len() >= MAX_NODES && !all.contains_key(&key) {
             all.pop_first();
         }
         let sums = all.entry(key).or_default();
+        let labels = [("node", status.name.clone())];
         for (name, help, value) in counter_values(status) {
             let before = self.exported.insert(name, value);
-            if before.is_none() {
-                describe_counter!(name, help);
-            }
             let sum = sums.entry(name).or_default();
             *sum += value.saturating_sub(before.unwrap_or(0));
-            counter!(name, "node" => status.name.clone()).absolute(*sum);
+            (facade.set_counter)((name, help, *sum), &labels);
         }
     }
 }
 
 /// Returns the name, help text and value of each counter since the start of the node.
 #[rustfmt::skip]
-fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'static str, u64)> {
+fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = Metric<u64>> {
     let sums = &status.engine.counters;
     let links = &status.connections;
     let traffic = &status.traffic;
@@ -139,20 +174,21 @@ fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str
 }
 
 /// Exports the current values.
-fn export_gauges(status: &NodeStatus, readiness: &Readiness) {
-    describe_gauge!("crdt_sync_limit_use", "The part of a limit in the configuration that is in use");
+fn export_gauges(facade: &Facade, status: &NodeStatus, readiness: &Readiness) {
     for used in &status.engine.limits {
-        gauge!("crdt_sync_limit_use", "node" => status.name.clone(), "limit" => used.limit).set(used.share());
+        let gauge =
+            ("crdt_sync_limit_use", "The part of a limit in the configuration that is in use", used.share());
+        (facade.set_gauge)(gauge, &[("node", status.name.clone()), ("limit", used.limit.to_owned())]);
     }
-    for (name, help, value) in gauge_values(status, readiness) {
-        describe_gauge!(name, help);
-        gauge!(name, "node" => status.name.clone()).set(value);
+    let labels = [("node", status.name.clone())];
+    for gauge in gauge_values(status, readiness) {
+        (facade.set_gauge)(gauge, &labels);
     }
 }
 
 /// Returns the name, help text and value of each gauge.
 #[rustfmt::skip]
-fn gauge_values(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
+fn gauge_values(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = Metric<f64>> {
     let engine = &status.engine;
     // Exclude revoked peers, whose lag would grow forever.
     let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));

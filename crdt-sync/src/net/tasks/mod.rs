@@ -45,7 +45,7 @@ pub(super) mod handover;
 pub(super) mod handshake;
 pub(super) mod join;
 pub(super) mod keepers;
-#[cfg(feature = "metrics")]
+#[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
 pub(super) mod metrics;
 pub(super) mod monitor;
 pub(super) mod named_stream;
