@@ -120,7 +120,6 @@ fn set_takes_options_references_and_pairs() {
 }
 
 #[test]
-#[cfg(feature = "serde_json")]
 fn set_takes_a_value_of_serde_json() {
     let (mut ann, value) = (Person::new(1), json!({"a": [null, true, -1, u64::MAX, 0.5, "x", {}]}));
     ann.edit(|root| root.set(value.clone()).unwrap());
@@ -162,4 +161,25 @@ fn an_empty_text_is_a_text() {
     assert_eq!(ann.doc.as_text().unwrap().index_of(&caret), 1);
     ann.edit(|root| root.text().unwrap().clear());
     assert_eq!(ann.doc.as_text().unwrap(), "");
+}
+
+/// A number of `serde_json` serializes like this if any crate of the program enables `arbitrary_precision`.
+#[derive(Serialize)]
+#[serde(rename = "$serde_json::private::Number")]
+struct PreciseNumber {
+    #[serde(rename = "$serde_json::private::Number")]
+    digits: &'static str,
+}
+
+#[test]
+fn a_number_with_arbitrary_precision_stays_a_number() {
+    let convert = |digits| Value::from_serde(&PreciseNumber { digits });
+    assert_eq!(convert("3"), Ok(Value::from(3)));
+    assert_eq!(convert("-3"), Ok(Value::from(-3)));
+    assert_eq!(convert("18446744073709551615"), Ok(Value::from(u64::MAX)));
+    assert_eq!(convert("1.5"), Value::from_serde(&1.5));
+    assert_eq!(convert("1e3"), Value::from_serde(&1000.0));
+    // Without the feature, `serde_json` parses this as a double too.
+    assert_eq!(convert("100000000000000000000"), Value::from_serde(&1e20));
+    assert!(convert("1e999").is_err() && convert("three").is_err());
 }
