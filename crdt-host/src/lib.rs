@@ -6,6 +6,7 @@
 
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
+// - `json_text`: splits and joins JSON text
 // - `file`: reads text files, and replaces a small file safely
 // - `prefix`: finds prefixes that are probably a mistake
 // - `signals`: operating system signals
@@ -35,6 +36,8 @@ pub mod figures;
 pub mod file;
 pub mod health;
 pub mod http;
+#[doc(hidden)]
+pub mod json_text;
 pub mod jwt;
 #[doc(hidden)]
 pub mod pace;

@@ -164,7 +164,7 @@ def check_settings(host: Host) -> None:
     fails(mirror(host, "t", "", authority="other.pem"), "invalid peer certificate")
     fails(mirror(host, "t", "", server="localhost"), "not valid for name")
     database.sql("CREATE TABLE taken (id int); GRANT ALL ON taken TO mirror")
-    fails(mirror(host, "taken", ""), "--table names another")
+    fails(mirror(host, "taken", ""), "choose another --table")
 
 
 def check_report(host: Host) -> None:

@@ -3,13 +3,10 @@
 //! Keys are prefix-free, so they can be concatenated, and inverting their bytes reverses the order. Indexes and
 //! bookmarks contain keys, so a change of the encoding needs a new format version of the copy.
 
-use std::borrow::Cow;
-use std::fmt;
-
 use crdt_core::json::{pointer_steps, step_index};
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Serialize};
+
+use crate::json_text::{field, items, text};
 
 /// The type tags, which are the first byte of a key.
 pub(super) const MISSING: u8 = 1;
@@ -43,10 +40,6 @@ pub(super) struct Column {
     pub(super) is_descending: bool,
 }
 
-/// A JSON string. It is copied only if it has an escape.
-#[derive(Deserialize)]
-struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
-
 impl Field {
     /// Parses `_id`, a JSON Pointer, or a dotted path.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -54,7 +47,7 @@ impl Field {
             return Ok(Self::Name);
         }
         if text.is_empty() || text.starts_with('/') {
-            let steps = pointer_steps(text).map_err(|_| format!("`{text:.40}` is no JSON Pointer"));
+            let steps = pointer_steps(text).map_err(|_| format!("`{text:.40}` is not a JSON Pointer"));
             return steps.map(Self::Path);
         }
         let mut steps: Vec<String> = Vec::new();
@@ -77,7 +70,7 @@ impl Field {
     pub(super) fn find<'a>(&self, json: &'a str) -> Option<&'a str> {
         let Self::Path(steps) = self else { return None };
         steps.iter().try_fold(json, |json, step| match json.as_bytes().first()? {
-            b'{' => entries(json)?.into_iter().find(|(key, _)| key == step).map(|(_, value)| value),
+            b'{' => field(json, step),
             b'[' => step_index(step).and_then(|index| items(json)?.get(index).copied()),
             _ => None,
         })
@@ -137,38 +130,4 @@ fn encode_number(double: f64, integer: Option<i128>) -> Vec<u8> {
 
 fn encode_string(text: &str) -> Vec<u8> {
     [&[STRING], text.replace('\0', "\0\u{1}").as_bytes(), &STRING_END].concat()
-}
-
-/// Returns the content of a string.
-pub(super) fn text(json: &str) -> Option<Cow<'_, str>> {
-    serde_json::from_str(json).ok().map(|Text(text)| text)
-}
-
-/// Returns the items of a list as JSON text.
-pub(super) fn items(json: &str) -> Option<Vec<&str>> {
-    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-    Some(items.into_iter().map(RawValue::get).collect())
-}
-
-/// Returns the keys of an object, with their values as JSON text. Duplicate keys are kept.
-pub(super) fn entries(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
-    serde_json::Deserializer::from_str(json).deserialize_map(EntriesVisitor).ok()
-}
-
-struct EntriesVisitor;
-
-impl<'a> Visitor<'a> for EntriesVisitor {
-    type Value = Vec<(Cow<'a, str>, &'a str)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut entries = Vec::new();
-        while let Some((Text(key), value)) = map.next_entry::<_, &RawValue>()? {
-            entries.push((key, value.get()));
-        }
-        Ok(entries)
-    }
 }

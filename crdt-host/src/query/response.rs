@@ -10,6 +10,7 @@ use super::bookmark::Bookmark;
 use super::error::QueryError;
 use super::key::{self, Document, Field};
 use super::syntax::Query;
+use crate::json_text;
 
 /// A page has at most this many bytes, unless it has one document.
 const PAGE_BYTES: usize = 4 << 20;
@@ -180,7 +181,7 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
         |key: &str| paths.iter().filter(|path| path[0] == key).map(|path| &path[1..]).collect::<Vec<_>>();
     let found: BTreeMap<String, String> = match json.as_bytes().first()? {
         b'{' => {
-            let entries = key::entries(json)?.into_iter();
+            let entries = json_text::entries(json)?.into_iter();
             entries
                 .filter_map(|(key, json)| pick(json, &subpaths(&key)).map(|json| (key.into_owned(), json)))
                 .collect()
@@ -189,7 +190,7 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
             // A step that is no index applies to each item.
             let shared: Vec<_> =
                 paths.iter().copied().filter(|path| step_index(&path[0]).is_none()).collect();
-            let items = key::items(json)?.into_iter().enumerate();
+            let items = json_text::items(json)?.into_iter().enumerate();
             let items =
                 items.map(|(at, json)| pick(json, &[&subpaths(&at.to_string())[..], &shared].concat()));
             if !shared.is_empty() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::key::{self, Document, Field, MISSING, NULL, OTHER, STRING, STRING_END};
+use crate::json_text;
 
 /// The maximum number of conditions in a selector.
 const MAX_CONDITIONS: usize = 64;
@@ -75,7 +76,11 @@ impl Predicate {
             key.ok_or_else(|| format!("`{operator}` compares only strings, numbers, booleans and null"))
         };
         let list = || -> Result<_, String> {
-            key::items(operand).ok_or_else(|| wrong_type("a list"))?.into_iter().map(scalar_key).collect()
+            json_text::items(operand)
+                .ok_or_else(|| wrong_type("a list"))?
+                .into_iter()
+                .map(scalar_key)
+                .collect()
         };
         // A comparison matches only values of its operand's type.
         let from =
@@ -93,9 +98,9 @@ impl Predicate {
             ("$lte", _) => Ok(to(KeyBound::After, scalar_key(operand)?)),
             ("$in", _) => list().map(Self::In),
             ("$nin", _) => list().map(Self::NotIn),
-            ("$contains", _) => {
-                Ok(Self::Contains(fold_case(&key::text(operand).ok_or_else(|| wrong_type("a string"))?)))
-            }
+            ("$contains", _) => Ok(Self::Contains(fold_case(
+                &json_text::text(operand).ok_or_else(|| wrong_type("a string"))?,
+            ))),
             ("$all", _) => list().map(Self::All),
             ("$exists", "true") => {
                 Ok(Self::Between(KeyBound::After(vec![MISSING]), KeyBound::After(vec![OTHER])))
@@ -118,7 +123,7 @@ impl Predicate {
     }
 
     fn holds(&self, field: &Field, document: Document<'_>) -> bool {
-        let items = || field.find(document.json).and_then(key::items).unwrap_or_default().into_iter();
+        let items = || field.find(document.json).and_then(json_text::items).unwrap_or_default().into_iter();
         // A missing field gives `None`.
         let is_in = |keys: &BTreeSet<Vec<u8>>| match field.key(document).as_slice() {
             [MISSING] => None,
@@ -146,7 +151,7 @@ impl Predicate {
             Self::Contains(part) => {
                 let text = match field {
                     Field::Name => Some(document.name.into()),
-                    Field::Path(_) => field.find(document.json).and_then(key::text),
+                    Field::Path(_) => field.find(document.json).and_then(json_text::text),
                 };
                 text.is_some_and(|text| fold_case(&text).contains(part))
             }
@@ -198,7 +203,7 @@ impl Parser {
     fn selector(&mut self, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
         let mut all = Vec::new();
         for (name, value) in
-            key::entries(json).ok_or("a selector is an object, such as {\"author\": \"ann\"}")?
+            json_text::entries(json).ok_or("a selector must be an object, such as {\"author\": \"ann\"}")?
         {
             match &*name {
                 "$and" => all.push(Selector::And(self.list(&name, value, depth)?)),
@@ -222,9 +227,10 @@ impl Parser {
     }
 
     fn list(&mut self, operator: &str, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
-        let items = key::items(json).ok_or_else(|| format!("`{operator}` needs a list of selectors"))?;
+        let items =
+            json_text::items(json).ok_or_else(|| format!("`{operator}` needs a list of selectors"))?;
         if depth == MAX_DEPTH {
-            return Err(format!("`$and` and `$or` have up to {MAX_DEPTH} levels"));
+            return Err(format!("`$and` and `$or` can nest at most {MAX_DEPTH} levels"));
         }
         // The search checks its time only between documents, so the work for each item needs a limit.
         if self.is_in_item {
@@ -235,7 +241,7 @@ impl Parser {
 
     fn field(&mut self, name: &str, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
         let field = Field::parse(name)?;
-        let tests = key::entries(json).filter(|tests| !tests.is_empty());
+        let tests = json_text::entries(json).filter(|tests| !tests.is_empty());
         let tests = tests.unwrap_or_else(|| vec![("$eq".into(), json)]);
         let mut all = Vec::new();
         for (operator, operand) in tests {
@@ -264,7 +270,9 @@ impl Parser {
     fn count_condition(&mut self) -> Result<(), String> {
         self.conditions += 1;
         if self.conditions > MAX_CONDITIONS {
-            return Err(format!("a selector has up to {MAX_CONDITIONS} conditions; `$in` counts as one"));
+            return Err(format!(
+                "a selector can have at most {MAX_CONDITIONS} conditions; `$in` counts as one"
+            ));
         }
         Ok(())
     }

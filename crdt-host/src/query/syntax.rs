@@ -6,8 +6,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::bookmark::Bookmark;
-use super::key::{self, Column, Field};
+use super::key::{Column, Field};
 use super::selector::Selector;
+use crate::json_text;
 
 const MAX_BYTES: usize = 16 << 10;
 const DEFAULT_ROWS: usize = 25;
@@ -58,7 +59,7 @@ impl Query {
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
         check_limit(json.len(), MAX_BYTES, "bytes")?;
         if !json.trim_ascii_start().starts_with(b"{") {
-            return Err("a query is a JSON object, such as {\"prefix\": \"posts/\"}".to_owned());
+            return Err("a query must be a JSON object, such as {\"prefix\": \"posts/\"}".to_owned());
         }
         let body: Body<'_> = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let prefix = body.prefix.unwrap_or_default();
@@ -112,11 +113,11 @@ fn parse_column(json: &str) -> Result<Column, String> {
     if let Ok(name) = serde_json::from_str::<String>(json) {
         return Field::parse(&name).map(Column::ascending);
     }
-    match key::entries(json).as_deref() {
+    match json_text::entries(json).as_deref() {
         Some([(name, direction @ (r#""asc""# | r#""desc""#))]) => {
             Ok(Column { field: Field::parse(name)?, is_descending: *direction == r#""desc""# })
         }
-        _ => Err(r#"an entry of `sort` is "FIELD", {"FIELD": "asc"} or {"FIELD": "desc"}"#.to_owned()),
+        _ => Err(r#"an entry of `sort` must be "FIELD", {"FIELD": "asc"} or {"FIELD": "desc"}"#.to_owned()),
     }
 }
 
@@ -127,7 +128,7 @@ fn parse_fields(texts: &[String], unit: &str) -> Result<Vec<Field>, String> {
 
 fn check_limit(count: usize, max: usize, unit: &str) -> Result<(), String> {
     if count > max {
-        Err(format!("a query has up to {max} {unit}, and this one has {count}"))
+        Err(format!("a query can have at most {max} {unit}, but this one has {count}"))
     } else {
         Ok(())
     }

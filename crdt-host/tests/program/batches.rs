@@ -93,7 +93,7 @@ fn a_batch_with_a_malformed_change_writes_nothing() {
     let replacement = json!([{ "method": "DELETE", "name": "a" }, add("b", 1), add("a", 1)]);
     let (status, response) = host.request("POST /batch", &replacement.to_string());
     assert!(
-        status == 400 && response["error"].as_str().unwrap().contains("index 2: no change"),
+        status == 400 && response["error"].as_str().unwrap().contains("index 2: a batch cannot change"),
         "{response}"
     );
     let tokens = format!("crdt-after: {}\r\n", "all,".repeat(33));
@@ -165,4 +165,13 @@ fn a_key_that_the_json_library_reserves_is_ordinary_data() {
     host.change("PUT /documents/d", value);
     let (_, response) = host.exchange("POST /batch", "", r#"[{"method": "GET", "name": "d"}]"#);
     assert!(response.contains(value), "{response}");
+
+    let nested = format!(r#"{{"inner":{value},"n":1}}"#);
+    for (request, body) in [
+        ("PUT /documents/e?return=/inner", nested.as_str()),
+        ("POST /query", r#"{"prefix": "e", "selector": {"n": 1}, "fields": ["inner"]}"#),
+    ] {
+        let (_, response) = host.exchange(request, "", body);
+        assert!(response.contains(value), "{request}: {response}");
+    }
 }

@@ -1,9 +1,7 @@
 //! Converts a change into a row. PostgreSQL cannot store NUL in `text` or `jsonb`, so it is escaped or replaced.
 
-use std::collections::BTreeMap;
-
+use crdt_host::json_text;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::source::Change;
 
@@ -35,7 +33,7 @@ impl Row {
             ("deleted", _) => Action::Delete,
             ("dropped", _) => Action::Abandon,
             (_, Some(error)) => Action::Write { json: None, problem: Some(error) },
-            (_, None) => write_action(change.value.as_deref().map_or("null", RawValue::get)),
+            (_, None) => write_action(change.value.as_deref().unwrap_or("null")),
         };
         Self { name: escape_name(&change.name), action }
     }
@@ -56,15 +54,17 @@ fn write_action(json: &str) -> Action {
 
 /// Parses one level at a time, because the parser of `Value` treats the key `$serde_json::private::RawValue` specially.
 fn parse(json: &str, depth: usize) -> serde_json::Result<Value> {
-    let child = |raw: &RawValue| parse(raw.get(), depth + 1);
-    match json.as_bytes().first() {
-        _ if depth > MAX_DEPTH => Err(serde::de::Error::custom("the value is nested too deeply")),
-        Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().map(child).collect(),
-        Some(b'{') => {
-            let members: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
-            members.into_iter().map(|(key, raw)| child(raw).map(|value| (key, value))).collect()
+    if depth > MAX_DEPTH {
+        return Err(serde::de::Error::custom("the value is nested too deeply"));
+    }
+    if let Some(items) = json_text::items(json) {
+        return items.into_iter().map(|item| parse(item, depth + 1)).collect();
+    }
+    match json_text::entries(json) {
+        Some(entries) => {
+            entries.into_iter().map(|(key, value)| Ok((key, parse(value, depth + 1)?))).collect()
         }
-        _ => serde_json::from_str(json),
+        None => serde_json::from_str(json),
     }
 }
 

@@ -69,7 +69,9 @@ impl Session<'_> {
         arguments: &[Argument<'_>],
     ) -> Result<Row, Failure> {
         let first = self.query(statement, arguments).await?.into_iter().next();
-        first.ok_or_else(|| Failure::transient("somebody else has changed the position or emptied the table"))
+        first.ok_or_else(|| {
+            Failure::transient("another process has changed the mirror's feed position or emptied its table")
+        })
     }
 
     async fn with_timeout<T>(

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{Method, StatusCode};
-use crdt_host::client;
+use crdt_host::{client, json_text};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
@@ -21,12 +20,24 @@ pub(super) struct Page {
     pub(super) more: bool,
 }
 
+impl Page {
+    /// Copies the documents from the response, because no type of `serde_json` can hold every key.
+    fn with_values(mut self, body: &[u8]) -> Option<Self> {
+        let changes = json_text::items(json_text::field(str::from_utf8(body).ok()?, "changes")?)?;
+        for (change, json) in self.changes.iter_mut().zip(changes) {
+            change.value = json_text::field(json, "value").map(str::to_owned);
+        }
+        Some(self)
+    }
+}
+
 #[derive(Debug, Deserialize)]
 pub(super) struct Change {
     pub(super) name: String,
     pub(super) kind: String,
-    /// Kept as raw JSON, because the parser of `Value` treats the key `$serde_json::private::RawValue` specially.
-    pub(super) value: Option<Box<RawValue>>,
+    /// The JSON text of the document.
+    #[serde(skip)]
+    pub(super) value: Option<String>,
     pub(super) error: Option<String>,
 }
 
@@ -70,7 +81,12 @@ impl<'a> Source<'a> {
             (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => {
                 Ok(Err(error_reason(&body)))
             }
-            response => self.parse(response).map(Ok),
+            (status, body) => {
+                let page: Page = self.parse((status, body.clone()))?;
+                page.with_values(&body)
+                    .map(Ok)
+                    .ok_or_else(|| Failure::permanent(remote::INVALID_RESPONSE.to_owned()))
+            }
         }
     }
 
@@ -118,18 +134,24 @@ impl<'a> Source<'a> {
         let url = remote::url(self.settings);
         let reason = match status {
             StatusCode::OK => {
-                let invalid =
-                    |error| Failure::permanent(format!("the answer of {url} is not from crdt-host: {error}"));
+                let invalid = |error| {
+                    Failure::permanent(format!("the response from {url} is not from crdt-host: {error}"))
+                };
                 return serde_json::from_slice(&body).map_err(invalid);
             }
             StatusCode::UNAUTHORIZED => remote::NEEDS_TOKEN.to_owned(),
-            StatusCode::NOT_FOUND => "the server is no crdt-host with a feed".to_owned(),
+            StatusCode::NOT_FOUND => {
+                "the server has no change feed; check --url, or upgrade the host".to_owned()
+            }
             // Do not follow redirects: the token must go only to the address that the operator configured.
             StatusCode::TEMPORARY_REDIRECT => {
                 let response: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let holder =
                     response["location"].as_str().and_then(|location| location.rsplit_once("/changes?"));
-                format!("another host holds this prefix; use --url {}", holder.map_or("URL", |(url, _)| url))
+                format!(
+                    "another host stores the documents with this prefix; use --url {}",
+                    holder.map_or("URL", |(url, _)| url)
+                )
             }
             _ => error_reason(&body),
         };

@@ -34,6 +34,9 @@ const MAX_REDIRECTS: usize = 8;
 const SINGLE_USE: (&str, &str) = ("prefer", "use=once");
 /// The pseudo-status of a failed connection. The body holds the cause.
 const NO_RESPONSE: u16 = 0;
+/// Only a build without the lock file has a version of serde_json that rejects this key.
+const RESERVED_KEY: &str = "a document has the key `$serde_json::private::RawValue`, which this build cannot transfer; \
+                            use the release archive, or build with `--locked`";
 
 /// The response to a request, or to one item of a batch.
 #[derive(Clone, Default)]
@@ -83,7 +86,9 @@ impl Reply {
         if !matches!(self.status, 200 | 202 | 422) {
             return Err(self.cause());
         }
-        serde_json::from_slice(&self.body).map_err(|_| INVALID_RESPONSE.to_owned())
+        serde_json::from_slice(&self.body).map_err(|error| {
+            if error.to_string().contains("RawValue") { RESERVED_KEY } else { INVALID_RESPONSE }.to_owned()
+        })
     }
 
     pub(super) fn field(&self, name: &str) -> Value {

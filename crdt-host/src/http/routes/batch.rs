@@ -22,10 +22,10 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Reservation;
-use crate::http::message::conditions::{Conditions, PREFER};
+use crate::http::message::conditions::{Conditions, PREFER, json_of};
 use crate::http::message::failure::Failure;
 use crate::http::message::media::invalid;
-use crate::http::message::problem::{Problem, json_response, retry_after};
+use crate::http::message::problem::{Problem, json_bytes, retry_after};
 use crate::http::message::{body, download};
 use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
@@ -38,6 +38,7 @@ use crate::http::request::{read, seen};
 use crate::http::write::acknowledgement::PendingAck;
 use crate::http::write::change::{self, ChangeHeader, KINDS};
 use crate::http::write::idempotency::{KEY, Key, LIFETIME};
+use crate::json_text::push_field;
 
 const MAX_CHANGES: usize = 1_000;
 /// The rate limit cost of each item after the first, as a fraction of a request.
@@ -112,18 +113,18 @@ enum Verb {
     Delete,
 }
 
+/// The response without its `results`.
 #[derive(Serialize)]
-struct BatchResponse<'a> {
+struct BatchResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    results: Vec<ItemResult<'a>>,
 }
 
+/// One result without its `body`.
 #[derive(Serialize)]
 struct ItemResult<'a> {
     status: u16,
     headers: Headers<'a>,
-    body: &'a RawValue,
 }
 
 #[derive(Serialize)]
@@ -227,9 +228,9 @@ impl Batch {
     fn entry<'a>(&self, item: Item<'a>) -> Result<Entry<'a>, Problem> {
         let (method, body) = match (item.method, item.body) {
             (Verb::Get, None) => (Method::GET, ""),
-            (Verb::Get, Some(_)) => return Err(bad_request("GET has no `body`".to_owned())),
+            (Verb::Get, Some(_)) => return Err(bad_request("GET must not have a `body`".to_owned())),
             (Verb::Delete, None) => (Method::DELETE, ""),
-            (Verb::Delete, Some(_)) => return Err(bad_request("DELETE has no `body`".to_owned())),
+            (Verb::Delete, Some(_)) => return Err(bad_request("DELETE must not have a `body`".to_owned())),
             (_, None) => return Err(bad_request("missing field `body`".to_owned())),
             (Verb::Put, Some(body)) => (Method::PUT, body.get()),
             (Verb::Patch, Some(body)) => (Method::PATCH, body.get()),
@@ -323,7 +324,7 @@ fn check_count(count: usize) -> Result<(), Problem> {
     if count <= MAX_CHANGES {
         return Ok(());
     }
-    let text = format!("a batch has up to {MAX_CHANGES} changes, and this one has {count}");
+    let text = format!("a batch can have at most {MAX_CHANGES} changes, but this one has {count}");
     Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
@@ -343,7 +344,7 @@ fn chain_changes(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
         let Some(earlier) = earlier.map(|earlier| &mut changes[earlier]) else { continue };
         // A deletion commits separately, and removes the idempotency keys that make a retry safe.
         if earlier.method == Method::DELETE && earlier.call.parameters.at.is_empty() {
-            let text = "no change of a document can follow its deletion; PUT alone replaces it";
+            let text = "a batch cannot change a document after deleting it; use a single PUT to replace it";
             return Err(error_at_index(index, text));
         }
         earlier.has_later_change = true;
@@ -400,7 +401,7 @@ fn redirect(reroute: Reroute) -> Reply {
         Reroute::Redirect(url, _) => url,
         Reroute::RetryLater(cause, reason) => return Failure::new(retry_later(cause), reason).into(),
     };
-    let text = "nothing was written: another host holds this name; send the change to `location`";
+    let text = "nothing was written: another host stores this document; send the change to `location`";
     let body = serde_json::json!({ "error": text, "location": format!("{url}/batch") });
     Reply::new(StatusCode::MISDIRECTED_REQUEST, &body)
 }
@@ -433,11 +434,12 @@ async fn begin_all(
                 Err(Problem::new(StatusCode::FAILED_DEPENDENCY, text).into())
             }
             _ if start.elapsed() > BATCH_TIMEOUT => {
-                Err(timed_out("the changes before this one took too long").into())
+                Err(timed_out("the earlier changes in this batch took too long").into())
             }
             _ if change.returns_value() && value_bytes >= MAX_VALUE_BYTES => {
                 let text = format!(
-                    "nothing was read or written: the answer has {} MiB of values already; send this item in another batch",
+                    "nothing was read or written: the response has {} MiB of values already; send this item in \
+                     another batch",
                     MAX_VALUE_BYTES >> 20
                 );
                 Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into())
@@ -519,16 +521,27 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
         None if replies.iter().any(|reply| reply.status == StatusCode::ACCEPTED) => StatusCode::ACCEPTED,
         None => StatusCode::OK,
     };
-    let results = replies.iter().map(|Reply { status, session, etag, seen, expires, body }| ItemResult {
-        status: status.as_u16(),
-        headers: Headers {
+    let mut response = json_of(&BatchResponse { error });
+    push_field(&mut response, "results", &results_json(replies));
+    json_bytes(status, response)
+}
+
+fn results_json(replies: &[Reply]) -> Vec<u8> {
+    let mut json = vec![b'['];
+    for (index, Reply { status, session, etag, seen, expires, body }) in replies.iter().enumerate() {
+        let headers = Headers {
             session: session.as_deref(),
             etag: etag.as_deref(),
             seen: seen.as_deref(),
             expires: expires.map(|seconds| seconds.to_string()),
             retry_after: retry_after(*status),
-        },
-        body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
-    });
-    json_response(status, &BatchResponse { error, results: results.collect() })
+        };
+        if index > 0 {
+            json.push(b',');
+        }
+        json.extend(json_of(&ItemResult { status: status.as_u16(), headers }));
+        push_field(&mut json, "body", if body.is_empty() { b"null" } else { body });
+    }
+    json.push(b']');
+    json
 }

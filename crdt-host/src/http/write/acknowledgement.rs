@@ -8,7 +8,6 @@ use crdt_core::Json;
 use crdt_core::view::Crdt;
 use crdt_sync::{Health, Host, Node, NodeError, Silent, Token, WaitError};
 use serde::Serialize;
-use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
 use crate::http::compatibility;
@@ -20,6 +19,7 @@ use crate::http::request::reply::Reply;
 use crate::http::request::session::SessionToken;
 use crate::http::request::wait::poll;
 use crate::http::write_gate::Unwritable;
+use crate::json_text::push_field;
 
 /// The timeout for durability, and for replication.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,13 +47,13 @@ pub(crate) struct Applied {
     pub(crate) is_retry: bool,
     /// The hash of the new value, for a request with a condition.
     pub(crate) digest: Option<Digest>,
-    /// The value that the parameter `return` names.
-    pub(crate) value: Option<Box<RawValue>>,
+    /// The JSON of the value that the parameter `return` names.
+    pub(crate) value: Option<Vec<u8>>,
 }
 
-/// The response body.
+/// The response body, without its `value`.
 #[derive(Default, Serialize)]
-struct Receipt<'a> {
+struct Receipt {
     #[serde(skip_serializing_if = "Option::is_none")]
     commit: Option<&'static str>,
     copies: usize,
@@ -62,8 +62,6 @@ struct Receipt<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     repeated: bool,
     stored: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<String>,
     #[serde(flatten)]
@@ -74,7 +72,7 @@ impl PendingAck {
     /// Returns the size of the value in the response.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.applied {
-            Ok(Some(Applied { value: Some(value), .. })) => value.get().len(),
+            Ok(Some(Applied { value: Some(value), .. })) => value.len(),
             _ => 0,
         }
     }
@@ -161,13 +159,8 @@ fn needs_tombstone(result: Result<(), WaitError>, has_tombstone: bool) -> Result
 async fn acknowledge(call: &Call, change: &Applied, has_key: bool, start: Instant) -> Reply {
     let host = call.app.documents.host();
     let copies = call.parameters.copies;
-    let mut receipt = Receipt {
-        copies,
-        created: change.created,
-        repeated: change.is_retry,
-        value: change.value.as_deref(),
-        ..Receipt::default()
-    };
+    let mut receipt =
+        Receipt { copies, created: change.created, repeated: change.is_retry, ..Receipt::default() };
     let default_commit = if call.parameters.unique { Commit::Now } else { call.app.options.commit };
     let limit =
         ACK_TIMEOUT.saturating_sub(start.elapsed()).min(call.until.limit(ACK_TIMEOUT).max(MIN_COMMIT_WAIT));
@@ -178,7 +171,7 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, start: Instan
             // A crash would release the name, so the client must not assume that it owns the name.
             Err(error) if call.parameters.unique => {
                 let text = format!(
-                    "the name is written but not stored: {error}; repeat the request with its Idempotency-Key"
+                    "the document is created but not yet durable: {error}; repeat the request with its Idempotency-Key"
                 );
                 return Failure::written(text, has_key).into();
             }
@@ -221,5 +214,9 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, start: Instan
     }
     let status = if receipt.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
     let expires = change.update.as_ref().and_then(|_| call.expires_at());
-    Reply { etag: change.digest.as_ref().map(conditions::etag), expires, ..Reply::new(status, &receipt) }
+    let mut body = conditions::json_of(&receipt);
+    if let Some(value) = &change.value {
+        push_field(&mut body, "value", value);
+    }
+    Reply { etag: change.digest.as_ref().map(conditions::etag), expires, ..Reply::from_json(status, body) }
 }

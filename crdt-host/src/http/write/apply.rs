@@ -7,7 +7,6 @@ use crdt_core::json::{Kind, Request};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{AbsenceCheck, Engine, Need, Now, TryUpdateError};
 use crdt_sync::{Node, NodeError, Silent, TryError, Written};
-use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acknowledgement::{Applied, PendingAck};
@@ -54,7 +53,7 @@ struct Outcome {
     /// The hash of the new value, for a request with a condition.
     digest: Option<Digest>,
     /// The value that the parameter `return` names.
-    value: Option<Box<RawValue>>,
+    value: Option<Vec<u8>>,
 }
 
 impl Change<'_> {
@@ -322,7 +321,7 @@ impl Change<'_> {
     }
 
     /// Reads the value that the parameter `return` names. This read is not atomic with the edit.
-    fn read_return_value(&self, node: &Node<Json>) -> Option<Box<RawValue>> {
+    fn read_return_value(&self, node: &Node<Json>) -> Option<Vec<u8>> {
         let at = self.call.parameters.returned.as_deref()?;
         let read =
             |doc: &Doc<Json>| heavy::run(doc.live_len() > heavy::ENTRIES, || conditions::json_at(doc, at));
@@ -330,7 +329,7 @@ impl Change<'_> {
     }
 
     /// Reserves the memory for a value in the response.
-    fn reserve(&self, value: Option<&RawValue>) -> Result<(), Problem> {
+    fn reserve(&self, value: Option<&[u8]>) -> Result<(), Problem> {
         let Some(value) = value else { return Ok(()) };
         Ok(self.memory.try_resize(self.memory.bytes().saturating_add(value.get().len()))?)
     }
