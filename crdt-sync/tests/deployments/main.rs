@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed step of a history fails its test")]
 
 mod cluster;
+mod dials;
 #[path = "../store/disk.rs"]
 #[expect(dead_code, reason = "only power failures are injected here")]
 mod disk;

@@ -1,11 +1,13 @@
 //! One connection with its substreams, and the tables of all peers. Nothing here starts a task.
 //!
 //! - `peer_table`: addresses to dial, and former peers
+//! - `overload`: paces dials after slow handshakes
 //! - `substreams`: the named documents on one connection
 //! - `connection`: one connection to a peer
 //! - `table`: all connections
 
 pub(super) mod connection;
+pub(super) mod overload;
 pub(super) mod peer_table;
 pub(super) mod substreams;
 pub(super) mod table;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::connection::Link;
+use super::overload::HandshakeTimes;
 use super::peer_table::{DialPhase, DialTarget, Failure, PeerTable};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
@@ -38,6 +39,7 @@ pub(in crate::net) struct Links {
     pub(in crate::net) peers: PeerTable,
     /// Counts of connections. The number of open ones is not kept here.
     pub(in crate::net) counts: Connections,
+    pub(in crate::net) handshake_times: HandshakeTimes,
     /// The traffic of closed links.
     pub(in crate::net) closed_traffic: Traffic,
     pub(in crate::net) socket: Arc<socket::Shared>,

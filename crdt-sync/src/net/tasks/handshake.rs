@@ -14,6 +14,7 @@ use quinn::{Connecting, Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
 use super::stream;
+use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::{Link, PROBE_TIMEOUT};
 use crate::net::tls::certs::node_of;
@@ -55,7 +56,7 @@ async fn exchange_prefaces(
     expected_peer: ExpectedPeer<'_>,
 ) -> Result<Established, HandshakeError> {
     let name = peer_name(&connection)
-        .ok_or_else(|| LinkError::handshake(&"the certificate of the peer names no node"))?;
+        .ok_or_else(|| LinkError::handshake(&"the certificate of the peer contains no node name"))?;
     match expected_peer {
         ExpectedPeer::Configured(expected) if expected != name => {
             return Err(wrong_name(&connection, name, expected, Close::WrongName));
@@ -325,12 +326,14 @@ pub(in crate::net) async fn establish(
     connecting: Connecting,
     expected_peer: ExpectedPeer<'_>,
 ) -> Result<Established, HandshakeError> {
+    let started = env::instant();
     let connected = timeout(hub.net.handshake_timeout, connecting).await.map_err(|_| LinkError::Timeout)?;
     let connection = connected.map_err(|error| LinkError::handshake(&error))?;
     let limit = hub.net.handshake_timeout + 3 * connection.rtt();
-    timeout(limit, exchange_prefaces(connection, hub.incarnation, expected_peer))
-        .await
-        .map_err(|_| LinkError::Timeout)?
+    let exchanged = timeout(limit, exchange_prefaces(connection, hub.incarnation, expected_peer)).await;
+    let established = exchanged.map_err(|_| LinkError::Timeout)??;
+    hub.links().handshake_times.record(started.elapsed(), env::instant());
+    Ok(established)
 }
 
 /// Decides whether to keep this connection, and serves it until it closes. If it is discarded, returns the reason.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::pacing;
 use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
@@ -41,6 +42,11 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = snapshot.wake.notified() => {}
             }
+            continue;
+        }
+        // A join must count a postponed dial as untried. The peer may connect meanwhile, so the decision is repeated.
+        set_phase(&hub, target, DialPhase::Dialling);
+        if !hub.few_links && pacing::wait_for_capacity(&hub).await {
             continue;
         }
         let started_at = env::instant();
@@ -87,7 +93,6 @@ pub(in crate::net) async fn redial_once(hub: Arc<Hub>, name: String, address: So
 
 /// Dials, and serves the link while it lasts. If it was not kept, returns the reason.
 async fn attempt(hub: &Arc<Hub>, target: u64, address: SocketAddr, snapshot: &DialTarget) -> Option<Close> {
-    set_phase(hub, target, DialPhase::Dialling);
     let dial_guard = DialGuard::begin(hub);
     let expected_peer = snapshot.expected.as_deref().map_or(ExpectedPeer::Any, ExpectedPeer::Configured);
     let address_changed = async {

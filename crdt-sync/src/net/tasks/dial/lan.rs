@@ -65,7 +65,12 @@ impl Lan {
                 Some(ended) = hints.join_next() => {
                     // Warn only once, because an unauthenticated sender can cause any number of failures.
                     if let Ok(Err((address, error))) = ended && !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(%address, %error, "node on the local network not linked");
+                        tracing::warn!(
+                            %address,
+                            %error,
+                            hint = "cannot connect to a discovered node; check the firewall and both nodes' credentials",
+                            "node on the local network not linked"
+                        );
                     }
                 }
             }

@@ -15,9 +15,11 @@ use tracing::Instrument;
 use super::configured::{DialGuard, connect};
 use super::dns::{look_up, usable_addresses};
 use super::overlay::OverlayMaintenance;
+use super::pacing;
 use crate::net::document::node_task::node_task;
 use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
+use crate::net::link::overload::MAX_DIALS;
 use crate::net::link::table::STABLE_LINK_AGE;
 use crate::net::tasks::handshake::{Established, ExpectedPeer, HandshakeError, serve};
 use crate::net::transport::link_error::LinkError;
@@ -25,8 +27,6 @@ use crate::proto::backoff::Backoff;
 use crate::proto::membership::dial_plan::{DialSchedule, Plan};
 use crate::proto::{Member, PeerId};
 
-/// The number of concurrent handshakes with members.
-const MAX_HANDSHAKES: usize = 16;
 /// The debounce interval for link changes.
 const DEBOUNCE: Duration = Duration::from_millis(10);
 /// The delay between dials to successive addresses of one member, as in Happy Eyeballs.
@@ -36,7 +36,7 @@ const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
     let mut changes = hub.link_changes();
     let mut retries = hub.retries();
-    let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+    let handshakes = Arc::new(Semaphore::new(MAX_DIALS));
     let mut addresses = KnownAddresses::default();
     let mut overlay = hub.few_links.then(OverlayMaintenance::new);
     // Each dial serves its link, and a shutdown needs the links. So this task runs until the node has terminated.
@@ -125,7 +125,9 @@ impl KnownAddresses {
 
 /// Dials a member, and serves the link until it closes. Returns the member's name and whether the link was stable.
 async fn dial_member(hub: Arc<Hub>, member: Member, handshakes: Arc<Semaphore>) -> (String, bool) {
+    pacing::extend_head_start(&hub, &member.name).await;
     let permit = handshakes.acquire_owned().await;
+    pacing::wait_for_capacity(&hub).await;
     if hub.is_linked(Some(&member.name), None) {
         return (member.name, false);
     }

@@ -1,5 +1,6 @@
 //! Outgoing connections.
 //!
+//! - `pacing`: postpones dials under overload
 //! - `configured`: the configured peers
 //! - `dns`: resolution of host names
 //! - `overlay`: maintenance of the partial mesh under `few_links`
@@ -12,6 +13,7 @@ pub(in crate::net) mod dns;
 pub(in crate::net) mod lan;
 pub(in crate::net) mod members;
 pub(in crate::net) mod overlay;
+mod pacing;
 
 use std::sync::Arc;
 
