@@ -150,6 +150,14 @@ pub enum NodeError {
     Deleted,
 }
 
+/// Completes an error of the engine with a remedy that only a node has. Browser clients get the engine's text alone.
+fn node_advice(error: &UpdateError) -> &'static str {
+    match error {
+        UpdateError::TooLarge { .. } => ", for example with `update_each`",
+        _ => "",
+    }
+}
+
 /// The reason why a host did not delete a document, or did not set its expiry. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -53,6 +53,7 @@ mod tls;
 mod transport;
 
 pub use api::builder::Builder;
+pub use api::bulk::UpdateEachError;
 pub use api::feed::{Feed, FeedEntry, FeedPage};
 pub use api::host::Host;
 pub use api::host_builder::HostBuilder;
@@ -60,6 +61,7 @@ pub use api::node::Node;
 pub use api::pass::{RestingCopy, SingleUse};
 pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
+pub use api::ready::ReadyError;
 pub use api::subscription::Subscription;
 pub use api::watch::Watch;
 pub use config::{Congestion, NetConfig};

@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "the tests read the paused clock")]
 #![expect(clippy::unwrap_used, reason = "a failed step of a history fails its test")]
 
+mod bulk;
 mod cluster;
 mod dials;
 #[path = "../store/disk.rs"]
@@ -15,6 +16,7 @@ mod handshakes;
 mod model;
 mod network;
 mod pod;
+mod ready;
 mod rotation;
 mod shutdown;
 mod startup;

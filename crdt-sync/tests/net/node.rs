@@ -145,6 +145,8 @@ async fn an_oversized_update_is_rejected_by_the_writing_node() {
     let node = node.start().await.unwrap();
     let refused = node.update(|set| set.insert("x".repeat(2_000)));
     assert!(matches!(refused, Err(NodeError::Update(UpdateError::TooLarge { allowed: 1024, .. }))));
+    let message = refused.unwrap_err().to_string();
+    assert!(message.ends_with("smaller updates, for example with `update_each`"), "{message}");
     assert_eq!(node.read(|set| set.len()), Ok(0));
 }
 

@@ -103,6 +103,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_peers_stays_ready_and_reports_isolation() {
     let nodes = cluster(&["a", "b"]).await;
+    nodes[1].wait_ready(LIMIT).await.unwrap();
     assert_eq!((reasons(&nodes[0]), reasons(&nodes[1])), (vec![], vec![]));
     nodes[1].shutdown().await;
     until("it is alone", || reasons(&nodes[0]) == ["isolated"]).await;

@@ -2,12 +2,14 @@
 //!
 //! - `subscription`: events of a node
 //! - `node`: `Node`, one document
+//! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule
 //! - `watch`: the typed changes of a document
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
 //! - `admin`: status, peers, simulated partitions and certificates
+//! - `ready`: waiting for readiness
 //! - `retire`: retirement of members and of earlier incarnations
 //! - `backup`: online backups of the store
 //! - `deletion`: deletion and expiry of named documents
@@ -31,8 +33,10 @@ pub(super) mod rules;
 pub(super) mod watch;
 
 pub(super) mod admin;
+pub(super) mod bulk;
 pub(super) mod host;
 pub(super) mod imports;
+pub(super) mod ready;
 pub(super) mod undo;
 
 pub(super) mod absence;

@@ -83,7 +83,7 @@ impl<T: Replicated> Node<T> {
     ///
     /// [`Written::value`](crate::Written::value) is the return value of the closure. If that value is an
     /// error, the changes are still written, and the compiler cannot warn if you ignore it. Use
-    /// [`try_update`](Node::try_update) for a closure that can fail.
+    /// [`try_update`](Node::try_update) for a closure that can fail, and [`update_each`](Node::update_each) for very many items.
     ///
     /// # Errors
     /// If the update cannot be encoded or is larger than [`max_update_bytes`](crate::Config::max_update_bytes). If

@@ -1,0 +1,106 @@
+//! Waiting for readiness.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::host::Host;
+use super::node::Node;
+use crate::net::env;
+use crate::net::hub::Hub;
+use crate::net::replicated::Replicated;
+use crate::net::status::readiness::{Readiness, Reason};
+
+/// Readiness also changes with time alone, so no event could replace polling.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The reason why [`Node::wait_ready`] failed. The call has changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadyError {
+    /// The time limit has passed. The node keeps running, and can become ready later.
+    #[error("timed out after {waited:?}, and the node is still {readiness}")]
+    Timeout {
+        /// The time limit.
+        waited: Duration,
+        /// The reasons at that time.
+        readiness: Readiness,
+    },
+    /// The node has shut down or is about to, is retired, has lost its runtime, or has a store that its peers reject.
+    #[error("the node is permanently {readiness}")]
+    Never {
+        /// The reasons.
+        readiness: Readiness,
+    },
+}
+
+/// # Waiting for readiness
+impl<T: Replicated> Node<T> {
+    /// Waits until the node is [ready](Node::readiness). Call it after `start`, before you serve requests.
+    ///
+    /// A node that started empty then has the data of its peers. If no peer responds for five seconds, it assumes that the
+    /// cluster is new, unless it has [`must_join`](crate::Builder::must_join).
+    ///
+    /// ```
+    /// use crdt_core::GCounter;
+    /// use crdt_sync::{Node, certs::Ca};
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let builder = || Node::<GCounter>::builder().listen(any);
+    /// let tokyo = builder().identity(ca.issue("tokyo")?).start().await?;
+    /// tokyo.update(|visits| visits.add(7))?;
+    /// let london = builder().identity(ca.issue("london")?).peers([tokyo.local_addr()]).start().await?;
+    /// london.wait_ready(Duration::from_secs(60)).await?;
+    /// assert_eq!(london.read(|visits| visits.value())?, 7);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ReadyError::Timeout`] after the limit, or [`ReadyError::Never`] at once if waiting cannot help. Both name the reasons.
+    pub async fn wait_ready(&self, limit: Duration) -> Result<(), ReadyError> {
+        wait(self.hub(), limit, &|| self.readiness()).await
+    }
+}
+
+/// # Waiting for readiness
+impl Host {
+    /// Waits until the host is [ready](Host::readiness).
+    ///
+    /// # Errors
+    /// As [`Node::wait_ready`].
+    pub async fn wait_ready(&self, limit: Duration) -> Result<(), ReadyError> {
+        wait(self.hub(), limit, &|| self.readiness()).await
+    }
+}
+
+async fn wait(hub: &Hub, limit: Duration, check: &(dyn Fn() -> Readiness + Sync)) -> Result<(), ReadyError> {
+    hub.boxed(async {
+        let started = env::instant();
+        loop {
+            let readiness = check();
+            if readiness.is_ready() {
+                return Ok(());
+            }
+            if readiness.reasons.iter().any(is_permanent) {
+                return Err(ReadyError::Never { readiness });
+            }
+            let remaining = limit.saturating_sub(started.elapsed());
+            if remaining.is_zero() {
+                return Err(ReadyError::Timeout { waited: limit, readiness });
+            }
+            sleep(remaining.min(POLL_INTERVAL)).await;
+        }
+    })
+    .await
+}
+
+fn is_permanent(reason: &Reason) -> bool {
+    matches!(
+        reason,
+        Reason::Stopped | Reason::Stopping | Reason::NoRuntime | Reason::Retired | Reason::StoreRefused
+    )
+}
