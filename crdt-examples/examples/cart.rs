@@ -1,12 +1,13 @@
-//! One cart on two devices, with a `PnCounter` for each item. No change of a quantity is lost, and no removed item returns.
+//! `PnCounter`: concurrent increments and decrements add up. Two devices share a cart.
 //!
 //! Use a new document for each purchase. Without a node, no garbage collection runs, so an emptied cart keeps its tombstones.
 //!
-//! `cargo run -p crdt-examples --example cart`
+//! `cargo run --example cart`
 
 use crdt_core::editor::OrMapEditor;
 use crdt_core::{Doc, OrMap, PnCounter, Replica};
 
+/// One quantity for each item.
 pub(crate) type Cart = OrMap<String, PnCounter>;
 
 /// Two devices can take out the same last item, so a quantity can fall below zero. The cart shows only positive ones.
@@ -55,15 +56,4 @@ pub(crate) fn main() {
     // A device that was away sends its whole cart. It brings nothing back.
     on_phone.merge_from(&old_cart);
     assert_eq!(lines(&on_phone), [("book", 1), ("pen", 1)]);
-
-    // Both take out the last pen, which leaves -1. Then both add one, and both clicks count.
-    let _ = on_phone.update(&mut phone, |cart| cart.entry("pen").sub(1));
-    let _ = on_laptop.update(&mut laptop, |cart| cart.entry("pen").sub(1));
-    Doc::sync(&mut on_phone, &mut on_laptop);
-    let _ = on_phone.update(&mut phone, |cart| add(&cart, "pen", 1));
-    let _ = on_laptop.update(&mut laptop, |cart| add(&cart, "pen", 1));
-    assert_eq!(lines(&on_phone), [("book", 1), ("pen", 1)]);
-    Doc::sync(&mut on_phone, &mut on_laptop);
-    assert_eq!(lines(&on_phone), [("book", 1), ("pen", 2)]);
-    assert_eq!(on_phone, on_laptop);
 }

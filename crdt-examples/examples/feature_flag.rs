@@ -1,9 +1,12 @@
-//! A feature flag with a staged rollout, as one `LwwRegister`. Its parts change together, so no region mixes two settings.
+//! `LwwRegister`: the later write wins as a whole. The parts of a feature flag change together, so no region mixes two settings.
 //!
-//! `cargo run -p crdt-examples --example feature_flag`
+//! `cargo run --example feature_flag`
 
 use crdt_core::{Delta, Doc, LwwRegister, OrMap, Replica};
 use serde::{Deserialize, Serialize};
+
+/// One register for each flag.
+pub(crate) type Flags = OrMap<String, LwwRegister<Rollout>>;
 
 /// A node needs `Serialize` and `Deserialize` to send and store the value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -11,8 +14,6 @@ pub(crate) struct Rollout {
     pub(crate) percent: u64,
     pub(crate) for_staff: bool,
 }
-
-pub(crate) type Flags = OrMap<String, LwwRegister<Rollout>>;
 
 /// A flag without a value is off.
 pub(crate) fn is_on(flags: &Flags, name: &str, user: u64, is_staff: bool) -> bool {
@@ -42,7 +43,7 @@ fn main() {
     assert_eq!(tokyo["checkout"].get(), london["checkout"].get());
     let written: Vec<_> = london["checkout"].siblings().collect();
     assert_eq!(written.len(), 2);
-    println!("{:?} shows, and {:?} has lost", written[0], written[1]);
+    println!("{:?} wins against {:?}", written[0], written[1]);
 
     // Bob sees both values and decides. His write replaces both.
     tokyo.merge(roll_out(&mut london, &mut bob, Rollout { percent: 0, for_staff: false }));

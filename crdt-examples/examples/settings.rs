@@ -1,7 +1,6 @@
-//! The account of one user in two regions, with the settings in an `LwwMap`. Changes of different keys merge. For the same key,
-//! one value wins, and the other can still be read.
+//! `LwwMap`: writes to different keys merge, and the later write to one key wins. Two regions change a user's settings.
 //!
-//! `cargo run -p crdt-examples --example settings`
+//! `cargo run --example settings`
 
 use crdt_core::{Crdt, Doc, LwwMap, Max, Replica};
 

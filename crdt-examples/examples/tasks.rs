@@ -588,7 +588,7 @@ fn each_step_of_the_guide_gives_the_right_values() -> Result {
 #[test]
 fn this_program_is_the_code_of_the_guide() -> Result {
     let mut blocks = Vec::new();
-    for page in ["guide", "editing", "next-release", "transports"] {
+    for page in ["guide", "editing", "schema-evolution", "simulation", "transports"] {
         let text = fs::read_to_string(format!("{}/../docs/rust/{page}.md", env!("CARGO_MANIFEST_DIR")))?;
         blocks.extend(text.split("```").filter_map(|part| part.strip_prefix("rust\n")).map(str::to_owned));
     }

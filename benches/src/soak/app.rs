@@ -70,7 +70,7 @@ impl Traffic {
 
     pub(super) fn serve(&self, app: &AppEditor<'_>) {
         for client in &self.clients {
-            rate_limit::count(&app.requests, self.minute, client);
+            rate_limit::admit(&app.requests, self.minute, client);
         }
         app.views.add(self.clients.len() as u64);
         app.balance.add_signed(self.payment);

@@ -1,8 +1,8 @@
 //! Ages a cluster that runs the five examples of the README, in virtual time.
 //!
-//! Each day has a rolling deployment: a pod with a new name joins and writes, and then the oldest pod shuts down. One minute of
-//! traffic follows, in which all pods write concurrently. The clock skips the rest of the day. After each round of writes, and
-//! after garbage collection, each pod must show the values of an independent model.
+//! Each day has a rolling deployment, with new or stable [`PodNames`]. One minute of traffic follows, in which all pods write
+//! concurrently. The clock skips the rest of the day. After each round of writes, and after garbage collection, each pod must
+//! show the values of an independent model.
 
 mod app;
 mod mesh;
@@ -25,11 +25,22 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The clients of the rate limit on a normal day.
 const CLIENTS: usize = 20;
 
+/// How a deployment replaces a pod. The address always changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PodNames {
+    /// A pod with a new name joins and writes, and then the old one shuts down, as in a Deployment.
+    New,
+    /// The old pod shuts down, and then one with its name joins, as in a StatefulSet.
+    Stable,
+}
+
 /// The parameters of a soak run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// The number of pods between two deployments. A retirement needs at least 3.
     pub pods: usize,
+    /// The kind of deployment.
+    pub names: PodNames,
     /// The number of days between two crashes.
     pub crash_every: u32,
     /// The day with ten times the clients and their requests.
@@ -76,7 +87,7 @@ impl Soak {
         let mut soak =
             Self { plan, mesh: Mesh::default(), model: Model::default(), rng, day: 0, pods_started: 0 };
         for _ in 0..plan.pods {
-            soak.start_pod()?;
+            soak.start_pod(None)?;
         }
         Ok(soak)
     }
@@ -90,9 +101,14 @@ impl Soak {
         let mut join_bytes = 0;
         let mut stopped_pod = None;
         for old in self.mesh.numbers() {
-            join_bytes += self.start_pod()?;
-            stopped_pod = Some(self.mesh.shut_down(old)?);
+            if self.plan.names == PodNames::New {
+                join_bytes += self.start_pod(None)?;
+            }
+            let stopped = stopped_pod.insert(self.mesh.shut_down(old)?);
             self.model.routes.remove(&address(old));
+            if self.plan.names == PodNames::Stable {
+                join_bytes += self.start_pod(Some(stopped.config().name.clone()))?;
+            }
         }
         if self.day.is_multiple_of(self.plan.crash_every) {
             self.crash()?;
@@ -113,10 +129,11 @@ impl Soak {
     }
 
     /// Starts a pod, which registers and serves requests as soon as it has the data. Returns the bytes of its join.
-    fn start_pod(&mut self) -> Result<usize, Failure> {
+    fn start_pod(&mut self, name: Option<String>) -> Result<usize, Failure> {
         self.pods_started += 1;
         let mut config = Config::new("soak");
-        config.name = format!("web-{:05}-{:08x}", self.pods_started, self.rng.random::<u32>());
+        config.name =
+            name.unwrap_or_else(|| format!("web-{:05}-{:08x}", self.pods_started, self.rng.random::<u32>()));
         config.evict_after = Some(rate_limit::EVICT_AFTER);
         config.reuse_replica_ids = self.plan.reuse_replica_ids;
         let instance = (config.name.clone(), address(self.pods_started));
@@ -139,9 +156,9 @@ impl Soak {
         // unreachable.
         self.idle(16, STEP)?;
         self.mesh.update(victim, |app| app.views.add(1))?;
-        self.mesh.kill(victim);
+        let name = self.mesh.kill(victim).config().name.clone();
         self.model.routes.remove(&address(victim));
-        self.start_pod()?;
+        self.start_pod((self.plan.names == PodNames::Stable).then_some(name))?;
         self.idle(6, STEP)?;
         self.check()?;
         self.idle(rate_limit::EVICT_AFTER.as_secs() / STEP.as_secs(), STEP)

@@ -73,7 +73,8 @@ impl Model {
         members.retain(|member| member.state == MemberState::Here);
         let is_reachable =
             |name: &str| name == pod.config().name || members.iter().any(|member| member.name == name);
-        compare("routes", registry::routes(&pod.doc().registry, is_reachable).get("web"), Some(&self.routes))
+        let routes = registry::routes(&pod.doc().registry, "web", is_reachable);
+        compare("routes", &routes.into_iter().collect(), &self.routes)
     }
 
     fn count_requests(&mut self, traffic: &Traffic, mut seen: BTreeMap<(u64, String), u128>) {

@@ -9,7 +9,10 @@ mod rate_limit;
 #[path = "../../examples/registry.rs"]
 mod registry;
 
+use std::time::Duration;
+
 use crdt_core::{Doc, Replica, entry::RunEntry};
+use crdt_sync::error::UpdateEachError;
 use crdt_sync::proto::{GoneForGood, UpdateError};
 use crdt_sync::{Config, Identity, Node, NodeError, Replicated};
 
@@ -48,8 +51,27 @@ fn busy_minute(gateways: usize, clients: usize, key_bytes: usize) -> Doc<Request
 }
 
 #[test]
-fn a_cart_shows_each_click_after_a_negative_quantity() {
+fn a_cart_keeps_concurrent_changes() {
     cart::main();
+}
+
+#[test]
+fn a_cart_shows_each_click_after_a_negative_quantity() {
+    use self::cart::{Cart, add, lines};
+
+    let (mut phone, mut laptop) = (Replica::random(), Replica::random());
+    let (mut on_phone, mut on_laptop) = (Doc::<Cart>::new(), Doc::<Cart>::new());
+    on_laptop.merge(on_phone.update(&mut phone, |cart| add(&cart, "pen", 1)));
+    // Both take out the last pen, which leaves -1. Then both add one, and both clicks count.
+    let _ = on_phone.update(&mut phone, |cart| cart.entry("pen").sub(1));
+    let _ = on_laptop.update(&mut laptop, |cart| cart.entry("pen").sub(1));
+    Doc::sync(&mut on_phone, &mut on_laptop);
+    let _ = on_phone.update(&mut phone, |cart| add(&cart, "pen", 1));
+    let _ = on_laptop.update(&mut laptop, |cart| add(&cart, "pen", 1));
+    assert_eq!(lines(&on_phone), [("pen", 1)]);
+    Doc::sync(&mut on_phone, &mut on_laptop);
+    assert_eq!(lines(&on_phone), [("pen", 2)]);
+    assert_eq!(on_phone, on_laptop);
 }
 
 #[test]
@@ -73,14 +95,51 @@ async fn a_key_that_fits_no_update_does_not_stop_the_expiry_of_others() -> Resul
     let mut requests = busy_minute(1, 500, 8);
     requests.merge_from(&busy_minute(1, 3, 20_000));
     let gateway = node_with(&requests, 16 << 10).await?;
-    assert!(is_too_large(&forget_before(&gateway, 1)));
+    let error = forget_before(&gateway, 1).unwrap_err().downcast::<UpdateEachError>()?;
+    assert!(error.unapplied.len() == 3 && is_too_large::<()>(&Err(error.cause)));
     assert_eq!(gateway.read(|requests| requests.len())?, 3 + 1);
     Ok(())
 }
 
+/// Runs the loop of a load balancer until it has the expected routes.
+async fn balance_until(gateway: &Node<registry::Registry>, expected: &str) -> Result {
+    let mut events = gateway.subscribe();
+    loop {
+        let status = gateway.status()?;
+        let routes = gateway.read(|registry| registry::routes(registry, "web", |pod| status.is_here(pod)))?;
+        if format!("{routes:?}") == expected {
+            return Ok(());
+        }
+        tokio::time::timeout(Duration::from_secs(60), events.next()).await?.ok_or("the node has ended")?;
+    }
+}
+
 #[test]
-fn routes_follow_a_partition_a_rejoin_and_a_shutdown() -> Result {
+fn two_pods_register_their_service() -> Result {
     registry::main()
+}
+
+#[tokio::test]
+async fn routes_follow_a_partition_a_rejoin_and_a_shutdown() -> Result {
+    let secret = Identity::new_secret();
+    let gateway = registry::start("gateway", &secret, &[]).await?;
+    let one = registry::start("one", &secret, &[gateway.local_addr()]).await?;
+    let two = registry::start("two", &secret, &[gateway.local_addr()]).await?;
+    tokio::spawn(registry::advertise(one.clone(), "web", "192.0.2.1:80".parse()?));
+    tokio::spawn(registry::advertise(two.clone(), "web", "192.0.2.2:80".parse()?));
+    balance_until(&gateway, "[192.0.2.1:80, 192.0.2.2:80]").await?;
+
+    // A partition looks like a crash: the route ends after `Config::missed_after`, ten seconds. It returns with the pod.
+    two.cut(None);
+    balance_until(&gateway, "[192.0.2.1:80]").await?;
+    registry::prune(&gateway)?;
+    two.heal();
+    balance_until(&gateway, "[192.0.2.1:80, 192.0.2.2:80]").await?;
+
+    // A graceful shutdown ends the route at once.
+    one.shutdown().await;
+    two.shutdown().await;
+    balance_until(&gateway, "[]").await
 }
 
 #[tokio::test]
@@ -89,12 +148,12 @@ async fn a_removed_pod_registers_again_and_only_a_retired_one_is_pruned() -> Res
     let gateway = registry::start("gateway", &secret, &[]).await?;
     let pod = registry::start("pod", &secret, &[gateway.local_addr()]).await?;
     tokio::spawn(registry::advertise(pod.clone(), "web", "192.0.2.1:80".parse()?));
-    registry::balance_until(&gateway, r#"{"web": {192.0.2.1:80}}"#).await?;
+    balance_until(&gateway, "[192.0.2.1:80]").await?;
     gateway.update(|registry| registry.clear())?;
-    registry::balance_until(&gateway, r#"{"web": {192.0.2.1:80}}"#).await?;
+    balance_until(&gateway, "[192.0.2.1:80]").await?;
 
     pod.cut(None);
-    registry::balance_until(&gateway, "{}").await?;
+    balance_until(&gateway, "[]").await?;
     registry::prune(&gateway)?;
     assert_eq!(gateway.read(Doc::live_len)?, 1);
     gateway.retire("pod", GoneForGood)?;

@@ -8,18 +8,20 @@ mod plot;
 use std::path::PathBuf;
 
 use crdt_benches::Failure;
-use crdt_benches::soak::{Plan, Soak};
+use crdt_benches::soak::{Plan, PodNames, Soak};
 use lexopt::prelude::{Long, ValueExt};
 
 use self::plot::Row;
 
-const USAGE: &str = "usage: soak [--days 365] [--days-without-reuse 30] [--seed 1] [--svg FILE]";
+const USAGE: &str =
+    "usage: soak [--days 365] [--days-without-reuse 30] [--seed 1] [--stable-names] [--svg FILE]";
 
 fn main() -> Result<(), Failure> {
     let mut days: u32 = 365;
     // Without reuse, each day takes longer than the one before, because the version vectors grow.
     let mut days_without_reuse = 30;
     let mut seed = 1;
+    let mut names = PodNames::New;
     let mut svg = None;
     let mut parser = lexopt::Parser::from_env();
     while let Some(argument) = parser.next()? {
@@ -27,12 +29,13 @@ fn main() -> Result<(), Failure> {
             Long("days") => days = parser.value()?.parse()?,
             Long("days-without-reuse") => days_without_reuse = parser.value()?.parse()?,
             Long("seed") => seed = parser.value()?.parse()?,
+            Long("stable-names") => names = PodNames::Stable,
             Long("svg") => svg = Some(PathBuf::from(parser.value()?)),
             _ => return Err(USAGE.into()),
         }
     }
     println!("reuse_replica_ids,day,counter_entries,document_entries,heap_bytes,join_bytes");
-    let plan = Plan { pods: 10, crash_every: 30, burst_day: days / 2, reuse_replica_ids: true, seed };
+    let plan = Plan { pods: 10, names, crash_every: 30, burst_day: days / 2, reuse_replica_ids: true, seed };
     let with_reuse = run(plan, days)?;
     let without_reuse = run(Plan { reuse_replica_ids: false, ..plan }, days.min(days_without_reuse))?;
     if let Some(file) = svg {
