@@ -10,7 +10,7 @@ pub mod shop;
 pub use faults::writer as scribe;
 
 /// The pages under `docs/` for Rust programmers, and two READMEs: their code blocks are documentation tests.
-/// The example `tasks` tests the four pages of the guide, so that their types compile once.
+/// The example `tasks` tests the five pages of the guide, so that their types compile once.
 #[cfg(doctest)]
 mod pages {
     macro_rules! pages {
