@@ -189,8 +189,8 @@ fn heap_usage_grows_with_the_number_of_counters_not_increments() {
     }
     let now = Now::default();
     let before = HEAP.allocated();
-    let mut engine =
-        Engine::<OrMap<u32, GCounter>>::new(Config::new("heap"), seed(1), now).expect("it works");
+    let mut engine = Engine::<OrMap<u32, GCounter>>::new(Config::new("heap"), seed(1), now)
+        .expect("the configuration is valid");
     engine.connected(PeerId(1), "slow", now);
     for number in 0..75_000 {
         if number == 70_000 {

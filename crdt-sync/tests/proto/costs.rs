@@ -38,10 +38,12 @@ fn absent_peer(lab: &mut Lab<Map>, name: &str) -> AbsentPeer {
 #[test]
 fn no_log_keeps_more_than_a_few_megabytes_of_delivered_updates() {
     for (nodes, writers) in [(2, 1), (7, 1), (7, 7)] {
-        let mut cluster = Cluster::<Map>::new(SimConfig::quic(nodes), 1).expect("it works");
+        let mut cluster = Cluster::<Map>::new(SimConfig::quic(nodes), 1).expect("the configuration is valid");
         cluster.run_for(5 * SECOND);
         for number in 0..160 {
-            cluster.write(number % writers, |map| map.insert(0, "x".repeat(4 * LARGE))).expect("it is up");
+            cluster
+                .write(number % writers, |map| map.insert(0, "x".repeat(4 * LARGE)))
+                .expect("the writer is running");
             cluster.run_for(SECOND / 10);
         }
         cluster.converge(10 * SECOND).expect("they converge");

@@ -345,7 +345,8 @@ fn a_node_thaws_in_steps() {
 /// A frozen node cannot write, so it cannot give rights away. Requests wait for the thaw.
 #[test]
 fn a_node_that_leaves_while_it_is_frozen_hands_its_rights_over_when_it_thaws() {
-    let mut cluster = Cluster::<BoundedCounter>::new(SimConfig::quic(2), 7).expect("it works");
+    let mut cluster =
+        Cluster::<BoundedCounter>::new(SimConfig::quic(2), 7).expect("the configuration is valid");
     let sells = |cluster: &mut Cluster<BoundedCounter>, amount| {
         let written = cluster.write(1, |stock| stock.sub(amount)).expect("it is up");
         written.value.is_ok()

@@ -25,7 +25,7 @@ fn write_many(cluster: &mut Cluster<Set>, node: usize, elements: std::ops::Range
 /// Updates from the two sides of a partition are sent once, as soon as the sides are connected again.
 #[test]
 fn a_healed_partition_converges_in_two_exchanges_with_little_overhead() {
-    let mut cluster = Cluster::<Set>::new(SimConfig::quic(2), 1).expect("it works");
+    let mut cluster = Cluster::<Set>::new(SimConfig::quic(2), 1).expect("the configuration is valid");
     cluster.run_for(5 * SECOND);
     cluster.partition(&[&[0], &[1]]);
     cluster.run_for(5 * SECOND);
@@ -50,7 +50,8 @@ fn a_healed_partition_converges_in_two_exchanges_with_little_overhead() {
 fn nothing_is_missing_after_half_of_the_nodes_were_replaced_each_minute() {
     let mut config = SimConfig::quic(6);
     (config.engine.max_update_bytes, config.engine.log_bytes) = (1_024, 1_024);
-    let (mut cluster, mut expected) = (Cluster::<Set>::new(config, 2).expect("it works"), BTreeSet::new());
+    let (mut cluster, mut expected) =
+        (Cluster::<Set>::new(config, 2).expect("the configuration is valid"), BTreeSet::new());
     for minute in 0..6usize {
         for n in 0..30u64 {
             let element = minute as u64 * 30 + n;

@@ -53,7 +53,8 @@ fn the_error_of_a_large_clear_names_a_remedy_that_works() {
     }
     let error = engine.update(now, |map| map.clear()).unwrap_err();
     assert!(
-        matches!(error, UpdateError::TooLarge { .. }) && error.to_string().contains("`remove` 1,000 keys")
+        matches!(error, UpdateError::TooLarge { .. })
+            && error.to_string().ends_with("split the edit into smaller updates")
     );
     for keys in keys.chunks(1_000) {
         engine.update(now, |map| keys.iter().for_each(|key| _ = map.remove(key))).unwrap();

@@ -41,7 +41,7 @@ impl History {
         config.names = true;
         config.disk = Some((Duration::from_millis(1), Duration::from_millis(300)));
         config.skew = Duration::ZERO;
-        let cluster = Cluster::new(config, seed).expect("it works");
+        let cluster = Cluster::new(config, seed).expect("the configuration is valid");
         let rng = SimRng::seed_from_u64(seed);
         Self { cluster, writes: Vec::new(), initial_commits: Vec::new(), rng, collected: 0 }
     }

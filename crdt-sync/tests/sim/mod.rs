@@ -270,7 +270,8 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn faults_of_some_nodes_do_not_change_the_events_of_others() {
     let record_events = |busy: bool| {
-        let mut cluster = Cluster::<OrSet<u64>>::new(SimConfig::hostile(4), 1).expect("it works");
+        let mut cluster =
+            Cluster::<OrSet<u64>>::new(SimConfig::hostile(4), 1).expect("the configuration is valid");
         let mut recorded: Vec<(Duration, usize, Event)> = Vec::new();
         cluster.partition(&[&[0, 1]]);
         for second in 0..20 {

@@ -87,7 +87,7 @@ fn increments_count_once_in_any_groups() {
     for seed in 0..10 {
         let mut config = SimConfig::hostile(4);
         (config.engine.max_update_bytes, config.engine.log_bytes) = (1024, 8192);
-        let mut cluster = Cluster::<Shop>::new(config, seed).expect("it works");
+        let mut cluster = Cluster::<Shop>::new(config, seed).expect("the configuration is valid");
         let mut last = [0; 3];
         for write in 0..400u64 {
             match write {

@@ -29,7 +29,7 @@ impl History {
         let mut config = SimConfig::quic(4);
         config.names = true;
         config.disk = Some((Duration::from_millis(1), Duration::from_millis(200)));
-        let cluster = Cluster::new(config, seed).expect("it works");
+        let cluster = Cluster::new(config, seed).expect("the configuration is valid");
         let rng = SimRng::seed_from_u64(seed);
         Self { cluster, added: Vec::new(), sold: Vec::new(), retired: BTreeSet::new(), rng }
     }
