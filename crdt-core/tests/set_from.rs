@@ -92,10 +92,10 @@ fn a_value_that_does_not_fit_is_an_error_with_its_path() {
         (json!({"nmae": "x"}), ": unknown field `nmae`"),
         (json!({"cards": [{"done": 1}]}), " at /cards/0/done: invalid type: integer `1`, expected a boolean"),
         (json!({"votes": {"x": 1}}), " at /votes: invalid type: string \"x\", expected u8"),
-        (json!({"limits": [2, [1], 7, 0]}), " at /limits/0: a `GCounter` cannot fall"),
-        (json!({"limits": [3, [], 7, 0]}), " at /limits/1: a `GSet` cannot lose an element"),
-        (json!({"limits": [3, [1], 6, 0]}), " at /limits/2: a `Max` cannot fall"),
-        (json!({"limits": [3, [1], 7, 5]}), " at /limits/3: a `BoundedCounter` of 0 changes only by"),
+        (json!({"limits": [2, [1], 7, 0]}), " at /limits/0: a `GCounter` cannot decrease"),
+        (json!({"limits": [3, [], 7, 0]}), " at /limits/1: cannot remove an element from a grow-only `GSet`"),
+        (json!({"limits": [3, [1], 6, 0]}), " at /limits/2: a `Max` cannot decrease"),
+        (json!({"limits": [3, [1], 7, 5]}), " at /limits/3: cannot overwrite a `BoundedCounter` of 0; use"),
     ] {
         let found =
             board().try_update(&mut replica(2), |board| board.set_from(&value)).unwrap_err().to_string();

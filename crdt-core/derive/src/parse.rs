@@ -55,7 +55,10 @@ impl TryFrom<DeriveInput> for Struct {
         let DeriveInput { attrs, vis, ident: name, generics, data } = input;
         let (fields, is_tuple) = fields_of(&name, data)?;
         if let Some(lifetime) = generics.lifetimes().next() {
-            return Err(Error::new(lifetime.span(), "a replicated type owns its data and borrows nothing"));
+            return Err(Error::new(
+                lifetime.span(),
+                "cannot derive Crdt for a struct with a lifetime parameter; use owned types",
+            ));
         }
         let krate = crate_path(&attrs)?;
         let fields =
@@ -80,11 +83,11 @@ fn fields_of(name: &Ident, data: Data) -> Result<(Punctuated<Field, Token![,]>, 
         Data::Struct(data) => match data.fields {
             Fields::Named(fields) if !fields.named.is_empty() => return Ok((fields.named, false)),
             Fields::Unnamed(fields) if !fields.unnamed.is_empty() => return Ok((fields.unnamed, true)),
-            _ => (name.span(), "a struct without fields has nothing to replicate"),
+            _ => (name.span(), "cannot derive Crdt for a struct without fields; add a replicated field"),
         },
         Data::Enum(data) => (
             data.enum_token.span,
-            "only structs can derive Crdt: of two variants written at once, which would win?",
+            "only structs can derive Crdt; put an enum into a register, such as `LwwRegister`",
         ),
         Data::Union(data) => (data.union_token.span, "only structs can derive Crdt"),
     };
@@ -94,8 +97,8 @@ fn fields_of(name: &Ident, data: Data) -> Result<(Punctuated<Field, Token![,]>, 
 /// Rejects a struct that contains itself. Without this check, the compiler would suggest a box.
 fn check_not_recursive(name: &Ident, ty: &Type) -> Result<(), Error> {
     let Some(span) = find_mention(name, ty.to_token_stream()) else { return Ok(()) };
-    let message = "a replicated type cannot hold itself, not in a map either: paths would have no end; \
-                   keep all of them in one map, and let each name the key of its parent";
+    let message = "a replicated type cannot be recursive, even through a map; store all items in one map, and give \
+        each the key of its parent";
     Err(Error::new(span, message))
 }
 
@@ -139,7 +142,7 @@ fn crate_path(attributes: &[Attribute]) -> Result<Path, Error> {
     let mut krate = None;
     each_option(attributes, |option| {
         if !option.path.is_ident("crate") {
-            return Err(option.error("a struct takes `crate = path`"));
+            return Err(option.error("unknown option; a struct takes `crate = path`"));
         }
         set_once(&mut krate, option.value()?.call(Path::parse_mod_style)?, &option)
     })?;
@@ -159,7 +162,7 @@ fn parse_field(field: Field, position: u32, struct_attrs: &[Attribute]) -> Resul
             return set_once(&mut required, (), &option);
         }
         if !option.path.is_ident("tag") {
-            return Err(option.error("a field takes `tag = number` or `required`"));
+            return Err(option.error("unknown option; a field takes `tag = number` or `required`"));
         }
         set_once(&mut tag, explicit_tag(&option.value()?.parse()?)?, &option)
     })?;
@@ -215,10 +218,10 @@ fn explicit_tag(literal: &LitInt) -> Result<Tag, Error> {
     let number = literal.base10_parse().unwrap_or(0);
     let span = literal.span();
     if number == 0 {
-        return Err(Error::new(span, "a tag is a number from 1 to 4294967295"));
+        return Err(Error::new(span, "a tag must be a number from 1 to 4294967295"));
     }
     if number == LEDGER_TAG {
-        return Err(Error::new(span, "this tag is reserved for the receipts of guests"));
+        return Err(Error::new(span, "this tag is reserved for internal use; choose another number"));
     }
     Ok(Tag { number, span, is_positional: false })
 }
@@ -235,7 +238,7 @@ fn each_option(
 fn set_once<T>(slot: &mut Option<T>, value: T, option: &ParseNestedMeta<'_>) -> Result<(), Error> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(option.error("this is said twice")),
+        Some(_) => Err(option.error("duplicate option; remove one")),
     }
 }
 
@@ -257,9 +260,9 @@ fn check_tags(fields: &[Member]) -> Result<(), Error> {
             } else {
                 (field, other)
             };
-            let why = if taken.tag.is_positional { ", by its place" } else { "" };
+            let why = if taken.tag.is_positional { ", because of its position" } else { "" };
             let message =
-                format!("tag {} is already that of `{}`{why}", tag.number, display_name(&taken.name));
+                format!("tag {} is already used by `{}`{why}", tag.number, display_name(&taken.name));
             return Err(Error::new(tag.span, message));
         }
     }

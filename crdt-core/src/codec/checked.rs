@@ -179,6 +179,7 @@ fn contains_all_parts(value: &[u8], other: &[u8]) -> bool {
         sort::ascending(&mut parts);
         parts
     });
+    // Both lists are sorted, and each `any` continues after the previous match. So a repeated part needs as many matches.
     let mut parts = parts.into_iter();
     wanted.into_iter().all(|wanted| parts.any(|part| part == wanted))
 }
@@ -193,7 +194,9 @@ fn hash_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> 
     let is_array = matches!(node[0], 0x90..=0x9f | 0xdc | 0xdd);
     let node_hash = hash(if is_map || is_array { &[] } else { node });
     parts.push(node_hash);
-    for _ in 0..items >> u8::from(is_map) {
+    // `items` counts the keys and the values of a map, and each iteration consumes both.
+    let values = if is_map { items / 2 } else { items };
+    for _ in 0..values {
         let path =
             if is_map { hash(bytes.split_off(..value_len(bytes, usize::MAX).ok()?)?) } else { node_hash };
         hash_parts(bytes, path, parts)?;

@@ -113,12 +113,13 @@ impl fmt::Display for DecodeError {
                 write!(f, "unsupported format version {found}; a newer program may have written the data")
             }
             Self::TooLarge { limit } => write!(f, "the input exceeds `Limits::{limit}`"),
-            Self::Malformed { rule } => write!(f, "malformed input; the format requires this: {rule}"),
+            Self::Malformed { rule } => {
+                write!(f, "malformed input: the data is corrupt or in another format (violated rule: {rule})")
+            }
             Self::OtherType { reason } => write!(
                 f,
-                "the document was written by another type or an older struct, or is damaged; if fields of the \
-                 struct were added, removed or moved, give each one the number that it had, by \
-                 `#[crdt(tag = N)]`: {reason}"
+                "the document was written by another type or an older struct, or is damaged; if fields of the struct \
+                 were added, removed or moved, restore their original numbers with `#[crdt(tag = N)]`: {reason}"
             ),
             Self::Checksum => {
                 f.write_str("wrong checksum: the data is damaged or cut short; load another copy")
@@ -177,7 +178,7 @@ impl EncodeError {
     pub(super) fn round_trip_failed(error: &DecodeError) -> Self {
         let reason = match error {
             DecodeError::Value { reason } => reason.clone(),
-            DecodeError::TooLarge { .. } => "it nests deeper than 64 levels".to_owned(),
+            DecodeError::TooLarge { .. } => "the value nests deeper than 64 levels".to_owned(),
             error => error.to_string(),
         };
         Self { reason: format!("a key or value cannot be read back from its own bytes: {reason}") }

@@ -116,7 +116,7 @@ impl fmt::Display for HiddenRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} stored records do not show, because they lack the new required field `{}`; write it for each key of \
+            "{} stored records are hidden, because they lack the new required field `{}`; write it for each key of \
              `leftovers`, or remove `#[crdt(required)]` until all records have it",
             self.records,
             self.fields.join("` or `")

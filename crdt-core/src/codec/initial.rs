@@ -101,9 +101,9 @@ pub enum InitialError {
 impl core::fmt::Display for InitialError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
-            Self::Rights => {
-                f.write_str("initial content cannot have stock; add the units in an ordinary change")
-            }
+            Self::Rights => f.write_str(
+                "initial content cannot have stock (a bounded counter); add the units in a later change",
+            ),
             Self::Encode(error) => error.fmt(f),
         }
     }

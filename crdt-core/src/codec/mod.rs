@@ -200,10 +200,10 @@ use crate::view::{At, Crdt, LocalDot, Look, Order};
 
 /// A type whose entries can be encoded. `#[derive(Crdt)]` implements it if all fields do.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` has no bytes",
+    message = "`{Self}` cannot be serialised",
     label = "cannot be encoded or decoded",
-    note = "its keys and values need serde's `Serialize` and `Deserialize`, and to own what they hold: \
-            `String`, not `&'static str`"
+    note = "its keys and values need serde's `Serialize` and `Deserialize`, and must be owned types: `String`, not \
+        `&'static str`"
 )]
 pub trait Wire: Crdt {
     /// Whether each entry ends with the output of [`Writer::field`], as the entries of a derived struct do.
@@ -383,8 +383,8 @@ pub trait Wire: Crdt {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[diagnostic::on_unimplemented(
-    message = "entries of a `Place` in the order `{Self}` have no bytes",
-    note = "values need serde's `Serialize` and `Deserialize`, and to own what they hold"
+    message = "entries of a `Place` in the order `{Self}` cannot be serialised",
+    note = "values need serde's `Serialize` and `Deserialize`, and must be owned types"
 )]
 pub trait WireOrder<E>: Order<E> {
     /// Whether `encode` uses [`Writer::checked_value`], so that its entries need no other check.

@@ -222,7 +222,8 @@ impl Shape {
                 let path = format!("{path}{dot}{}", part.name);
                 match part.shape.find_mismatch(rest.rest(), &path)? {
                     None if has_moved => {
-                        let moved = format!("the field `{path}` had the number {tag}, and has {}", part.tag);
+                        let moved =
+                            format!("the field `{path}` had the number {tag}, and now has {}", part.tag);
                         return Ok(Some(moved + "; if it is a new field with an old name, give it a tag"));
                     }
                     Some(reason) if !has_moved => return Ok(Some(reason)),

@@ -126,7 +126,11 @@ impl InsufficientRights {
 
 impl fmt::Display for InsufficientRights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "needs {} rights, but this replica holds {}", self.asked, self.held)
+        write!(
+            f,
+            "insufficient escrow rights: needs {} rights, but this replica holds {}",
+            self.asked, self.held
+        )
     }
 }
 

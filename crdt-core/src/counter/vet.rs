@@ -13,7 +13,11 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, context: Vett
         RunEntry::Run { first, tally } => {
             let dots = dot.seq.saturating_sub(first) + 1;
             let is_possible = first <= dot.seq && tally.count <= dots && is_plausible(tally, dot);
-            if is_possible { Ok(()) } else { Err(Flaw::Forbidden("write a sum without its increments")) }
+            if is_possible {
+                Ok(())
+            } else {
+                Err(Flaw::Forbidden("write a counter total that its increments cannot add up to"))
+            }
         }
         RunEntry::Taken { run, .. } if context.is_own(run.replica) => Ok(()),
         RunEntry::Taken { run, tally } => {

@@ -122,7 +122,7 @@ pub struct WalkOverflow;
 
 impl fmt::Display for WalkOverflow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("too many entries were removed before the walk reached them; begin a new walk")
+        f.write_str("state transfer aborted: too many entries were removed while it ran; start a new one")
     }
 }
 

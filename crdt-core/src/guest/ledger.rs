@@ -134,7 +134,11 @@ impl Ledger {
         let Some(index) = self.fresh_index(doc.look()) else { return Ok(()) };
         let has_other_owner =
             client_ids.iter().any(|id| index.clients.contains(id) && !index.owns(user, *id));
-        if has_other_owner { Err("another user has made this change".into()) } else { Ok(()) }
+        if has_other_owner {
+            Err("the change uses a replica id that belongs to another user".into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether a receipt identifies this id as a client replica.
@@ -203,7 +207,10 @@ impl Ledger {
         for (bytes, seq) in receipts.iter().zip(first..) {
             match T::decode_entry(&mut Reader::new(bytes, &Limits::TRUSTED)) {
                 Ok(entry) if T::opaque(&entry).is_some() => entries.push((Dot::new(host.id(), seq), entry)),
-                _ => return Err("the type of this document is no struct".into()),
+                _ => return Err(
+                    "cannot validate client changes: the document type must be `Json` or a derived struct"
+                        .into(),
+                ),
             }
         }
         host.advance(first + entries.len() as u64, host.hlc());
@@ -401,7 +408,7 @@ impl Index {
             return Ok(());
         }
         let text = format!(
-            "you have {held} bytes in this document, this change adds {cost}, and the quota is {quota}"
+            "quota exceeded: you have {held} bytes in this document, this change adds {cost}, and the quota is {quota}"
         );
         Err(Objection::Later(text))
     }

@@ -127,7 +127,7 @@ impl<T: Wire> Doc<T> {
         vetting: Vetting<'_>,
     ) -> Result<Option<Flaw>, Objection> {
         match T::vet(Some(self), entry, dot, vetting) {
-            Err(Flaw::Forbidden(what)) => Err(format!("a guest cannot {what}").into()),
+            Err(Flaw::Forbidden(what)) => Err(format!("a client replica cannot {what}").into()),
             vetted => Ok(vetted.err()),
         }
     }
@@ -174,7 +174,7 @@ fn check_dots(
         );
     }
     if vetting.client_ids.iter().any(|id| live.max(*id).max(dead.max(*id)) > MAX_SEQ) {
-        return Err("a guest cannot have written so many entries".into());
+        return Err("the change has a sequence number above the limit for a client replica".into());
     }
     Ok(())
 }
@@ -186,7 +186,9 @@ fn check_stamps(added: Stamps<'_>, removed: Stamps<'_>, latest: Stamp) -> Result
     let allowed = removed.map(Stamp::next).fold(latest, Stamp::max);
     let Some(stamp) = added.max().filter(|stamp| *stamp > allowed) else { return Ok(()) };
     let seconds = (stamp.millis() - latest.millis()).div_ceil(1000);
-    Err(Objection::Later(format!("the clock of this device was ahead, so the change waits for {seconds} s")))
+    Err(Objection::Later(format!(
+        "the clock of this device was ahead, so the change is deferred for {seconds} s"
+    )))
 }
 
 impl<T: Wire> Offered<'_, T> {

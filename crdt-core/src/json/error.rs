@@ -97,21 +97,22 @@ impl fmt::Display for Error {
             Self::TooDeep => write!(f, "the value nests deeper than {MAX_DEPTH} levels"),
             Self::LongKey => write!(f, "the key is longer than {MAX_KEY_BYTES} bytes"),
             Self::LongString => {
-                write!(f, "the string is longer than {MAX_STRING_BYTES} bytes; use a text instead")
+                write!(f, "the string is longer than {MAX_STRING_BYTES} bytes; use the kind `text` instead")
             }
             Self::Mismatch { at, cause } if at.is_empty() => write!(f, "cannot convert the value: {cause}"),
             Self::Mismatch { at, cause } => write!(f, "cannot convert the value at {at}: {cause}"),
-            Self::Declared { kind: Kind::Stock } => f.write_str("a stock needs an integer from 0"),
-            Self::Declared { kind } => write!(f, "the place is declared as a {kind}, and the value is none"),
-            Self::OtherItem { step } => write!(f, "an item at {step:?} must have this field with this value"),
+            Self::Declared { kind: Kind::Stock } => f.write_str("a stock (bounded counter) must be a non-negative integer"),
+            Self::Declared { kind } => write!(f, "the path is declared as a {kind}, but the value has another type"),
+            Self::OtherItem { step } => write!(f, "an item written at {step:?} must contain that field with that value"),
             Self::Stock { units } => {
-                write!(f, "a stock of {units} cannot be set to another value; add the difference, or remove it first")
+                write!(f, "cannot overwrite a stock (bounded counter) of {units}; add the difference, or remove it first")
             }
             Self::SoldOut { asked, units } => write!(f, "the stock has {units} units, so {asked} cannot be taken"),
             Self::Rights { asked, held } => {
-                write!(f, "this replica may take {held} units of the stock, and {asked} need rights of others, or a delivery that not all members have yet")
+                write!(f, "cannot take {asked} units of the stock yet: this replica has escrow rights for {held}, \
+                    and the rest is on other replicas or still replicating; try again")
             }
-            Self::KeyReused => f.write_str("the key was used for another request"),
+            Self::KeyReused => f.write_str("the idempotency key was used for another request; use a new key"),
         }
     }
 }

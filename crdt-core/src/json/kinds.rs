@@ -207,7 +207,7 @@ impl Kinds {
 impl<'de> Deserialize<'de> for Kinds {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Value::Map(rules) = Value::deserialize(deserializer)? else {
-            return Err(serde::de::Error::custom(r#"kinds are an object such as {"/note": "text"}"#));
+            return Err(serde::de::Error::custom(r#"kinds must be an object such as {"/note": "text"}"#));
         };
         let mut kinds = Self::default();
         for (pointer, rule) in &rules {
@@ -229,7 +229,7 @@ fn with_rule(kinds: Kinds, pointer: &str, rule: &Value) -> Result<Kinds, String>
         }
         _ => {
             return Err(format!(
-                r#"{pointer:?} needs "whole", "text", "counter", "stock" or {{"id": FIELD}}"#
+                r#"invalid kind: {pointer:?} needs "whole", "text", "counter", "stock" or {{"id": FIELD}}"#
             ));
         }
     };

@@ -48,11 +48,7 @@ fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Ch
     let seen = before.context();
     let delta_dots = update.delta.context();
     let new = delta_dots.difference(&seen);
-    let unseen_dead = update.delta.dead().difference(&seen).difference(&new);
-    ensure(
-        "an edit supersedes an entry that it has not seen",
-        unseen_dead.is_empty() && new.replicas() <= 1,
-    )?;
+    ensure("an edit supersedes an entry that it has not seen", new.replicas() <= 1)?;
     let has_no_gap = new.iter().all(|(id, dots): (ReplicaId, &Intervals)| {
         let first = dots.iter().next().map_or(0, |(first, _)| first);
         dots.runs() == 1 && seen.get(id).is_none_or(|previous| previous.max() + 1 == first)

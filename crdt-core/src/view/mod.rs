@@ -480,7 +480,7 @@ pub const fn is_crdt<T: Crdt>() -> bool {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be removed from a map or reset",
     label = "cannot be removed or reset",
-    note = "a `BoundedCounter` shares out rights that no other replica can take back"
+    note = "a `BoundedCounter` gives each replica escrow rights, which no other replica can revoke"
 )]
 pub trait Reset: Crdt {
     /// Removes all entries that the editor has observed. Concurrent writes survive.

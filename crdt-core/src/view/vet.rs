@@ -17,7 +17,7 @@ pub enum Flaw {
     /// The entry removes data that is already gone, or has not arrived yet. It has no effect if the document has seen
     /// all dots that its change removes.
     Moot,
-    /// No honest client writes such an entry. The text completes the message "a guest cannot".
+    /// No honest client writes such an entry. The text completes the message "a client replica cannot".
     Forbidden(&'static str),
 }
 
@@ -72,7 +72,11 @@ impl Vetting<'_> {
     /// Checks the depth of a position. The depth is limited because later insertions next to the position inherit it.
     pub(crate) fn check_depth(&self, depth: usize, deepest: usize) -> Result<(), Flaw> {
         let is_allowed = self.is_removal || depth <= BASE_DEPTH_LIMIT.max(deepest + MAX_DEPTH_INCREASE);
-        if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("use such a deep position in a text or a list")) }
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(Flaw::Forbidden("insert at a position that exceeds the depth limit of a text or list"))
+        }
     }
 }
 

@@ -59,7 +59,10 @@ fn a_moved_field_is_named_with_its_old_number_and_the_remedy() {
     let error = Doc::<Moved>::decode(&file(), &limits).unwrap_err();
     assert_eq!(Delta::<Moved>::decode(&file(), &limits).unwrap_err(), error);
     let text = error.to_string();
-    assert!(text.contains("`title` had the number 1, and has 3") && text.contains("#[crdt(tag"), "{text}");
+    assert!(
+        text.contains("`title` had the number 1, and now has 3") && text.contains("#[crdt(tag"),
+        "{text}"
+    );
 }
 
 #[test]

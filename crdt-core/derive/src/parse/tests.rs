@@ -21,21 +21,21 @@ fn assert_rejected(source: &str, message: &str, span_text: &str) {
 
 #[test]
 fn a_type_without_fields_is_refused() {
-    let winner = "only structs can derive Crdt: of two variants written at once, which would win?";
+    let winner = "only structs can derive Crdt; put an enum into a register, such as `LwwRegister`";
     assert_rejected("pub enum Pick { A(OrSet<u8>) }", winner, "enum");
     assert_rejected("union Both { a: u8 }", "only structs can derive Crdt", "union");
-    let nothing = "a struct without fields has nothing to replicate";
+    let nothing = "cannot derive Crdt for a struct without fields; add a replicated field";
     assert_rejected("struct Unit;", nothing, "Unit");
     assert_rejected("struct Braces {}", nothing, "Braces");
     assert_rejected("struct Tuple();", nothing, "Tuple");
-    let borrows = "a replicated type owns its data and borrows nothing";
+    let borrows = "cannot derive Crdt for a struct with a lifetime parameter; use owned types";
     assert_rejected("struct Shelf<'a, V> { a: LwwRegister<&'a V> }", borrows, "'a");
 }
 
 #[test]
 fn a_struct_that_holds_itself_is_refused_where_it_does() {
-    let end = "a replicated type cannot hold itself, not in a map either: paths would have no end; keep all of \
-               them in one map, and let each name the key of its parent";
+    let end = "a replicated type cannot be recursive, even through a map; store all items in one map, \
+               and give each the key of its parent";
     assert_rejected("struct Dir { name: A, below: OrMap<String, Dir> }", end, "Dir");
     assert_rejected("struct Dir(OrMap<String, (A, Self)>);", end, "Self");
     assert!(parse("struct Dir { a: LwwRegister<disk::Dir>, dir: A, b: LwwRegister<Dirs> }").is_ok());
@@ -43,7 +43,7 @@ fn a_struct_that_holds_itself_is_refused_where_it_does() {
 
 #[test]
 fn tags_that_are_no_numbers_from_1_are_refused() {
-    let range = "a tag is a number from 1 to 4294967295";
+    let range = "a tag must be a number from 1 to 4294967295";
     for tag in ["0", "-1", "4294967296"] {
         assert_rejected(&format!("struct S {{ #[crdt(tag = {tag})] a: A }}"), range, tag);
     }
@@ -52,13 +52,13 @@ fn tags_that_are_no_numbers_from_1_are_refused() {
 
 #[test]
 fn two_fields_with_one_tag_are_refused_at_the_one_that_was_written() {
-    let by_place = "tag 1 is already that of `type`, by its place";
+    let by_place = "tag 1 is already used by `type`, because of its position";
     assert_rejected("struct S { r#type: A, #[crdt(tag = 0x1)] b: B }", by_place, "0x1");
-    let by_place = "tag 2 is already that of `b`, by its place";
+    let by_place = "tag 2 is already used by `b`, because of its position";
     assert_rejected("struct S { #[crdt(tag = 2)] a: A, b: B }", by_place, "2");
-    let by_place = "tag 1 is already that of `0`, by its place";
+    let by_place = "tag 1 is already used by `0`, because of its position";
     assert_rejected("struct S(A, #[crdt(tag = 1)] B);", by_place, "1");
-    let written = "tag 7 is already that of `a`";
+    let written = "tag 7 is already used by `a`";
     assert_rejected("struct S { #[crdt(tag = 7)] a: A, #[crdt(tag = 7u32)] b: B }", written, "7u32");
 }
 
@@ -66,18 +66,22 @@ fn two_fields_with_one_tag_are_refused_at_the_one_that_was_written() {
 fn options_that_mean_nothing_are_refused() {
     assert_rejected(
         "struct S { #[crdt(tga = 1)] a: A }",
-        "a field takes `tag = number` or `required`",
+        "unknown option; a field takes `tag = number` or `required`",
         "tga",
     );
     assert_rejected(
         "struct S { #[crdt(crate = x)] a: A }",
-        "a field takes `tag = number` or `required`",
+        "unknown option; a field takes `tag = number` or `required`",
         "crate",
     );
-    assert_rejected("#[crdt(tag = 1)] struct S { a: A }", "a struct takes `crate = path`", "tag");
-    assert_rejected("struct S { #[crdt(tag = 1, tag = 2)] a: A }", "this is said twice", "tag = 2");
+    assert_rejected(
+        "#[crdt(tag = 1)] struct S { a: A }",
+        "unknown option; a struct takes `crate = path`",
+        "tag",
+    );
+    assert_rejected("struct S { #[crdt(tag = 1, tag = 2)] a: A }", "duplicate option; remove one", "tag = 2");
     let twice = "#[crdt(crate = a)] #[crdt(crate = b)] struct S { a: A }";
-    assert_rejected(twice, "this is said twice", "crate = b");
+    assert_rejected(twice, "duplicate option; remove one", "crate = b");
 }
 
 #[test]

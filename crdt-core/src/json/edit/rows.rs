@@ -11,8 +11,8 @@ use super::layout::{FieldPaths, Layout};
 use crate::json::Value;
 use crate::sort;
 
-pub(super) const NEEDS_ID: &str = "cannot tell which item a changed or removed row was, and the item has fields that the rows lack; \
-    give the items and the rows a field `id`";
+pub(super) const NEEDS_ID: &str = "cannot match a changed or removed row to its list item, which has fields that the \
+    rows lack; give the items and the rows a field `id`";
 
 /// The normalized items of the list and rows of the input.
 struct Form<'a> {

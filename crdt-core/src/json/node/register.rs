@@ -132,7 +132,7 @@ impl<'de> Visitor<'de> for AtomVisitor {
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Atom, E> {
         let number = Number::from_f64(number);
-        number.map(Atom::Number).ok_or_else(|| E::custom("JSON has no infinity and no NaN"))
+        number.map(Atom::Number).ok_or_else(|| E::custom("JSON cannot represent infinity or NaN"))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Atom, E> {
@@ -148,7 +148,7 @@ impl<'de> Visitor<'de> for AtomVisitor {
             [4, id @ ..] if id.len() == 8 => {
                 Ok(Atom::Stock(id.iter().fold(0, |id, byte| id << 8 | u64::from(*byte))))
             }
-            _ => Err(E::custom("this build does not know this kind of container")),
+            _ => Err(E::custom("unknown container kind; a newer version may have written it")),
         }
     }
 

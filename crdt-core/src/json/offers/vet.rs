@@ -35,7 +35,7 @@ pub(in crate::json) fn vet(
                 true => vetting.is_nested || *topic == START || notes::subject(*topic) == RECEIPT,
                 false => *topic == START || *topic == MARKER,
             };
-            if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change the notes of the server")) }
+            if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change the server's metadata")) }
         }
         _ => Parts::vet(node.and_then(Json::expanded).as_deref(), entry, dot, vetting),
     }

@@ -268,7 +268,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
         let number = Number::from_f64(number);
-        number.map(Value::Number).ok_or_else(|| E::custom("JSON has no infinity and no NaN"))
+        number.map(Value::Number).ok_or_else(|| E::custom("JSON cannot represent infinity or NaN"))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Value, E> {
