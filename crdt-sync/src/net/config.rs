@@ -141,20 +141,28 @@ impl NetConfig {
     pub fn validate(&self) -> Result<(), ConfigError> {
         let seconds = Duration::from_secs;
         let idle_ok = (seconds(1)..=seconds(600)).contains(&self.idle_timeout);
-        check("idle_timeout", idle_ok, "takes 1 s to 10 min")?;
+        check("idle_timeout", idle_ok, "must be from 1 s to 10 min")?;
         let keep_alive_ok = !self.keep_alive.is_zero() && self.keep_alive <= self.idle_timeout / 2;
-        check("keep_alive", keep_alive_ok, "takes up to half of idle_timeout")?;
+        check("keep_alive", keep_alive_ok, "must be at most half of idle_timeout")?;
         let handshake_ok = (Duration::from_millis(100)..=seconds(60)).contains(&self.handshake_timeout);
-        check("handshake_timeout", handshake_ok, "takes 100 ms to 1 min")?;
-        check("dial_backoff_min", self.dial_backoff_min >= Duration::from_millis(1), "takes at least 1 ms")?;
+        check("handshake_timeout", handshake_ok, "must be from 100 ms to 1 min")?;
+        check(
+            "dial_backoff_min",
+            self.dial_backoff_min >= Duration::from_millis(1),
+            "must be at least 1 ms",
+        )?;
         let backoff_ok =
             self.dial_backoff_max >= self.dial_backoff_min && self.dial_backoff_max <= seconds(3600);
-        check("dial_backoff_max", backoff_ok, "takes dial_backoff_min to 1 h")?;
+        check("dial_backoff_max", backoff_ok, "must be from dial_backoff_min to 1 h")?;
         let eviction_ok = (Duration::from_millis(100)..=seconds(24 * 3600)).contains(&self.rest_after);
-        check("rest_after", eviction_ok, "takes 100 ms to 24 h")?;
-        check("keep_tombstones", self.keep_tombstones >= seconds(1), "takes at least 1 s")?;
-        check("handshakes_per_ip", self.handshakes_per_ip >= 1, "takes at least 1")?;
-        check("subscriber_events", (1..=1 << 20).contains(&self.subscriber_events), "takes 1 to 1,048,576")
+        check("rest_after", eviction_ok, "must be from 100 ms to 24 h")?;
+        check("keep_tombstones", self.keep_tombstones >= seconds(1), "must be at least 1 s")?;
+        check("handshakes_per_ip", self.handshakes_per_ip >= 1, "must be at least 1")?;
+        check(
+            "subscriber_events",
+            (1..=1 << 20).contains(&self.subscriber_events),
+            "must be from 1 to 1,048,576",
+        )
     }
 }
 

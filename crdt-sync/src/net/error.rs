@@ -15,7 +15,7 @@ use crate::store::StoreError;
 #[non_exhaustive]
 pub enum StartError {
     /// A required setting is missing.
-    #[error("a node needs {what}")]
+    #[error("cannot start: a node needs {what}")]
     Missing {
         /// The method of the builder.
         what: &'static str,
@@ -78,11 +78,11 @@ pub enum StartError {
         error: io::Error,
     },
     /// There is no tokio runtime to run on.
-    #[error("no tokio runtime here; start the node on one")]
+    #[error("no tokio runtime found; start the node inside a tokio runtime")]
     NoRuntime,
 }
 
-const PEER_ADDRESS: &str = "a peer is dialled as host:port, such as london.example:4433";
+const PEER_ADDRESS: &str = "a peer address must be host:port, such as london.example:4433";
 
 impl From<CertError> for StartError {
     fn from(error: CertError) -> Self {
@@ -128,10 +128,10 @@ pub enum NodeError {
     Stopped,
     /// The tokio runtime on which the node was started is gone. Nothing would be stored or sent. Reads go on.
     /// Start the node again on another runtime.
-    #[error("the tokio runtime of the node is gone; start the node again")]
+    #[error("the tokio runtime of the node has shut down; restart the node on a running one")]
     NoRuntime,
     /// The engine rejected the closure's update.
-    #[error("{0}")]
+    #[error("{0}{advice}", advice = node_advice(.0))]
     Update(#[source] UpdateError),
     /// The address of a peer is invalid, or has no port.
     #[error("{PEER_ADDRESS}, not {address:?}")]
@@ -143,10 +143,12 @@ pub enum NodeError {
     #[error("{0}")]
     Retire(#[source] RetireError),
     /// A peer has notified this node that an operator retired it. No write would reach the cluster.
-    #[error("this node was retired; give it a new name and an empty store")]
+    #[error(
+        "this node was retired (permanently removed from the cluster); give it a new name and an empty store"
+    )]
     Retired,
     /// The document was deleted, here or on another host. [`Host::open`](crate::Host::open) starts a new one.
-    #[error("the document was deleted; open its name again for a new one")]
+    #[error("the document was deleted; open the same name again to create a new one")]
     Deleted,
 }
 
@@ -170,7 +172,7 @@ pub enum DeleteError {
         names: Vec<String>,
     },
     /// The local clock is behind a time that the members have agreed on, and no peer has sent its clock reading.
-    #[error("the clock of this host is behind, and it has no link to another host; correct the clock")]
+    #[error("the clock of this host is behind, and it has no connection to another host; correct the clock")]
     ClockBehind,
     /// The name is invalid, the document cannot be loaded, or the host may not write it.
     #[error("{0}")]
@@ -188,7 +190,7 @@ impl From<NodeError> for DeleteError {
 #[non_exhaustive]
 pub enum OpenError {
     /// The name is empty or longer than 255 bytes.
-    #[error("a document name has 1 to 255 bytes, not {len}")]
+    #[error("a document name must have 1 to 255 bytes, not {len}")]
     Name {
         /// The length of the name in bytes.
         len: usize,
@@ -200,7 +202,7 @@ pub enum OpenError {
         name: String,
     },
     /// The [placement](crate::HostBuilder::placement) assigns the name to other hosts.
-    #[error("other hosts hold the document {name:?}; open it on one of them")]
+    #[error("the placement assigns the document {name:?} to other hosts; open it on one of them")]
     Elsewhere {
         /// The name of the document.
         name: String,
@@ -209,7 +211,8 @@ pub enum OpenError {
     /// within ten seconds. Nothing was changed. [`Host::delete`](crate::Host::delete) releases the name without waiting
     /// for a response.
     #[error(
-        "the document {name:?} has expired unless another member has extended it, and {silent}; try again, or delete it"
+        "the document {name:?} has expired unless another member has extended its TTL, and {silent}; try again, or \
+         delete it"
     )]
     Expired {
         /// The name of the document.
@@ -218,7 +221,7 @@ pub enum OpenError {
         silent: crate::proto::Silent,
     },
     /// The store does not support named documents. Use [`RedbStore`](crate::store::RedbStore), for example.
-    #[error("{place}: this store holds one document, without a name; use `RedbStore` for more")]
+    #[error("{place}: this store does not support named documents; use `RedbStore`")]
     OneDocument {
         /// The store: the path of its file.
         place: String,
@@ -243,7 +246,10 @@ pub enum OpenError {
     },
     /// The document cannot be forgotten, because this host holds [`BoundedCounter`](crdt_core::BoundedCounter) escrow
     /// rights in it that no connected peer took over. Open it here and on a peer first.
-    #[error("the document {name:?} has rights that no peer took; open it here and on a linked peer first")]
+    #[error(
+        "cannot forget the document {name:?}: no peer took over its escrow rights; \
+         open it here and on a connected peer first"
+    )]
     HoldsRights {
         /// The name of the document.
         name: String,
@@ -325,25 +331,28 @@ impl fmt::Display for WaitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Timeout { waited, missing } => {
-                write!(f, "timed out after {waited:?}: {missing} updates of the token have not arrived")
+                write!(
+                    f,
+                    "timed out after {waited:?}: {missing} updates of the session token have not arrived"
+                )
             }
             Self::NotReplicated { waited, wanted, replicas, linked } => write!(
                 f,
-                "timed out after {waited:?}: {replicas} of {wanted} other nodes have all updates, {linked} are linked"
+                "timed out after {waited:?}: {replicas} of {wanted} other nodes have acknowledged the updates, \
+                 {linked} are connected"
             ),
             Self::TooManyReplicas { wanted, most } => write!(
                 f,
-                "this node can learn from at most {most} others what they have, not from {wanted}; raise max_peers"
+                "cannot wait for acknowledgements from {wanted} nodes: the limit is {most}; wait for fewer, or raise \
+                 max_peers"
             ),
             Self::NotDurable { waited, missing, health } => {
                 write!(
                     f,
-                    "timed out after {waited:?}: {missing} updates of the token are not in the store; {health}"
+                    "timed out after {waited:?}: {missing} updates of the session token are not durable yet; {health}"
                 )
             }
-            Self::Volatile => {
-                f.write_str("the node has no store that survives its process; pass one to `Builder::store`")
-            }
+            Self::Volatile => f.write_str("the node has no persistent store; pass one to `Builder::store`"),
             Self::Node(error) => error.fmt(f),
         }
     }

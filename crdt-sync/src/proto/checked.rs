@@ -147,7 +147,7 @@ impl<T: Wire> Checks<T> {
     /// types do not compile.
     #[must_use]
     pub fn new() -> Self {
-        const { assert!(T::IS_STRUCT, "checked guests need a document that is `Json` or a derived struct") };
+        const { assert!(T::IS_STRUCT, "validated clients need a document that is `Json` or a derived struct") };
         Self { policy: ValidationPolicy { quota: 16 << 20, rule: None }, document: PhantomData }
     }
 

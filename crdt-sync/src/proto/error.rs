@@ -137,7 +137,9 @@ pub enum PeerError {
     },
     /// The peer has another limit. It is a node of version 0.1.0, which accepts only its own value. The
     /// next connection succeeds if this node's limit is at least as high.
-    #[error("the peer requires its own value of {limit}: {ours} here, {theirs} at the peer")]
+    #[error(
+        "the peer requires its own value of {limit}: {ours} here, {theirs} at the peer; upgrade the peer"
+    )]
     LimitMismatch {
         /// The field of `Config`.
         limit: &'static str,
@@ -162,7 +164,9 @@ pub enum PeerError {
     },
     /// The peer continued to send too many frames without new data, although the node read from it more
     /// slowly.
-    #[error("the peer sent {allowed} frames per second without new data, for {patience:?}")]
+    #[error(
+        "rate limit exceeded: the peer sent {allowed} frames per second without new data, for {patience:?}"
+    )]
     Flood {
         /// `Config::max_chatter`.
         allowed: u32,
@@ -233,7 +237,7 @@ impl PeerError {
 }
 
 /// A hint for a mistake that is easily overlooked. The handshake does not compare the types of keys and values.
-const TYPES: &str = " (do both nodes hold documents of one type?)";
+const TYPES: &str = " (do both nodes hold documents of the same type?)";
 
 /// Names the data that cannot be decoded.
 fn undecoded(update: Option<&Dot>) -> String {
@@ -248,22 +252,22 @@ pub enum FrameError {
     #[error("unexpected end inside a field")]
     Truncated,
     /// Bytes follow after the last field.
-    #[error("bytes after the last field")]
+    #[error("trailing bytes after the last field")]
     Trailing,
     /// This node does not support the version in the first byte.
     #[error("unsupported protocol version {0}")]
     Version(u8),
     /// The kind of the frame is unknown.
-    #[error("unknown kind {0}")]
+    #[error("unknown frame type {0}")]
     Kind(u8),
     /// A number is not in its shortest form, or it is too large.
-    #[error("number not in its shortest form")]
+    #[error("an integer is too large or not minimally encoded")]
     Number,
     /// A version vector is not in canonical order, or has an empty or overflowing run.
-    #[error("vector not in canonical order")]
+    #[error("a version vector is not in canonical form")]
     Order,
     /// A name is not UTF-8, or a flag is neither zero nor one.
-    #[error("invalid name or flag")]
+    #[error("a field has an invalid value, such as a non-UTF-8 name or an unknown flag")]
     Value,
 }
 
@@ -296,7 +300,7 @@ pub enum RetireError {
         name: String,
     },
     /// This node has no name in its configuration, and knows no members.
-    #[error("this node knows no members, because its configuration has no name")]
+    #[error("cannot retire a member: this node tracks no members, because `Config::name` is not set")]
     Nameless,
 }
 
@@ -314,7 +318,7 @@ pub enum UpdateError {
     /// The encoded update is larger than `Config::max_update_bytes`. Raise that limit, or write less at once.
     #[error(
         "the update has {size} bytes, but `max_update_bytes` allows only {allowed}; nothing was written; \
-         split the edit, for example a `retain` or `clear` into updates that each `remove` 1,000 keys"
+         split the edit into smaller updates"
     )]
     TooLarge {
         /// Bytes of the encoded update.
@@ -330,13 +334,15 @@ pub enum UpdateError {
     ReadOnly,
     /// An undo or redo would subtract from a bounded counter in a [`Json`](crdt_core::Json), but other nodes hold the
     /// escrow rights. This node has requested them, so retry.
-    #[error("{units} units of the stock are on other nodes, try again; nothing was written")]
+    #[error(
+        "other nodes hold the escrow rights to {units} units of the bounded counter, try again; nothing was written"
+    )]
     UnitsElsewhere {
         /// The units that this node lacks.
         units: u64,
     },
     /// A [`Fork`](crdt_core::Fork) has added units to a bounded counter. No node would hold their escrow rights.
-    #[error("a fork cannot add stock, use `update`; nothing was written")]
+    #[error("a fork cannot increase a bounded counter, use `update`; nothing was written")]
     StockInFork,
 }
 

@@ -41,10 +41,10 @@ pub enum PlacementError {
         reason: &'static str,
     },
     /// The lines have more than 32 KiB, without comments.
-    #[error("a placement has at most {MAX_BYTES} bytes; use shorter or fewer prefixes")]
+    #[error("a placement can have at most {MAX_BYTES} bytes; use shorter or fewer prefixes")]
     TooLarge,
     /// The host has few links, or does not keep all documents.
-    #[error("a placement needs a host that keeps all documents and links to all members, without few links")]
+    #[error("a placement needs a host with `keep_all` and without `few_links`")]
     Unsupported,
 }
 
@@ -128,9 +128,8 @@ impl Placement {
             "" => return Err("the prefix is missing; write * for all names"),
             "*" => "",
             prefix if prefix.contains(|c: char| c == '*' || c.is_control()) => {
-                return Err(
-                    "a prefix has no * and no control character; eu/ matches all names that begin so",
-                );
+                return Err("a prefix must not contain * or a control character; \
+                     write eu/ to match all names that begin with eu/");
             }
             prefix => prefix,
         };

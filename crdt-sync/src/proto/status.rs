@@ -114,10 +114,10 @@ impl Blocker {
 impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Away { name } => write!(f, "{name:?} is away"),
+            Self::Away { name } => write!(f, "{name:?} is unreachable"),
             Self::OldVersion { name } => write!(f, "{name:?} runs an old version"),
             Self::Unlisted => f.write_str("there may be members that are not listed"),
-            Self::Guests => f.write_str("guests may bring older writes of removed keys"),
+            Self::Guests => f.write_str("client replicas may still send older writes to removed keys"),
         }
     }
 }

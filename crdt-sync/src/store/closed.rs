@@ -135,7 +135,7 @@ impl StoreFile {
 fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
     let file = File::open(path).map_err(io_error)?;
     match FileKind::from_file(&file).map_err(io_error)? {
-        FileKind::Empty => Err(StoreFault::NotAStore { reason: "it is empty".to_owned() }),
+        FileKind::Empty => Err(StoreFault::NotAStore { reason: "the file is empty".to_owned() }),
         FileKind::Backup => {
             let source = Source::Backup(file);
             source.entries().try_for_each(|entry| entry.map(drop))?;

@@ -16,14 +16,14 @@ pub(super) fn catch_panic<R>(work: impl FnOnce() -> Result<R, StoreFault>) -> Re
 fn panic_error(panic: &(dyn Any + Send)) -> StoreFault {
     let message = panic.downcast_ref::<String>().map(String::as_str);
     let message = message.or(panic.downcast_ref::<&str>().copied());
-    StoreFault::Damaged { reason: message.unwrap_or("it contradicts itself").to_owned() }
+    StoreFault::Damaged { reason: message.unwrap_or("internal inconsistency").to_owned() }
 }
 
 pub(super) fn open_error(error: DatabaseError) -> StoreFault {
     match error {
         DatabaseError::DatabaseAlreadyOpen => StoreFault::InUse,
         DatabaseError::UpgradeRequired(version) => {
-            StoreFault::NotAStore { reason: format!("a database of version {version}") }
+            StoreFault::NotAStore { reason: format!("unsupported database version {version}") }
         }
         DatabaseError::Storage(StorageError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
             StoreFault::NotAStore { reason: error.to_string() }

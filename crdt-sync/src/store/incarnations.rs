@@ -100,7 +100,7 @@ fn write_count(path: &Path, count: u64) -> io::Result<()> {
 }
 
 /// Records a new incarnation, and returns the new count. If the file is a copy, the rights of earlier incarnations are
-/// not inherited until an operator declares that the original is gone.
+/// not inherited until an operator declares that the original is gone. `is_moved` is that declaration.
 pub(super) fn begin(write: &WriteTransaction, identity: FileIdentity, is_moved: bool) -> Result<u64, Error> {
     let mut stored = write.open_table(IDENTITY)?;
     let count = value(&stored, "starts")?;
@@ -120,7 +120,8 @@ pub(super) fn begin(write: &WriteTransaction, identity: FileIdentity, is_moved: 
     Ok(next)
 }
 
-/// The key for the identity of the file that is known to be complete.
+/// The key for the identity of the file that is known to be complete. The table holds one number per key, so the value
+/// is the XOR of the inode and the creation time. A copy differs in them, and therefore does not inherit the confirmation.
 const CONFIRMED: &str = "confirmed";
 
 pub(super) fn confirm(write: &WriteTransaction, identity: FileIdentity) -> Result<(), Error> {
@@ -164,7 +165,7 @@ pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault>
     Ok(Box::new(rows.transpose().map_err(db_error)?.into_iter().flatten().map(|row| {
         let (key, _) = row.map_err(db_error)?;
         let (document, id) = key.value();
-        let id = id.try_into().map_err(|_| damaged("a start without a replica id"))?;
+        let id = id.try_into().map_err(|_| damaged("a restart record has an invalid replica id"))?;
         Ok(Entry::Incarnation { document: document.to_owned(), id: ReplicaId::from_bytes(id) })
     })))
 }

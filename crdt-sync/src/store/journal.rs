@@ -78,8 +78,8 @@ impl Journal {
         let unusable = |kind, cause: String| StoreFault::Disk {
             kind,
             reason: format!(
-                "the last writes before a crash are in {path}, which {cause}; put the right file there, or an empty one to \
-                 give up these writes"
+                "the last writes before a crash are in {path}, which {cause}; restore that journal file, or create \
+                 an empty one to discard these writes"
             ),
         };
         let read =
@@ -90,7 +90,7 @@ impl Journal {
         if !bytes.starts_with(&id.to_le_bytes()) {
             return Err(unusable(
                 ErrorKind::InvalidData,
-                "is the journal of another store or time".to_owned(),
+                "belongs to another store, or to another point in its history".to_owned(),
             ));
         }
         let batches = encoding::read(&bytes, FIRST_ENTRY, epoch)

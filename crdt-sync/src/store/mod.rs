@@ -356,7 +356,8 @@ pub trait Store: Send {
     ///
     /// See [`commit`](Store::commit). Default: the store does not support named documents.
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
-        let reason = format!("it has no room for {} named documents", documents.len());
+        let reason =
+            format!("cannot write {} named documents: the store does not support them", documents.len());
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 
@@ -410,7 +411,8 @@ pub trait Store: Send {
     ///
     /// See [`commit`](Store::commit). Default: the store keeps no tombstones.
     fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
-        let reason = format!("it has no room for {} tombstones", batch.tombstones.len());
+        let reason =
+            format!("cannot write {} tombstones: the store does not support them", batch.tombstones.len());
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 
@@ -478,7 +480,7 @@ pub trait Store: Send {
     ///
     /// If the file exists or cannot be written. The store itself is unchanged.
     fn copy_to(&mut self, file: &Path) -> Result<(), StoreError> {
-        let reason = format!("it cannot be copied to {}", file.display());
+        let reason = format!("the store does not support copying to {}", file.display());
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 }

@@ -196,7 +196,7 @@ impl RedbStore {
         let before = size()?;
         if FileKind::from_path(path).is_ok_and(|found| found == FileKind::Backup) {
             return Err(store_error(StoreFault::NotAStore {
-                reason: "a backup, which has no free space".to_owned(),
+                reason: "the file is a backup, which cannot be compacted".to_owned(),
             }));
         }
         RedbOptions::default().open_existing(path)?.compact()?;
@@ -237,6 +237,7 @@ impl RedbStore {
                 #[cfg(feature = "quic")]
                 tracing::warn!(
                     file = self.place(),
+                    hint = "the write-ahead log is empty, so acknowledged writes are lost unless a peer has them",
                     "empty journal, the last writes before a crash are given up"
                 );
             }
@@ -245,6 +246,8 @@ impl RedbStore {
                 #[cfg(feature = "quic")]
                 tracing::warn!(
                     file = self.place(),
+                    hint = "the write-ahead log is truncated; peers may have the writes; \
+                        reclaim the escrow rights of bounded counters",
                     "journal cut short, the last writes before a crash may be lost; this store takes over no stock"
                 );
             }

@@ -46,9 +46,9 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
     match number(FORMAT)? {
         Some(VERSION | WITH_JOURNAL) => Ok(number(COMMITS)?.unwrap_or(0)),
         Some(version) => Err(foreign(format!(
-            "its form is {version}, and this program reads {VERSION} and {WITH_JOURNAL}"
+            "unsupported format version {version}; this program reads {VERSION} and {WITH_JOURNAL}"
         ))),
-        None => Err(foreign("a database without a form".to_owned())),
+        None => Err(foreign("the database has no format version".to_owned())),
     }
 }
 
@@ -187,11 +187,11 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
 }
 
 pub(super) fn decode(index: u64, bytes: &[u8]) -> Result<Record, StoreFault> {
-    let (id, rest) = bytes.split_first_chunk::<16>().ok_or_else(|| damaged("a short record"))?;
-    let (seq, update) = rest.split_first_chunk::<8>().ok_or_else(|| damaged("a short record"))?;
+    let (id, rest) = bytes.split_first_chunk::<16>().ok_or_else(|| damaged("a log record is truncated"))?;
+    let (seq, update) = rest.split_first_chunk::<8>().ok_or_else(|| damaged("a log record is truncated"))?;
     let seq = u64::from_le_bytes(*seq);
     if seq == 0 || seq > Dot::MAX_SEQ {
-        return Err(damaged("a record without a number"));
+        return Err(damaged("a log record has an invalid sequence number"));
     }
     Ok(Record { index, number: Dot::new(ReplicaId::from_bytes(*id), seq), bytes: update.into() })
 }

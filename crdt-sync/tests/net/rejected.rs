@@ -68,7 +68,7 @@ async fn a_node_with_an_untrusted_certificate_does_not_start_and_names_the_cause
     let mixed_up = Identity::from_pem(ca.cert_pem(), mixed_up.cert_pem(), foreign.key_pem()).unwrap();
     let cases = [
         (untrusted, "no trusted authority has signed"),
-        (mixed_up, "the key is not that of the certificate"),
+        (mixed_up, "the private key does not match the certificate"),
     ];
     for (identity, why) in cases {
         let refused = Node::<Set>::builder().listen(loopback()).identity(identity).start().await;

@@ -150,7 +150,7 @@ async fn certificate_expiry_is_reported_weeks_ahead_and_afterwards() {
     let short = node(20 * DAY).await.readiness();
     assert!(short.is_ready());
     assert_eq!(short.reasons.iter().map(Reason::name).collect::<Vec<_>>(), ["certificate_ends"]);
-    assert_eq!(short.to_string(), "ready, but the node's certificate ends in 19 days");
+    assert_eq!(short.to_string(), "ready, but the node's certificate expires in 19 days");
 
     let brief = node(Duration::from_secs(2)).await;
     let (first, ends) = (reasons(&brief), brief.status().unwrap().certificate_ends.unwrap());

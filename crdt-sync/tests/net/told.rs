@@ -151,7 +151,11 @@ async fn the_log_has_the_documented_events() {
 fn messages(code: &str, name: &str) -> Vec<String> {
     let call = format!("tracing::{name}!(");
     let calls = code.split(&call).skip(1);
-    let message = |rest: &str| Some(rest.split_once("\")")?.0.rsplit_once('"')?.1.to_owned());
+    let message = |rest: &str| {
+        let parts: Vec<&str> = rest.split('"').collect();
+        let last = parts[1..].chunks_exact(2).find(|pair| pair[1].trim_start().starts_with(')'))?;
+        Some(last[0].to_owned())
+    };
     calls.filter_map(message).collect()
 }
 

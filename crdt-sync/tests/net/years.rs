@@ -84,7 +84,8 @@ async fn readiness_names_the_member_that_blocks_many_tombstones() {
     a.update(|hits| hits.retain(|key, _| *key >= 6_000)).unwrap();
     until("the warning", warns).await;
     assert!(
-        a.readiness().is_ready() && a.readiness().to_string().contains("\"crashed\" is away, so start it")
+        a.readiness().is_ready()
+            && a.readiness().to_string().contains("\"crashed\" is unreachable, so start it")
     );
     a.retire("crashed", GoneForGood).unwrap();
     assert!(!warns());

@@ -179,5 +179,5 @@ fn records_without_a_state_are_not_taken_for_an_empty_store() {
     assert_eq!((stored.state.len(), &stored.records), (0, &batch.records));
     let result = Engine::<OrSet<u64>>::recover(Config::new("file"), [1; 32], Now::default(), &stored);
     let Err(RecoverError::Corrupt { reason }) = result else { panic!("taken for an empty store") };
-    assert!(reason.contains("without a state"), "{reason}");
+    assert!(reason.contains("log records but no snapshot"), "{reason}");
 }

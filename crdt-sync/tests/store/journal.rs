@@ -150,7 +150,7 @@ fn a_file_without_its_journal_is_rejected_until_given_an_empty_journal() {
     fs::remove_file(&path).unwrap();
     let [database, _] = crash(store_with_journal(&path), &path);
     fs::write(&path, &database).unwrap();
-    for cause in ["cannot be read", "another store or time"] {
+    for cause in ["cannot be read", "another store, or to another point"] {
         for error in [RedbStore::open(&path).unwrap_err(), StoreFile::open(&path).unwrap_err()] {
             assert!(error.to_string().contains(cause), "{error}");
         }

@@ -45,7 +45,7 @@ async fn a_node_rejects_a_file_whose_fields_have_moved_and_suggests_a_fix() {
     let error =
         start::<Moved>("moved.redb").await.expect_err("it would show the gross price as the net price");
     assert!(matches!(error, StartError::Recover { error: RecoverError::OtherType { .. }, .. }), "{error}");
-    for part in ["moved.redb", "`gross` had the number 1, and has 2", "#[crdt(tag = N)]"] {
+    for part in ["moved.redb", "`gross` had the number 1, and now has 2", "#[crdt(tag = N)]"] {
         assert!(error.to_string().contains(part), "{error}");
     }
 

@@ -124,7 +124,7 @@ impl Host {
         };
         let result = match wait::within(hub.net.drain_timeout, caught_up).await {
             Some(()) => flush(hub).await,
-            None => Err("it has not got the documents of its peers".to_owned()),
+            None => Err("it has not received all documents from its peers".to_owned()),
         };
         result.map_err(|reason| StoreError::new(&hub.store_handle.place, StoreFault::Incomplete { reason }))
     }
@@ -144,7 +144,11 @@ async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
 }
 
 fn warn_incomplete_backup(hub: &Hub) {
-    tracing::warn!(node = %hub.name, "backup lacks writes that are not durable");
+    tracing::warn!(
+        node = %hub.name,
+        hint = "repair the disk, or back up another node",
+        "backup lacks writes that are not durable"
+    );
 }
 
 /// Starts a streaming backup. Returns `None` if the store does not support one.

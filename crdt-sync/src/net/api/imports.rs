@@ -63,11 +63,13 @@ impl<T: Replicated> Node<T> {
 }
 
 impl Node<Json> {
-    /// Like [`try_update_if`](Node::try_update_if), but if `edit` converts plain strings to texts, all writers share
-    /// those texts.
+    /// Like [`try_update_if`](Node::try_update_if), for an edit that may treat a plain string as a collaborative text.
     ///
-    /// In that case `edit` is only a dry run. The conversions and `again` then run under the same lock. The rule also
-    /// validates `again`, because another writer may have edited the shared text.
+    /// If two writers each converted that string in their own edit, they would create two separate texts. So if `edit`
+    /// converts any, its changes are discarded. The node converts those strings in a way that is equal on all writers,
+    /// and then runs `again`, which must repeat the edit. It holds the lock throughout.
+    ///
+    /// The rule validates both runs, because another writer may already have edited the shared text.
     ///
     /// # Errors
     /// As [`try_update_if`](Node::try_update_if).

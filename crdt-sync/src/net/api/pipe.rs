@@ -365,7 +365,7 @@ pub enum PipeError {
 impl fmt::Display for PipeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(error) => write!(f, "the link was refused: {error}"),
+            Self::Refused(error) => write!(f, "the connection was rejected: {error}"),
             Self::Stopped => f.write_str("the node has stopped"),
             Self::Deleted => f.write_str("the document was deleted"),
         }

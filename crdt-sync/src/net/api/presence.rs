@@ -193,8 +193,8 @@ pub enum PresenceError {
 impl fmt::Display for PresenceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLarge => write!(f, "a presence may have {} bytes", Presence::MAX_BYTES),
-            Self::Full => f.write_str("this host has no room for a further presence"),
+            Self::TooLarge => write!(f, "presence data must not exceed {} bytes", Presence::MAX_BYTES),
+            Self::Full => f.write_str("this host has reached its limit for presence data"),
         }
     }
 }

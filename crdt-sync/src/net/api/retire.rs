@@ -147,7 +147,13 @@ fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
     let away = hub.read(Machine::unreachable_members);
     if !away.is_empty() {
-        tracing::warn!(node = %hub.name, member, ?away, "retirement waits for members that are away");
+        tracing::warn!(
+            node = %hub.name,
+            member,
+            ?away,
+            hint = "start these unreachable members, or retire them too",
+            "retirement waits for members that are away"
+        );
     }
     Ok(())
 }

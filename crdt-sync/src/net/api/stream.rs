@@ -97,7 +97,7 @@ impl Pipe {
             let message = self.read_exact(&mut reader, len).await?;
             if header & CLOSE_FLAG != 0 {
                 let text = format!(
-                    "the peer ended the link: {:?}",
+                    "the peer closed the connection: {:?}",
                     String::from_utf8_lossy(&message[..len.min(1024)])
                 );
                 return Err(io::Error::new(ErrorKind::ConnectionAborted, text));

@@ -295,35 +295,18 @@ impl Loaded {
                     link = peer.0,
                     ours,
                     theirs,
+                    hint = "the node repairs the data; test the memory of both machines, then report a bug",
                     "replicas diverged: same updates, different state"
                 );
             }
             Event::Drift { ahead, .. } => {
                 hub.clock.record_skew(*ahead);
-                tracing::warn!(document, ?ahead, "timestamp ahead of the local clock");
-            }
-            Event::Voided { users, .. } => {
                 tracing::warn!(
                     document,
-                    ?users,
-                    "a modified page gave two hosts different contents; both were removed"
+                    ?ahead,
+                    hint = "clock skew; check NTP on all machines",
+                    "timestamp ahead of the local clock"
                 );
-            }
-            Event::MigrationRepaired { .. } => {
-                tracing::warn!(document, "migration ran with different data, one copy removed");
-            }
-            Event::NearLimit { limit, used, allowed } => {
-                tracing::warn!(document, limit, used, allowed, "80 % of a limit in use");
-            }
-            Event::TooLarge { peer, name, update, size, allowed } => {
-                tracing::warn!(document, link = peer.0, peer = %name, ?update, size, allowed, "data above the limit of a peer");
-            }
-            // The texts come from peers: `Debug` escapes them.
-            Event::Unreadable { path, reason, entries, .. } => {
-                tracing::warn!(document, ?path, ?reason, entries, "value not readable by this build");
-            }
-            Event::HiddenRecords(hidden) => {
-                tracing::warn!(document, %hidden, "records hidden by a new field")
             }
             Event::Conflict { update, dot } => self.conflicts.enqueue(*update, *dot),
             Event::WalkStarted { peer, role } => {
@@ -336,8 +319,66 @@ impl Loaded {
                 }
                 tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
             }
-            _ => tracing::trace!(document, ?event, "event"),
+            _ => log_event(document, event),
         }
+    }
+}
+
+/// Logs a warning about the data of a document. Any other event is only traced.
+fn log_event(document: Option<&str>, event: &Event) {
+    match event {
+        Event::Voided { users, .. } => {
+            tracing::warn!(
+                document,
+                ?users,
+                hint = "a tampered browser client sent different writes under one id; block these users",
+                "a modified page gave two hosts different contents; both were removed"
+            );
+        }
+        Event::MigrationRepaired { .. } => {
+            tracing::warn!(
+                document,
+                hint = "compare the old fields with the migrated ones before you drop them",
+                "migration ran with different data, one copy removed"
+            );
+        }
+        Event::NearLimit { limit, used, allowed } => {
+            tracing::warn!(
+                document,
+                limit,
+                used,
+                allowed,
+                hint = "raise this limit, one node at a time",
+                "80 % of a limit in use"
+            );
+        }
+        Event::TooLarge { peer, name, update, size, allowed } => {
+            tracing::warn!(
+                document,
+                link = peer.0,
+                peer = %name,
+                ?update,
+                size,
+                allowed,
+                hint = "the peer receives no newer updates until you raise its size limits",
+                "data above the limit of a peer"
+            );
+        }
+        // The texts come from peers: `Debug` escapes them.
+        Event::Unreadable { path, reason, entries, .. } => {
+            tracing::warn!(
+                document,
+                ?path,
+                ?reason,
+                entries,
+                hint = "the value is kept and forwarded; upgrade this node, or fix its type",
+                "value not readable by this build"
+            );
+        }
+        Event::HiddenRecords(hidden) => {
+            tracing::warn!(document, %hidden, "records hidden by a new field")
+        }
+        _ => tracing::trace!(document, ?event, "event"),
     }
 }
 

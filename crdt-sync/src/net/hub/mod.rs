@@ -220,7 +220,12 @@ impl Hub {
     pub(super) fn now(&self) -> Now {
         let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms() };
         if let Some(by_ms) = self.clock.detect_step(now) {
-            tracing::warn!(node = %self.name, by_ms, "this machine's clock was set");
+            tracing::warn!(
+                node = %self.name,
+                by_ms,
+                hint = "the system clock jumped, or the machine was suspended; check NTP",
+                "this machine's clock was set"
+            );
         }
         now
     }
@@ -311,8 +316,20 @@ impl Hub {
     /// Passes a recorded error to the log, the engine and the subscribers.
     fn publish_error(&self, name: &str, address: SocketAddr, error: LinkError) {
         match &error {
-            LinkError::DuplicateName { .. } => tracing::error!(peer = %name, %address, %error, "refused"),
-            error if error.needs_attention() => tracing::warn!(peer = %name, %address, %error, "refused"),
+            LinkError::DuplicateName { .. } => tracing::error!(
+                peer = %name,
+                %address,
+                %error,
+                hint = "the connection with this peer was rejected; see the error",
+                "refused"
+            ),
+            error if error.needs_attention() => tracing::warn!(
+                peer = %name,
+                %address,
+                %error,
+                hint = "the connection with this peer was rejected; see the error",
+                "refused"
+            ),
             error => tracing::debug!(peer = %name, %address, %error, "not linked"),
         }
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
@@ -333,7 +350,14 @@ impl Hub {
         (name, address): (String, SocketAddr),
         error: LinkError,
     ) {
-        tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
+        tracing::warn!(
+            document = %document.name,
+            peer = %name,
+            %address,
+            %error,
+            hint = "this document does not replicate with this peer; other documents do",
+            "document refused"
+        );
         document.rejections.lock().insert(name.clone(), (error.clone(), env::instant()));
         document.notify(Notice::Refused { name, address, error });
     }
@@ -504,7 +528,11 @@ impl Hub {
             return;
         }
         self.orphaned.store(true, Ordering::Release);
-        tracing::error!(node = %self.name, "the runtime of the node is gone");
+        tracing::error!(
+            node = %self.name,
+            hint = "writes fail; restart the node on a tokio runtime that outlives it",
+            "the runtime of the node is gone"
+        );
         for document in &self.loaded() {
             document.notify_progress();
         }

@@ -373,7 +373,7 @@ impl fmt::Display for Readiness {
 }
 
 fn fmt_handing_over(f: &mut fmt::Formatter<'_>, documents: usize, awaited: &[String]) -> fmt::Result {
-    write!(f, "the host still has documents of other holders ({documents})")?;
+    write!(f, "the host still holds documents that the placement assigns to other hosts ({documents})")?;
     if awaited.is_empty() { Ok(()) } else { write!(f, ", and waits for {}", awaited.join(", ")) }
 }
 
@@ -384,7 +384,7 @@ fn fmt_awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &
             prefixes.iter().take(8).map(|it| if it.is_empty() { "*" } else { it }).collect();
         write!(f, " ({}{})", shown.join(", "), if shown.len() < prefixes.len() { ", and more" } else { "" })?;
     }
-    write!(f, ", and {silent}; start them, or retire those that are gone for good")
+    write!(f, ", and {silent}; start them, or retire those that are permanently lost")
 }
 
 /// Returns a suffix that names the document, or an empty string for the root document.
@@ -423,26 +423,26 @@ fn fmt_with_names(f: &mut fmt::Formatter<'_>, text: &str, names: &[String]) -> f
     if others.is_empty() { Ok(()) } else { write!(f, " and {} more", others.len()) }
 }
 
-const PARTIAL: &str = "an earlier version has left half a state transfer; start the member that has the rest, or delete these \
-                       documents and write them again";
+const PARTIAL: &str = "an earlier version has left an incomplete state transfer; start the member that has the rest, \
+    or delete these documents and write them again";
 
-const NOT_RECEIVED: &str = "the exchange of these documents has failed; the log names the cause at `document refused`, such as \
-                            the limit max_pending_bytes";
+const NOT_RECEIVED: &str = "these documents failed to replicate; the log event `document refused` has the cause, \
+    such as the limit max_pending_bytes";
 
-const RETIREMENT_BLOCKED: &str = "too few members are present to retire the absent ones automatically; start them, or \
-                                  retire those that are gone for good";
+const RETIREMENT_BLOCKED: &str = "too few members are reachable to retire the unreachable ones automatically; start \
+    them, or retire those that are permanently lost";
 
 const SPLIT: &str = "the cluster is split, because retired nodes still run; restore their stores as new, and give them new \
                      names; this node exchanges no writes with";
 
-const BLOATED: &str = "most of them from former incarnations; compact these counters, or use a new key for each period; \
-                       `reuse_replica_ids` prevents this on a `Node` without `Json` or `BoundedCounter`";
+const BLOATED: &str = "most of them left by earlier restarts; compact these counters, or use a new key for each \
+    period; `reuse_replica_ids` prevents this on a `Node` without `Json` or `BoundedCounter`";
 
-const GUESTS_WAIT: &str =
-    "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";
+const GUESTS_WAIT: &str = "the store was empty or restored from a copy, so changes from validated browser clients are deferred until the \
+     data of the other members arrives";
 
-const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones; start this host with an \
-                       empty store, or restore it with `--as-new`";
+const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones and could \
+    bring deleted documents back; start this host with an empty store, or restore it with `--as-new`";
 
 const STRANDED: &str = "units of stock cannot be sold, because their store was lost or restored; run `crdt-host reclaim \
                         --gone-for-good` on this host, or call `reclaim` or `reclaim_rights` in Rust";
@@ -453,7 +453,7 @@ impl fmt::Display for Reason {
         match self {
             Self::Stopped => f.write_str("the node was shut down"),
             Self::Stopping => f.write_str("the node is about to stop, and still serves requests"),
-            Self::NoRuntime => f.write_str("the tokio runtime of the node is gone"),
+            Self::NoRuntime => f.write_str("the tokio runtime of the node has shut down"),
             Self::Busy => {
                 f.write_str("a closure of update or read has run for too long and blocks the document")
             }
@@ -463,26 +463,37 @@ impl fmt::Display for Reason {
                 write!(f, "the store has failed for {}: {error}", HumanDuration(*since))
             }
             Self::StoreBlocked { since } => {
-                write!(f, "the store has not returned from a write for {}", HumanDuration(*since))
+                write!(
+                    f,
+                    "a write to the store has been blocked for {}; check the disk",
+                    HumanDuration(*since)
+                )
             }
             Self::Isolated { since, error } => {
                 write!(f, "no peer has been linked for {}", HumanDuration(*since))?;
                 error.as_ref().map_or(Ok(()), |error| write!(f, " ({error})"))
             }
             Self::CertificateEnded { since } => {
-                write!(f, "the node's certificate ended {} ago, and peers refuse it", HumanDuration(*since))
+                write!(
+                    f,
+                    "the node's certificate expired {} ago, and peers reject it; renew it",
+                    HumanDuration(*since)
+                )
             }
             Self::CertificateNotYetValid { begins_in } => {
                 write!(
                     f,
-                    "the node's certificate begins in {}, by this machine's clock",
+                    "the node's certificate becomes valid in {}, by this machine's clock",
                     HumanDuration(*begins_in)
                 )
             }
             Self::CertificateEnds { ends_in } => {
-                write!(f, "the node's certificate ends in {}", HumanDuration(*ends_in))
+                write!(f, "the node's certificate expires in {}", HumanDuration(*ends_in))
             }
-            Self::Retired => f.write_str("this node was retired; give it a new name and an empty store"),
+            Self::Retired => f.write_str(
+                "this node was retired (permanently removed from the cluster); \
+                give it a new name and an empty store",
+            ),
             Self::SocketDead => f.write_str("the UDP socket of the node does not work any more"),
             Self::CatchingUp => f.write_str("a state transfer is incomplete"),
             Self::Behind { documents: 0 } => {
@@ -502,7 +513,7 @@ impl fmt::Display for Reason {
             Self::StampAhead { ahead, ago } => {
                 write!(
                     f,
-                    "a write that arrived {} ago has a time {} ahead of the local clock",
+                    "a write that arrived {} ago has a timestamp {} ahead of the local clock",
                     HumanDuration(*ago),
                     HumanDuration(*ahead)
                 )
@@ -534,7 +545,8 @@ impl fmt::Display for Reason {
             }
             Self::TooLargeForPeer { peer, bytes } => write!(
                 f,
-                "{peer} accepts no update of {bytes} bytes; it receives nothing newer until its limits are raised"
+                "{peer} rejects an update of {bytes} bytes as too large; it receives nothing newer until its limits \
+                 are raised"
             ),
         }
     }

@@ -94,7 +94,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
             break;
         }
         if started_at.elapsed() > hub.net.drain_timeout {
-            let reason = "the document is still in exchange or not stored yet; open it again".to_owned();
+            let reason = "the document is still replicating or not durable yet; open it again".to_owned();
             let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
             return Err(OpenError::Store(StoreError::new(&*hub.store_of(name).place, fault)));
         }
@@ -132,7 +132,13 @@ pub(in crate::net) async fn find_or_load(
     let capacity = Capacity { keeps_all, documents: hub.documents.len(), is_full };
     admit(hub.documents.contains(&key), capacity)?;
     load_any(hub, name, peer_params.is_struct).await.map_err(|error| {
-        tracing::error!(node = %hub.name, document = name, %error, "document not loaded");
+        tracing::error!(
+            node = %hub.name,
+            document = name,
+            %error,
+            hint = "if the store is corrupt, stop the host and restore a backup",
+            "document not loaded"
+        );
         CloseReason::Absent
     })
 }
@@ -290,7 +296,12 @@ fn recover(
     }
     let resumes = parked.is_some_and(|parked| engine.resume(parked));
     if !resumes && let Err(error) = inherit(engine, store, (name, is_struct), now) {
-        tracing::warn!(document = name, %error, "replica id not stored, rights of earlier starts not taken over");
+        tracing::warn!(
+            document = name,
+            %error,
+            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
+            "replica id not stored, rights of earlier starts not taken over"
+        );
     }
     Ok(())
 }

@@ -66,7 +66,13 @@ impl HostEffects for Driver {
     fn report(&mut self, outcome: Outcome<'_, OpenError>) {
         match outcome {
             Outcome::NotLoaded(document, error) if !self.is_stopping() => {
-                tracing::error!(node = %self.name, document, %error, "document not loaded");
+                tracing::error!(
+                    node = %self.name,
+                    document,
+                    %error,
+                    hint = "if the store is corrupt, stop the host and restore a backup",
+                    "document not loaded"
+                );
             }
             Outcome::Leaving(count, awaited) => {
                 *self.placement.awaited_hosts.lock() = awaited;
@@ -219,7 +225,12 @@ impl HostEffects for Driver {
                 match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
                     // The next incarnation finds the document, and hands it off again.
                     Some(Err(error)) => {
-                        tracing::warn!(document = loaded.name, %error, "document not removed from the store")
+                        tracing::warn!(
+                            document = loaded.name,
+                            %error,
+                            hint = "check the disk; no data is lost",
+                            "document not removed from the store"
+                        )
                     }
                     _ => _ = self.tombstones.removed.fetch_add(1, Ordering::Relaxed),
                 }

@@ -69,10 +69,10 @@ pub enum FeedError {
     /// The position belongs to another store, or is too old. A store counts as different after a restore, or after
     /// version 0.1.1 has run on it. Start again without a position. Documents that the new pages omit are not on this
     /// host.
-    #[error("the position is from another host or store, or is too old; start again without a position")]
+    #[error("the feed position is from another host or store, or is too old; start again without a position")]
     Restart,
     /// The store keeps no [list of changes](crate::store::Store::changes).
-    #[error("the store of this host keeps no list of changes")]
+    #[error("the store of this host does not support a change feed")]
     Unsupported,
     /// The store cannot be read, or cannot write its list.
     #[error("{0}")]

@@ -313,6 +313,6 @@ mod tests {
             words.contains("was set back by 59 min") || words.contains("was set back by 60 min"),
             "{words}"
         );
-        assert!(words.contains("has a time 2 min ahead"), "{words}");
+        assert!(words.contains("has a timestamp 2 min ahead"), "{words}");
     }
 }

@@ -159,7 +159,12 @@ async fn log_unresponsive(hub: &Arc<Hub>) {
     let silent = Driver(hub.clone()).unresponsive_peers(limit).await;
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
-        tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
+        tracing::warn!(
+            node = %hub.name,
+            ?members,
+            hint = "they may lack this node's last writes; keep its store, and restart it while they are running",
+            "members did not answer during the stop"
+        );
     }
 }
 
@@ -185,6 +190,7 @@ fn build_report(
             node = %hub.name,
             documents,
             units,
+            hint = "no peer took over this host's escrow rights to bounded counters",
             "stock not handed over; if this host starts without this store, run `crdt-host reclaim --gone-for-good` on it"
         );
     }
@@ -198,7 +204,11 @@ fn build_report(
     let loses_rights =
         hub.loaded().iter().any(|document| document.read(|engine| engine.escrow().would_lose_rights()));
     if loses_rights {
-        tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
+        tracing::warn!(
+            node = %hub.name,
+            hint = "to keep escrow rights, implement `Store::begin_start`, or shut down while a peer is connected",
+            "stock rights lost: the store does not list starts, and no peer took them"
+        );
     }
     // One crashed peer prevents the flush from finishing, even if other peers have stored all data.
     let is_delivered = flushed || counts.only_here + documents == 0;

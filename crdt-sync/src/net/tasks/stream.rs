@@ -278,20 +278,25 @@ mod tests {
     #[test]
     fn a_link_with_a_backlog_pauses_for_an_occasional_user() {
         let mut pace = Pacer::new();
-        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 0), "nobody came");
-        assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "somebody did");
-        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "nobody since");
+        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 0), "no call needs the lock");
+        assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "one call needs the lock");
+        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "no call since the last batch");
         assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, FEW_CALLS), "not often enough to fill a batch");
-        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 2 * FEW_CALLS), "these want the link to follow");
+        assert!(
+            !pace.should_pause(BATCH, LONG_LOCK_TIME, 2 * FEW_CALLS),
+            "the link must keep up with many calls"
+        );
         assert!(!pace.should_pause(BATCH, MAX_LOCK_TIME, 2 * FEW_CALLS + 1), "a short lock delays nobody");
     }
 
-    #[test]
-    fn small_batches_are_gathered_once_they_follow_each_other() {
+    #[tokio::test(start_paused = true)]
+    async fn small_batches_are_gathered_once_they_follow_each_other() {
         let mut pace = Pacer::new();
         let waits: Vec<bool> =
             (0..=SMALL_BATCHES).map(|visits| pace.should_pause(100, MAX_LOCK_TIME, visits.into())).collect();
         let expected: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
         assert_eq!(waits, expected);
+        tokio::time::advance(2 * super::COALESCE_WINDOW).await;
+        assert!(!pace.should_pause(100, MAX_LOCK_TIME, 0), "the first batch of a new window is sent at once");
     }
 }

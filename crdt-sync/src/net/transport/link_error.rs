@@ -37,7 +37,7 @@ pub enum LinkError {
     },
     /// Two live processes share this name. Both sides reject the second one's connection until one of them stops. Give
     /// each a unique name.
-    #[error("two running nodes have the name {name:?}; the first one keeps its link")]
+    #[error("two running nodes have the name {name:?}; the first one stays connected, so rename the other")]
     DuplicateName {
         /// The duplicated name. It is the peer's, or this node's if the peer knows another node with that name.
         name: String,
@@ -70,7 +70,7 @@ pub enum LinkError {
         reason: String,
     },
     /// This node or the peer is simulating a network partition.
-    #[error("links to this peer are blocked by `Node::cut`")]
+    #[error("connections to this peer are blocked by `Node::cut`")]
     Cut,
     /// The peer announced its shutdown.
     #[error("the peer was stopped")]

@@ -102,7 +102,7 @@ fn verified_tls(identity: &Identity, revoked: &Revoked, net: &NetConfig) -> Resu
 /// misleading here.
 pub(in crate::net) fn explain(error: &Error) -> String {
     match error {
-        Error::InconsistentKeys(_) => "the key is not that of the certificate".to_owned(),
+        Error::InconsistentKeys(_) => "the private key does not match the certificate".to_owned(),
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "no trusted authority has signed the certificate".to_owned()
         }

@@ -45,7 +45,7 @@ impl Offer<'_> {
     /// one update.
     fn decode_changes(&self, decode: &mut Decode<'_>) -> Result<(Vec<ReplicaId>, Sources), Objection> {
         if self.keys.len() > MAX_KEYS {
-            return Err(format!("a change may have {MAX_KEYS} keys").into());
+            return Err(format!("a change can have at most {MAX_KEYS} client keys").into());
         }
         let total = self.bytes().max(1) as u128;
         let mut sources = Sources::new();
@@ -57,7 +57,7 @@ impl Offer<'_> {
             let added = decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
                 .map_err(|error| format!("the change cannot be read: {error}"))?;
             if !added.intersection(&all_added).is_empty() {
-                return Err("two changes of a group add the same dot".into());
+                return Err("invalid batch: two changes add an entry with the same id (dot)".into());
             }
             all_added.union_with(&added);
             sources.push((sha256(&[bytes]), added));
@@ -184,7 +184,7 @@ fn screen_shared<T: Wire>(content: Delta<T>, group: &Delta<T>) -> Result<Option<
     let shared = content.context();
     let all = group.context();
     if shared.iter().any(|(id, seqs)| all.get(id) != Some(seqs)) {
-        return Err("a group uses further dots of content without a key".into());
+        return Err("invalid batch: it adds entries under the replica id of shared initial content".into());
     }
     let removed = content.live().intersection(group.dead());
     if removed.is_empty() {

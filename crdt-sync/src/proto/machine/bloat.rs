@@ -86,8 +86,9 @@ impl Machine {
             && let Some(name) =
                 self.roster.others().find(|name| !self.finished_members(round).contains(*name))
         {
-            obstacles
-                .push(format!("{name:?} does not acknowledge updates, so check its readiness and its link"));
+            obstacles.push(format!(
+                "{name:?} does not acknowledge updates, so check its readiness and its connection"
+            ));
         }
         obstacles
     }

@@ -126,8 +126,11 @@ impl Machine {
         let client = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.validation.as_ref()?)));
         let is_partial = self.state.has_old_fragment();
         let (doc, host) = self.state.doc_and_replica();
-        let ((user, link), doc) =
-            client.zip(doc.client_changes()).ok_or_else(|| retry_later("this server lacks the type"))?;
+        let ((user, link), doc) = client.zip(doc.client_changes()).ok_or_else(|| {
+            retry_later(
+                "this server cannot validate changes, because it has not opened the document with its type",
+            )
+        })?;
         let drift = u64::try_from(self.config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let deferral = link.deferral.as_ref().filter(|(until, _)| now.mono < *until);
         let offer = Offer {
@@ -144,7 +147,9 @@ impl Machine {
         let debts = &mut self.clients.debts;
         let mut entries_read = 0;
         if debts.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_DEBT) {
-            return Err(retry_later("the server has rejected too many large removals of yours"));
+            return Err(retry_later(
+                "rate limit exceeded: the server has rejected too many of your large removals",
+            ));
         }
         let staged = doc.stage_offer(&offer, host, &mut entries_read);
         if staged.is_err() && entries_read > offer.bytes() {

@@ -25,7 +25,7 @@ impl Stored {
             return if is_empty {
                 Ok(CausalContext::default())
             } else {
-                Err(corrupt("records without a state"))
+                Err(corrupt("the store has log records but no snapshot"))
             };
         };
         let mut seen = CausalContext::default();
@@ -37,7 +37,7 @@ impl Stored {
         let mut next = self.records.first().map_or(end, |record| record.index.min(end));
         for record in &self.records {
             if record.index != next {
-                return Err(corrupt("records are missing"));
+                return Err(corrupt("log records are missing"));
             }
             next = next.saturating_add(1);
             match record.group()? {
@@ -45,7 +45,7 @@ impl Stored {
                 None => _ = updates.insert(record.number),
             }
         }
-        if next < end { Err(corrupt("records are missing at the end")) } else { Ok(updates) }
+        if next < end { Err(corrupt("log records are missing at the end")) } else { Ok(updates) }
     }
 }
 

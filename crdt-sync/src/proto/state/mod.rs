@@ -392,6 +392,7 @@ fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<
 /// Returns the error for an edit that exceeds `allowed` bytes by an unknown amount.
 fn entries_too_long(allowed: usize) -> UpdateError {
     let remedy = "split the edit into smaller updates, raise that limit, or use the compact `store_format`";
-    let reason = format!("its entries in full exceed the {allowed} bytes of `max_update_bytes`; {remedy}");
+    let reason =
+        format!("its uncompressed entries exceed the {allowed} bytes of `max_update_bytes`; {remedy}");
     UpdateError::Unencodable { reason }
 }

@@ -73,7 +73,7 @@ impl State {
         let Some(header_bytes) = pieces.next() else {
             // A store gets no record without a snapshot, so records alone mean that data is missing.
             if first_index.is_some() {
-                return Err(corrupt("records without a state"));
+                return Err(corrupt("the store has log records but no snapshot"));
             }
             return Ok(None);
         };
@@ -94,10 +94,10 @@ impl State {
         let log_start = first_index.unwrap_or(head.end);
         // A damaged index near the end of the range would let later positions overflow.
         if log_start > Dot::MAX_SEQ {
-            return Err(corrupt("the index of a record is too large"));
+            return Err(corrupt("the index of a log record is too large"));
         }
         if log_start > head.end && matches!(leading_gap, LeadingGap::Reject) {
-            return Err(corrupt("records are missing after the snapshot"));
+            return Err(corrupt("log records are missing after the snapshot"));
         }
         self.log = Log::starting_at(log_start);
 
@@ -107,7 +107,7 @@ impl State {
 
         // Otherwise new updates would get indices before the snapshot's end, and the next start would not merge them.
         if self.log.end() < head.end {
-            return Err(corrupt("records are missing at the end"));
+            return Err(corrupt("log records are missing at the end"));
         }
 
         self.applied.finish_recovery(&self.log);
@@ -163,7 +163,7 @@ impl State {
         let update = Update { id: record.number, group, bytes, applied_at: now.mono, is_local: false };
 
         if record.index != self.log.end() {
-            return Err(corrupt("records are missing"));
+            return Err(corrupt("log records are missing"));
         }
 
         if record.index >= snapshot_end {
@@ -176,7 +176,7 @@ impl State {
             self.log.push(update);
         } else {
             // The node would send peers an update that it has not applied itself.
-            return Err(corrupt("a record is older than the state and not in it"));
+            return Err(corrupt("a log record predates the snapshot, but is missing from it"));
         }
         debug_assert_eq!(self.log.end(), record.index + 1, "each record takes one position");
         Ok(())

@@ -72,7 +72,7 @@ impl Backup {
         if let Some(unused) =
             prefixes.iter().find(|prefix| !names.iter().any(|name| name.starts_with(**prefix)))
         {
-            let reason = format!("no document begins with {unused:?}");
+            let reason = format!("no document name begins with {unused:?}");
             return Err(StoreFault::Disk { kind: ErrorKind::NotFound, reason });
         }
         Ok(cluster.iter().flat_map(|cluster| names.iter().map(|name| key_of(cluster, name))).collect())

@@ -114,11 +114,13 @@ impl<R: Read> BlockReader<R> {
         let mut header = [0; SIGNATURE.len() + 1];
         reader.read_exact(&mut header)?;
         if !is_backup(&header) {
-            return Err(invalid("it has no signature"));
+            return Err(invalid("the file has no backup header"));
         }
         let version = header[SIGNATURE.len()];
         if version != VERSION {
-            return Err(invalid(format!("its version is {version}, and this program reads {VERSION}")));
+            return Err(invalid(format!(
+                "the backup format version is {version}, but this program reads {VERSION}"
+            )));
         }
         Ok(Self {
             reader,
@@ -146,7 +148,7 @@ impl<R: Read> BlockReader<R> {
         self.offset += length as u64 + OVERHEAD;
         self.has_ended = length == 0;
         if self.has_ended && io::copy(&mut self.reader.by_ref().take(1), &mut io::sink())? > 0 {
-            return Err(invalid(format!("other data follows its end at byte {}", self.offset)));
+            return Err(invalid(format!("unexpected data follows its end at byte {}", self.offset)));
         }
         Ok(())
     }

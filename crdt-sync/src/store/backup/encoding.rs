@@ -49,7 +49,7 @@ pub(in crate::store) fn read<'a>(reader: impl Read + 'a) -> Result<Entries<'a>, 
 
 fn read_error(error: io::Error) -> StoreFault {
     match error.kind() {
-        ErrorKind::UnexpectedEof => StoreFault::BadBackup { reason: "it is cut short".to_owned() },
+        ErrorKind::UnexpectedEof => StoreFault::BadBackup { reason: "the file is cut short".to_owned() },
         ErrorKind::InvalidData => StoreFault::BadBackup { reason: error.to_string() },
         _ => (&error).into(),
     }

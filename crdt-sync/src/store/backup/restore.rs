@@ -68,7 +68,7 @@ fn restore(reader: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
     let mut header = Vec::new();
     reader.take(SIGNATURE.len() as u64).read_to_end(&mut header).map_err(|error| StoreFault::from(&error))?;
     if header.is_empty() {
-        return Err(StoreFault::BadBackup { reason: "it is empty".to_owned() });
+        return Err(StoreFault::BadBackup { reason: "the file is empty".to_owned() });
     }
     let mut reader = header.as_slice().chain(reader);
     create(path, &mut |_, new| match is_backup(&header) {

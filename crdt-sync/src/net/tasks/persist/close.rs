@@ -42,7 +42,10 @@ impl Drop for CloseGuard {
             done.send(())
         });
         if closing.is_err() || wait.recv_timeout(limit).is_err() {
-            tracing::warn!("store does not respond, not closed");
+            tracing::warn!(
+                hint = "check the disk, and end this process before you reopen the store",
+                "store does not respond, not closed"
+            );
         }
     }
 }
@@ -53,7 +56,12 @@ pub(super) fn close(hub: &Hub) {
         if hub.store_handle.is_configured
             && let Err(error) = write_root(hub, store).and_then(|()| write_named(hub, store))
         {
-            tracing::error!(node = %hub.name, %error, "last writes not stored");
+            tracing::error!(
+                node = %hub.name,
+                %error,
+                hint = "the store failed during shutdown; repair the disk, and peers resend the writes that they have",
+                "last writes not stored"
+            );
         }
     });
 }
@@ -100,7 +108,12 @@ fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
     if engine.escrow().needs_id_registration()
         && let Err(error) = inherit(engine, store, (&document.name, document.is_struct), hub.now())
     {
-        tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
+        tracing::warn!(
+            document = document.name,
+            %error,
+            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
+            "replica id not stored, rights of earlier starts not taken over"
+        );
     }
 }
 

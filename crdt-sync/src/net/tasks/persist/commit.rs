@@ -77,7 +77,12 @@ async fn record_incarnation(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<()
         }))
     };
     if let Some(Err(error)) = hub.store_of(&document.name).with(record).await.transpose()? {
-        tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
+        tracing::warn!(
+            document = document.name,
+            %error,
+            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
+            "replica id not stored, rights of earlier starts not taken over"
+        );
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ pub(in crate::net) async fn shrink(hub: &Hub) {
     if hub.tombstones.removed.load(Ordering::Relaxed) > 0
         && let Some(Err(error)) = hub.store_handle.with(|store| store.shrink()).await
     {
-        tracing::warn!(%error, "store not compacted");
+        tracing::warn!(%error, hint = "check the disk; no data is lost", "store not compacted");
     }
 }
 

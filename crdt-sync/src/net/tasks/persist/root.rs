@@ -50,7 +50,10 @@ pub(in crate::net) fn run_store(hub: Arc<Hub>) -> impl Future<Output = ()> {
             // A runtime that ends cancels the blocking task that should close the store.
             closed = write_and_close(&hub) => closed.is_err_and(|error| error.is_cancelled()),
             () = shutdown_deadline(&hub) => {
-                tracing::warn!("store does not respond, not closed");
+                tracing::warn!(
+                    hint = "check the disk, and end this process before you reopen the store",
+                    "store does not respond, not closed"
+                );
                 // The guard would only wait for the same disk again.
                 false
             }
@@ -220,7 +223,11 @@ fn load(engine: &mut Machine, store: &mut dyn Store, has_root: bool, now: Now) -
     let root_name = "";
     let is_struct = false;
     if let Err(error) = inherit(engine, store, (root_name, is_struct), now) {
-        tracing::warn!(%error, "replica id not stored, rights of earlier starts not taken over");
+        tracing::warn!(
+            %error,
+            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
+            "replica id not stored, rights of earlier starts not taken over"
+        );
     }
     Ok(())
 }
