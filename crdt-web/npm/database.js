@@ -30,7 +30,7 @@ export function visit(mode, use) {
     try {
       transaction = connection.transaction(ENTRIES, mode, { durability: "relaxed" });
       transaction.oncomplete = () => resolve();
-      transaction.onabort = () => reject(transaction?.error ?? new Error("the browser has cancelled a transaction"));
+      transaction.onabort = () => reject(transaction?.error ?? new Error("the browser aborted an IndexedDB transaction"));
       use(transaction.objectStore(ENTRIES));
       // Otherwise the browser waits for this page, which may be gone by then. A read must not do this: Chromium would report
       // its end before large values have arrived.

@@ -196,10 +196,10 @@ export class Handle {
   anchor(path, index, side = "after") {
     const { mirror, writer } = this.#context;
     if (side !== "before" && side !== "after") {
-      throw new TypeError('the side of an anchor is "before" or "after"');
+      throw new TypeError('the side of an anchor must be "before" or "after"');
     }
     if (writer.affects(this.#below(path))) {
-      writer.refuseInChange("an anchor in a text that was just edited");
+      writer.refuseInChange("creating an anchor in a text that was just edited");
     }
     const place = locate(mirror.root, this.#below(path));
     const [at, value] = [pathOf(mirror.root, place), place.part ? place.part.data : ""];
@@ -208,7 +208,7 @@ export class Handle {
     }
     const stable = this.document.core.anchor(at, whole(index), side === "before");
     if (index > value.length || (place.part?.kind === "text" && !stable)) {
-      throw new RangeError(`the index ${index} is inside a character, or beyond the text`);
+      throw new RangeError(`the index ${index} splits a surrogate pair, or is beyond the text`);
     }
     // A plain string has no stable places.
     return JSON.stringify([routeOf(place), stable ?? index]);
@@ -275,7 +275,7 @@ const NO_ITEMS = Object.freeze([]);
 /** @param {number} index */
 function whole(index) {
   if (!Number.isInteger(index) || index < 0 || index >= 2 ** 32) {
-    throw new RangeError("an index is a whole number from 0");
+    throw new RangeError("an index must be a non-negative integer");
   }
   return index;
 }
@@ -295,7 +295,7 @@ function withKinds(value, part) {
     return counter(value);
   }
   if (part?.kind === "stock") {
-    throw new Error("a page can only read stock; create and change it over HTTP");
+    throw new Error("a browser client can only read stock (bounded counters); create and change it over HTTP");
   }
   if (typeof value !== "object" || !value) {
     return value;

@@ -44,7 +44,7 @@ export function addresses(url) {
     } catch {
       // The error below has an example.
     }
-    throw new TypeError(`${JSON.stringify(String(text))} is no address such as ws://localhost:8080/replicas/NAME`);
+    throw new TypeError(`${JSON.stringify(String(text))} is not a valid address; use a URL such as ws://localhost:8080/replicas/NAME`);
   });
 }
 

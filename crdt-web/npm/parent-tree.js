@@ -45,7 +45,7 @@ export function moveNode(list, id, parent, index) {
   }
   index ??= siblings.length;
   if (!Number.isInteger(index) || index < 0 || index > siblings.length) {
-    throw new RangeError(`the index among these siblings is a whole number from 0 to ${siblings.length}`);
+    throw new RangeError(`the index among these siblings must be an integer from 0 to ${siblings.length}`);
   }
   const from = node.listIndex;
   const least = siblings[index - 1]?.listIndex ?? from;

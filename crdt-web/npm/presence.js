@@ -78,7 +78,7 @@ export function createPresence() {
   const set = (next) => {
     const text = JSON.stringify(next, onlyJson);
     if (new TextEncoder().encode(text).length > MAX_BYTES) {
-      throw new RangeError(`a presence may have ${MAX_BYTES} bytes as JSON`);
+      throw new RangeError(`presence data must not exceed ${MAX_BYTES} bytes as JSON`);
     }
     if (text !== json) {
       json = text;

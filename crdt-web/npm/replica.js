@@ -137,7 +137,7 @@ export class Replica {
       throw new Error("the document is closed");
     }
     if (this.#state === "deleted") {
-      throw new Error("the document was deleted; `discard` continues with the next one of its name");
+      throw new Error("the document was deleted; call `discard` to drop this copy and reopen the name");
     }
     if (this.#access === "read") {
       throw new Error("this token may only read the document");
@@ -178,10 +178,10 @@ export class Replica {
   /** Gives a local document a server. If the server refuses it, the document stays local. */
   async connect(url, options = {}) {
     if (this.#state !== "local") {
-      throw new Error(this.#isClosed ? "the document is closed" : "the document has a server already");
+      throw new Error(this.#isClosed ? "the document is closed" : "the document has a server already, and cannot be connected again");
     }
     if (options.initial !== undefined || options.kinds !== undefined) {
-      throw new TypeError("`initial` and `kinds` are set when the document is created");
+      throw new TypeError("`initial` and `kinds` can only be set when the document is created");
     }
     this.#begin(url, options);
     this.#tell("connecting");
@@ -307,7 +307,7 @@ export class Replica {
     this.#sender = storage && sender;
     const areas = storage ? [storage, ...storage.others] : [];
     if (this.#login.isBorrowed && !areas.some(hasUnsent)) {
-      throw new Error("another tab has taken or deleted the copy");
+      throw new Error("another tab has taken over or deleted the local copy");
     }
     const isDeleted = storage?.notes.isDeleted;
     if (isDeleted && this.#isLocal) {
@@ -503,7 +503,7 @@ export class Replica {
       this.#closeFor(userChanged());
     } else if (this.#login.isBorrowed && !this.#deletions && hasDeletion(deletions)) {
       // The server would take a copy without a mark for a new document. Only an `open` may ask for that.
-      this.#closeFor(new Error("the copy may be older than a deletion of its name"));
+      this.#closeFor(new Error("the local copy was not sent, because it may predate a deletion of the document"));
     } else if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
     } else if (!this.#core && hidesCopies && this.#storage) {
@@ -605,7 +605,7 @@ export class Replica {
   }
 
   #endDiscards() {
-    this.#rebuild.ends.splice(0).forEach((end) => end(Promise.reject(new Error("the link has ended; call `discard` again"))));
+    this.#rebuild.ends.splice(0).forEach((end) => end(Promise.reject(new Error("the connection was closed; call `discard` again"))));
   }
 
   #disconnect() {

@@ -33,10 +33,10 @@ export class UndoManager {
   constructor(context, options) {
     const { paths = [""], pause = 500, steps = 100, ignoreOrigins = [] } = known(options, OPTIONS);
     if (!Array.isArray(paths) || !(pause >= 0) || !Number.isInteger(steps) || steps < 1) {
-      throw new TypeError("`paths` is an array, `pause` a number from 0, and `steps` a whole number from 1");
+      throw new TypeError("`paths` must be an array, `pause` a non-negative number, and `steps` a positive integer");
     }
     if (!Array.isArray(ignoreOrigins)) {
-      throw new TypeError("`ignoreOrigins` is an array of the origins that `change` gets");
+      throw new TypeError("`ignoreOrigins` must be an array of origins, as passed to `change`");
     }
     this.#ignored = new Set(ignoreOrigins);
     const places = paths.map((path) => Handle.placeOf(Handle.of(context, path)));

@@ -19,7 +19,7 @@ class Marked {
 /** Marks a string as a text that several users can edit at the same time. */
 export function text(value = "") {
   if (typeof value !== "string") {
-    throw new TypeError("a text begins with a string");
+    throw new TypeError("the initial value of a text must be a string");
   }
   return new Marked(value);
 }
@@ -27,7 +27,7 @@ export function text(value = "") {
 /** Marks a number as a counter. */
 export function counter(value = 0) {
   if (!Number.isSafeInteger(value)) {
-    throw new TypeError("a counter takes whole numbers");
+    throw new TypeError("a counter takes only whole numbers");
   }
   return new Marked(value);
 }
@@ -57,7 +57,7 @@ export function written(value, path) {
   const below = (value, step) => {
     if (steps.push(step) > DEEPEST) {
       steps.length = 1;
-      throw refuse("a value that contains itself, or has so many levels");
+      throw refuse("a value that contains itself, or is nested too deeply");
     }
     const copied = copy(value);
     steps.pop();
@@ -79,7 +79,7 @@ export function written(value, path) {
       value = value.valueOf();
     }
     if (typeof value === "string" && HALF.test(value)) {
-      throw refuse("half of a character");
+      throw refuse("an unpaired surrogate");
     }
     if (typeof value === "number" && !Number.isFinite(value)) {
       throw refuse(String(value));
@@ -101,7 +101,7 @@ export function written(value, path) {
     const object = {};
     for (const key of Object.keys(value)) {
       if (HALF.test(key)) {
-        throw refuse("a key with half of a character");
+        throw refuse("a key with an unpaired surrogate");
       }
       if (value[key] !== undefined) {
         put(object, key, below(value[key], key));
@@ -123,7 +123,7 @@ export function characters(inserted, path) {
     throw new TypeError("only a string can be inserted into a text");
   }
   if (HALF.test(inserted)) {
-    throw new TypeError(`${JSON.stringify(path)} cannot hold half of a character`);
+    throw new TypeError(`${JSON.stringify(path)} cannot hold an unpaired surrogate`);
   }
   return inserted;
 }
@@ -167,7 +167,7 @@ export const pointer = (steps) => steps.reduce((all, step) => `${all}/${escape(s
  */
 export function checked(path) {
   if (typeof path !== "string" || (path !== "" && path[0] !== "/") || /~(?![01])|\p{Surrogate}/u.test(path)) {
-    throw new TypeError(`${JSON.stringify(path)} is no path; write a JSON Pointer such as "/tasks/0/title"`);
+    throw new TypeError(`${JSON.stringify(path)} is not a valid path; write a JSON Pointer such as "/tasks/0/title"`);
   }
   return path;
 }
@@ -225,7 +225,7 @@ export const initialOperations = (initial) =>
  */
 export function savedBytes(bytes) {
   if (!ArrayBuffer.isView(bytes) && !(bytes instanceof ArrayBuffer)) {
-    throw new TypeError("a saved document is a Uint8Array or an ArrayBuffer");
+    throw new TypeError("a saved document must be a Uint8Array or an ArrayBuffer");
   }
   return ArrayBuffer.isView(bytes) ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength) : new Uint8Array(bytes);
 }

@@ -218,4 +218,4 @@ export class Writer {
   }
 }
 
-export const NOT_ASYNC = "the function of `change` cannot wait; await your data first, and then call `change`";
+export const NOT_ASYNC = "the callback of `change` must be synchronous; await your data first, and then call `change`";

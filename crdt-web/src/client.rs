@@ -521,8 +521,8 @@ impl fmt::Display for OpenError {
         match self {
             Self::Damaged(error) => error.fmt(f),
             Self::Recover(error) => write!(f, "the local store cannot be read: {error}"),
-            Self::Merge(error) => write!(f, "the data of another tab cannot be added: {error}"),
-            Self::Standstill => f.write_str("the data of another tab cannot be added: no progress"),
+            Self::Merge(error) => write!(f, "cannot merge the data of another tab: {error}"),
+            Self::Standstill => f.write_str("cannot merge the data of another tab: the transfer stalled"),
         }
     }
 }

@@ -379,8 +379,12 @@ where
         welcome["user"] = name.as_str().into();
     }
     if let Some(last_mark) = last_mark {
-        let behind =
-            || Refusal::new(close_code::AGAIN, "this server lacks a deletion of the document so far");
+        let behind = || {
+            Refusal::new(
+                close_code::AGAIN,
+                "this server has not yet received a deletion of the document; try again",
+            )
+        };
         welcome["deletions"] = format_mark(pipe.resume(last_mark).ok_or_else(behind)?).into();
     }
     let until = until.unwrap_or_else(|| Box::pin(pending()));
@@ -393,7 +397,7 @@ fn parse_mark(digits: &str) -> Result<DeletionMark, Refusal> {
     }
     match u128::from_str_radix(digits, 16).map(u128::to_be_bytes) {
         Ok([0, 0, 0, 0, bytes @ ..]) => Ok(DeletionMark::from_bytes(bytes)),
-        _ => Err(Refusal::new(4400, "the field `deletions` must be that of an earlier answer")),
+        _ => Err(Refusal::new(4400, "the field `deletions` must be copied from an earlier response")),
     }
 }
 

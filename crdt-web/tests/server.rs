@@ -119,7 +119,7 @@ async fn a_rejected_client_receives_the_reason() {
     socket.send(Message::Binary(vec![1, 2, 3].into())).await.unwrap();
     let (code, reason) = wait_for_close(&mut socket).await;
     assert!(
-        code == 4409 && reason.starts_with("the link was refused: invalid frame from the peer"),
+        code == 4409 && reason.starts_with("the connection was rejected: invalid frame from the peer"),
         "{reason}"
     );
     assert!(node.status().unwrap().engine.guests.is_empty());
@@ -159,7 +159,10 @@ async fn presence_carries_the_authenticated_user_and_has_a_size_limit() {
     let other = receive_control(&mut alice).await;
     assert_eq!([&other["user"], &other["presence"]], ["bob", "line 7"]);
     send_control(&mut bob, json!({ "presence": "x".repeat(20_000) })).await;
-    assert_eq!(receive_control(&mut bob).await, json!({ "problem": "a presence may have 16384 bytes" }));
+    assert_eq!(
+        receive_control(&mut bob).await,
+        json!({ "problem": "presence data must not exceed 16384 bytes" })
+    );
     drop(bob);
     assert_eq!(
         receive_control(&mut alice).await,
@@ -171,9 +174,9 @@ async fn presence_carries_the_authenticated_user_and_has_a_size_limit() {
 async fn invalid_messages_end_their_channel_or_their_socket() {
     let (_node, address) = start().await;
     for (message, reason) in [
-        (&b""[..], "a message must begin with its channel"),
-        (&[0x80; 9], "a message must begin with its channel"),
-        (b"\x06{}", "this socket has one document"),
+        (&b""[..], "a message must begin with its channel number"),
+        (&[0x80; 9], "a message must begin with its channel number"),
+        (b"\x06{}", "this socket serves only one document; open another socket"),
     ] {
         let mut socket = with_channels(address, "bob").await;
         socket.send(Message::binary(message.to_vec())).await.unwrap();
@@ -185,7 +188,7 @@ async fn invalid_messages_end_their_channel_or_their_socket() {
     }
     assert_eq!(
         receive_control(&mut socket).await,
-        json!({ "close": 4400, "reason": "a message may have 4194304 bytes" })
+        json!({ "close": 4400, "reason": "a message must not exceed 4194304 bytes" })
     );
     assert_eq!(wait_for_close(&mut socket).await.0, 1000);
 }

@@ -40,8 +40,8 @@ const SHORT_CHAIN: usize = 8;
 /// The first group of a slow start has at most this size. It takes less than a second at 100 kbit/s.
 const SMALL_GROUP_BYTES: usize = 8 << 10;
 
-const LACKS_DATA: &str = "the server still lacks data on which a change builds";
-const LOST_DATA: &str = "a part of the change builds on data that the servers have lost or refused";
+const LACKS_DATA: &str = "the server still lacks data on which a change depends";
+const LOST_DATA: &str = "a part of the change depends on data that the servers have lost or refused";
 
 /// The state of a pending change, which the connected host has not accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -254,7 +254,10 @@ impl Offers {
             self.pass.cursor = id;
             if is_from_other_user(item, outbox) {
                 self.pending.insert(id, ChangeState::Deferred);
-                self.waiting = Some(format!("a change waits for the user {:?}, who has made it", item.user));
+                self.waiting = Some(format!(
+                    "a change is deferred until its author, the user {:?}, signs in again",
+                    item.user
+                ));
                 self.pass.must_repeat = true;
                 continue;
             }

@@ -24,7 +24,7 @@ use super::outbox::{ChangeId, Item};
 /// can take 20 seconds to open, and its handshake 10.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
-const LOST: &str = "the servers have lost data that this page had, for example by a restore";
+const LOST: &str = "the servers have lost data that this client had, for example after restoring a backup";
 
 /// The reason why a client needs a new link: see [`Client::wants_rebuild`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -261,5 +261,5 @@ impl JsonReplica {
 }
 
 fn decode_error(error: DecodeError) -> JsError {
-    JsError::new(&format!("the bytes are no saved document: {error}"))
+    JsError::new(&format!("cannot load the saved document: {error}"))
 }

@@ -13,7 +13,8 @@ use super::integers::with_exact_integers;
 use super::tree::{read_id, write_id};
 
 /// A browser client holds no escrow rights (I36), so units that it added to a bounded counter could never be spent.
-const BOUNDED_READ_ONLY: &str = "a page can only read stock; create and change it over HTTP";
+const BOUNDED_READ_ONLY: &str =
+    "a browser client can only read stock (bounded counters); create and change it over HTTP";
 
 /// The reason why an operation has failed.
 pub(super) struct OpError(String);
@@ -54,7 +55,7 @@ impl Operations {
         match serde_json::from_str(operations)? {
             _ if kinds.contains(Kind::Stock) => Err(JsError::new(BOUNDED_READ_ONLY)),
             Value::List(all) => Ok(Self { all, kinds }),
-            _ => Err(JsError::new("operations are an array")),
+            _ => Err(JsError::new("operations must be an array")),
         }
     }
 
@@ -63,7 +64,7 @@ impl Operations {
         doc.use_rules_of_page();
         for operation in &self.all {
             let [Value::String(name), route, arguments @ ..] = items(operation) else {
-                return Err(OpError::new("an operation begins with its name and a path"));
+                return Err(OpError::new("an operation must begin with its name and a path"));
             };
             let removed = || OpError::new("the item of the handle was removed");
             let pointer = resolve_route(doc, route).ok_or_else(removed)?;
@@ -161,7 +162,7 @@ fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -
             Ok(list.move_item(list.index(step)?, to)?)
         }
         ("add", [amount]) => {
-            let amount = integer(amount).ok_or_else(|| OpError::new("a counter takes whole numbers"))?;
+            let amount = integer(amount).ok_or_else(|| OpError::new("a counter takes only whole numbers"))?;
             let counter = doc.at(pointer)?;
             if counter.kind() == Some(Kind::Stock) {
                 Err(OpError::new(BOUNDED_READ_ONLY))
@@ -215,8 +216,9 @@ pub(super) fn splice(
 ) -> Result<(), OpError> {
     let text = target.text()?;
     let index = |units| {
-        text.utf16_to_char(units)
-            .ok_or_else(|| OpError(format!("the index {units} is inside a character, or beyond the text")))
+        text.utf16_to_char(units).ok_or_else(|| {
+            OpError(format!("the index {units} splits a surrogate pair, or is beyond the text"))
+        })
     };
     let from = index(at)?;
     let to = if removed == 0 { from } else { index(at.saturating_add(removed))? };
@@ -231,5 +233,5 @@ fn integer(value: &Value) -> Option<i64> {
 
 fn index(value: &Value) -> Result<usize, OpError> {
     let index = integer(value).and_then(|index| usize::try_from(index).ok());
-    index.ok_or_else(|| OpError::new("an index is a whole number from 0"))
+    index.ok_or_else(|| OpError::new("an index must be a non-negative integer"))
 }

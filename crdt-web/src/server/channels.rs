@@ -242,7 +242,7 @@ impl Channels {
                     continue;
                 }
                 () = &mut idle, if self.tasks.is_empty() => {
-                    return Some(Refusal::new(close_code::NORMAL, "the socket has no document"));
+                    return Some(Refusal::new(close_code::NORMAL, "idle timeout: the socket has no document open"));
                 }
             };
             let message = match message {
@@ -251,7 +251,7 @@ impl Channels {
                 _ => continue,
             };
             let Some((number, kind, body)) = decode(&message) else {
-                return Some(Refusal::new(4400, "a message must begin with its channel"));
+                return Some(Refusal::new(4400, "a message must begin with its channel number"));
             };
             let age = opened_at.elapsed();
             if matches!(kind, Kind::Ack | Kind::Fragment)
@@ -278,16 +278,21 @@ impl Channels {
     async fn dispatch(&mut self, channel: u64, kind: Kind, body: Bytes) -> Result<(), Refusal> {
         if channel > self.last_channel && kind == Kind::Control {
             self.last_channel = channel;
-            let opener =
-                self.opener.as_ref().ok_or_else(|| Refusal::new(4400, "this socket has one document"))?;
+            let opener = self.opener.as_ref().ok_or_else(|| {
+                Refusal::new(4400, "this socket serves only one document; open another socket")
+            })?;
             if self.tasks.len() >= 2 * MAX_CHANNELS {
-                return Err(Refusal::new(4429, "the page does not read its refusals"));
+                return Err(Refusal::new(
+                    4429,
+                    "the client keeps opening documents without reading the rejections",
+                ));
             }
             let greeting = match self.tasks.len() < MAX_CHANNELS {
                 true => parse_greeting(&body),
-                false => {
-                    Err(Refusal::new(4429, format!("a page may have {MAX_CHANNELS} documents of one host")))
-                }
+                false => Err(Refusal::new(
+                    4429,
+                    format!("a browser client can open at most {MAX_CHANNELS} documents per host"),
+                )),
             };
             let opening =
                 greeting.map_or_else(|refusal| Box::pin(ready(Err(refusal))) as PendingLink, &opener.admit);
@@ -300,7 +305,7 @@ impl Channels {
             let permit = self.inbox_budget.clone().acquire_many_owned(bytes).await.ok()?;
             inbox.send(Received { kind, body, permit }).await.ok()
         };
-        let overloaded = |_| Refusal::new(4400, "the page has too many incomplete messages");
+        let overloaded = |_| Refusal::new(4400, "the client has too many incomplete messages");
         timeout(IDLE_TIMEOUT, delivery).await.map(drop).map_err(overloaded)
     }
 

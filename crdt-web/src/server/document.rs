@@ -124,7 +124,7 @@ async fn receive(
             continue;
         }
         if message.len() + body.len() > MAX_MESSAGE {
-            return Err(Some(Refusal::new(4400, format!("a message may have {MAX_MESSAGE} bytes"))));
+            return Err(Some(Refusal::new(4400, format!("a message must not exceed {MAX_MESSAGE} bytes"))));
         }
         message.extend_from_slice(&body);
         match &mut permits {
@@ -147,7 +147,7 @@ fn handle_control(
 ) -> Result<(), Option<Refusal>> {
     let message = if json.len() <= MAX_CONTROL { serde_json::from_slice(json).ok() } else { None };
     let Some(Value::Object(message)) = message else {
-        let text = format!("a control message is a JSON object of at most {MAX_CONTROL} bytes");
+        let text = format!("a control message must be a JSON object of at most {MAX_CONTROL} bytes");
         return Err(Some(Refusal::new(4400, text)));
     };
     if message.contains_key("close") {
@@ -156,7 +156,7 @@ fn handle_control(
     let result = match message.get("presence") {
         Some(Value::String(value)) => presence.set(Some(value)),
         Some(Value::Null) => presence.set(None),
-        Some(_) => return Err(Some(Refusal::new(4400, "a presence is a string or null"))),
+        Some(_) => return Err(Some(Refusal::new(4400, "presence data must be a string or null"))),
         None => Ok(()),
     };
     if let Err(error) = result {

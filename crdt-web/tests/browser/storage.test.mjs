@@ -123,7 +123,7 @@ test("an edit of a subscriber is stored before close returns", async (t) => {
 test("a failed write is reported and repeated, and a cleared database gets the whole document", async (t) => {
   const page = await tab(await visitor(t), "full");
   await failWrites(page, 1e9);
-  await assert.rejects(page.evaluate(`doc.set("/a", 1), doc.saved()`), /cancelled a transaction/);
+  await assert.rejects(page.evaluate(`doc.set("/a", 1), doc.saved()`), /aborted an IndexedDB transaction/);
   assert.deepEqual(await page.evaluate("[doc.status.stored, Boolean(doc.status.error)]"), [false, true]);
   await page.evaluate("failures = 0");
   await page.waitForFunction("doc.status.stored && !doc.status.error");

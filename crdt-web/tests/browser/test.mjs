@@ -110,7 +110,7 @@ test("two first visitors get one board, and a removed task stays removed", async
   const late = await open(url, { ...options, after: answer.headers.get("crdt-session") });
   t.after(() => late.close());
   assert.equal(late.get("/tea"), 5);
-  assert.throws(() => late.add("/tea", 1), /a page can only read stock/);
+  assert.throws(() => late.add("/tea", 1), /a browser client can only read stock/);
 });
 
 test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {

@@ -212,7 +212,7 @@ fn a_client_cannot_change_receipts_bounded_counters_or_host_metadata() {
                 doc.raise_floor(ReplicaId::from_u128(1), 99);
                 Ok(())
             },
-            "notes",
+            "the server's metadata",
         ),
     ];
     for (edit, words) in edits {
@@ -245,7 +245,7 @@ fn new_ids_count_towards_the_quota() {
         }
         world.offer(A, &keys, &change)
     };
-    assert_rejected(offer(0..2000), "1024 keys");
+    assert_rejected(offer(0..2000), "1024 client keys");
     assert!(matches!(offer(0..1000), Answer::Later(reason) if reason.contains("quota is 10000")));
     let taken = (0..100).filter(|key| offer(*key..key + 1) == Answer::Taken).count();
     assert!((20..=39).contains(&taken), "{taken} ids of at least 256 bytes");
@@ -361,7 +361,7 @@ fn a_group_cannot_corrupt_the_shared_conversion_of_a_string() {
     let mut thief = Replica::new(text.entries()[0].0.replica);
     assert_rejected(
         offer(&mut world, forge(&converted, &mut thief, &|doc| doc.set_at("/x", 1))),
-        "further dots",
+        "replica id of shared initial content",
     );
 
     // The merged delta of this group has no entry.

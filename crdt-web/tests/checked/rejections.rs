@@ -252,7 +252,10 @@ fn a_group_cannot_give_a_dot_two_contents() {
         forge(&Doc::new(), &mut Replica::new(key.id()), &|doc| doc.set_at("/x", value)).encode().unwrap()
     });
     let verdict = world.offer_group("mallory", A, &[key], &[&one, &two]);
-    assert_eq!(verdict, Answer::Refused("two changes of a group add the same dot".to_owned()));
+    assert_eq!(
+        verdict,
+        Answer::Refused("invalid batch: two changes add an entry with the same id (dot)".to_owned())
+    );
 }
 
 /// Returns a tab with a text of 4,000 accepted characters, and 2,000 more that the quota defers.

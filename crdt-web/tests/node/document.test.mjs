@@ -58,9 +58,9 @@ test("a value that JSON would change is refused with its path", async () => {
     assert.throws(() => doc.set("/a", { b: [value] }), { name: "TypeError", message: /^"\/a\/b\/0" cannot hold/ });
   }
   assert.throws(() => doc.insert("/list", cycle), /contains itself/);
-  assert.throws(() => doc.splice("/note", 0, 0, "😀"[1]), /"\/note" cannot hold half/);
-  assert.throws(() => doc.set("a", 1), /"a" is no path/);
-  assert.throws(() => doc.remove(), /is no path/);
+  assert.throws(() => doc.splice("/note", 0, 0, "😀"[1]), /"\/note" cannot hold an unpaired surrogate/);
+  assert.throws(() => doc.set("a", 1), /"a" is not a valid path/);
+  assert.throws(() => doc.remove(), /is not a valid path/);
   assert.deepEqual(doc.value, {});
   doc.set("", { date: new Date(0), gone: undefined, ["__proto__"]: { x: 1 }, "a/b~": 0.1 + 0.2 });
   assert.equal(JSON.stringify(doc.value), '{"__proto__":{"x":1},"a/b~":0.30000000000000004,"date":"1970-01-01T00:00:00.000Z"}');
@@ -103,8 +103,8 @@ test("a change is atomic, reads its own edits, and refuses to wait", async () =>
 
   const before = doc.value;
   assert.throws(() => doc.change(() => [doc.set("/note", "x"), doc.remove("/missing")]));
-  assert.throws(() => doc.change(async () => doc.set("/note", "x")), /cannot wait/);
-  assert.throws(() => doc.change(() => Promise.resolve(doc.set("/note", "x"))), /cannot wait/);
+  assert.throws(() => doc.change(async () => doc.set("/note", "x")), /must be synchronous/);
+  assert.throws(() => doc.change(() => Promise.resolve(doc.set("/note", "x"))), /must be synchronous/);
   assert.equal(doc.value, before);
 });
 
@@ -323,7 +323,7 @@ test("saved bytes merge once, and other bytes change nothing", async () => {
   assert.deepEqual(copy.value, before);
   doc.import(copy.save().buffer);
   for (const bad of [new Uint8Array(), Uint8Array.of(9, 9), doc.save().slice(0, -3)]) {
-    assert.throws(() => doc.import(bad), /no saved document/);
+    assert.throws(() => doc.import(bad), /cannot load the saved document/);
   }
   await assert.rejects(load("text"), TypeError);
   assert.deepEqual([doc.value === before, changes], [true, []]);

@@ -57,5 +57,5 @@ test("a loaded copy keeps its removals and its bytes", async () => {
 
 test("a cut copy is refused", async () => {
   const bytes = await saved({ list: records(50) });
-  await assert.rejects(load(bytes.slice(0, -20)), /no saved document/);
+  await assert.rejects(load(bytes.slice(0, -20)), /cannot load the saved document/);
 });

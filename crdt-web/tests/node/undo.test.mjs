@@ -91,7 +91,7 @@ test("an ignored origin makes no step, divides none, and keeps the redo", async 
   assert.deepEqual(undoAll(doc, history), [{ votes: 10 }]);
   vote();
   assert.deepEqual(history.redo() && doc.value, { votes: 22 });
-  assert.throws(() => doc.undoManager({ ignoreOrigins: "bot" }), /is an array/);
+  assert.throws(() => doc.undoManager({ ignoreOrigins: "bot" }), /must be an array/);
 });
 
 for (const path of ["/cards/0", "/cards/1", "/cards", "/byId/a", "/byId/a/title", "/byId/a/votes", "/cards/1/tags/1"]) {
