@@ -66,7 +66,7 @@ pub async fn connect(uri: &Uri, authorities: &Path, option: &str) -> Result<Send
     let name = ServerName::try_from(host.to_owned()).map_err(error_text)?;
     let roots = roots(authorities, option)?;
     if roots.is_empty() {
-        return Err(format!("{option} {} has no certificate in the format PEM", authorities.display()));
+        return Err(format!("{option} {} has no certificate in PEM format", authorities.display()));
     }
     let connector = TlsConnector::from(Arc::new(config(roots)?));
     handshake(connector.connect(name, stream).await.map_err(error_text)?).await
@@ -98,9 +98,7 @@ pub fn system_roots() -> Result<RootCertStore, String> {
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
         let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
-        return Err(format!(
-            "the system has no certificates of authorities{cause}; install them, or set SSL_CERT_FILE"
-        ));
+        return Err(format!("the system has no CA certificates{cause}; install them, or set SSL_CERT_FILE"));
     }
     Ok(roots)
 }

@@ -110,12 +110,13 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
         Task::Status => status::show(settings),
         Task::Admin { command, .. } if command == "retire" && !settings.is_gone_for_good => {
             return Err(Failure::Usage(
-                "retire cannot be undone; add --gone-for-good if the host never starts again",
+                "retire cannot be undone; add --gone-for-good if the host will never run again",
             ));
         }
         Task::Admin { command, .. } if command == "reclaim" && !settings.is_gone_for_good => {
             return Err(Failure::Usage(
-                "reclaim sells units again whose sale only the lost store had; add --gone-for-good if that store never starts again",
+                "reclaim can oversell, because sales that only the lost store recorded are forgotten; add \
+                 --gone-for-good if that store will never run again",
             ));
         }
         Task::Admin { command, argument } => remote::command(settings, &command, argument.as_deref()),

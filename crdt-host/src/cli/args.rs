@@ -99,8 +99,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     }
     let has_data = is_given("data") || env_var("CRDT_HOST_DATA").is_some();
     if matches!(invocation.task, Task::Backup { .. }) && !has_data {
-        let text =
-            "this copies the store in crdt-data; name it with --data DIR, or a running host with --url URL";
+        let text = "backing up the default directory crdt-data; choose a directory with --data DIR, or a running host with \
+             --url URL";
         invocation.warnings.push(text.to_owned());
     }
     if matches!(invocation.task, Task::Serve) {
@@ -142,7 +142,7 @@ impl Invocation {
             // Kubernetes sets these for a service with the name of the program.
             let is_foreign = rest.starts_with("PORT") || rest.starts_with("SERVICE_");
             if !is_foreign && options::all().all(|option| option.env_name() != name) {
-                self.warnings.push(format!("no option has the variable {name}"));
+                self.warnings.push(format!("unknown environment variable {name}"));
             }
         }
         Ok(())

@@ -28,10 +28,10 @@ pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
 /// unresponsive members.
 pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>, String> {
     if to.symlink_metadata().is_ok() {
-        return Err(format!("{} exists; a backup overwrites no file", to.display()));
+        return Err(format!("{} exists already; choose a new file name for the backup", to.display()));
     }
     let part = PartFile::create(to).map_err(|error| format!("cannot write {}: {error}", to.display()))?;
-    let failed = |error| format!("there is no backup: {error}");
+    let failed = |error| format!("no backup was made: {error}");
     let unresponsive = block_on(receive(settings, &part.file)).map_err(failed)?;
     let content = verify(&part.path).map_err(failed)?;
     part.finish().map_err(error_text).map_err(failed)?;
@@ -57,7 +57,7 @@ async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>,
     while let Some(part) =
         timeout(remote::IDLE_TIMEOUT, chunks.next()).await.map_err(|_| "the host stopped sending")?
     {
-        let part = part.map_err(|error| format!("the transfer broke off: {error}"))?;
+        let part = part.map_err(|error| format!("the transfer was interrupted: {error}"))?;
         file.write_all(&part).map_err(error_text)?;
         received_bytes += part.len() as u64;
         if let Some(progress) = &mut progress {
@@ -96,7 +96,7 @@ pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     let store = existing_store(settings)?;
     let sizes = RedbStore::compact_file(&store).map_err(|error| explain(&error, "stop it first"))?;
     crdt_host::remove_query_copy(&store)
-        .map_err(|error| format!("cannot remove the copy for queries: {error}"))?;
+        .map_err(|error| format!("cannot remove the query database: {error}"))?;
     print(&format!(
         "{}: {} before, {} now\n",
         store.display(),
@@ -133,10 +133,14 @@ fn existing_store(settings: &Settings) -> Result<PathBuf, String> {
     if store.exists() {
         Ok(store)
     } else {
-        Err(format!("there is no {}; --data names the directory of the host", store.display()))
+        Err(format!("there is no {}; set --data to the host's data directory", store.display()))
     }
 }
 
 fn explain(error: &StoreError, if_running: &str) -> String {
-    if error.fault == StoreFault::InUse { format!("the host runs; {if_running}") } else { error.to_string() }
+    if error.fault == StoreFault::InUse {
+        format!("the host is running; {if_running}")
+    } else {
+        error.to_string()
+    }
 }

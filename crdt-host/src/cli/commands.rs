@@ -29,8 +29,11 @@ pub(crate) enum Kind {
 }
 
 /// The program without a command.
-pub(crate) const HOST: Command = Command::new(Kind::Host, &[], "[OPTION]...", "run a host; without options it runs alone")
-    .details("SIGTERM and Ctrl-C stop a host in order. SIGHUP makes it read its tokens, keys, rules, placement and certificates again.\n");
+pub(crate) const HOST: Command =
+    Command::new(Kind::Host, &[], "[OPTION]...", "run a host; without options it runs alone").details(
+        "SIGTERM and Ctrl-C shut a host down gracefully. SIGHUP reloads its tokens, keys, rules, \
+        placement and certificates.\n",
+    );
 
 /// The commands with a name, in the order of the help.
 pub(crate) const ALL: &[Command] = &[
@@ -38,25 +41,25 @@ pub(crate) const ALL: &[Command] = &[
         Kind::Host,
         &["doctor", "check"],
         "[OPTION]...",
-        "check the options of a host before its start",
+        "check a host's configuration before you start it",
     ),
-    Command::new(Kind::Setup, &["secret"], "", "print a new secret for the hosts of a cluster"),
+    Command::new(Kind::Setup, &["secret"], "", "generate a shared secret for the hosts of a cluster"),
     Command::new(
         Kind::Setup,
         &["certs"],
         "--dir DIR NAME...",
-        "make certificates for the hosts of a cluster",
+        "create certificates for the hosts of a cluster",
     )
-    .details("Copy ca.pem, NAME.pem and NAME.key to each host. --dir is another name of --certs.\n")
+    .details("Copy ca.pem, NAME.pem and NAME.key to each host. --dir is an alias of --certs.\n")
     .options(&["certs", "cluster", "renew"]),
     Command::new(Kind::Setup, &["token"], "--tokens FILE NAME RIGHT...", "add a user, and print the token")
         .details(TOKEN_HELP)
         .options(&["tokens"]),
     Command::new(Kind::Stopped, &["backup"], "FILE", "copy all documents to a new file"),
-    Command::new(Kind::Stopped, &["restore"], "FILE", "fill an empty data directory from a backup")
+    Command::new(Kind::Stopped, &["restore"], "FILE", "restore a backup into an empty data directory")
         .details(RESTORE_HELP)
         .options(&["as-new"]),
-    Command::new(Kind::Stopped, &["compact"], "", "give unused space of the store back"),
+    Command::new(Kind::Stopped, &["compact"], "", "shrink the store file by releasing unused space"),
     Command::new(
         Kind::Running,
         &["status"],
@@ -71,7 +74,7 @@ pub(crate) const ALL: &[Command] = &[
     )
     .details(BACKUP_HELP)
     .options(&["force"]),
-    Command::new(Kind::Running, &["recover"], "FILE PATTERN...", "bring single documents back from a backup")
+    Command::new(Kind::Running, &["recover"], "FILE PATTERN...", "restore selected documents from a backup")
         .details(RECOVER_HELP)
         .options(&["write", "kinds", "prefix"]),
     Command::new(Kind::Running, &["export"], "", "print the documents as JSON Lines")
@@ -84,47 +87,52 @@ pub(crate) const ALL: &[Command] = &[
         Kind::Running,
         &["mirror"],
         "--database URL",
-        "keep a table in PostgreSQL equal to the documents",
+        "continuously copy the documents to a PostgreSQL table",
     )
     .options(&["database", "database-ca", "database-password-file", "table", "prefix", "log-format"]),
     Command::new(
         Kind::Running,
         &["retire"],
         "--gone-for-good NAME",
-        "make all hosts refuse a member forever",
+        "remove a member from the cluster permanently",
     )
     .options(&["gone-for-good"]),
     Command::new(
         Kind::Running,
         &["reclaim"],
         "--gone-for-good",
-        "make the stock of a lost store sellable again",
+        "recover the bounded counter units (stock) that a lost store held",
     )
     .options(&["gone-for-good"]),
     Command::new(
         Kind::Running,
         &["revoke", "reinstate"],
         "NAME",
-        "make this host refuse a member, or accept it again",
+        "block a member on this host, or unblock it",
     ),
     Command::new(
         Kind::Running,
         &["add-peer", "remove-peer"],
         "HOST:PORT",
-        "dial a peer, or stop that, until the next start",
+        "add or remove a peer address, until the next restart",
     ),
-    Command::new(Kind::Running, &["cut"], "[NAME]", "block all links for a drill, or those to one member"),
-    Command::new(Kind::Running, &["heal"], "", "end all cuts"),
+    Command::new(
+        Kind::Running,
+        &["cut"],
+        "[NAME]",
+        "simulate a network partition from all members, or from one",
+    ),
+    Command::new(Kind::Running, &["heal"], "", "end all partitions that `cut` created"),
 ];
 
 const RESTORE_HELP: &str = "\
-`restore --as-new [PREFIX...] FILE` is for a backup that peers refuse: it is too old, or from a retired member. It takes
+`restore --as-new [PREFIX...] FILE` is for a backup that peers reject: it is too old, or from a retired member. It takes
 all documents, or those with one of the prefixes. Documents that were deleted after the backup can return.
 ";
 
 const RECOVER_HELP: &str = "\
 A PATTERN is a name, or a prefix such as 'orders/*'. The command lists the missing and the different documents, and
-changes them only with --write. A stock keeps its present number, and a deleted one returns with 0.
+changes them only with --write. A stock (bounded counter) keeps its current value, or is 0 if it was deleted.
 --kinds names the id field of list items with stock, such as {\"/items\": {\"id\": \"sku\"}}.
 --prefix goes before each name, as in an import, so the documents return under a new name.
 ";
@@ -132,23 +140,23 @@ changes them only with --write. A stock keeps its present number, and a deleted 
 const IMPORT_HELP: &str = "\
 FILE is an export, JSON Lines, a JSON array, GeoJSON, CSV, or the JSON of mongoexport, CouchDB or phpMyAdmin. - is the
 standard input. The output of `mysql --batch` needs --format mysql, and the text of COPY --format postgresql.
-The name of a document is --prefix and the id of its record. Existing documents stay, so a repeat continues an import.
+The name of a document is --prefix and the id of its record. Existing documents stay, so a rerun resumes an import.
 ";
 
 const BACKUP_HELP: &str = "\
 Without --url or its variable, the command copies the store in --data, whatever --http says.
-A running host gives no backup while it lacks the documents of its peers, or while its store fails. If only a member
+A running host refuses a backup while it lacks the documents of its peers, or while its store fails. If only a member
 does not answer, the command writes the file, names the member, and exits with 3.
 ";
 
 const EXPORT_HELP: &str = "\
-The output has all changes that the linked hosts had at the start. If a member does not answer, the command writes the
+The output has all changes that the connected hosts had at the start. If a member does not answer, the command writes the
 output, names the member, and exits with 3.
 ";
 
 const TOKEN_HELP: &str = "\
-A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
-and so does START alone. exact:NAME matches one name.
+A RIGHT is a permission: PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that
+begin with START, and so does START alone. exact:NAME matches one name.
 The right `operator` permits status and metrics, and `admin` also the other commands.
 {user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-* and the default of --max-rate.
 role:NAME is for --rules.
@@ -259,7 +267,7 @@ pub(crate) fn parse_task(words: &[String], has_url: bool) -> Result<Task, String
         ("compact", []) => Task::Compact,
         ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
         ("token", [name, ..]) if ["=read", "=write", "=none"].iter().any(|right| name.ends_with(right)) => {
-            return Err(format!("token needs the name of a user before the right {name:?}"));
+            return Err(format!("token needs a user name before the permission {name:?}"));
         }
         ("token", [name, rights @ ..]) if !rights.is_empty() => {
             Task::Token { name: name.clone(), rights: rights.to_vec() }
@@ -277,7 +285,7 @@ pub(crate) fn parse_task(words: &[String], has_url: bool) -> Result<Task, String
             return Err(format!("{command} needs the name of a host"));
         }
         ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
-        ("token", _) => return Err("token needs a name and a right".to_owned()),
+        ("token", _) => return Err("token needs a user name and a permission, such as '*=read'".to_owned()),
         ("backup" | "restore" | "import", _) => return Err(format!("{command} needs one file")),
         ("doctor" | "check" | "secret" | "status" | "compact" | "heal" | "reclaim", [word, ..]) => {
             return Err(format!("unexpected argument {word:?}"));

@@ -53,7 +53,9 @@ fn run_checks(settings: &Settings) -> Vec<Check> {
         check("certificate", || check_certificate(settings)),
         check("users", || settings.users().map(|users| describe_users(&users, settings.has_jwt()))),
         check("https", || {
-            settings.tls().map(|tls| if tls.is_some() { "the files fit" } else { "off" }.to_owned())
+            settings
+                .tls()
+                .map(|tls| if tls.is_some() { "the certificate and key match" } else { "off" }.to_owned())
         }),
         check("options", || check_options(settings)),
         check("data", || check_data_dir(settings)),
@@ -75,7 +77,7 @@ fn run_checks(settings: &Settings) -> Vec<Check> {
     }
     if let Some(pages) = &settings.pages {
         let file = pages.join("index.html");
-        let found = file.metadata().map(|_| format!("{} is there", file.display()));
+        let found = file.metadata().map(|_| format!("{} exists", file.display()));
         let found = found.map_err(|error| format!("{}: {error}", file.display()));
         checks.push(check("pages", || settings.check_pages().and(found)));
     }
@@ -91,13 +93,11 @@ fn check(topic: &'static str, task: impl FnOnce() -> Result<String, String>) -> 
 fn describe_users(users: &Users, has_jwt: bool) -> String {
     match users {
         Users::Local(_) => "without tokens, only programs on this machine may connect".to_owned(),
-        Users::File { path, .. } if path.as_os_str().is_empty() => {
-            "every request needs a signed token".to_owned()
-        }
+        Users::File { path, .. } if path.as_os_str().is_empty() => "every request needs a JWT".to_owned(),
         Users::File { path, .. } if has_jwt => {
-            format!("every request needs a signed token, or one of {}", path.display())
+            format!("every request needs a JWT, or a token from {}", path.display())
         }
-        Users::File { path, .. } => format!("every request needs a token of {}", path.display()),
+        Users::File { path, .. } => format!("every request needs a token from {}", path.display()),
     }
 }
 
@@ -108,17 +108,17 @@ fn check_jwt(settings: &Settings) -> Result<String, String> {
 
 fn check_certificate(settings: &Settings) -> Result<String, String> {
     if settings.lacks_certificate() {
-        return Ok("the first start makes one".to_owned());
+        return Ok("will be created at the first start".to_owned());
     }
     let identity = settings.identity()?;
     let Some(expiry) = identity.ends() else { return Ok("valid".to_owned()) };
     let remaining =
-        expiry.duration_since(SystemTime::now()).map_err(|_| "the certificate has ended".to_owned())?;
+        expiry.duration_since(SystemTime::now()).map_err(|_| "the certificate has expired".to_owned())?;
     let days = remaining.as_secs() / (24 * 60 * 60);
     if remaining > MIN_VALIDITY {
         Ok(format!("valid for {days} days"))
     } else {
-        Err(format!("ends in {days} days"))
+        Err(format!("expires in {days} days"))
     }
 }
 
@@ -128,7 +128,7 @@ fn check_data_dir(settings: &Settings) -> Result<String, String> {
     let file = settings.store_file();
     if !file.exists() {
         check_writable(&settings.data)?;
-        return Ok(format!("{} will be made", file.display()));
+        return Ok(format!("{} will be created", file.display()));
     }
     Ok(format!("{} has {}", file.display(), backup::verify(&file)?))
 }
@@ -137,7 +137,7 @@ fn check_data_dir(settings: &Settings) -> Result<String, String> {
 fn check_writable(folder: &Path) -> Result<(), String> {
     let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
-        return Err(format!("{} is no folder; choose another --data", existing.display()));
+        return Err(format!("{} is not a directory; choose another --data", existing.display()));
     }
     #[cfg(unix)]
     if let Err(error) = rustix::fs::access(existing, rustix::fs::Access::WRITE_OK) {
@@ -159,9 +159,7 @@ fn check_options(settings: &Settings) -> Result<String, String> {
         || Ca::generate(settings.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER))?.issue(&settings.name);
     let identity = settings.identity().or_else(|_| fallback()).map_err(error_text)?;
     let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());
-    block_on(async {
-        builder.start().await.map(|_| "a host can start with them".to_owned()).map_err(error_text)
-    })
+    block_on(async { builder.start().await.map(|_| "the options are valid".to_owned()).map_err(error_text) })
 }
 
 fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
@@ -174,7 +172,7 @@ fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     let listen = settings.listen.ip();
     match addresses.iter().find(|address| is_responding(listen, **address)) {
         Some(address) => Ok(format!("{peer} answers at {address}")),
-        None if addresses.is_empty() => Err(format!("{peer} has no address")),
+        None if addresses.is_empty() => Err(format!("{peer} has no address; check the name and DNS")),
         None if addresses.iter().all(|address| is_unroutable(listen, *address)) => Err(format!(
             "a host that listens on {listen} cannot reach {peer}; use --listen with [::], or for IPv4 with 0.0.0.0"
         )),

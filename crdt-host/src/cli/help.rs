@@ -6,12 +6,13 @@ use super::commands::{self, Command, Kind};
 use super::options::{self, Opt};
 
 const TITLE: &str =
-    "crdt-host: holds JSON documents, keeps them equal on all hosts, and serves them over HTTP\n";
+    "crdt-host: stores JSON documents, replicates them between hosts, and serves them over HTTP\n";
 
 const FOOTER: &str = "
 Each option has an environment variable: CRDT_HOST_MAX_RATE for --max-rate. The command line wins. An option with `...`
 can be repeated, and its variable takes a list with commas. The variable of a flag is true or false.
-The exit code is 2 for an unknown command or option, or an invalid number, and 1 for all other failures.
+The exit code is 2 for an unknown command or option, or an invalid number. It is 3 if `backup` or `export` wrote its
+output although a member did not respond, and 1 for all other failures.
 ";
 
 /// Returns the help of a command, or that of the program.

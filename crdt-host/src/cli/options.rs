@@ -61,24 +61,24 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         "Data and HTTP",
         options! {
             "data" "DIR", data = path, "the directory for documents; default crdt-data";
-            #[rare] "store-format" "FORMAT", config.store_format = store_format, "compact, or old for a way back to 0.1.1; default compact";
-            "http" "ADDRESS", http = address, "where to serve HTTP; default 127.0.0.1:8080. Others than loopback need --tokens";
-            "pages" "DIR", pages = path, "a folder with a web site. The host serves it to everybody who can connect";
-            "tokens" "FILE", tokens = path, "the users; every request then needs a token";
-            "rules" "FILE", rules = path, "the kinds, types, writable paths and sizes of documents; other changes are refused";
-            "guests" "open|checked", guests = guests, "whether each change of a page is checked; default checked with --rules or JWT";
-            "yjs" "PATTERN...", yjs += text, "these names are documents for y-websocket and Hocuspocus, such as pages/*";
-            #[rare] "yjs-keep-removed" "PATTERN...", yjs_keep_removed += text, "these Yjs documents keep removed content, for snapshots";
-            "tls-cert" "FILE", tls_cert = path, "the certificate for HTTPS, with its intermediate authorities";
-            "tls-key" "FILE", tls_key = path, "the key of this certificate";
-            "origin" "URL...", origins += origin, "a web site whose pages may send requests, or * for all if there are tokens";
-            "trust-proxy" "", trusts_proxy = flag, "without tokens, give all rights to requests from a proxy that checks users";
-            "commit" "now|gathered", commit = commit, "store a change before the answer, or later with others; default now";
-            #[rare] "commit-interval" "SECONDS", commit_interval = seconds, "the longest wait for a gathered commit; default 2";
-            #[rare] "keep-tombstones" "SECONDS", net.keep_tombstones = period, "how long a deletion is remembered; default 2592000, 30 days";
-            "log-format" "text|json", logs_json = is_json, "the form of log lines; default text. RUST_LOG sets the level";
-            #[rare] "stop-notice" "SECONDS", stop_notice = seconds, "how long /ready gives 503 before the port closes; default 1";
-            #[rare] "stop-timeout" "SECONDS", net.drain_timeout = seconds, "the time to hand all documents to a peer; default 5";
+            #[rare] "store-format" "FORMAT", config.store_format = store_format, "the store format: compact, or old to allow a downgrade to 0.1.1; default compact";
+            "http" "ADDRESS", http = address, "the HTTP address; default 127.0.0.1:8080. A non-loopback address needs --tokens";
+            "pages" "DIR", pages = path, "a directory of static files to serve, without authentication";
+            "tokens" "FILE", tokens = path, "the file of users and access tokens; every request then needs a token";
+            "rules" "FILE", rules = path, "validation rules for documents: merge kinds, schemas, writable paths and sizes";
+            "guests" "open|checked", guests = guests, "checked validates each change from a browser; default checked with --rules or JWT";
+            "yjs" "PATTERN...", yjs += text, "serve matching names, such as pages/*, as Yjs documents (y-websocket, Hocuspocus)";
+            #[rare] "yjs-keep-removed" "PATTERN...", yjs_keep_removed += text, "keep deleted content in matching Yjs documents, for snapshots";
+            "tls-cert" "FILE", tls_cert = path, "the certificate chain for HTTPS";
+            "tls-key" "FILE", tls_key = path, "the private key for --tls-cert";
+            "origin" "URL...", origins += origin, "an allowed browser origin (CORS); * allows all, and needs tokens";
+            "trust-proxy" "", trusts_proxy = flag, "without tokens, give full access to requests from an authenticating reverse proxy";
+            "commit" "now|gathered", commit = commit, "write to disk before responding (now), or later in a batch (gathered); default now";
+            #[rare] "commit-interval" "SECONDS", commit_interval = seconds, "the maximum delay of a disk write with --commit gathered; default 2";
+            #[rare] "keep-tombstones" "SECONDS", net.keep_tombstones = period, "how long to keep the tombstone of a deleted document; default 2592000 (30 days)";
+            "log-format" "text|json", logs_json = is_json, "the log format; default text. RUST_LOG sets the level";
+            #[rare] "stop-notice" "SECONDS", stop_notice = seconds, "at shutdown, how long /ready returns 503 before the port closes; default 1";
+            #[rare] "stop-timeout" "SECONDS", net.drain_timeout = seconds, "at shutdown, the time limit for replicating all documents to a peer; default 5";
         },
     ),
     (
@@ -118,71 +118,71 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
     (
         "Limits for clients",
         options! {
-            "max-request" "BYTES", limits.request_bytes = positive, "the largest request; default 1048576";
-            "max-rate" "NUMBER", rate = rate, "requests per second and user; default 200, and no limit for `unlimited` and `admin`";
-            "max-connections" "NUMBER", limits.connections = connection_limit, "connections, with event streams and pages; default 2048";
-            "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
-            #[rare] "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
-            "max-documents" "NUMBER", documents = positive, "documents with a value; default 500000";
-            #[rare] "keep-keys" "SECONDS", keep_keys = positive, "a document keeps an idempotency key for this time; default 600";
-            #[rare] "guest-quota" "BYTES", guest_quota = positive, "data from the checked pages of a user in one document; default 16777216";
-            #[rare] "max-yjs-bytes" "BYTES", max_yjs_bytes = positive, "one Yjs document; default 8388608, at most half of --max-update-bytes";
-            "max-user-documents" "NUMBER", user_limits.documents = count, "documents that a user creates; default with JWT 1000, or a tenth of --max-documents";
-            "max-user-bytes" "BYTES", user_limits.bytes = count, "data of a user in all documents; default with JWT 104857600";
-            "max-user-sockets" "NUMBER", user_limits.sockets = count, "event streams and pages of a user; default with JWT a tenth of all";
-            "max-user-changes" "NUMBER", user_limits.changes = rate, "changes per second and user; default with JWT 100";
+            "max-request" "BYTES", limits.request_bytes = positive, "maximum size of a request body; default 1048576";
+            "max-rate" "NUMBER", rate = rate, "maximum requests per second per user; default 200, or none for `unlimited` and `admin`";
+            "max-connections" "NUMBER", limits.connections = connection_limit, "maximum HTTP connections, including event streams and browser clients; default 2048";
+            "max-followers" "NUMBER", limits.followers = count, "maximum event streams and browser clients; default 1024";
+            #[rare] "max-guests" "NUMBER", config.max_guests = count, "maximum browser clients per document; default 1024";
+            "max-documents" "NUMBER", documents = positive, "maximum number of non-empty documents; default 500000";
+            #[rare] "keep-keys" "SECONDS", keep_keys = positive, "how long to remember an idempotency key; default 600";
+            #[rare] "guest-quota" "BYTES", guest_quota = positive, "maximum data per user and document from validated browser clients; default 16777216";
+            #[rare] "max-yjs-bytes" "BYTES", max_yjs_bytes = positive, "maximum size of a Yjs document; default 8388608, at most half of --max-update-bytes";
+            "max-user-documents" "NUMBER", user_limits.documents = count, "maximum documents created per user; default with JWT 1000, or a tenth of --max-documents";
+            "max-user-bytes" "BYTES", user_limits.bytes = count, "maximum data per user in all documents; default with JWT 104857600";
+            "max-user-sockets" "NUMBER", user_limits.sockets = count, "maximum event streams and browser clients per user; default with JWT a tenth of all";
+            "max-user-changes" "NUMBER", user_limits.changes = rate, "maximum changes per second per user; default with JWT 100";
         },
     ),
     (
         "Limits for replication (logs write these names with `_`)",
         options! {
-            #[rare] "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 16777216, or 8 times --max-request";
-            #[rare] "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 1 MiB more than a change";
-            #[rare] "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 4 changes";
-            #[rare] "max-pending-bytes" "BYTES", config.max_pending_bytes = count, "memory for one arriving document; default 2147483648";
-            #[rare] "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
-            #[rare] "max-members" "NUMBER", config.max_members = count, "members, besides 250000 former ones; default 10000";
-            #[rare] "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";
-            #[rare] "max-runs" "NUMBER", config.max_runs = count, "expected runs of update ids, at least --max-replicas; default 32768";
-            #[rare] "max-donor-walks" "NUMBER", config.max_donor_walks = count, "outgoing state transfers of a document; default 4";
-            #[rare] "max-chatter" "NUMBER", config.max_chatter = rate, "frames per second and peer without new data; default 20000";
-            #[rare] "max-drift" "SECONDS", config.max_drift = seconds, "how far a timestamp may be ahead; default 60";
-            #[rare] "log-bytes" "BYTES", config.log_bytes = count, "recent updates in memory; default 67108864";
-            #[rare] "pinned-bytes" "BYTES", config.pinned_bytes = count, "further updates during a state transfer; default 67108864";
-            #[rare] "awake-bytes" "BYTES", net.awake_bytes = count, "memory for loaded documents; default 1073741824";
-            #[rare] "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
-            #[rare] "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
-            #[rare] "congestion" "NAME", net.congestion = congestion, "cubic, or bbr for long links that lose packets; default cubic";
-            #[rare] "no-link-compression" "", net.compression = negated_flag, "send and accept no compressed frames on links to other hosts";
-            #[rare] "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
-            #[rare] "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
-            #[rare] "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";
+            #[rare] "max-update-bytes" "BYTES", config.max_update_bytes = count, "maximum size of one encoded update; default 16777216, or 8 times --max-request if larger";
+            #[rare] "max-frame" "BYTES", config.max_frame = count, "maximum size of a message between hosts; default 1 MiB more than --max-update-bytes";
+            #[rare] "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "maximum total size of one key's concurrent values; default 4 times --max-update-bytes";
+            #[rare] "max-pending-bytes" "BYTES", config.max_pending_bytes = count, "maximum memory for receiving one document from a peer; default 2147483648";
+            #[rare] "max-peers" "NUMBER", config.max_peers = count, "maximum peer connections; default 128";
+            #[rare] "max-members" "NUMBER", config.max_members = count, "maximum members whose addresses are kept, besides 250000 former ones; default 10000";
+            #[rare] "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids (writers) per document; the host warns at 80 %; default 16384";
+            #[rare] "max-runs" "NUMBER", config.max_runs = count, "expected ranges of update ids per version vector, at least --max-replicas; default 32768";
+            #[rare] "max-donor-walks" "NUMBER", config.max_donor_walks = count, "maximum concurrent outgoing state transfers per document; default 4";
+            #[rare] "max-chatter" "NUMBER", config.max_chatter = rate, "maximum messages without new data, such as acks, per second per peer; default 20000";
+            #[rare] "max-drift" "SECONDS", config.max_drift = seconds, "warn if a timestamp is further ahead of the local clock than this; default 60";
+            #[rare] "log-bytes" "BYTES", config.log_bytes = count, "memory for the log of recent updates, from which peers catch up; default 67108864";
+            #[rare] "pinned-bytes" "BYTES", config.pinned_bytes = count, "how far the log may exceed --log-bytes during a state transfer; default 67108864";
+            #[rare] "awake-bytes" "BYTES", net.awake_bytes = count, "the memory budget for loaded documents; default 1073741824";
+            #[rare] "rest-after" "SECONDS", net.rest_after = seconds, "evict an idle document from memory after this time; default 30";
+            #[rare] "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "maximum concurrent peer handshakes per IP address; default 16";
+            #[rare] "congestion" "NAME", net.congestion = congestion, "congestion control: cubic, or bbr for lossy long-distance links; default cubic";
+            #[rare] "no-link-compression" "", net.compression = negated_flag, "disable compression between this host and its peers";
+            #[rare] "idle-timeout" "SECONDS", net.idle_timeout = seconds, "close a peer connection after this time without traffic; default 10";
+            #[rare] "keep-alive" "SECONDS", net.keep_alive = seconds, "the interval of keep-alive packets, at most half of --idle-timeout; default 5";
+            #[rare] "missed-after" "SECONDS", config.missed_after = seconds, "report a disconnected member as unreachable after this time; default 10";
         },
     ),
 ];
 
 /// The options that apply only to subcommands.
 pub(crate) const COMMANDS: &[Opt] = options! {
-    "url" "URL", url = text, "the running host; default the address of --http";
-    "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default those of the system";
-    "token" "TOKEN", token = text, "the token for the running host. Prefer the variable, because `ps` shows options";
-    "token-file" "FILE", token_file = path, "a file with this token";
-    "database" "URL", mirror.database = text, "a URL or key=value pairs as for psql, without a password";
+    "url" "URL", url = text, "the URL of the running host; default the address of --http";
+    "url-ca" "FILE", url_ca = path, "the CA certificates for an https URL; default the system's";
+    "token" "TOKEN", token = text, "the access token. Prefer CRDT_HOST_TOKEN, because `ps` shows options";
+    "token-file" "FILE", token_file = path, "a file that contains the access token";
+    "database" "URL", mirror.database = text, "the PostgreSQL connection: a URL or key=value pairs as for psql, without a password";
     "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD or ~/.pgpass";
-    "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default sslrootcert, or the system's";
-    "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
-    "prefix" "START", prefix = text, "the beginning of the names of the documents";
+    "database-ca" "FILE", mirror.authorities = path, "the CA certificates for the database; default sslrootcert, or the system's";
+    "table" "NAME", mirror.table = text, "the target table, as TABLE or SCHEMA.TABLE; default documents";
+    "prefix" "START", prefix = text, "the prefix of the document names";
     "plain" "", transfer.is_plain = flag, "print only the values, each with its name as _id, for other databases";
-    "id" "FIELD", transfer.id = text, "the field that names a record, or several with commas, or # to number the records; default _id or id";
-    "kinds" "JSON", transfer.kinds = kinds, r#"the kinds of each document, such as {"/seats": "stock"}"#;
-    "numbers" "COLUMN...", transfer.numbers += text, "these columns of a table, or string fields of JSON, are numbers";
-    "null" "TEXT", transfer.null = text, r"the unquoted cell that stands for null, or none; default NULL and \N";
-    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb, csv, mysql or postgresql; the file shows all but the last two";
-    "write" "", transfer.writes = flag, "make the listed changes";
-    "force" "", is_forced = flag, "copy a host even if it may lack data";
-    "as-new" "", is_new = flag, "take the documents without the identity and the age of the old store";
-    "renew" "", renews = flag, "replace the certificates of these names";
-    "gone-for-good" "", is_gone_for_good = flag, "confirm that the retired host, or the lost store, never starts again";
+    "id" "FIELD", transfer.id = text, "the id field of a record, several with commas, or # to number records; default _id or id";
+    "kinds" "JSON", transfer.kinds = kinds, r#"how the values at these paths merge, such as {"/seats": "stock"}"#;
+    "numbers" "COLUMN...", transfer.numbers += text, "import these table columns, or JSON string fields, as numbers";
+    "null" "TEXT", transfer.null = text, r"the unquoted cell text to import as null, or none to disable; default NULL and \N";
+    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb, csv (all auto-detected), mysql or postgresql";
+    "write" "", transfer.writes = flag, "apply the listed changes; without it, the command is a dry run";
+    "force" "", is_forced = flag, "continue even if the host may lack data";
+    "as-new" "", is_new = flag, "restore only the documents, as a new store; for a backup that peers reject";
+    "renew" "", renews = flag, "replace the existing certificates of the named hosts";
+    "gone-for-good" "", is_gone_for_good = flag, "confirm that the retired host, or the lost store, will never run again";
 };
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Opt> {
@@ -219,7 +219,7 @@ fn store_format(value: &OsStr) -> Result<crdt_sync::StoreFormat, String> {
     match value.to_str() {
         Some("compact") => Ok(crdt_sync::StoreFormat::Compact),
         Some("old") => Ok(crdt_sync::StoreFormat::Old),
-        _ => Err("the formats are compact and old".to_owned()),
+        _ => Err("use compact or old".to_owned()),
     }
 }
 
@@ -227,7 +227,7 @@ fn congestion(value: &OsStr) -> Result<crdt_sync::Congestion, String> {
     match value.to_str() {
         Some("cubic") => Ok(crdt_sync::Congestion::Cubic),
         Some("bbr") => Ok(crdt_sync::Congestion::Bbr),
-        _ => Err("the congestion controllers are cubic and bbr".to_owned()),
+        _ => Err("use cubic or bbr".to_owned()),
     }
 }
 

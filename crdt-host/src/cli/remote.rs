@@ -21,7 +21,7 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum size of a JSON response.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
-pub(crate) const INVALID_RESPONSE: &str = "the answer is not from crdt-host";
+pub(crate) const INVALID_RESPONSE: &str = "the response is not from crdt-host; check --url";
 pub(crate) const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 /// Makes a listing or the feed wait for the changes of the linked hosts. On these routes, any value except `all` does
 /// so.
@@ -87,9 +87,10 @@ pub(crate) async fn request(
     let response = timeout(IDLE_TIMEOUT, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
-    let ca_hint = if base.starts_with("https") { ", and --url-ca its authority" } else { "" };
-    let response =
-        response.map_err(|error| format!("no answer from {base}: {error}; --url names the host{ca_hint}"))?;
+    let ca_hint = if base.starts_with("https") { ", and its CA certificate with --url-ca" } else { "" };
+    let response = response.map_err(|error| {
+        format!("no answer from {base}: {error}; set the host's address with --url{ca_hint}")
+    })?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
@@ -97,7 +98,7 @@ pub(crate) async fn request(
     let body = read_json(response.into_body()).await.unwrap_or_default();
     let reason = match status.as_u16() {
         401 => NEEDS_TOKEN,
-        _ => body["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
+        _ => body["error"].as_str().unwrap_or("the server is not a crdt-host of this version; check --url"),
     };
     Err(format!("{base} answers {status}: {reason}"))
 }

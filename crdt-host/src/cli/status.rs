@@ -10,7 +10,7 @@ use super::{megabytes, pluralize, print, remote};
 /// Prints the state of the host. Fails if the host is not ready.
 pub(crate) fn show(settings: &Settings) -> Result<(), String> {
     let status = remote::request_json(settings, Method::GET, "/status")?;
-    let is_ready = status["ready"].as_bool().ok_or("the answer is not from crdt-host")?;
+    let is_ready = status["ready"].as_bool().ok_or("the response is not from crdt-host; check --url")?;
     let field = |name: &str| cell(&status[name]);
     let count = |name: &str, noun| pluralize(status[name].as_u64().unwrap_or(0), noun);
     let file = status["store_file_bytes"].as_u64().map_or("-".to_owned(), megabytes);
@@ -45,7 +45,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
     );
     let unnamed_peers = members.iter().filter(|row| row[0] == "-" && row[5] != "-");
     problems.extend(
-        unnamed_peers.map(|row| format!("warning: the peer at {} is not linked: {}", row[2], row[5])),
+        unnamed_peers.map(|row| format!("warning: the peer at {} is not connected: {}", row[2], row[5])),
     );
     problems.extend(list(&status["blocking_members"]).iter().map(blocking_member));
     if problems.is_empty() {

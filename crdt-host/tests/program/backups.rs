@@ -65,7 +65,7 @@ fn a_backup_older_than_the_tombstone_retention_must_be_restored_as_new() {
     });
     expect(&["backup", "--url", &rejected.url(), &dir.join("again")], 1, "--as-new");
     let (status, response) = rejected.request("PUT /documents/lost", "1");
-    assert!(status == 503 && response.to_string().contains("refuse the store"), "{status} {response}");
+    assert!(status == 503 && response.to_string().contains("its store is outdated"), "{status} {response}");
     drop(rejected);
 
     expect(&["restore", "--data", &new, "eu/", &backup], 2, "need --as-new");
@@ -115,8 +115,8 @@ fn backups_show_their_progress_change_no_store_and_are_restored() {
     host.change("PUT /documents/a", "1");
     let text = expect(&["backup", "--url", &host.url(), &live], 0, "(100 %)");
     assert!(text.contains("1 document,"), "{text}");
-    expect(&["backup", "--url", &host.url(), &live], 1, "overwrites no file");
-    expect(&["compact", "--data", &data], 1, "the host runs");
+    expect(&["backup", "--url", &host.url(), &live], 1, "choose a new file name");
+    expect(&["compact", "--data", &data], 1, "the host is running");
     host.change("PUT /documents/a", "2");
     drop(host);
 

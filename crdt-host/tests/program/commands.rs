@@ -21,22 +21,22 @@ fn a_usage_error_names_the_invalid_argument() {
         ("--max-rate 0", "at least 1"),
         ("--max-documents 0", "at least 1"),
         ("--max-request 1MB", "without a unit"),
-        ("--idle-timeout 4", "--keep-alive takes up to half of --idle-timeout"),
-        ("--congestion reno", "the congestion controllers are cubic and bbr"),
+        ("--idle-timeout 4", "--keep-alive must be at most half of --idle-timeout"),
+        ("--congestion reno", "use cubic or bbr"),
         (
             "--max-replicas 30000 --max-frame 2000000",
             "--max-frame is too small for --max-update-bytes, --max-replicas and",
         ),
-        ("--max-frame 5000000000", "--max-frame takes at most 4 GiB"),
+        ("--max-frame 5000000000", "--max-frame must be at most 4 GiB"),
         ("--stop-timeout -1", "use 0 to"),
         ("--origin https://a.org/app", "without a path"),
         ("--renew", "--renew has no effect"),
         ("compact --pages x", "--pages has no effect on compact"),
         ("certs a", "--dir"),
         ("certs --dir c", "name of a host"),
-        ("token --tokens t ann", "right"),
+        ("token --tokens t ann", "permission"),
         ("token ann *=read", "--tokens"),
-        ("token --tokens t a/*=write b/*=read", "name of a user"),
+        ("token --tokens t a/*=write b/*=read", "user name before"),
         ("backup", "one file; see crdt-host backup --help"),
         ("backup --force b", "--force has no effect on backup without --url"),
         ("backup --data d --url http://127.0.0.1:1 b", "--data has no effect on backup with --url"),
@@ -59,7 +59,7 @@ fn a_usage_error_names_the_invalid_argument() {
 fn a_suspicious_setting_gives_a_warning() {
     let dir = Dir::new();
     let (code, text) = run_command(program(&["backup", "copy"]).current_dir(&dir.0));
-    assert!(code == 1 && text.contains("warning: this copies the store in crdt-data"), "{text}");
+    assert!(code == 1 && text.contains("warning: backing up the default directory crdt-data"), "{text}");
     let (first, last, pages) = (dir.join("first"), dir.join("last"), dir.join("pages"));
     let line = ["--http", "127.0.0.1:0", "--data", &first, "--data", &last, "--pages", &pages];
     let host = Host::spawn(&mut program(&line));
@@ -149,7 +149,7 @@ fn a_second_token_gives_a_warning_and_contradicting_rights_give_an_error() {
     let file = dir.join("tokens");
     assert!(!expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "").contains("warning"));
     expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "older tokens of ann stay valid");
-    expect(&["token", "--tokens", &file, "bob", "a=read", "a*=write"], 1, "two different rights");
+    expect(&["token", "--tokens", &file, "bob", "a=read", "a*=write"], 1, "two different permissions");
     assert_eq!(fs::read_to_string(file).unwrap().lines().count(), 2);
 }
 
@@ -252,7 +252,7 @@ fn the_doctor_finds_a_data_folder_that_cannot_be_made() {
     let dir = Dir::new();
     fs::write(dir.join("file"), "").unwrap();
     let text = expect(&["doctor", "--data", &dir.join("file/data"), "--http", "127.0.0.1:0"], 1, "failed");
-    assert!(text.contains("FAIL data:") && text.contains("is no folder"), "{text}");
+    assert!(text.contains("FAIL data:") && text.contains("is not a directory"), "{text}");
 }
 
 #[test]

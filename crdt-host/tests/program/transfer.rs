@@ -163,7 +163,7 @@ fn an_import_stops_without_a_token_or_at_the_document_limit() {
     let token = token(&dir.join("tokens"), "ann", &["a/*=write"]);
     let site = Site::new(&["--tokens", &dir.join("tokens"), "--max-documents", "1"]);
     site.import("id\n1\n2", &[], 1, "stopped: the host answers 401: set CRDT_HOST_TOKEN");
-    site.import("id\n1\n2", &["--token", &token], 1, "in:2: 1: the token has no right");
+    site.import("id\n1\n2", &["--token", &token], 1, "in:2: 1: the token has no permission");
     site.import("id\n1\n2", &["--token", &token, "--prefix", "a/"], 1, "in:3: the host answers 507");
 }
 

@@ -68,7 +68,7 @@ impl<'a> Database<'a> {
         }
         // A host name can resolve to several addresses, and authentication takes time too.
         let time_limit = self.config.get_connect_timeout().unwrap_or(&DEFAULT_TIMEOUT).saturating_mul(3);
-        let mut last_failure = Failure::permanent("--database names no server");
+        let mut last_failure = Failure::permanent("--database does not specify a server");
         for server in servers {
             match timeout(time_limit, self.connect_to(server)).await {
                 Ok(Ok(session)) => return Ok(session),

@@ -24,7 +24,7 @@ const PERMANENT_MESSAGES: [&str; 11] = [
     "not allowed in statement pooling mode",
 ];
 const CERTIFICATE_HINT: &str =
-    "; --database-ca names the authority of the server, and sslmode=verify-ca then accepts any name";
+    "; pass the server's CA certificate with --database-ca, and sslmode=verify-ca then accepts any name";
 
 /// The cause of an interruption.
 #[derive(Debug)]

@@ -136,7 +136,11 @@ impl Mirror<'_> {
             let page = match page? {
                 Ok(page) => page,
                 Err(reason) => {
-                    tracing::warn!(reason, "the host cannot continue, reading all documents again");
+                    tracing::warn!(
+                        reason,
+                        hint = "the change feed cannot resume at the saved position; no action is needed",
+                        "the host cannot continue, reading all documents again"
+                    );
                     table.begin_pass().await?;
                     has_more = true;
                     sweep_at = Instant::now();

@@ -127,7 +127,7 @@ impl Parameters {
             return Ok(());
         }
         match KEYWORDS.iter().find(|(known, ..)| *known == key).map(|(.., values)| *values) {
-            None => return Err(format!("{name} is no setting that the mirror knows; remove it")),
+            None => return Err(format!("unknown connection setting {name}; remove it")),
             Some(_) if value.contains('\0') => return Err(format!("{name} has a NUL character")),
             Some(values) if values == ANY || value.is_empty() || values.split(' ').any(|it| it == value) => {}
             Some("") => return Err(format!("the mirror does not support {name}; remove it")),
@@ -166,12 +166,15 @@ impl Parameters {
             for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
                 let location = format!("line {number} of {}", file.display());
                 let pair = line.split_once('=').filter(|(key, _)| *key != "service" && !key.contains(' '));
-                let (key, value) = pair.ok_or_else(|| format!("{location} is no key=value of a service"))?;
+                let (key, value) = pair.ok_or_else(|| format!("{location} must have the form key=value"))?;
                 self.add(key, value.to_owned(), format!("{key} in {location}"), self.is_explicit("service"))?;
             }
             return Ok(());
         }
-        Err(format!("no service file has the section of {}; set PGSERVICEFILE", self.name("service")))
+        Err(format!(
+            "no PostgreSQL service file defines the service given in {}; set PGSERVICEFILE",
+            self.name("service")
+        ))
     }
 }
 

@@ -59,7 +59,9 @@ impl Names {
         if !(1..=max_len).contains(&table.len())
             || schema.is_some_and(|schema| !(1..=MAX_NAME).contains(&schema.len()))
         {
-            return Err(format!("--table takes TABLE or SCHEMA.TABLE, and a table has 1 to {max_len} bytes"));
+            return Err(format!(
+                "--table takes TABLE or SCHEMA.TABLE, and a table name must have 1 to {max_len} bytes"
+            ));
         }
         let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
         let schema = schema.map_or_else(String::new, |schema| quoted(schema) + ".");
@@ -285,7 +287,12 @@ impl<'a> Table<'a> {
             if !is_marked {
                 // Delete the row, so that readers do not mistake the old value for the current one.
                 self.try_write(&[Row { name: row.name.clone(), action: Action::Delete }], false).await?;
-                tracing::error!(document = row.name, "the database also refuses a row without a value");
+                tracing::error!(
+                    document = row.name,
+                    hint =
+                        "the document is missing from the table; check the table's constraints and triggers",
+                    "the database also refuses a row without a value"
+                );
             }
         }
         Ok(())
@@ -416,7 +423,7 @@ async fn create(
         session.run(&format!("SELECT name, value, problem, pass FROM {rows} LIMIT 0")).await
     {
         if failure.is_permanent {
-            failure.text = format!("cannot use {rows} as a mirror; --table names another: {}", failure.text);
+            failure.text = format!("cannot use {rows} as a mirror; choose another --table: {}", failure.text);
         }
         return Err(failure);
     }

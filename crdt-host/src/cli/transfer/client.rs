@@ -106,7 +106,9 @@ impl Reply {
         let reason = match error.as_str().unwrap_or("no reason given") {
             _ if self.status == NO_RESPONSE => return String::from_utf8_lossy(&self.body).into(),
             _ if self.status == 401 => NEEDS_TOKEN,
-            error if error.contains("unknown field `kinds`") => "this command needs a host of version 0.1.4",
+            error if error.contains("unknown field `kinds`") => {
+                "this command needs a host of version 0.1.4 or later"
+            }
             error => error,
         };
         format!("the host answers {}: {reason}", self.status)
@@ -215,7 +217,9 @@ impl Client {
             if !reply.headers.contains_key("crdt-incomplete") {
                 return Ok(reply);
             }
-            let body = "the host lacks documents of its peers; --force exports the others".into();
+            let body =
+                "the host has not received all documents from its peers; --force exports those that it has"
+                    .into();
             outage.back_off(&Reply { status: NO_RESPONSE, body, ..Reply::default() }).await?;
         }
     }
@@ -251,7 +255,7 @@ impl Client {
     ) -> Result<Reply, String> {
         if remote::url(&self.settings).starts_with("https:") && !url.starts_with("https:") {
             return Err(format!(
-                "the holder {url} has no HTTPS; to send it the token anyway, use it as --url"
+                "the replica host {url} does not use HTTPS; to send it the token anyway, use it as --url"
             ));
         }
         let method = if body.is_some() { Method::POST } else { Method::GET };
@@ -270,7 +274,9 @@ impl Client {
                 self.connections.entry(url.to_owned()).or_default().send(&self.settings, &uri, request);
             match sent.await.map_err(|error| format!("no answer from {url}: {error}")) {
                 Ok(response) => response,
-                Err(cause) if !self.has_connected => return Err(format!("{cause}; --url names the host")),
+                Err(cause) if !self.has_connected => {
+                    return Err(format!("{cause}; set the host's address with --url"));
+                }
                 Err(cause) => {
                     return Ok(Reply { status: NO_RESPONSE, body: cause.into(), ..Reply::default() });
                 }

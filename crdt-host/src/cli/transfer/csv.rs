@@ -232,7 +232,8 @@ impl Nulls {
         };
         let cells = pluralize(count, "cell");
         let marks = format!(
-            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
+            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null \
+             TEXT sets the null marker"
         );
         let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";
         // If the exporter quotes only some empty cells, the unquoted ones probably mean NULL.
@@ -264,7 +265,8 @@ fn check_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, Rea
     // A spreadsheet header can start with a year, but a database header always starts with a name.
     if is_escaped && keys.first().is_some_and(is_value) {
         return Err(ReadError::File(format!(
-            "the first row is no header, as after INTO OUTFILE or `mysql -N`; add a row with the names of the columns above {row:.200}"
+            "the first row is not a header, as after INTO OUTFILE or `mysql -N`; add a row with the names of the \
+             columns above {row:.200}"
         )));
     }
     let is_doubtful = keys.iter().any(is_value) || keys.last().is_some_and(String::is_empty);
@@ -272,7 +274,7 @@ fn check_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, Rea
         return Ok(None);
     }
     Ok(Some(format!(
-        "this row is the header; if it is a record, add a header, and if it is a title, remove it: {row:.200}"
+        "using this row as the header; if it is a record, add a header, and if it is a title, remove it: {row:.200}"
     )))
 }
 

@@ -83,8 +83,8 @@ async fn list_names(
     let others = reply.remote_prefixes();
     if !settings.is_forced && !others.is_empty() {
         return Err(format!(
-            "this host holds only a part of the prefix, and other hosts have {others:?}; export each part with --prefix, \
-             or the documents of this host with --force"
+            "this host stores only some documents with this prefix, and other hosts have {others:?}; export each \
+             part with --prefix, or the documents of this host with --force"
         ));
     }
     reply.parse()

@@ -63,7 +63,7 @@ impl Id {
             let advice =
                 property.map(|(at, _)| format!(", or a pointer, such as --id {at:.100}")).unwrap_or_default();
             return Err(format!(
-                "the record has no `{}`; --id '#' numbers the records, or --id names other fields, of {:.200}{advice}",
+                "the record has no `{}`; --id '#' numbers the records, or set --id to one of {:.200}{advice}",
                 self.names.join("` or `"),
                 format!("{:?}", fields.keys())
             ));

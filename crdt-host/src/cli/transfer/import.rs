@@ -87,19 +87,20 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
     let Totals { created, existing, skipped, failed, different, legacy: former, .. } = totals;
     if former > 0 {
         eprintln!(
-            "crdt-host: warning: version 0.1.4 read {} in another way; to correct dates, UUIDs, NULL, escapes or columns, delete those documents and repeat",
+            "crdt-host: warning: version 0.1.4 imported {} differently; to correct dates, UUIDs, NULL, escapes or \
+             columns, delete those documents and import again",
             pluralize(former, "existing record")
         );
     }
     // Scripts read the first four numbers.
     let rest = if different > 0 { format!(", {different} different") } else { String::new() };
     print(&format!("{created} created, {existing} existing, {skipped} skipped, {failed} failed{rest}\n"))?;
-    sent.map_err(|error| format!("the import has stopped: {error}; a repeat continues it"))?;
+    sent.map_err(|error| format!("the import has stopped: {error}; run it again to resume"))?;
     reader.join().map_err(|_| "reading the file failed")??;
     match failed {
         0 => Ok(()),
         _ => Err(format!(
-            "{} failed; after a repair, a repeat adds only the missing documents",
+            "{} failed; fix the errors and import again, which adds only the missing documents",
             pluralize(failed, "record")
         )),
     }
@@ -178,9 +179,10 @@ impl Totals {
                 Outcome::Repeated => present.push((document, true)),
                 Outcome::Conflict => present.push((document, false)),
                 Outcome::Expired => self.skipped += 1,
-                Outcome::NeedsYjs => {
-                    self.fail(*line, format!("{name}: --yjs of the host reserves this name"))
-                }
+                Outcome::NeedsYjs => self.fail(
+                    *line,
+                    format!("{name}: the host's --yjs option reserves this name for a Yjs document"),
+                ),
                 Outcome::Rejected(cause) | Outcome::TooLarge(cause) => {
                     self.fail(*line, format!("{name:.255}: {cause}"))
                 }
@@ -279,7 +281,7 @@ impl Reader {
         }
         if !self.seen.is_empty() {
             for pointer in &self.declared.unused {
-                let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
+                let warning = format!("warning: --kinds names {pointer:?}, but no record has that path");
                 self.batch.warnings.push((input.record_line, warning));
             }
         }
@@ -337,7 +339,7 @@ impl Reader {
             record.value = record.value.take().map(|value| self.declared.normalize(value));
         }
         if record.name.starts_with("volatile/") {
-            return Err("no host stores a name that begins with volatile/; use another --prefix".to_owned());
+            return Err("documents under volatile/ are never stored; use another --prefix".to_owned());
         }
         if let Some(number) = record.value.as_deref().and_then(|value| first_rounded(value.get().as_bytes()))
         {

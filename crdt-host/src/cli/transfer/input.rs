@@ -17,9 +17,9 @@ const SIGNATURES: [(&[u8], &str); 8] = [
     (b"\xd0\xcf\x11\xe0", "an Excel workbook; save it as CSV"),
     (b"\xff\xfe\0\0", "UTF-32; save it as UTF-8"),
     (b"\0\0\xfe\xff", "UTF-32; save it as UTF-8"),
-    (b"\xfd7zXZ", "packed with xz; unpack it"),
-    (b"\x28\xb5\x2f\xfd", "packed with zstd; unpack it"),
-    (b"BZh91AY", "packed with bzip2; unpack it"),
+    (b"\xfd7zXZ", "compressed with xz; decompress it"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd; decompress it"),
+    (b"BZh91AY", "compressed with bzip2; decompress it"),
     (b"SQLite format 3", "an SQLite database; save a table as CSV"),
 ];
 
@@ -96,7 +96,9 @@ impl Input {
 
     /// Returns the buffered bytes without consuming them. The slice is empty only at the end of the file.
     pub(super) fn buffer(&mut self) -> Result<&[u8], ReadError> {
-        self.reader.fill_buf().map_err(|error| ReadError::File(format!("cannot read further: {error}")))
+        self.reader
+            .fill_buf()
+            .map_err(|error| ReadError::File(format!("cannot read the rest of the file: {error}")))
     }
 
     pub(super) fn peek(&mut self) -> Result<Option<u8>, ReadError> {

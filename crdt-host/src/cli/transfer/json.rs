@@ -107,7 +107,8 @@ impl Splitter {
         self.record(input).map_err(|error| match error {
             // The error may surface only on the line after the truncated one, so the advice avoids "this line".
             ReadError::File(cause) if self.has_revisions => ReadError::File(format!(
-                "{cause}; if couchbackup was resumed, delete the cut line, which begins with `[` but does not end with `]`, and repeat"
+                "{cause}; if couchbackup was resumed, delete the truncated line, which begins with `[` but does not \
+                 end with `]`, and import again"
             )),
             other => other,
         })
@@ -193,7 +194,8 @@ impl Splitter {
                 }
                 if has_array && is_list && self.has_items {
                     return Err(ReadError::File(
-                        "a second table begins here, and its ids could be those of the first; export each table alone, and give it its own --prefix".to_owned(),
+                        "a second table begins here, and its ids could collide with those of the first; export each \
+                         table alone, and give it its own --prefix".to_owned(),
                     ));
                 }
                 if has_array && self.layout != Layout::Array {
@@ -241,7 +243,8 @@ fn begins_with_record(json: &[u8], ids: &[String]) -> bool {
 
 fn collection_id_error(result: &str) -> ReadError {
     ReadError::File(format!(
-        "this collection has its own id, but is invalid, too long for a record, or follows one without an id, so {result}; import it alone, or name its features with a pointer such as --id /id"
+        "this GeoJSON collection has its own id, but is invalid, too long for a record, or follows one without an \
+         id, so {result}; import it alone, or name its features with a pointer such as --id /id"
     ))
 }
 

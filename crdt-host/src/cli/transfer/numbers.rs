@@ -46,7 +46,7 @@ impl NumberFields {
 
 /// Returns a cell as a JSON number with the same digits, or `null` if it marks a missing value.
 pub(super) fn parse_number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'static str> {
-    const INVALID: &str = "is no number; write it without a unit and without thousands separators";
+    const INVALID: &str = "is not a number; write it without a unit and without thousands separators";
     let cell = cell.trim();
     if ["", "NA", "N/A", "#N/A", "NaN", "NULL", r"\N"].iter().any(|mark| cell.eq_ignore_ascii_case(mark)) {
         return Ok(to_raw(&()));

@@ -68,7 +68,7 @@ pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Resu
     let runtime = tokio::runtime::Runtime::new().map_err(error_text)?;
     let signals = runtime.block_on(async { Signals::new() }).map_err(error_text)?;
     let dir = tempfile::Builder::new().prefix("crdt-recover-").tempdir();
-    let dir = dir.map_err(|error| format!("cannot make a directory in TMPDIR: {error}"))?;
+    let dir = dir.map_err(|error| format!("cannot create a directory in TMPDIR: {error}"))?;
     // No option or variable applies to the private host, so it has no peers.
     let private = Settings { data: dir.path().join("data"), ..Settings::default() };
     private.make_data_dir()?;
@@ -116,7 +116,8 @@ fn id_fields(declared: &Kinds) -> Kinds {
     let (ids, others): (Kinds, Kinds) = declared.clone().into_iter().partition(|(_, kind)| kind.is_object());
     for pointer in others.keys() {
         eprintln!(
-            "crdt-host: warning: {pointer:?} keeps the kind of the backup; --kinds only names id fields"
+            "crdt-host: warning: ignoring --kinds for {pointer:?}; \
+             recover uses that option only for the id fields of lists"
         );
     }
     ids
@@ -136,7 +137,7 @@ async fn clean_up_on_signal(mut signals: Signals, dir: PathBuf) {
     while signals.next().await == Signal::HangUp {}
     // The store can add a file during the first attempt.
     match std::fs::remove_dir_all(&dir).or_else(|_| std::fs::remove_dir_all(&dir)) {
-        Ok(()) => eprintln!("crdt-host: interrupted; a repeat continues the recovery"),
+        Ok(()) => eprintln!("crdt-host: interrupted; run the command again to resume the recovery"),
         Err(error) => eprintln!("crdt-host: interrupted; cannot remove {}: {error}", dir.display()),
     }
     std::process::exit(1);
@@ -180,7 +181,9 @@ async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(H
     for name in names {
         match host.open_draft::<Json>(&name).await {
             Ok(_) => selection.names.push(name),
-            Err(_) if name.is_empty() => selection.unreadable.push((name, "it has no name".to_owned())),
+            Err(_) if name.is_empty() => {
+                selection.unreadable.push((name, "the document has no name".to_owned()))
+            }
             Err(error) => selection.unreadable.push((name, format!("cannot read it as JSON: {error}"))),
         }
     }
@@ -337,7 +340,7 @@ impl Recovery<'_> {
                 return Ok(false);
             }
             let cause =
-                "an old update undoes nothing in a Yjs document; write a copy under a new name with --prefix";
+                "cannot roll back an existing Yjs document; write a copy under a new name with --prefix";
             return self.reject(&name, cause).map(|()| false);
         }
         let parse = |record: &Record| serde_json::from_str::<Value>(record.content()).map_err(error_text);
@@ -445,7 +448,10 @@ impl Recovery<'_> {
                 "somebody has changed the document meanwhile; run the command again".to_owned()
             }
             Outcome::Expired => "the document has expired".to_owned(),
-            Outcome::NeedsYjs => "--yjs of the host reserves this name, but the backup has JSON".to_owned(),
+            Outcome::NeedsYjs => {
+                "the host's --yjs option reserves this name for a Yjs document, but the backup has JSON"
+                    .to_owned()
+            }
             Outcome::Rejected(cause) | Outcome::TooLarge(cause) | Outcome::Full(cause) => cause,
         };
         self.totals.failed += 1;

@@ -154,7 +154,7 @@ fn escaped_row(input: &mut Input, has_crlf: bool) -> Result<Vec<Cell>, ReadError
     line.pop_if(|byte| has_crlf && *byte == b'\r');
     let mut cells = Vec::new();
     for source in line.split(unescaped(b'\t')) {
-        let cause = "a backslash begins no known escape; export without --raw, or use --format csv";
+        let cause = "unknown backslash escape; export without --raw, or use --format csv";
         let bytes = unescape(source).ok_or_else(|| ReadError::Record(cause.to_owned()))?;
         let legacy = Some(as_csv(source)).filter(|text| text.as_bytes() != bytes);
         push(&mut cells, Cell { is_literal: bytes.len() != source.len(), bytes, legacy })?;

@@ -79,9 +79,13 @@ impl Source {
                 "--null is only for CSV and other tables, and this file is JSON".to_owned(),
             ));
         } else if format == Format::Export && options.id.is_some() {
-            return Err(ReadError::File("an export has its own names; leave out --id".to_owned()));
+            return Err(ReadError::File(
+                "an export already contains document names; leave out --id".to_owned(),
+            ));
         } else if format == Format::Export && !options.numbers.is_empty() {
-            return Err(ReadError::File("an export has its own numbers; leave out --numbers".to_owned()));
+            return Err(ReadError::File(
+                "an export already distinguishes numbers from strings; leave out --numbers".to_owned(),
+            ));
         } else {
             numbers = NumberFields::new(&options.numbers);
             Parser::Json(splitter)
@@ -163,7 +167,7 @@ impl Source {
                 )));
             }
         } else {
-            return Err(ReadError::Record(format!("this is no document of an export: {error}")));
+            return Err(ReadError::Record(format!("invalid document in the export: {error}")));
         }
         Ok(Entry::Frame)
     }

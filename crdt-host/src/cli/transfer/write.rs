@@ -145,7 +145,7 @@ impl Outcome {
             200 if reply.field("repeated") == true => Self::Repeated,
             200 => Self::Written,
             412 => Self::Conflict,
-            404 => Self::Rejected("the token has no right to this name".to_owned()),
+            404 => Self::Rejected("the token has no permission for this document name".to_owned()),
             409 if reply.field("reason") == "yjs" => Self::NeedsYjs,
             413 => Self::TooLarge(reply.cause()),
             507 => Self::Full(reply.cause()),

@@ -160,7 +160,7 @@ fn a_collection_with_an_id_is_one_document_at_each_size() {
     site.import(&first, &["--id", "/id"], 0, "1 created");
     assert_eq!(site.get("f"), feature);
     let plain = r#"{"type":"FeatureCollection","features":[]}"#;
-    site.import(format!("{plain}\n{second}"), &[], 1, "in:2: this collection has its own id");
+    site.import(format!("{plain}\n{second}"), &[], 1, "in:2: this GeoJSON collection has its own id");
     site.import(format!("{plain}\n{{\"id\":1,\"features\":[]}}"), &[], 1, "so it is not imported");
 }
 
@@ -181,7 +181,7 @@ fn a_truncated_couchbackup_line_is_reported_and_earlier_documents_are_kept() {
     let site = Site::new(&[]);
     let [a, b] = ["a", "b"].map(|id| json!([{"_id": id, "_rev": format!("1-{}", "a".repeat(32))}]));
     let truncated = r#"[{"_id":"b","_re{"marker":"@cloudant/couchbackup:resume"}"#;
-    let output = site.import(format!("{a}\n{truncated}\n{b}\n"), &[], 1, "delete the cut line");
+    let output = site.import(format!("{a}\n{truncated}\n{b}\n"), &[], 1, "delete the truncated line");
     assert!(output.starts_with("1 created") && output.contains("in:2: "), "{output}");
     let output = site.import(format!("{a}\n{a}\n{b}\n"), &[], 0, "1 created, 1 existing, 1 skipped");
     assert!(!output.contains("warning"), "{output}");
@@ -194,7 +194,7 @@ fn strings_of_json_can_become_numbers() {
     let file =
         r#"[{"id":"a","n":"5","price":"1.250","zip":"01"},{"id":"b","n":2,"price":null},{"id":"c","n":"x"}]"#;
     let options = ["--numbers", "n,price,typo", "--kinds", r#"{"/n": "stock"}"#];
-    let output = site.import(file, &options, 1, "`x` in the field \"n\" is no number");
+    let output = site.import(file, &options, 1, "`x` in the field \"n\" is not a number");
     assert!(output.contains("warning: --numbers names \"typo\""), "{output}");
     assert_eq!(output.matches("warning").count(), 1, "{output}");
     let values = json!([{"id": "a", "n": 5, "price": 1.25, "zip": "01"}, {"id": "b", "n": 2, "price": null}]);
@@ -273,7 +273,7 @@ fn an_input_error_is_reported_with_its_line_and_cause() {
         (b"{\"id\":1}\r\n\r\n{\"id\":2,\"n\":NaN}\r\n{\"id\":3}", 2, "in:3: invalid JSON"),
         (b"{\"key\":1}\n{\"id\":1}", 1, "in:1: the record has no `_id` or `id`"),
         (b"[{\"id\":1},{\"id\":\"1\"}]", 1, "in:1: the id `1` is repeated"),
-        (b"{\"id\":1,\"n\":123456789012345678901234567890}", 0, "would come back changed"),
+        (b"{\"id\":1,\"n\":123456789012345678901234567890}", 0, "cannot be stored exactly"),
         (b"[7,\n{\"id\":1}]", 1, "in:1: a record must be an object"),
         (b"[{\"id\":1},\n{\n\"id\" 2},{\"id\":3}]", 1, "in:3: invalid JSON"),
         (b"[{\"id\":1},\n", 1, "truncated"),
@@ -301,7 +301,7 @@ fn an_input_error_is_reported_with_its_line_and_cause() {
         "in:2: `1.234` in the column \"n\" is ambiguous",
     );
     assert_eq!(site.get("2")["n"], 1.234);
-    site.import("ID,N\n1,5 kg", &numbers, 1, "is no number");
+    site.import("ID,N\n1,5 kg", &numbers, 1, "is not a number");
     site.import("id,m\n1,5", &numbers, 1, "--numbers names \"n\"");
     site.import(r#"{"crdt-export":1}"#, &numbers, 1, "leave out --numbers");
 }

@@ -67,7 +67,7 @@ fn a_reimport_recognizes_documents_imported_by_version_0_1_4() {
     {
         let summary = format!("0 created, {count} existing, 0 skipped, 0 failed\n");
         let output = site.import(file, &["--id", id, "--prefix", "p/"], 0, &summary);
-        assert!(output.contains(&format!("version 0.1.4 read {count} existing record")), "{output}");
+        assert!(output.contains(&format!("version 0.1.4 imported {count} existing record")), "{output}");
     }
     site.import(json!({"_id": uuid, "n": 1}).to_string(), &["--prefix", "p/"], 0, "1 different");
     assert_eq!(site.export(&[]), before);
@@ -81,7 +81,7 @@ fn a_reimport_with_escapes_recognizes_documents_that_were_read_as_csv() {
     site.import(file, &["--format", "csv"], 0, "3 created");
     for format in ["mysql", "postgresql"] {
         let output = site.import(file, &["--format", format], 0, "0 created, 3 existing");
-        assert!(output.contains("version 0.1.4 read 3 existing records"), "{output}");
+        assert!(output.contains("version 0.1.4 imported 3 existing records"), "{output}");
     }
     site.import("id\tv\nb\tx\\ny\n\"b\"\t3\n", &["--format", "mysql"], 0, "1 created, 1 existing");
     assert_eq!(site.get("%22b%22"), json!({"id": "\"b\"", "v": "3"}));
@@ -92,5 +92,5 @@ fn json_under_a_yjs_name_is_rejected_with_a_reason() {
     let site = Site::new(&["--yjs", "pages/*"]);
     let (status, response) = site.host.request("PUT /documents/pages/a", "1");
     assert_eq!((status, &response["reason"]), (409, &json!("yjs")));
-    site.import("id\npages/a", &[], 1, "--yjs of the host reserves this name");
+    site.import("id\npages/a", &[], 1, "the host's --yjs option reserves this name");
 }

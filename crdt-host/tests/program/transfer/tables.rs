@@ -32,12 +32,7 @@ fn mysql_and_postgresql_text_dumps_are_unescaped() {
     let column = ["--format", "mysql", "--id", "#", "--prefix", "one/"];
     site.import("name\na, b\n\n\"c\"\n", &column, 0, "3 created");
     assert_eq!(site.values("one/"), json!([{"name": "a, b"}, {"name": ""}, {"name": "\"c\""}]));
-    site.import(
-        "id\ta\n1\tx\ry\n2\tC:\\Users\n",
-        &column[..2],
-        1,
-        "in:3: a backslash begins no known escape",
-    );
+    site.import("id\ta\n1\tx\ry\n2\tC:\\Users\n", &column[..2], 1, "in:3: unknown backslash escape");
     site.import(b"id\ta\n5\t\xff\\0\n", &column[..2], 1, "--binary-as-hex");
 }
 
@@ -146,7 +141,7 @@ fn records_without_a_key_are_named_by_row_number() {
     assert_eq!(site.get("2"), json!({"a": "3", "b": "4"}));
     site.import("#,a\n7,b", &["--id", "#"], 0, "1 created");
     assert_eq!(site.get("7")["a"], "b");
-    site.import("8\tx\n9\ty", &["--id", "#"], 0, "in:1: warning: this row is the header");
+    site.import("8\tx\n9\ty", &["--id", "#"], 0, "in:1: warning: using this row as the header");
 }
 
 #[test]
@@ -183,7 +178,7 @@ fn the_first_row_is_the_header_of_a_table_without_a_key() {
         "1\tAnn\n2\tBob\n",
         &["--id", "#", "--format", "mysql"],
         1,
-        "in:1: the first row is no header",
+        "in:1: the first row is not a header",
     );
     let cases = [
         ("a,b,\n1,2,x\n3,4,y\n", json!([{"a": "1", "b": "2", "": "x"}, {"a": "3", "b": "4", "": "y"}])),

@@ -59,6 +59,6 @@ fn the_plan_lists_each_document_without_a_json_value() {
     let output = site.expect(&["recover", &file, "*", "--write"], 1, "1 written, 1 failed; 3 left out");
     assert!(output.contains("left out lamp: cannot read it as JSON"), "{output}");
     assert!(output.contains("left out unset: the backup has no value for it"), "{output}");
-    assert!(output.contains(r#"left out "": it has no name"#), "{output}");
+    assert!(output.contains(r#"left out "": the document has no name"#), "{output}");
     assert_eq!(site.host.get("/documents"), json!(["json"]));
 }

@@ -92,7 +92,7 @@ fn kinds_name_the_id_field_for_the_plan_and_for_the_write() {
     ];
     let output = check(&Site::new(&[]), &cases, &json!({"/items/*/left": "stock"}), &options);
     assert!(output.contains(r#"--kinds names "/itmes", but no document has a list there"#), "{output}");
-    assert!(output.contains(r#""/n" keeps the kind of the backup"#), "{output}");
+    assert!(output.contains(r#"ignoring --kinds for "/n"; recover uses"#), "{output}");
     assert_eq!(output.matches("warning").count(), 2, "{output}");
 }
 
