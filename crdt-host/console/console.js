@@ -21,7 +21,7 @@ function useToken(token) {
 
 /** @param {Failure} refusal */
 function askForToken(refusal) {
-  const field = element("input", { type: "password", required: true, pattern: " *[!-~]+ *", title: "A token is one word in ASCII." });
+  const field = element("input", { type: "password", required: true, pattern: " *[!-~]+ *", title: "A token must be ASCII text without spaces." });
   const help = element("p", "muted", "The console shows only the data that your token may read. A reload forgets the token.");
   // Advice about headers is for programs.
   const cause = refusal.message.includes("Authorization") ? "it is unknown or no longer valid" : refusal.message;

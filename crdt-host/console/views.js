@@ -85,7 +85,7 @@ export function listView({ prefix = "", after = "", from = "" }, content, signal
     // A new attempt repeats no answered request, so that it also ends under a low rate limit.
     page ??= await list({ prefix, after, limit: PAGE_SIZE }, signal);
     // A link to this same list would lead nowhere, but a query for the part names its holder.
-    const elsewhere = partsNotice("This list lacks the names that only other hosts hold:", page.elsewhere, (part) =>
+    const elsewhere = partsNotice("This list omits documents that only other hosts store:", page.elsewhere, (part) =>
       part === prefix ? address("query", { q: JSON.stringify({ prefix, part: true }) }) : address("documents", { prefix: part }),
     );
     const waiting = element("p", { className: "muted", role: "status" }, "Searching for prefixes…");
@@ -114,7 +114,7 @@ export function documentView({ name = "" }, content, signal) {
   const path = pathOf(name);
   const deadline = element("span", "muted");
   const value = element("div", "card");
-  const conflicts = element("div", "", notice(path ? "Loading…" : "A browser cannot ask for the conflicts of this name."));
+  const conflicts = element("div", "", notice(path ? "Loading…" : "A browser cannot request the conflicts of a document with this name."));
   /** @type {{etag?: string, state?: string, conflicts?: string}} */
   const shown = {};
   async function load() {
@@ -133,7 +133,7 @@ export function documentView({ name = "" }, content, signal) {
       delete shown.etag;
     }
     const expires = headers["crdt-expires"] && new Date(1000 * Number(headers["crdt-expires"]));
-    deadline.textContent = expires ? `Expires ${expires.toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}` : "No deadline";
+    deadline.textContent = expires ? `Expires ${expires.toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}` : "No expiry";
     if (!content.contains(value)) {
       replace(content, element("p", "row", badge("live", "good live"), deadline), value, element("h2", "", "Conflicts"), conflicts);
     }

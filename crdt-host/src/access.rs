@@ -132,7 +132,7 @@ impl Tokens {
         let text = std::fs::read(path).map(|bytes| lossy_text(&bytes));
         let text = text.map_err(|error| {
             format!(
-                "cannot read the tokens in {}: {error}; `crdt-host token` makes this file",
+                "cannot read the tokens in {}: {error}; `crdt-host token` creates this file",
                 path.display()
             )
         })?;
@@ -159,7 +159,12 @@ impl Tokens {
             }
             rights.check_patterns(&format!("line {number} of the tokens"));
             if rights.has_contradiction() {
-                tracing::warn!(user = name, line = number, "one pattern has two rights; the last one counts");
+                tracing::warn!(
+                    user = name,
+                    line = number,
+                    hint = "remove one of the two permissions from the token file",
+                    "one pattern has two rights; the last one counts"
+                );
             }
             // Version 0.1.1 accepted such a pattern as plain text.
             if rights.has_open_end() {
@@ -167,13 +172,14 @@ impl Tokens {
                     user = name,
                     line = number,
                     reason = OPEN_END_ERROR,
+                    hint = "the user placeholder is not expanded in this pattern; correct the token file",
                     "a pattern is plain text"
                 );
             }
             let user = Arc::new(User::new(name, Credential::Listed(hash), rights));
             *tokens.counts.entry(user.name.clone()).or_default() += 1;
             if tokens.users.insert(hash, user).is_some() {
-                return Err(line_error("the token is in another line too"));
+                return Err(line_error("duplicate token; remove one of its lines"));
             }
         }
         Ok(tokens)
@@ -238,29 +244,31 @@ fn to_hex(bytes: &[u8]) -> String {
 /// If the name or a permission is invalid, or the system's random number generator fails.
 pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), String> {
     if name.is_empty() || name.starts_with('#') || name.contains(char::is_whitespace) {
-        return Err(format!(
-            "{name:?} cannot be the name of a user: a name is one word, and does not begin with `#`"
-        ));
+        return Err(format!("invalid user name {name:?}: it must be one word, and must not begin with `#`"));
     }
     if rights.iter().any(|right| right.starts_with('#') || right.contains(char::is_whitespace)) {
-        return Err("a right has no spaces, and does not begin with `#`".to_owned());
+        return Err("a permission must not contain spaces or begin with `#`".to_owned());
     }
     let mut parsed = Rights::default();
     for right in rights {
         parsed.add(right)?;
     }
     if parsed.has_contradiction() {
-        return Err("one pattern has two different rights; `write` includes `read`".to_owned());
+        return Err(
+            "one pattern has two different permissions; keep one (`write` includes `read`)".to_owned()
+        );
     }
     let mut secret = [0; 32];
-    SystemRandom::new().fill(&mut secret).map_err(|_| "the operating system has no random numbers")?;
+    SystemRandom::new()
+        .fill(&mut secret)
+        .map_err(|_| "cannot get random numbers from the operating system")?;
     let token = to_hex(&secret);
     let hash = to_hex(digest(&SHA256, token.as_bytes()).as_ref());
     let line = format!("{name} {hash} {}\n", rights.join(" "));
     // Parse the line back, to verify that a host reads it as exactly this user.
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
         Ok(Some(user)) if &*user.name == name && line.lines().count() == 1 => Ok((token, line)),
-        Ok(_) => Err(format!("{name:?} cannot be the name of a user")),
+        Ok(_) => Err(format!("invalid user name {name:?}")),
         Err(_) => Err(SYNTAX_ERROR.to_owned()),
     }
 }
@@ -362,7 +370,7 @@ mod tests {
         let twice = format!("a {hash} *=read\nb {hash} *=write");
         assert!(Tokens::parse(&twice).unwrap_err().starts_with("line 2"));
         for name in ["", "two words", "#x", "two\nlines"] {
-            assert!(make_token(name, &[]).unwrap_err().contains("the name of a user"), "{name:?}");
+            assert!(make_token(name, &[]).unwrap_err().contains("invalid user name"), "{name:?}");
         }
     }
 }

@@ -53,7 +53,7 @@ fn replace_pair(identity: &Identity, dir: &Path) -> io::Result<()> {
 /// Issues all identities in memory, so that an invalid name fails before any of them is written.
 fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, String> {
     if names.iter().any(|name| name.eq_ignore_ascii_case("ca")) {
-        return Err("the name `ca` belongs to the files of the authority; choose another one".to_owned());
+        return Err("the name `ca` is reserved for the certificate authority; choose another one".to_owned());
     }
     let ca = Ca::open(dir, cluster).map_err(|error| error.to_string())?;
     names.iter().map(|name| ca.issue(name).map_err(|error| error.to_string())).collect()

@@ -47,10 +47,12 @@ impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name => f.write_str(
-                "a document name has no control characters, and a new one has no segment `.` or `..`",
+                "a document name must not contain control characters, and a new one must not have a segment `.` or `..`",
             ),
-            Self::Full(1) => f.write_str("this host has one document, which is its limit"),
-            Self::Full(limit) => write!(f, "this host has {limit} documents, which is its limit"),
+            Self::Full(1) => f.write_str("this host has one document, which is its limit; \
+                delete it, or raise --max-documents"),
+            Self::Full(limit) => write!(f, "this host has {limit} documents, which is its limit; \
+                delete some, or raise --max-documents"),
             Self::Host(error) => error.fmt(f),
         }
     }

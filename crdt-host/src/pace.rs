@@ -50,10 +50,10 @@ pub async fn read_answer(body: Body, max_bytes: usize, idle_timeout: Duration) -
     let mut pace = Pace::new(idle_timeout);
     let mut parts = body.into_data_stream();
     let mut bytes = Vec::new();
-    while let Some(part) = pace.wait(parts.next()).await.map_err(|_| "the answer timed out")? {
+    while let Some(part) = pace.wait(parts.next()).await.map_err(|_| "the response timed out")? {
         let part = part.map_err(|error| error.to_string())?;
         if part.len() > max_bytes - bytes.len() {
-            return Err(format!("the answer exceeds {max_bytes} bytes"));
+            return Err(format!("the response exceeds {max_bytes} bytes"));
         }
         pace.credit(part.len());
         bytes.extend_from_slice(&part);

@@ -60,7 +60,7 @@ fn parse(text: &str) -> Result<(Placement, BTreeMap<String, String>), String> {
     let placement = rules.parse::<Placement>().map_err(|error| error.to_string())?;
     // A file that an editor has just emptied must not give all documents to all hosts.
     if placement.is_empty() {
-        return Err("there is no line such as `eu/ = paris oslo`".to_owned());
+        return Err("the file has no placement rule; add a line such as `eu/ = paris oslo`".to_owned());
     }
     if let Some(host) = placement.rules().flat_map(|(_, hosts)| hosts).find(|host| !urls.contains_key(*host))
     {

@@ -24,9 +24,9 @@ fn find_mistake(prefix: &str) -> Option<&'static str> {
     } else if prefix.starts_with(is_quote) || prefix.ends_with(is_quote) {
         "quotes are part of the name; leave them out"
     } else if is_path || has_part(&["//", "\\"]) || prefix.ends_with("%2F") {
-        "a prefix is no path or address; write the beginning of the name, such as eu/"
+        "a prefix is not a path or URL; write the beginning of the document name, such as eu/"
     } else if prefix.contains(['{', '[', '<', '^', '?']) || prefix.starts_with("exact:") {
-        "this is plain text, without placeholders or expressions"
+        "a prefix is matched literally, without placeholders or regular expressions"
     } else if prefix.contains(is_invisible) {
         "the prefix has an invisible character; type it again"
     } else {

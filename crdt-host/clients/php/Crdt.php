@@ -111,7 +111,7 @@ final class Crdt {
 
     private function document(string $method, string $name, mixed $body = null, array $headers = [], array $query = [],
             int $allow = 200, ?string $after = null, ?float $end = null): object {
-        if (in_array($name, ['', '.', '..'], true)) throw new ValueError("'$name' is no name of a document");
+        if (in_array($name, ['', '.', '..'], true)) throw new ValueError("invalid document name '$name'");
         $path = '/documents/' . rawurlencode($name) . rtrim('?' . http_build_query($query, '', '&'), '?');
         $needsAll = $method === 'POST' && array_filter($body, fn ($op) => $op['op'] === 'text');
         $isSale = $method === 'POST' && array_filter($body, fn ($op) => ($op['amount'] ?? 0) < 0);
@@ -137,13 +137,13 @@ final class Crdt {
             $this->tokens = array_diff($this->tokens, $tokens); // the visitor has changed the cookie
         }
         if (in_array($answer->status, [200, $allow]) && $answer->isJson) return $answer;
-        throw new Refused($answer->body->error ?? 'the answer is not from a host', $answer->status);
+        throw new Refused($answer->body->error ?? 'the response is not from crdt-host; check the URL', $answer->status);
     }
 
     /** Repeats a request with the same bytes and key, until a host gives a final answer. */
     private function send(string $method, string $path, ?string $body, array $headers, bool $needsAll = false,
             bool $isSale = false, ?float $end = null): object {
-        [$writes, $unsure, $cause] = [$method !== 'GET' && $path !== '/query', false, 'the time is over'];
+        [$writes, $unsure, $cause] = [$method !== 'GET' && $path !== '/query', false, 'the timeout expired'];
         [$refusals, $this->keepsSession] = [0, false];
         $sellsAlone = $isSale && !preg_match('/[?&]copies=[1-9]/', $path);
         $lastStart = $end ??= microtime(true) + $this->timeout;
@@ -280,7 +280,7 @@ final class Crdt {
         if (in_array($status, [307, 421]) && $hops > 0) {
             $target = $found['location'] ?? '';
             if (!str_starts_with($target, 'https://') && !(str_starts_with($target, 'http://') && str_starts_with($url, 'http://'))) {
-                throw new Refused("the redirect to $target is not safe for the token", $status);
+                throw new Refused("refusing the redirect to $target, which is not safe for the token", $status);
             }
             $holder = preg_replace('~/(documents/[^/]*|query)$~', '', $target);
             if ($reason !== 'away' || $this->probe([$holder])) {
@@ -288,7 +288,7 @@ final class Crdt {
                 if ($answer->isSilent) [$answer->isSilent, $answer->reason] = [false, $reason]; // `away` if the holder is
                 return $answer;
             }
-            [$status, $value] = [503, (object) ['error' => "the holder $holder is away"]];
+            [$status, $value] = [503, (object) ['error' => "the replica host $holder is unreachable"]];
         }
         return (object) [
             'status' => $status, 'headers' => $found, 'session' => $found['crdt-session'] ?? '', 'isJson' => $isJson,

@@ -20,7 +20,8 @@ impl Names {
                 || rights.add(&format!("{pattern}=read")).is_err()
             {
                 return Err(format!(
-                    "{option} {pattern:?}: a pattern is `START*` or `exact:NAME`, and has no other `*` and no `{{user}}`"
+                    "{option} {pattern:?}: a pattern must be `START*` or `exact:NAME`, with no other `*` \
+                     and no `{{user}}`"
                 ));
             }
         }

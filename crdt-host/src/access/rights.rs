@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use crate::prefix;
 
-pub(super) const SYNTAX_ERROR: &str = "a right is `operator`, `admin`, `unlimited`, `role:NAME`, or a pattern with `=read`, \
-                                `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
+pub(super) const SYNTAX_ERROR: &str = "a permission must be `operator`, `admin`, `unlimited`, `role:NAME`, or a \
+    pattern with `=read`, `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
 pub(super) const OPEN_END_ERROR: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
                                    `exact:NAME`; otherwise `al` would get the documents of `alice`";
 const USER_PLACEHOLDER: &str = "{user}";

@@ -23,7 +23,9 @@ impl App {
     pub(crate) fn admit_write(&self) -> Result<(), Unwritable> {
         // The remedy is an empty store, which would lose the write.
         if self.documents.host().is_refused() {
-            return Err(Unwritable("the other hosts refuse the store of this one; use another host"));
+            return Err(Unwritable(
+                "the cluster rejects this host, because its store is outdated; use another host",
+            ));
         }
         if self.documents.host().is_retired() {
             return Err(Unwritable("this host was retired; use another host"));

@@ -10,7 +10,7 @@ use crate::file;
 
 /// The shortest secret in bytes (RFC 7518, section 3.2).
 const MIN_SECRET_BYTES: usize = 32;
-const NO_JWKS: &str = "this is no JWKS, which is a JSON object with a list `keys`";
+const NO_JWKS: &str = "invalid JWKS: expected a JSON object with a list `keys`";
 
 /// A key that checks signatures.
 #[derive(Clone, Debug)]
@@ -47,7 +47,11 @@ impl KeyParser {
             Ok(key) => keys.push(key),
             // Only warn, because version 0.1.2 accepts such a file.
             Err(reason) => {
-                tracing::warn!(reason, "only the exact bytes of the secret count, and not its text")
+                tracing::warn!(
+                    reason,
+                    hint = "the JWT secret is invalid as trimmed text, so its raw bytes are used; generate a new one",
+                    "only the exact bytes of the secret count, and not its text"
+                )
             }
         }
         keys.dedup_by_key(|key| key.hash);
@@ -58,7 +62,8 @@ impl KeyParser {
         let is_json = serde_json::from_slice::<Value>(secret).is_ok_and(|json| json.is_object());
         if is_json || secret.trim_ascii().starts_with(b"-----BEGIN") {
             return Err(
-                "this is a key and no shared secret; give public keys to --jwt-keys as a JWKS".to_owned()
+                "expected a shared secret, but found a key; give public keys to --jwt-keys as a JWKS"
+                    .to_owned(),
             );
         }
         self.build_key(None, None, Algorithm::HS256, hmac_key(secret)?)
@@ -91,10 +96,10 @@ impl KeyParser {
             (Some("EC"), Some("P-384")) => (Algorithm::ES384, ec_key(jwk, 48)?),
             (Some("OKP"), Some("Ed25519")) => (Algorithm::EdDSA, ed25519_key(jwk)?),
             (Some("oct"), _) if self.is_public => {
-                return Err("a secret cannot come from an address".to_owned());
+                return Err("a symmetric key (`oct`) is not accepted from a URL; use a file".to_owned());
             }
             (Some("oct"), _) => (Algorithm::HS256, hmac_key(&base64_field(jwk, "k")?)?),
-            _ => return Err("the usable types are RSA, P-256, P-384, Ed25519 and oct".to_owned()),
+            _ => return Err("unsupported key type; use RSA, P-256, P-384, Ed25519 or oct".to_owned()),
         };
         let declared_alg =
             jwk["alg"].as_str().map(str::parse).transpose().map_err(|_| "`alg` is not supported")?;
@@ -114,7 +119,7 @@ impl KeyParser {
         };
         let algorithm = declared_alg.or(self.algorithm.filter(fits)).unwrap_or(default_alg);
         if !fits(&algorithm) {
-            return Err("`alg` does not fit the type of the key".to_owned());
+            return Err("`alg` does not match the type of the key".to_owned());
         }
         let mut hash = Context::new(&SHA256);
         hash.update(match material.kind() {
@@ -159,7 +164,7 @@ fn ed25519_key(jwk: &Value) -> Result<DecodingKey, String> {
     if point.len() == 32 {
         Ok(DecodingKey::from_ed_der(&point))
     } else {
-        Err("`x` needs 32 bytes".to_owned())
+        Err("`x` of an Ed25519 key must have 32 bytes".to_owned())
     }
 }
 

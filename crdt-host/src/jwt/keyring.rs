@@ -177,7 +177,11 @@ impl Keyring {
         self.keys.send_if_modified(|keys| {
             match &error {
                 _ if keys.error == error => {}
-                Some(error) => tracing::warn!(error, "cannot read the keys for signed tokens"),
+                Some(error) => tracing::warn!(
+                    error,
+                    hint = "check the JWT key options with `crdt-host doctor`",
+                    "cannot read the keys for signed tokens"
+                ),
                 None => tracing::info!("read the keys for signed tokens again"),
             }
             keys.error = error;

@@ -142,6 +142,8 @@ impl Verifier {
         if ["role", "group", "scope", "scp", "permission"].iter().any(|word| claim.contains(word)) {
             tracing::warn!(
                 claim,
+                hint = "identity provider roles with these names grant host privileges; \
+                    use a dedicated --jwt-rights-claim",
                 "a role of the login with the name admin, operator or unlimited can give that right"
             );
         }
@@ -202,7 +204,7 @@ impl Verifier {
         let mut keys = self.keyring.keys.subscribe();
         while let Some(remaining) = expires_at.checked_sub(now()) {
             if !keys.borrow_and_update().iter().any(|current| current.hash == key) {
-                return "the key of the token was withdrawn";
+                return "the signing key of the token was withdrawn; get a new token";
             }
             // Both results lead to the next check.
             let _ = timeout(remaining.min(CLOCK_CHECK_INTERVAL), keys.changed()).await;
@@ -298,7 +300,7 @@ impl Verifier {
             rights.add_from_claim(&words)
         };
         added.map_err(|(word, error)| {
-            invalid(format!("the claim `{rights_claim}` has the invalid right {word:?}: {error}"))
+            invalid(format!("the claim `{rights_claim}` has the invalid permission {word:?}: {error}"))
         })?;
         Ok(rights)
     }
@@ -328,9 +330,9 @@ impl JwtOptions {
             );
         }
         if rights.has_contradiction() {
-            return Err(
-                "--jwt-rights has two different rights for one pattern; `write` includes `read`".to_owned()
-            );
+            return Err("--jwt-rights has two different permissions for one pattern; \
+                 keep one (`write` includes `read`)"
+                .to_owned());
         }
         Ok(rights)
     }

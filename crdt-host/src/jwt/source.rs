@@ -33,7 +33,7 @@ impl Source {
         }
         let uri = text.parse::<Uri>().ok();
         let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
-        let uri = uri.ok_or("--jwt-keys takes a file, or an address without a user and a password")?;
+        let uri = uri.ok_or("--jwt-keys takes a file, or a URL without a user and a password")?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         match uri.scheme_str() {
@@ -95,16 +95,18 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
     match response.status() {
         StatusCode::OK => {}
         status if status.is_redirection() => {
-            return Err(format!("the answer is {status}; give --jwt-keys the final address"));
+            return Err(format!(
+                "the server responded with {status}; give --jwt-keys the final address of the redirect"
+            ));
         }
-        status => return Err(format!("the answer is {status}")),
+        status => return Err(format!("the server responded with {status}")),
     }
     let body = to_bytes(response.into_body(), MAX_BYTES).await;
-    let body = body.map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))?;
+    let body = body.map_err(|_| format!("the response is incomplete, or has more than {MAX_BYTES} bytes"))?;
     // The gzip magic number, which cannot begin a text.
     if body.starts_with(&[0x1f, 0x8b]) {
         return read_all(MultiGzDecoder::new(&body[..]))
-            .map_err(|error| format!("cannot unpack the answer: {error}"));
+            .map_err(|error| format!("cannot decompress the response: {error}"));
     }
     Ok(body.into())
 }

@@ -21,7 +21,7 @@ pub(super) struct Bookmark {
 impl Bookmark {
     pub(super) fn parse(text: &str, order: &[Column]) -> Result<Self, String> {
         let bookmark = BASE64.decode(text).ok().and_then(|bytes| Self::from_bytes(&bytes, order));
-        bookmark.ok_or_else(|| "`bookmark` must be from an earlier answer with the same `sort`".to_owned())
+        bookmark.ok_or_else(|| "`bookmark` must be from an earlier response with the same `sort`".to_owned())
     }
 
     /// Returns `None` if the bytes are damaged, or belong to another order.

@@ -36,11 +36,12 @@ impl fmt::Display for QueryError {
             ),
             Self::Overflow => f.write_str("a sum is too large for a JSON number"),
             Self::RateLimited => {
-                f.write_str("each 5 ms of your queries count as one request for --max-rate; try again later")
+                f.write_str("rate limit exceeded: each 5 ms of your queries count as one request for \
+                    --max-rate; try again later")
             }
             Self::Transient(cause) => write!(f, "{cause}; try again"),
-            Self::Damaged(cause) => write!(f, "the copy for queries is damaged ({cause}); try again"),
-            Self::Disk(cause) => write!(f, "the host cannot keep its copy for queries ({cause}); try again later"),
+            Self::Damaged(cause) => write!(f, "the query database is damaged ({cause}); try again"),
+            Self::Disk(cause) => write!(f, "the host cannot update its query database ({cause}); try again later"),
         }
     }
 }
@@ -53,7 +54,7 @@ impl From<rusqlite::Error> for QueryError {
             | Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::ConstraintViolation) => {
                 Self::Damaged(error.to_string())
             }
-            Some(ErrorCode::DatabaseBusy) => Self::transient("the copy for queries is busy"),
+            Some(ErrorCode::DatabaseBusy) => Self::transient("the query database is busy"),
             // SQLite's message would reveal the path of the file.
             Some(ErrorCode::CannotOpen) => Self::Disk("cannot open the file".to_owned()),
             Some(_) => Self::Disk(error.to_string()),

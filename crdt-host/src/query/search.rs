@@ -63,7 +63,7 @@ impl<'a> Search<'a> {
     ) -> Result<SearchOutcome, QueryError> {
         let _snapshot = self.connection.unchecked_transaction()?;
         if !copy::is_complete(self.connection)? {
-            return Err(QueryError::transient("the host makes a new copy for queries"));
+            return Err(QueryError::transient("the host is rebuilding its query database"));
         }
         let mut by_name =
             self.connection.prepare("SELECT name, checksum, value FROM documents WHERE name = ?")?;
@@ -87,7 +87,7 @@ impl<'a> Search<'a> {
         let result = matches.ok_or(QueryError::TimedOut)?.into_result(self.excluded, |name| {
             self.check_time()?;
             let json = load(&mut by_name, name)?;
-            json.ok_or_else(|| QueryError::Damaged("an index has a name without a row".to_owned()))
+            json.ok_or_else(|| QueryError::Damaged("an index entry refers to a missing row".to_owned()))
         })?;
         Ok(SearchOutcome::Answer(QueryResult { duration: self.start.elapsed(), ..result }))
     }

@@ -99,7 +99,7 @@ impl QueryService {
         excluded: &[String],
         requester: &Requester,
     ) -> Result<QueryResult, QueryError> {
-        self.submit(Job::CatchUp, "the host still fills its copy for queries").await?;
+        self.submit(Job::CatchUp, "the host is still building its query database").await?;
         let priorities: &[_] =
             if requester.is_limited { &[Priority::Limited] } else { &[Priority::Normal, Priority::Urgent] };
         let mut priorities = priorities.iter();
@@ -110,7 +110,7 @@ impl QueryService {
                 SearchOutcome::NeedsIndex(index) => {
                     let priority = *priorities.next().ok_or(QueryError::TimedOut)?;
                     let job = Job::Index { index, priority, charge: requester.charge.clone() };
-                    self.submit(job, "the host builds an index for this query").await?;
+                    self.submit(job, "the host is building an index for this query").await?;
                     is_first = false;
                 }
             }

@@ -132,14 +132,23 @@ impl Writer {
         let start = Instant::now();
         let mut result = self.perform(job).await;
         if let Err(QueryError::Damaged(reason)) = &result {
-            tracing::warn!(reason, "making a new copy for queries");
+            tracing::warn!(
+                reason,
+                hint = "queries wait while their database is rebuilt; this is expected after a restore",
+                "making a new copy for queries"
+            );
             result = match self.discard().await {
                 Ok(()) => self.catch_up().await,
                 failed => failed,
             };
         }
         if let Err(error @ (QueryError::Damaged(reason) | QueryError::Disk(reason))) = &result {
-            tracing::warn!(reason, file = %self.readers.file.display(), "cannot keep the copy for queries");
+            tracing::warn!(
+                reason,
+                file = %self.readers.file.display(),
+                hint = "queries fail until their database can be written; check the free disk space",
+                "cannot keep the copy for queries"
+            );
             // The cause is already logged.
             let _ = self.discard().await;
             let backoff = (10 * start.elapsed()).clamp(MIN_BACKOFF, MAX_BACKOFF);
@@ -182,7 +191,7 @@ impl Writer {
             }
             (_, Some(cause)) => return Err(QueryError::Damaged(cause)),
             _ if !self.readers.file.exists() => {
-                return Err(QueryError::Damaged("the file is gone".to_owned()));
+                return Err(QueryError::Damaged("the query database file was removed".to_owned()));
             }
             _ => {}
         }
@@ -210,7 +219,7 @@ impl Writer {
         let page = read_page(host.feed("").after(after).filter(&is_copied), self.encode).await;
         let (values, position, is_last) = page.map_err(|error| match error {
             FeedError::Restart => {
-                QueryError::Damaged("the copy is from another store, or is too old".to_owned())
+                QueryError::Damaged("the query database is from another store, or is too old".to_owned())
             }
             error => QueryError::transient(error),
         })?;
@@ -290,7 +299,7 @@ impl Writer {
         work: impl FnOnce(&mut CopyFile) -> Result<R, QueryError> + Send + 'static,
     ) -> Result<R, QueryError> {
         let mut copy =
-            self.copy.take().ok_or_else(|| QueryError::transient("the host has no copy for queries"))?;
+            self.copy.take().ok_or_else(|| QueryError::transient("the host has no query database"))?;
         let (result, copy) = blocking(move || Ok((work(&mut copy), copy))).await?;
         self.copy = Some(copy);
         result
@@ -312,7 +321,11 @@ async fn read_page(feed: Feed<'_>, encode: Encode) -> Result<(Values, FeedPositi
 
 fn row(name: String, value: Option<Vec<u8>>) -> (String, Option<Vec<u8>>) {
     if value.as_ref().is_some_and(|json| json.len() > MAX_VALUE_BYTES) {
-        tracing::warn!(document = name, "document too large for queries");
+        tracing::warn!(
+            document = name,
+            hint = "queries skip this document; split it",
+            "document too large for queries"
+        );
         return (name, None);
     }
     (name, value)

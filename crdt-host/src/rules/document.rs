@@ -157,7 +157,10 @@ impl DocumentRules {
             Content::Units => container(Kind::Stock),
             Content::Position => self.check_at(steps, doc, |_| Ok(())),
             Content::Reset | Content::Receipt | Content::Marker | Content::Note => Ok(()),
-            _ => Err(RuleError::new("schema", "this host does not know such an entry").at(steps, doc)),
+            _ => {
+                Err(RuleError::new("schema", "the change has an entry type that this host does not support")
+                    .at(steps, doc))
+            }
         }
     }
 
@@ -207,7 +210,10 @@ impl DocumentRules {
             Some(Kind::Value) => {}
             Some(declared) if *value != Value::Null => return Err(RuleError::expected_kind(declared)),
             None if is_whole && rules.kinds.next_steps().next().is_some() => {
-                return Err(RuleError::new("kinds", "it cannot be `whole`, because places in it have kinds"));
+                return Err(RuleError::new(
+                    "kinds",
+                    "it cannot be `whole`, because paths inside it have declared kinds",
+                ));
             }
             _ => {}
         }

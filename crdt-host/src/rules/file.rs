@@ -24,7 +24,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
     for (names, rules) in documents {
         let rules = parse_document(names, rules).map_err(|error| format!("documents {names:?}: {error}"))?;
         if all.iter().any(|other| other.names == rules.names) {
-            return Err(format!("documents {names:?}: another pattern has the same meaning; join them"));
+            return Err(format!(
+                "documents {names:?}: another pattern matches the same names; merge the two"
+            ));
         }
         prefix::check_pattern("the rules", names);
         all.push(rules);
@@ -102,12 +104,10 @@ fn parse_writers(name: &str, names: &NamePattern) -> Result<Writers, &'static st
     match name.split_once(':') {
         None if name == "everyone" => Ok(Writers::Everyone),
         None if name == "owner" && names.has_owner() => Ok(Writers::Owner),
-        None if name == "owner" => {
-            Err("the pattern for names needs `{user}`, so that a document has an owner")
-        }
+        None if name == "owner" => Err("the writer `owner` needs `{user}` in the document name pattern"),
         Some(("role", role)) if !role.is_empty() => Ok(Writers::Role(role.to_owned())),
         Some(("user", user)) if !user.is_empty() => Ok(Writers::User(user.to_owned())),
-        _ => Err("writers are `everyone`, `owner`, `role:NAME` or `user:NAME`"),
+        _ => Err("a writer must be `everyone`, `owner`, `role:NAME` or `user:NAME`"),
     }
 }
 
@@ -120,23 +120,26 @@ fn parse_path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, Strin
         return Err(format!("remove the last `/`; {HINT}"));
     }
     if steps.iter().any(|step| step != "*" && step.replace("{user}", "").contains(['*', '{'])) {
-        return Err("a step is `*`, or a key that can have `{user}` but no other `*` or `{`".to_owned());
+        return Err(
+            "a path segment must be `*`, or a key that can have `{user}` but no other `*` or `{`".to_owned()
+        );
     }
     let mut kinds = rules.kinds.clone();
     for step in steps {
         if kinds.kind().is_some_and(|kind| kind != Kind::List) {
-            return Err(
-                "the path leads into a value with a declared kind, which has one right as a whole".to_owned()
-            );
+            return Err("the path points inside a value with a declared kind; \
+                 grant write access to that whole value instead"
+                .to_owned());
         }
         kinds = kinds.below(Some(step));
     }
     let keys = steps.iter().take_while(|step| !step.contains(['*', '{'])).map(|key| Step::Key(key));
     match rules.rules_at(&keys.collect::<Vec<_>>()) {
         Ok(_) => Ok(path),
-        Err((_, fault)) => {
-            Err(format!("the rule `{}` permits no such key; the step for list items is `*`", fault.rule))
-        }
+        Err((_, fault)) => Err(format!(
+            "the rule `{}` permits no such key; the path segment for list items is `*`",
+            fault.rule
+        )),
     }
 }
 
@@ -176,7 +179,7 @@ impl<'de> Visitor<'de> for UniqueKeys {
         let mut keys = HashSet::new();
         while let Some(key) = pairs.next_key::<String>()? {
             if key != "$comment" && !keys.insert(key.clone()) {
-                return Err(A::Error::custom(format_args!("the key {key:?} is there twice")));
+                return Err(A::Error::custom(format_args!("the key {key:?} appears twice")));
             }
             pairs.next_value::<Self>()?;
         }

@@ -18,12 +18,14 @@ impl NamePattern {
         let pattern = exact.unwrap_or_else(|| text.strip_suffix('*').unwrap_or(text));
         let has_inner_star = exact.is_none() && pattern.contains('*');
         if has_inner_star || exact == Some("") {
-            return Err("a pattern for names is `START`, `START*` or `exact:NAME`, and has no other `*`");
+            return Err(
+                "a document name pattern must be `START`, `START*` or `exact:NAME`, with no other `*`",
+            );
         }
         let (start, rest) =
             pattern.split_once(USER).map_or((pattern, None), |(start, rest)| (start, Some(rest)));
         if start.contains('{') || rest.is_some_and(|rest| rest.contains('{')) {
-            return Err("a pattern for names can have one `{user}`, and no other `{`");
+            return Err("a document name pattern can have one `{user}`, and no other `{`");
         }
         if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
             return Err("`{user}` must be at the end, or before a `/`");

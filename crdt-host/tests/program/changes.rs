@@ -169,7 +169,7 @@ fn the_feed_is_filtered_by_prefix_and_permissions() {
     host.signal("-HUP");
     let mut response = String::new();
     waiting.read_to_string(&mut response).unwrap();
-    assert!(response.contains("rights have changed"), "{response}");
+    assert!(response.contains("permissions have changed"), "{response}");
     assert_eq!(reader.read(&host, &restricted), Err(410));
 }
 

@@ -55,9 +55,9 @@ fn an_undecodable_body_is_rejected_with_the_cause() {
     let host = Host::start(&dir.0, &["--max-request", "2000"]);
     let compressed = gzip(b"[1, 2, 3]");
     for (headers, body, status, cause) in [
-        (GZIP, &gzip(&[b' '; 500_000])[..], 413, "2000 bytes after unpacking"),
-        (GZIP, &compressed[..compressed.len() - 1], 400, "unpacking failed"),
-        (GZIP, b"[1, 2, 3]", 400, "unpacking failed"),
+        (GZIP, &gzip(&[b' '; 500_000])[..], 413, "2000 bytes after decompression"),
+        (GZIP, &compressed[..compressed.len() - 1], 400, "decompression failed"),
+        (GZIP, b"[1, 2, 3]", 400, "decompression failed"),
         ("", &compressed, 400, "Content-Encoding: gzip"),
         ("Content-Encoding: br\r\n", b"1", 415, "Content-Encoding: br"),
         ("Content-Type: text/plain\r\n", b"1", 415, "application/json"),

@@ -227,7 +227,7 @@ fn an_invalid_placement_is_rejected_with_its_reason() {
     let cluster = Cluster::new();
     let data = cluster.0.join("data");
     for (rules, text) in [
-        ("", "there is no line"),
+        ("", "the file has no placement rule"),
         ("eu/ paris", "line 7: write PREFIX = HOST"),
         ("eu/ = rome", "the URL of rome"),
         ("host rome rome.example.org", "line 7: write a URL"),

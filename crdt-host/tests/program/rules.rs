@@ -182,8 +182,8 @@ fn a_reload_keeps_valid_rules_and_old_data_can_shrink() {
     until("the new rules", || attempts.next() == Some(422));
     fs::write(&file, rules(json!({"schema": {"required": ["n"]}}))).unwrap();
     site.host.signal("-HUP");
-    until("the warning", || site.host.log().contains("`required` cannot hold"));
-    assert!(site.get("/status").to_string().contains("`required` cannot hold"));
+    until("the warning", || site.host.log().contains("`required` cannot be enforced"));
+    assert!(site.get("/status").to_string().contains("`required` cannot be enforced"));
     expect(
         &["doctor", "--http", "127.0.0.1:0", "--data", &site.dir.join("other"), "--rules", &file],
         1,

@@ -250,7 +250,10 @@ fn a_new_secret_revokes_the_old_tokens_and_an_invalid_one_changes_nothing() {
     host.check(&signed(&json!({})), "GET /documents", "", (200, ""));
     fs::write(dir.join("secret"), [b'x'; 32]).unwrap();
     host.signal("-HUP");
-    assert_eq!(close_frame(&mut client), (1012, "the key of the token was withdrawn".to_owned()));
+    assert_eq!(
+        close_frame(&mut client),
+        (1012, "the signing key of the token was withdrawn; get a new token".to_owned())
+    );
     let new = with_secret(&[b'x'; 32], &json!({ "alg": "HS256", "kid": "any" }), &json!({}));
     host.check(&new, "GET /documents", "", (200, ""));
 }
@@ -289,7 +292,7 @@ fn a_host_keeps_its_last_keys_and_reports_a_failing_address() {
     assert_eq!(close_code(&mut connect(&host, "users/ann/a", &operator)), 1013);
     for (status, body, cause) in [
         (302, String::new(), "final address"),
-        (200, "<html>".to_owned(), "no JWKS"),
+        (200, "<html>".to_owned(), "invalid JWKS"),
         (200, " ".repeat(2 << 20), "1048576"),
     ] {
         server.set(200, issuer.jwks());
@@ -329,8 +332,8 @@ fn invalid_settings_prevent_startup_and_fail_the_doctor() {
         (&[&secret, &CLAIMS[2..]], "--jwt-issuer"),
         (&[&secret, &CLAIMS[..2]], "--jwt-audience"),
         (&[&CLAIMS, &["--jwt-secret-file", &short]], "at least 32 bytes"),
-        (&[&CLAIMS, &["--jwt-secret-file", &pem]], "no shared secret"),
-        (&[&CLAIMS, &["--jwt-keys", &pem]], "no JWKS"),
+        (&[&CLAIMS, &["--jwt-secret-file", &pem]], "expected a shared secret"),
+        (&[&CLAIMS, &["--jwt-keys", &pem]], "invalid JWKS"),
         (&[&CLAIMS, &["--jwt-keys", "ftp://127.0.0.1/keys"]], "needs https"),
         (&[&CLAIMS, &secret, &["--jwt-rights", "admin"]], "cannot give"),
         (&[&CLAIMS, &secret, &["--jwt-rights", "notes-{user}=write"]], "must follow"),

@@ -31,12 +31,13 @@ fn a_rejection_names_the_limit_and_its_option() {
     let key = "k".repeat(1_000);
     let deep = (0..40).fold(json!(vec![0; 10_000]), |inner, _| json!({ &key: inner }));
     for (body, text) in [
-        (json!("x".repeat(100_000)), "100000 bytes; `--max-request`"),
+        (json!("x".repeat(100_000)), "100000 bytes; send less, or raise `--max-request`"),
         (json!("x".repeat(30_000)), "`--max-update-bytes` allows only 20000"),
         (deep, "1024 times the 100000 bytes of `--max-request`"),
     ] {
         let (status, response) = host.request("PUT /documents/a", &body.to_string());
         assert!(status == 413 && response["error"].as_str().unwrap().contains(text), "{status}: {response}");
+        assert!(!response.to_string().contains("update_each"), "{response}");
     }
     assert_eq!(host.request("GET /documents/a", "").0, 404);
 }

@@ -185,6 +185,6 @@ async fn a_command_reads_a_slow_response_but_rejects_a_trickling_or_oversized_on
             .map(|bytes| bytes.len())
     };
     assert_eq!(read(1_000, 1_000_000).await, Ok(1_000_000));
-    assert_eq!(read(1_000, 999_999).await.unwrap_err(), "the answer exceeds 999999 bytes");
-    assert_eq!(read(500, 1_000_000).await.unwrap_err(), "the answer timed out");
+    assert_eq!(read(1_000, 999_999).await.unwrap_err(), "the response exceeds 999999 bytes");
+    assert_eq!(read(500, 1_000_000).await.unwrap_err(), "the response timed out");
 }

@@ -143,7 +143,7 @@ describe("the console", { concurrency: 3 }, () => {
     await becomes(() => names(page), ["n/3"]);
     await page.reload();
     await press(page, "n/3");
-    await shows(page, "No deadline", "id: 9007199254740993");
+    await shows(page, "No expiry", "id: 9007199254740993");
     await host.must("POST", "/documents/n/3", { body: JSON.stringify([1, -1].map((amount) => ({ op: "add", at: "/id", amount }))) });
     await becomes(() => texts(page, ".tree .badge"), ["counter"]);
   });
@@ -167,7 +167,7 @@ describe("the console", { concurrency: 3 }, () => {
     await submit(page, "Name begins with", "orders/11");
     await becomes(() => names(page), orders.slice(10, 20));
     await press(page, "Cluster");
-    await shows(page, "the right operator");
+    await shows(page, "the permission operator");
     await open(page, "document", { name: "wages" });
     await shows(page, "you may not read it");
     await open(page, "document", { name: "orders/100" });
@@ -285,10 +285,10 @@ describe("the console", { concurrency: 3 }, () => {
     await open(page, "query", { q: '{"part": true}' });
     await shows(page, "leaves out: <img>&é/*, am/*");
     await open(page, "documents", {});
-    await shows(page, "other hosts hold: <img>&é/*, am/*", "events/jazz-night");
+    await shows(page, "other hosts store: <img>&é/*, am/*", "events/jazz-night");
     await fitsWindows(page, "parts");
     await press(page, "<img>&é/*");
-    await shows(page, "other hosts hold: <img>&é/*", "no documents");
+    await shows(page, "other hosts store: <img>&é/*", "no documents");
     await press(page, "<img>&é/*");
     await shows(page, `Open the console at http://${lima.address}`);
     for (const [view, parameters] of [["documents", { prefix: "am/" }], ["query", { q: '{"prefix": "am/"}' }], ["document", { name: "am/1" }]]) {

@@ -125,7 +125,7 @@ describe("input", { concurrency: true }, () => {
     const numbers = [0, 1, 3, count].concat(Array.from({ length: 2 * count }, (_, at) => (at % 2 ? 1 : at)));
     const body = encoding.encode((encoder) => numbers.forEach((number) => encoding.writeVarUint(encoder, number)));
     const answer = await host.ask("POST", `/yjs/${NAME}`, { body });
-    assert.match(`${answer.status} ${answer.body}`, /^413 .*runs/);
+    assert.match(`${answer.status} ${answer.body}`, /^413 .*inserted and deleted ranges/);
     assert.equal(await host.status("GET", `/yjs/${NAME}`), 404);
   });
 

@@ -95,7 +95,7 @@ class Answer:
 
     @property
     def cause(self) -> str:
-        return f"status {self.status}: {self.field('error') or 'the answer is not from a host; check the URL'}"
+        return f"status {self.status}: {self.field('error') or 'the response is not from crdt-host; check the URL'}"
 
 
 @dataclass
@@ -193,7 +193,7 @@ class Hosts:
     def send(self, request: Request) -> Answer:
         """Repeats a request with the same bytes and key, until a host gives a final answer."""
         end = request.end = request.end or time.monotonic() + self.timeout
-        pause, cause, refusals, last_start = 0.05, "the time is over", 0, end
+        pause, cause, refusals, last_start = 0.05, "the timeout expired", 0, end
         while time.monotonic() < last_start:
             misses, last_start = Round(), end - self.margin
             request.prefers_linked = not refusals and time.monotonic() >= self.alone_until
@@ -279,7 +279,7 @@ class Hosts:
                 url, is_holder_away = target, answer.field("reason") == "away"
                 holder = re.sub(r"/((documents|events)/[^/]*|query(/events[^/]*)?)$", "", target)
                 if is_holder_away and (self.is_silent(holder) or not self.probe(holder)()):
-                    raise ConnectionError("the holder of the name is away")
+                    raise ConnectionError("the host that stores this document is unreachable")
             else:
                 return Miss("busy", f"{base}: too many redirects")
             if answer.is_unconfirmed:
@@ -360,7 +360,7 @@ class Hosts:
             link.close()
             request.unsure |= request.writes
             if isinstance(error, ValueError):
-                raise HTTPException(f"invalid answer: {error}") from error
+                raise HTTPException(f"invalid response: {error}") from error
             raise
         if response.will_close or len(idle) >= IDLE_CONNECTIONS:
             link.close()

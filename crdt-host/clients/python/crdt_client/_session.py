@@ -154,7 +154,7 @@ class Session:
         If this host has a newer value in a changed place, `edit` runs again.
         """
         if options.get("key") is not None:
-            raise TypeError("update takes no key, because its attempts differ; use change")
+            raise TypeError("update takes no idempotency key, because each attempt sends a new patch; use change")
         end, by_item = self._end(), True
         for attempt in range(ATTEMPTS):
             read = self._send(Request("GET", address(name), end=end), name, [404])
@@ -203,7 +203,7 @@ class Session:
             raise
         self._remember(name, read.headers.get("crdt-session", ""))
         if copies:
-            raise Unconfirmed(f"{name} is deleted, but the copies are not confirmed", True)
+            raise Unconfirmed(f"{name} is deleted, but replication to other hosts is not confirmed", True)
 
     def find(
         self,
@@ -260,7 +260,7 @@ class Session:
             with contextlib.suppress(*([Unavailable] if last else [])):
                 stream = connect(present(**{"last-event-id": last.get("id")})).stream
                 if not stream:
-                    raise Refused("the answer is no event stream; check the URL", 200)
+                    raise Refused("the response is not an event stream; check the URL", 200)
                 with stream:
                     for event in events(stream):
                         if event.get("event") == "value":
@@ -351,14 +351,14 @@ def present(**values: Any) -> dict[str, Any]:
 
 def address(name: str, route: str = "documents", **parameters: Any) -> str:
     if not isinstance(name, str) or name in ("", ".", ".."):
-        raise ValueError(f"{name!r} is no name of a document")
+        raise ValueError(f"invalid document name {name!r}")
     # With plain slashes, a proxy would resolve a `..` in a visitor's text, and reach another document.
     return f"/{route}/{quote(name, safe='')}?{urlencode(present(**parameters), quote_via=quote)}".removesuffix("?")
 
 
 def write(method: str, name: str, body: Any, headers: dict[str, str], options: Options, **more: str) -> Request:
     if unknown := options.keys() - Options.__annotations__.keys():
-        raise TypeError(f"a write has no option {min(unknown)!r}")
+        raise TypeError(f"unknown write option {min(unknown)!r}")
     key, kinds = options.get("key"), options.get("kinds")
     headers["idempotency-key"] = uuid.uuid4().hex if key is None else quote(key, safe="!'()*")
     if key is not None:
@@ -388,7 +388,7 @@ def edited(old: Any, edit: Callable[[Any], object], by_item: bool) -> tuple[Any,
     patch = difference(old, new, origins if by_item else None)
     is_copy = isinstance(result, type(old)) and (not isinstance(result, dict) or result.keys() >= old.keys())
     if hasattr(result, "__await__") or (not patch and is_copy and not same(result, old)):
-        raise TypeError("the function of update must change its argument in place, and its result is not used")
+        raise TypeError("the update callback must change its argument in place; its return value is ignored")
     return new, patch
 
 

@@ -93,7 +93,7 @@ export interface Answer {
 
 export const field = ({ body }: Answer, name: string): Json | undefined => (isObject(body) ? body[name] : undefined);
 export const causeOf = (answer: Answer): string =>
-  `status ${answer.status}: ${field(answer, "error") ?? "the answer is not from a host; check the URL"}`;
+  `status ${answer.status}: ${field(answer, "error") ?? "the response is not from crdt-host; check the URL"}`;
 export const isUnconfirmed = (answer: Answer): boolean =>
   answer.status === 202 || (answer.status === 503 && field(answer, "reason") === "written");
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
@@ -138,7 +138,7 @@ export class Hosts {
   /** Repeats a request with the same bytes and key, until a host gives a final answer. */
   async send(request: Request): Promise<Answer> {
     const end = (request.end ??= performance.now() + this.timeoutMs);
-    let [lastStart, cause, pause, refusals] = [end, "the time is over", 50, 0];
+    let [lastStart, cause, pause, refusals] = [end, "the timeout expired", 50, 0];
     while (performance.now() < lastStart) {
       const misses: Miss[] = [];
       request.prefersLinked = refusals === 0 && performance.now() >= this.#aloneUntil;
@@ -298,7 +298,7 @@ export class Hosts {
       [url, isHolderAway] = [target, field(answer, "reason") === "away"];
       const holder = target.replace(/\/((documents|events)\/[^/]*|query(\/events[^/]*)?)$/, "");
       if (isHolderAway && (this.#silentSince(holder) < Infinity || !(await this.#check(holder)))) {
-        return missed({ reason: "silent", cause: "the holder of the name is away" });
+        return missed({ reason: "silent", cause: "the host that stores this document is unreachable" });
       }
     }
     return { reason: "busy", cause: `${base}: too many redirects` };

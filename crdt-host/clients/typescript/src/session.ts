@@ -190,7 +190,7 @@ export class Session {
       const drafts = twins(value, draft);
       const patch = difference(old, value, byItem ? (item) => originals.get(drafts.get(item)) : undefined);
       if (patch.length === 0 && isChangedCopy(result, old)) {
-        throw new TypeError("the function of update must change its argument in place, and its result is not used");
+        throw new TypeError("the update callback must change its argument in place; its return value is ignored");
       }
       if (patch.length === 0 && options.expires === undefined) return value as T;
       // A patch cannot test that a key is missing, nor that the name still has the same document.
@@ -242,7 +242,7 @@ export class Session {
       throw new Unavailable(`${name} may have been deleted, but no host confirms that: ${error}`, true);
     }
     this.#remember(name, read.headers.get("crdt-session") ?? "");
-    if (options.copies) throw new Unconfirmed(`${name} is deleted, but the copies are not confirmed`, true);
+    if (options.copies) throw new Unconfirmed(`${name} is deleted, but replication to other hosts is not confirmed`, true);
   }
 
   /** Returns one page of the documents that meet all conditions. */
@@ -377,7 +377,7 @@ export class Session {
 
 function address(name: string, parameters: object = {}, route = "documents"): string {
   if (typeof name !== "string" || ["", ".", ".."].includes(name))
-    throw new TypeError(`"${name}" is no name of a document`);
+    throw new TypeError(`invalid document name "${name}"`);
   const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== null);
   const search = given.map(([key, value]) => `${key}=${encodeURIComponent(value)}`).join("&");
   // With plain slashes, `fetch` would resolve a `..` in a visitor's text, and reach another document.
@@ -437,7 +437,7 @@ async function* follow(
     const answer = await connect(signal, last.get("id")).catch((error) =>
       signal.aborted || (error instanceof Unavailable && last.size > 0) ? undefined : Promise.reject(error),
     );
-    if (answer && !answer.events) throw new Refused("the answer is no event stream; check the URL", answer.status);
+    if (answer && !answer.events) throw new Refused("the response is not an event stream; check the URL", answer.status);
     for await (const event of answer?.events ?? []) {
       if (event.get("event") !== "value") continue;
       const isNew = event.get("data") !== last.get("data");

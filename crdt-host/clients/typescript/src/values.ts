@@ -43,7 +43,7 @@ export function encode(value: unknown, isQuery = false): string {
     const isLost =
       part === undefined ? isQuery || part === value : typeof part === "function" || typeof part === "symbol";
     if (isLost || part instanceof Map || part instanceof Set || (typeof part === "number" && !Number.isFinite(part))) {
-      throw new TypeError(`the value of "${key}" is no JSON: ${String(part)}`);
+      throw new TypeError(`the value of "${key}" is not valid JSON: ${String(part)}`);
     }
     // The digits of such a number would name another integer.
     return Number.isInteger(part) && !Number.isSafeInteger(part) ? `${mark}${Number(part).toExponential()}` : part;

@@ -34,7 +34,7 @@ impl Caller {
     }
 
     pub(crate) fn check_operator(&self) -> Result<(), Problem> {
-        let text = "this page needs a token with the right `operator`";
+        let text = "this endpoint needs a token with the permission `operator`";
         if self.0.is_operator() { Ok(()) } else { Err(Problem::new(StatusCode::FORBIDDEN, text)) }
     }
 }
@@ -56,8 +56,10 @@ impl FromRequestParts<Arc<App>> for Caller {
         if app.admits_request(&user, 1.0) {
             return Ok(Self(user));
         }
-        let text =
-            format!("you may send {} requests per second (--max-rate); try again later", app.limits.rate);
+        let text = format!(
+            "rate limit exceeded: you may send {} requests per second (--max-rate); try again later",
+            app.limits.rate
+        );
         Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, text))
     }
 }
@@ -90,7 +92,7 @@ impl App {
         // Prevent impersonation: documents, limits and presence are keyed by name, and JWT users can often choose
         // theirs.
         if self.users.has_name(&user.name) {
-            let text = "the name in the token belongs to a user of the token file";
+            let text = "the user name in the JWT is already taken by a user of the token file";
             return Err(Some(Rejection::Invalid(text.to_owned())));
         }
         Ok(Arc::new(user))
@@ -108,7 +110,7 @@ impl App {
                 // The channel cannot close, because `self` owns the sender.
                 let _ = reloads.changed().await;
             }
-            "your rights have changed"
+            "your permissions have changed"
         };
         tokio::select! {
             reason = right_changes => reason,

@@ -26,7 +26,8 @@ pub fn parse_origin(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     let invalid = || {
-        "a web site is a scheme and a host without a path, such as https://app.example.org, or *".to_owned()
+        "an origin must be a scheme and a host without a path, such as https://app.example.org, or *"
+            .to_owned()
     };
     let text = text.to_ascii_lowercase();
     let (scheme, site) = text.split_once("://").ok_or_else(invalid)?;
@@ -59,7 +60,7 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
             upgrade,
             Refusal::new(
                 4400,
-                "the address of a document ends with /replicas/NAME, or on a host with --yjs, with /yjs/NAME or /hocuspocus",
+                "a WebSocket URL must end with /replicas/NAME, or on a host with --yjs, with /yjs/NAME or /hocuspocus",
             ),
         );
     }
@@ -85,7 +86,12 @@ fn is_websocket_path(app: &App, path: &str) -> bool {
 async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
     if parts.headers.contains_key(header::ORIGIN) {
         if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
-            tracing::warn!(origin = ?header_text(parts, "origin"), reason, "page refused");
+            tracing::warn!(
+                origin = ?header_text(parts, "origin"),
+                reason,
+                hint = "a request from a browser was rejected; see the reason",
+                "page refused"
+            );
         }
         if is_websocket_path(app, parts.uri.path())
             && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(parts, &()).await
@@ -109,8 +115,8 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
     let is_probe = matches!(parts.uri.path(), "/ready" | "/live");
     if !is_probe && is_untrusted_proxy(app, parts) {
         return Err(
-            "without tokens, this host answers only to localhost, and to no proxy or HTTP/1.0 client; start it \
-                    with --tokens FILE",
+            "without tokens, this host serves only localhost, and rejects proxies and HTTP/1.0; start it with \
+             --tokens FILE",
         );
     }
     let Some(origin) = parts.headers.get(header::ORIGIN) else { return Ok(None) };
@@ -131,7 +137,7 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
     if has_tokens && fetch_site.is_empty() && may_be_proxied && is_host_rewritten {
         return Ok(None);
     }
-    Err("this host does not allow pages of your web site; start it with --origin to allow them")
+    Err("this host does not allow requests from your origin; start it with --origin to allow them")
 }
 
 /// Returns whether a host without tokens must treat the request as remote. This includes non-local host names, because

@@ -63,17 +63,22 @@ impl Followers {
         let mut counts = self.counts();
         let user_slots = counts.by_user.get(user).copied().unwrap_or(0);
         if let Some(most) = user_limit.filter(|most| user_slots >= *most) {
-            let text =
-                format!("you have reached your limit of {most} event streams and pages (--max-user-sockets)");
+            let text = format!(
+                "you have reached your limit of {most} event streams and browser clients (--max-user-sockets)"
+            );
             return Err(NoSlot::User(text));
         }
         let Some(remaining) = self.limit.checked_sub(counts.by_kind.iter().sum::<usize>() + 1) else {
-            let text = format!("this host has {} event streams and pages, which is its limit", self.limit);
+            let text = format!(
+                "this host has reached its limit of {} event streams and browser clients (--max-followers)",
+                self.limit
+            );
             return Err(NoSlot::Host(text));
         };
         if self.has_users && user_slots > 0 && user_slots >= remaining.saturating_mul(MAX_TAKEN_PER_FREE) {
             let text = format!(
-                "you have {user_slots} event streams and pages; the remaining places are for other users"
+                "you have {user_slots} event streams and browser clients; \
+                 the remaining slots are reserved for other users"
             );
             return Err(NoSlot::Host(text));
         }

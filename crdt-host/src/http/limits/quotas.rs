@@ -189,7 +189,12 @@ impl Quotas {
         if let Err(error) = &written {
             lock(&self.usage).mark_unsaved();
             if !*has_failed {
-                tracing::warn!(%error, file = %file.display(), "cannot store the usage of users");
+                tracing::warn!(
+                    %error,
+                    file = %file.display(),
+                    hint = "quota usage is not saved; check the free space in the data directory",
+                    "cannot store the usage of users"
+                );
             }
         }
         *has_failed = written.is_err();
@@ -209,7 +214,10 @@ impl fmt::Display for QuotaExceeded {
                 )
             }
             Self::Changes(max) => {
-                write!(f, "you may make {max} changes per second (--max-user-changes); try again later")
+                write!(
+                    f,
+                    "rate limit exceeded: you may make {max} changes per second (--max-user-changes); try again later"
+                )
             }
         }
     }

@@ -31,7 +31,8 @@ pub(crate) async fn read_utf8(
 ) -> Result<Bytes, Problem> {
     media::json_type(request.method(), request.headers())?;
     let too_large = |suffix: &str| {
-        let text = format!("a request has up to {limit} bytes{suffix}; `--max-request` raises that");
+        let text =
+            format!("the request body exceeds {limit} bytes{suffix}; send less, or raise `--max-request`");
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
     let bytes = read_decompressed(request, limit, memory, too_large).await?;
@@ -59,7 +60,7 @@ pub(crate) async fn read_decompressed(
     memory.resize(bytes.len().saturating_mul(MAX_DEFLATE_RATIO).min(limit).saturating_mul(3)).await?;
     let bytes =
         heavy::run(bytes.len() > heavy::BYTES >> 6, || media::gunzip(&bytes, limit.saturating_add(1)))?;
-    if bytes.len() > limit { Err(too_large(" after unpacking")) } else { Ok(bytes) }
+    if bytes.len() > limit { Err(too_large(" after decompression")) } else { Ok(bytes) }
 }
 
 /// Reads a body, or returns `None` if it exceeds `limit`. Only received bytes are reserved, so that a slow client
@@ -101,7 +102,7 @@ pub(crate) fn parse<T: DeserializeOwned>(
     match numbers::first_inexact(bytes) {
         None => Ok(body),
         Some(number) => {
-            Err(invalid(format!("the number {number:.40} would come back changed; send it as a string")))
+            Err(invalid(format!("the number {number:.40} cannot be stored exactly; send it as a string")))
         }
     }
 }

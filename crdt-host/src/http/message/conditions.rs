@@ -47,7 +47,7 @@ pub(crate) struct Conditions {
 impl Conditions {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
         if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
-            let text = "a document has no time of change; use If-Match with its ETag";
+            let text = "If-Unmodified-Since is not supported; use If-Match with the document's ETag";
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         Ok(Self {
@@ -78,7 +78,7 @@ impl Conditions {
             current.as_ref().is_some_and(|etag| tags.iter().any(|tag| tag == "*" || tag == etag))
         };
         if self.if_match.as_ref().is_some_and(|tags| !matches(tags)) {
-            let text = "nothing was written: If-Match does not name the present value; read it again";
+            let text = "nothing was written: If-Match does not match the current ETag; read the value again";
             return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
         }
         Ok(self.if_none_match.as_ref().is_some_and(matches))
@@ -91,7 +91,7 @@ impl Conditions {
         }
         Err(Problem::new(
             StatusCode::PRECONDITION_FAILED,
-            "nothing was written: If-None-Match names the present value",
+            "nothing was written: If-None-Match matches the current value",
         ))
     }
 
@@ -128,7 +128,7 @@ fn parse_tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<Strin
             // A proxy that compresses a response marks its tag as weak. The tag still identifies the JSON value.
             let tag = tag.strip_prefix("W/").unwrap_or(tag);
             if tag != "*" && !(tag.len() > 1 && tag.starts_with('"') && tag.ends_with('"')) {
-                let text = format!("{name} needs `*`, or the ETag of an earlier answer with its quotes");
+                let text = format!("{name} must be `*`, or the ETag of an earlier response with its quotes");
                 return Err(Problem::new(StatusCode::BAD_REQUEST, text));
             }
             tags.push(tag.to_owned());

@@ -51,7 +51,7 @@ pub(crate) fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
 pub(crate) fn gunzip(bytes: &[u8], limit: usize) -> Result<Bytes, Problem> {
     let mut plain = Vec::new();
     let read = MultiGzDecoder::new(bytes).take(limit as u64).read_to_end(&mut plain);
-    read.map_err(|error| invalid(format!("`Content-Encoding` names gzip, but unpacking failed: {error}")))?;
+    read.map_err(|error| invalid(format!("`Content-Encoding` is gzip, but decompression failed: {error}")))?;
     Ok(plain.into())
 }
 

@@ -63,7 +63,7 @@ impl GzipCache {
         let (mut parts, body) = response.into_parts();
         let compressed = copy.bytes.get_or_try_init(|| self.compress_body(body, copy.permit.num_permits()));
         let Ok(bytes) = compressed.await.cloned() else {
-            let text = "cannot read the page, or its file has just changed; try again\n";
+            let text = "cannot read the static file, or it has just changed; try again\n";
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
         if let Some(tag) = weak_tag(&parts.headers) {

@@ -55,11 +55,12 @@ impl From<OverBudget> for Problem {
     fn from(full: OverBudget) -> Self {
         let (status, cause) = match full {
             OverBudget::User => {
-                (StatusCode::TOO_MANY_REQUESTS, "your running requests take all of your memory budget")
+                (StatusCode::TOO_MANY_REQUESTS, "your concurrent requests have used up your memory budget")
             }
-            OverBudget::Host => {
-                (StatusCode::SERVICE_UNAVAILABLE, "running requests take the memory budget of this host")
-            }
+            OverBudget::Host => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "concurrent requests have used up the memory budget of this host",
+            ),
         };
         Self::new(
             status,
@@ -106,14 +107,13 @@ impl From<InitialError> for Problem {
 
 impl From<NodeError> for Problem {
     fn from(error: NodeError) -> Self {
-        let status = match error {
-            NodeError::Update(_) => StatusCode::PAYLOAD_TOO_LARGE,
-            _ => StatusCode::SERVICE_UNAVAILABLE,
+        let (status, error) = match error {
+            // The outer error adds advice about the Rust API, which an HTTP client cannot follow.
+            NodeError::Update(error) => (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+            error => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };
-        let error = error
-            .to_string()
-            .replace("; nothing was written", "")
-            .replace("`max_update_bytes`", "`--max-update-bytes`");
+        let error =
+            error.replace("; nothing was written", "").replace("`max_update_bytes`", "`--max-update-bytes`");
         Self::new(
             status,
             format!("nothing was written: {}", error.replace("`store_format`", "`--store-format`")),

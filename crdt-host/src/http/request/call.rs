@@ -88,8 +88,14 @@ impl Parameters {
         let violations = [
             (self.kinds && !method.is_safe(), "only a read of a document can have the parameter `kinds`"),
             (self.kinds && self.conflicts, "a read can have only one of `kinds` and `conflicts`"),
-            (self.expires.is_some() && method.is_safe(), "only a change can have the parameter `expires`"),
-            (self.returned.is_some() && method.is_safe(), "only a change can have the parameter `return`"),
+            (
+                self.expires.is_some() && method.is_safe(),
+                "only a write request can have the parameter `expires`",
+            ),
+            (
+                self.returned.is_some() && method.is_safe(),
+                "only a write request can have the parameter `return`",
+            ),
             (
                 self.returned.as_deref().is_some_and(|pointer| pointer_steps(pointer).is_err()),
                 "the parameter `return` must be a JSON Pointer, such as `/views`",
@@ -102,7 +108,7 @@ impl Parameters {
             (self.unique && self.initial, "a request can have only one of `unique` and `initial`"),
             (
                 self.unique && matches!(self.commit, Some(Commit::Gathered)),
-                "a unique name needs its commit before the answer; leave out `commit=gathered`",
+                "`unique` needs a durable write before the response; leave out `commit=gathered`",
             ),
         ];
         violations.into_iter().find(|(is_violated, _)| *is_violated).map_or(Ok(()), |(_, text)| Err(text))
@@ -194,7 +200,7 @@ impl Call {
             if method.is_safe() {
                 return Err(Problem::new(
                     StatusCode::BAD_REQUEST,
-                    format!("only a change can have the header {REPEAT}"),
+                    format!("only a write request can have the header {REPEAT}"),
                 ));
             }
             if compatibility::retries_in_first_session(app.documents.host()) {

@@ -65,7 +65,7 @@ impl HostPreference {
             // The only other replica host is isolated too, and is not known to have newer data.
             Err((_, unreachable)) if unreachable.names.len() == 1 && coverage.is_complete() => return Ok(()),
             Err((_, unreachable)) => {
-                ("this host reaches no other holder", Reason::Away { members: unreachable.names })
+                ("this host cannot reach any other replica host", Reason::Away { members: unreachable.names })
             }
         };
         let problem = retry_later(&format!("{cause}, and the request has `Prefer: host=linked`"));

@@ -30,8 +30,7 @@ impl App {
     /// Checks that this host serves a name. Call it only for a user who may read the document.
     pub(crate) async fn route(&self, name: &str, deadline: Deadline) -> Result<(), Reroute> {
         let host = self.documents.host();
-        let cause =
-            "this host is new or has gained the name, and waits for the former holders of the document";
+        let cause = "this host is still waiting for the document from the hosts that stored it before";
         let arrived =
             wait_for_arrival(host, name, deadline.limit(ARRIVAL_TIMEOUT), || !host.is_arriving(name)).await;
         arrived.map_err(|unmet| Reroute::RetryLater(cause, unmet.reason))?;
@@ -89,7 +88,10 @@ impl App {
                 url,
                 host.check_copies(name, 1).err().map(|(_, unreachable)| unreachable.names),
             ),
-            None => Reroute::RetryLater("the hosts have different placements for this name", Reason::Busy),
+            None => Reroute::RetryLater(
+                "the hosts disagree on where this document is stored (their --placement files differ)",
+                Reason::Busy,
+            ),
         })
     }
 }
@@ -104,7 +106,7 @@ impl Reroute {
             }
         };
         let location = format!("{url}{}", uri.path_and_query().map_or("/", |target| target.as_str()));
-        let text = "another host holds this name; send the request to `location`, with the same headers";
+        let text = "another host stores this document; send the request to `location`, with the same headers";
         let status = if can_follow_redirect(headers) {
             StatusCode::TEMPORARY_REDIRECT
         } else {
@@ -125,7 +127,7 @@ impl Reroute {
 
 /// Returns the error of a host that is still catching up.
 pub(crate) fn not_ready() -> Problem {
-    retry_later("this host still gets the documents of its peers")
+    retry_later("this host is still receiving documents from its peers")
 }
 
 pub(crate) fn retry_later(reason: &str) -> Problem {

@@ -108,7 +108,7 @@ impl Seen {
             .map(Self::Read)
             .or_else(|| serde_json::from_str(header).ok().map(Self::Dots));
         if seen.is_none() {
-            let text = format!("the header {SEEN} must be the one of an earlier answer about this document");
+            let text = format!("the header {SEEN} must be copied from an earlier response for this document");
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
         Ok(seen)
@@ -216,8 +216,8 @@ fn observed_up_to(doc: &Doc<Json>, last: &dyn Fn(ReplicaId) -> Option<u64>) -> O
 
 pub(crate) fn conflict() -> Problem {
     let text = format!(
-        "nothing was written: the document has changed since the read of {SEEN}, and this request could undo that; \
-         read it again"
+        "nothing was written: the document has changed since the read in the header {SEEN}, and this request could \
+         undo that change; read it again"
     );
     Problem::new(StatusCode::CONFLICT, text)
 }

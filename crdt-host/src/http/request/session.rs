@@ -63,7 +63,7 @@ impl SessionToken {
         if states.len() > MAX_TOKENS {
             return Err(Problem::new(
                 StatusCode::BAD_REQUEST,
-                format!("{AFTER} has up to {MAX_TOKENS} tokens"),
+                format!("the header {AFTER} can have at most {MAX_TOKENS} session tokens"),
             ));
         }
         Ok(states)
@@ -89,7 +89,7 @@ impl SessionToken {
         }
         BASE64.decode(token).ok().and_then(|bytes| Self::from_bytes(&bytes, name)).ok_or_else(|| {
             let text = format!(
-                "{AFTER} must be `all`, or the header {SESSION} of an earlier answer about this document"
+                "{AFTER} must be `all`, or the header {SESSION} of an earlier response for this document"
             );
             Problem::new(StatusCode::BAD_REQUEST, text)
         })

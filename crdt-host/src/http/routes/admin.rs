@@ -51,7 +51,7 @@ impl FromRequestParts<Arc<App>> for Command {
         if !caller.0.is_admin() {
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,
-                "this command needs a token with the right `admin`",
+                "this command needs a token with the permission `admin`",
             ));
         }
         Ok(Self { app: app.clone(), caller })
@@ -87,7 +87,9 @@ impl Command {
         write_task.await.unwrap_or_else(|error| Err(error.to_string())).map_err(|error| {
             Problem::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                format!("the change lasts only until the next start: {error}"),
+                format!(
+                    "the change was applied but not saved, so it lasts only until the next start: {error}"
+                ),
             )
         })
     }
@@ -97,7 +99,7 @@ pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result
     let retired = command.host().retire(&name, GoneForGood);
     retired.map_err(|error| Problem::new(StatusCode::CONFLICT, error.to_string()))?;
     Ok(command.finish(&format!(
-        "{name} is retired; each other host refuses it after its next link to a host that knows this"
+        "{name} is retired; the other hosts will reject it as soon as the retirement reaches them"
     )))
 }
 
@@ -126,13 +128,13 @@ pub(crate) async fn reclaim(command: Command) -> Result<Response, Problem> {
     );
     let partly_done = format!("{done}, but has not finished {}", pluralize(unfinished as u64, "document"));
     match (unfinished, &silent[..]) {
-        (0, _) if units == 0 => {
-            Ok(command.finish(&format!("{name} has no stranded units; each host reclaims its own")))
-        }
+        (0, _) if units == 0 => Ok(command.finish(&format!(
+            "{name} has no stranded units of stock to reclaim; run the command on each affected host"
+        ))),
         (0, _) => Ok(command.finish(&done)),
         (_, []) => Err(unavailable(format!("{partly_done}; run the command again"))),
         (_, silent) => Err(unavailable(format!(
-            "{partly_done}: {} did not agree in time; start or retire each missing host, and run the command again",
+            "{partly_done}: {} did not confirm in time; start or retire each missing host, and run the command again",
             silent.join(", ")
         ))),
     }
@@ -142,7 +144,7 @@ pub(crate) async fn revoke(command: Command, Path(name): Path<String>) -> Result
     if name.len() > 128 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
         return Err(Problem::new(
             StatusCode::BAD_REQUEST,
-            "the name of a host has up to 128 letters, digits, `-`, `_` and `.`",
+            "invalid host name: use up to 128 letters, digits, `-`, `_` and `.`",
         ));
     }
     let _guard = command.app.commands.lock().await;
@@ -170,7 +172,10 @@ pub(crate) async fn add_peer(command: Command, Path(address): Path<String>) -> R
 
 pub(crate) async fn remove_peer(command: Command, Path(address): Path<String>) -> Result<Response, Problem> {
     if !command.host().remove_peer(&address) {
-        return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host does not dial {address:?}")));
+        return Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            format!("{address:?} is not a configured peer of this host"),
+        ));
     }
     Ok(command.finish(&format!("this host does not dial {address} until its next start")))
 }
@@ -183,11 +188,13 @@ pub(crate) async fn cut(command: Command, name: Option<Path<String>>) -> Result<
         return Err(Problem::new(StatusCode::NOT_FOUND, format!("this host knows no member {name:?}")));
     }
     command.host().cut(name.as_deref());
-    Ok(command
-        .finish(&format!("the links to {} are cut until `heal`", name.as_deref().unwrap_or("all hosts"))))
+    Ok(command.finish(&format!(
+        "connections to {} are blocked until `heal`",
+        name.as_deref().unwrap_or("all hosts")
+    )))
 }
 
 pub(crate) async fn heal(command: Command) -> Response {
     command.host().heal();
-    command.finish("no link is cut")
+    command.finish("no connection is blocked")
 }

@@ -47,7 +47,7 @@ impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map(|()| bytes.len())
-            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))
+            .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected"))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -64,7 +64,7 @@ pub(crate) async fn send(
 ) -> Result<Response, Problem> {
     caller.check_operator()?;
     if !caller.0.reads_all() {
-        let text = "a backup has all documents, so it needs a token with the right `*=read`";
+        let text = "a backup has all documents, so it needs a token with the permission `*=read`";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
     let Query(Parameters { force, .. }) = Query::try_from_uri(&uri)
@@ -119,10 +119,10 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
         }
     } else {
         let reasons: Vec<_> = host.readiness().reasons.iter().map(ToString::to_string).collect();
-        format!("it is not sure to have the documents of its peers: {}", reasons.join("; "))
+        format!("it may not have received all documents from its peers: {}", reasons.join("; "))
     };
     let text = format!(
-        "a copy of this host could lack data, because {reason}. Back up another host, or add --force or ?force=true"
+        "a backup of this host could lack data, because {reason}. Back up another host, or add --force or ?force=true"
     );
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
@@ -131,5 +131,5 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
 fn log_failure(error: impl ToString) -> Problem {
     let error = error.to_string();
     tracing::error!(error, "backup failed");
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("there is no backup: {error}"))
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("no backup was made: {error}"))
 }

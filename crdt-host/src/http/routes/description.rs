@@ -13,14 +13,14 @@ const OPENAPI: &str = include_str!("../../../openapi.json");
 pub(crate) const INDEX: &str = "\
 GET     /documents               the names of the documents that you may read; ?prefix=, ?after= and ?limit= for a part
 GET     /documents/NAME          a document as JSON; ?at=/a/b for a part
-PUT     /documents/NAME          make it equal to a JSON value
+PUT     /documents/NAME          create it, or replace its value
 PATCH   /documents/NAME          apply a JSON Merge Patch or a JSON Patch
 POST    /documents/NAME          perform operations on counters, lists and texts
 DELETE  /documents/NAME          delete the document; ?at=/a/b for a part
 POST    /batch                   a list of such changes, for many documents
 GET     /events/NAME             the value and each new one, as server-sent events; ?changes=true for changes
 POST    /query                   the documents that match a selector, in order; with a count and sums
-GET     /query/events?q=JSON     the answer to a query and each new one, as server-sent events
+GET     /query/events?q=JSON     the result of a query and each new one, as server-sent events
 GET     /replicas/NAME           a WebSocket for the npm package crdt-web
 GET     /yjs/NAME                with --yjs: a Yjs document as one update, or a WebSocket for y-websocket
 POST    /yjs/NAME                with --yjs: merge an update
@@ -32,11 +32,11 @@ GET     /metrics                 metrics for Prometheus
 GET     /backup                  a copy of all documents, as a file
 GET     /console/                a read-only console for browsers
 GET     /openapi.json            all routes, parameters and headers, as OpenAPI
-POST    /admin/retire/NAME       make all hosts refuse a member that has stopped forever
-POST    /admin/reclaim           make the stock of a lost store sellable again
+POST    /admin/retire/NAME       remove a stopped member from the cluster permanently
+POST    /admin/reclaim           recover the bounded counter units (stock) that a lost store held
 POST    /admin/revoke/NAME       make this host refuse a member; /admin/reinstate/NAME ends that
 POST    /admin/add-peer/ADDRESS  dial a peer until the next start; /admin/remove-peer/ADDRESS ends that
-POST    /admin/cut               block all links for a drill, or one with /admin/cut/NAME; /admin/heal ends that
+POST    /admin/cut               simulate a partition from all members, or from one with /admin/cut/NAME; /admin/heal ends that
 ";
 
 pub(crate) fn openapi(query: Option<&str>) -> Response {

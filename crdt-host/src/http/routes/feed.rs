@@ -70,7 +70,7 @@ pub(crate) async fn list(
 ) -> Result<Response, Failure> {
     let Query::<Parameters>(query) = Query::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
     if query.wait > MAX_WAIT_SECS {
-        return Err(invalid(format!("`wait` is at most {MAX_WAIT_SECS} seconds")).into());
+        return Err(invalid(format!("`wait` must be at most {MAX_WAIT_SECS} seconds")).into());
     }
     let until = Deadline::from_headers(&headers)?;
     HostPreference::from_headers(&headers)?.check_prefix(&app, &caller, &query.prefix)?;
@@ -95,7 +95,7 @@ pub(crate) async fn list(
     }
     let is_behind = |reason: &Reason| matches!(reason, Reason::Joining | Reason::Behind { .. });
     if after.is_none() && host.readiness().reasons.iter().any(is_behind) {
-        return Err(unavailable("this host still gets the documents of its peers; try again").into());
+        return Err(unavailable("this host is still receiving documents from its peers; try again").into());
     }
     let after = match query.after.as_deref() {
         Some(NOW) => {
@@ -123,9 +123,9 @@ pub(crate) async fn list(
     };
     let page = tokio::select! {
         biased;
-        () = app.read_access_ends(&caller.0) => return Err(unavailable("your token or your rights have changed; try again").into()),
+        () = app.read_access_ends(&caller.0) => return Err(unavailable("your token or your permissions have changed; try again").into()),
         page = page => page,
-        () = app.stopped() => return Err(unavailable("this host stops; try again").into()),
+        () = app.stopped() => return Err(unavailable("this host is shutting down; try again").into()),
     };
     let page = page.map_err(|error| match error {
         FeedError::Restart => Problem::new(StatusCode::GONE, error.to_string()),
@@ -242,9 +242,9 @@ fn decode_position(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
         Some((position, rest)) if rest == scope => Ok(FeedPosition::from_bytes(*position)),
         Some((_, rest)) if rest.len() == scope.len() => Err(Problem::new(
             StatusCode::GONE,
-            "the position is for another prefix or for other rights; start again without a position",
+            "the feed position was issued for another prefix or other permissions; start again without a position",
         )),
-        _ => Err(invalid("`after` must be `now`, or the `position` of an earlier answer".to_owned())),
+        _ => Err(invalid("`after` must be `now`, or the `position` of an earlier response".to_owned())),
     }
 }
 
@@ -284,7 +284,7 @@ fn write_with_value(entry: &FeedEntry<Value>, out: &mut Vec<u8>) {
         }
         Some(Value::Json(_)) => out.extend(br#","error":"the value has more than 64 MiB""#),
         None if kind == ChangeKind::Changed => {
-            out.extend(br#","error":"the document is no JSON, or is damaged""#)
+            out.extend(br#","error":"the document is not JSON, or is damaged""#)
         }
         _ => {}
     }

@@ -51,7 +51,7 @@ async fn send_file(app: &App, folder: &Path, mut path: String, mut request: Requ
         path.push_str("index.html");
         *request.uri_mut() = uri;
     }
-    let absent = || (StatusCode::NOT_FOUND, format!("there is no page {path:?}\n")).into_response();
+    let absent = || (StatusCode::NOT_FOUND, format!("file not found: {path:?}\n")).into_response();
     if !is_public(folder, &path).await {
         return absent();
     }

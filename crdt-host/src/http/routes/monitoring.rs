@@ -98,7 +98,7 @@ fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
 
 fn keys_warning(app: &App) -> Option<String> {
     let error = app.jwt.as_ref()?.error()?;
-    Some(format!("the keys for signed tokens are missing or out of date: {error}"))
+    Some(format!("the JWT keys are missing or out of date: {error}"))
 }
 
 fn reload_warnings(app: &App) -> Vec<Value> {

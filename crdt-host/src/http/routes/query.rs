@@ -152,7 +152,9 @@ impl QueryRequest {
     fn new(app: Arc<App>, Caller(user): Caller, json: &[u8], headers: &HeaderMap) -> Result<Self, Problem> {
         let query = Arc::new(Query::parse(json).map_err(invalid)?);
         if let Some(number) = numbers::first_inexact(json) {
-            return Err(invalid(format!("no document can have the number {number:.40}")));
+            return Err(invalid(format!(
+                "the number {number:.40} cannot be represented exactly, so no document can contain it"
+            )));
         }
         let is_limited =
             app.quotas.document_limit(&user, 0).is_some() || app.quotas.socket_limit(&user, 0).is_some();
@@ -167,7 +169,7 @@ impl QueryRequest {
     }
 
     fn queries(&self) -> Result<&QueryService, Problem> {
-        let text = "this server has no file for its store, so it cannot answer queries";
+        let text = "queries need a store on disk, and this server has none";
         self.app.queries.as_ref().ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, text))
     }
 
@@ -183,9 +185,9 @@ impl QueryRequest {
     ) -> Result<T, Rejection> {
         tokio::select! {
             biased;
-            () = self.app.read_access_ends(&self.requester.user) => Err(retry_later("your token or your rights have changed").into()),
+            () = self.app.read_access_ends(&self.requester.user) => Err(retry_later("your token or your permissions have changed").into()),
             result = work => result,
-            () = self.app.stopped() => Err(retry_later("this host stops").into()),
+            () = self.app.stopped() => Err(retry_later("this host is shutting down").into()),
         }
     }
 
@@ -251,7 +253,7 @@ impl QueryRequest {
             self.query.after.iter().filter(|(name, token)| !token.is_empty() && self.covers(name))
         {
             let text =
-                |_| format!("`after` needs the header {SESSION} of an answer about `{name:.255}`, or `all`");
+                |_| format!("`after` needs the header {SESSION} of a response for `{name:.255}`, or `all`");
             states
                 .push((&**name, SessionToken::parse(token.as_bytes(), name).map_err(text).map_err(invalid)?));
         }
@@ -309,8 +311,8 @@ impl Rejection {
             Self::Reroute(reroute) => reroute.respond(uri, headers),
             Self::Split { local: held, remote: others } => {
                 let text = format!(
-                    "this host holds only a part of the prefix: it has {held:?}, and other hosts have {others:?}; \
-                     send one query for each part, with `\"part\": true`"
+                    "this host stores only some documents with this prefix: it has {held:?}, and other hosts have \
+                     {others:?}; send one query for each part, with `\"part\": true`"
                 );
                 let parts: BTreeSet<_> = held.iter().chain(&others).collect();
                 json_response(StatusCode::BAD_REQUEST, &json!({ "error": text, "parts": parts }))

@@ -53,7 +53,10 @@ pub(crate) async fn attach(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Problem> {
     let upgrade = upgrade.map_err(|error| {
-        let text = format!("this path needs a WebSocket, and a proxy must pass it on: {}", error.body_text());
+        let text = format!(
+            "this path needs a WebSocket, and a proxy must forward the upgrade: {}",
+            error.body_text()
+        );
         Problem::new(error.status(), text)
     });
     let address = name.map_err(|error| error.body_text()).and_then(|Path(name)| {
@@ -111,11 +114,13 @@ async fn admit(
         && let Some(after) = after
     {
         let after = SessionToken::parse(after.as_bytes(), &name)
-            .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
-        after
-            .wait(&app, &name, Deadline::default())
-            .await
-            .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
+            .map_err(|_| Refusal::new(4400, "`after` is not a valid session token for this document"))?;
+        after.wait(&app, &name, Deadline::default()).await.map_err(|_| {
+            Refusal::new(
+                close_code::AGAIN,
+                "this host has not yet received all changes that your session has seen",
+            )
+        })?;
     }
     let usage_guard = if right == Right::Write { admit_writer(&app, &user, &name)? } else { None };
     let node = app.documents.follow(&name, right).await;
@@ -133,7 +138,7 @@ async fn admit(
         let _guards = (permit, usage_guard);
         let reason = tokio::select! {
             reason = app.access_ends(&user, &name, Right::Write) => reason,
-            () = app.stopped() => "the host stops",
+            () = app.stopped() => "the host is shutting down",
             end = app.until_unwritable(&watched), if right == Right::Write => return end.into(),
         };
         Refusal::new(close_code::RESTART, reason)
@@ -168,7 +173,7 @@ pub(crate) async fn acquire_slot(
     if !app.admits_request(user, cost) {
         return Err(Refusal::new(
             close_code::AGAIN,
-            format!("you may send {} requests per second (--max-rate)", app.limits.rate),
+            format!("rate limit exceeded: you may send {} requests per second (--max-rate)", app.limits.rate),
         ));
     }
     if user.right(name) >= Right::Read {

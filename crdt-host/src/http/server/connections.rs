@@ -77,7 +77,11 @@ pub async fn serve(
             }
             Err(error) => {
                 // Back off, because errors such as file descriptor exhaustion would recur immediately.
-                tracing::warn!(%error, "cannot accept connections");
+                tracing::warn!(
+                    %error,
+                    hint = "check the file descriptor limit, or lower --max-connections",
+                    "cannot accept connections"
+                );
                 sleep(Duration::from_millis(100)).await;
             }
         }
@@ -86,7 +90,10 @@ pub async fn serve(
     app.stop();
     let all = u32::try_from(app.limits.connections).unwrap_or(u32::MAX);
     if timeout(app.options.last_requests, slots.acquire_many(all)).await.is_err() {
-        tracing::warn!("some requests did not end in time");
+        tracing::warn!(
+            hint = "the shutdown stopped waiting for slow clients; no action is needed",
+            "some requests did not end in time"
+        );
     }
     app.save_quotas().await;
     if let Some(queries) = &app.queries {

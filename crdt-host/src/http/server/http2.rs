@@ -120,7 +120,7 @@ fn with_stall_timeout(body: Body, running: watch::Receiver<()>) -> Body {
     });
     Body::from_stream(unfold(chunks, async |mut chunks| match chunks.recv().await {
         Some(chunk) => Some((Ok(chunk?), chunks)),
-        None => Some((Err(io::Error::other("the answer is incomplete")), chunks)),
+        None => Some((Err(io::Error::other("the response is incomplete")), chunks)),
     }))
 }
 

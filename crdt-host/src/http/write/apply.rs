@@ -117,8 +117,8 @@ impl Change<'_> {
     async fn initialize(&self, value: &Replacement) -> Result<Applied, Failure> {
         let Call { app, name, .. } = &self.call;
         if !self.conditions.is_empty() || self.seen.is_some() {
-            let text =
-                "initial content has its own condition; leave out If-Match, If-None-Match and crdt-seen";
+            let text = "`initial` cannot be combined with a precondition; \
+                leave out If-Match, If-None-Match and crdt-seen";
             return Err(Problem::new(StatusCode::BAD_REQUEST, text).into());
         }
         let write =
@@ -294,7 +294,7 @@ impl Change<'_> {
         }
         json.end_creation();
         let returned = self.call.parameters.returned.as_deref();
-        let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
+        let value = returned.and_then(|at| pointer::value_at(json, at)).as_ref().map(conditions::json_of);
         self.reserve(value.as_deref())?;
         Ok(Outcome { is_retry, digest: tag, value })
     }
@@ -325,13 +325,13 @@ impl Change<'_> {
         let at = self.call.parameters.returned.as_deref()?;
         let read =
             |doc: &Doc<Json>| heavy::run(doc.live_len() > heavy::ENTRIES, || conditions::json_at(doc, at));
-        serde_json::from_slice(&node.read(read).ok()??).ok()
+        node.read(read).ok()?
     }
 
     /// Reserves the memory for a value in the response.
     fn reserve(&self, value: Option<&[u8]>) -> Result<(), Problem> {
         let Some(value) = value else { return Ok(()) };
-        Ok(self.memory.try_resize(self.memory.bytes().saturating_add(value.get().len()))?)
+        Ok(self.memory.try_resize(self.memory.bytes().saturating_add(value.len()))?)
     }
 
     /// Returns whether the edit follows the rules of version 0.1.4. They matter only with a key, or for a creation.

@@ -34,7 +34,7 @@ pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_retry: bool) -
     });
     match task.await.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(false) if node.is_deleted() || host.expires_at(&call.name).is_some() => {
-            let text = "the document expired or was deleted during the request, and the change went with it";
+            let text = "the document expired or was deleted during the request, so the change was discarded";
             Err(Failure::written(text, true))
         }
         Ok(is_set) => Ok(is_set),

@@ -64,7 +64,9 @@ enum ExistingValue<'a> {
 
 impl JsonPatch {
     pub(crate) fn parse(body: Value) -> Result<Self, Problem> {
-        let Value::List(items) = body else { return Err(invalid("a JSON Patch is a list of operations")) };
+        let Value::List(items) = body else {
+            return Err(invalid("a JSON Patch must be a list of operations"));
+        };
         let parse = |(number, item)| {
             Operation::parse(item).map_err(|reason| invalid(format!("operation {number}: {reason}")))
         };
@@ -127,7 +129,7 @@ impl JsonPatch {
 impl Operation {
     /// Parses one operation. Unknown members are ignored, as RFC 6902 requires.
     fn parse(item: Value) -> Result<Self, String> {
-        let Value::Map(mut members) = item else { return Err("an operation is an object".to_owned()) };
+        let Value::Map(mut members) = item else { return Err("an operation must be an object".to_owned()) };
         let value = members.remove("value").ok_or("`value` is missing");
         let mut text = |name: &str| match members.remove(name) {
             Some(Value::String(text)) => Ok(text),
@@ -306,7 +308,7 @@ impl<'a> Target<'a, '_> {
             self.whole_bytes += json.len();
             if self.whole_bytes / MAX_REWRITE_FACTOR > self.budget.request_limit {
                 return Err(limit_exceeded(
-                    "rewrites values of the kind `whole` with",
+                    "rewrites of `whole` values",
                     self.budget.request_limit.saturating_mul(MAX_REWRITE_FACTOR),
                 ));
             }
@@ -406,7 +408,9 @@ fn conflict(text: impl Into<String>) -> EditError {
 }
 
 fn limit_exceeded(work: &str, limit: usize) -> EditError {
-    let text = format!("a patch {work} up to {limit} bytes; `--max-request` raises that");
+    let text = format!(
+        "the patch exceeds the limit of {limit} bytes for {work}; split it, or raise `--max-request`"
+    );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into()
 }
 

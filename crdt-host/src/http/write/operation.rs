@@ -63,7 +63,8 @@ pub(crate) fn perform(
                 if at.len() < target.text().len() {
                     if copied > MAX_COPIED_BYTES {
                         let text =
-                            "each operation inside a `whole` value rewrites it; write the value once instead";
+                            "too many operations inside a `whole` value, each of which rewrites it; write the value \
+                             once instead";
                         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text).into());
                     }
                     copied += json_of(&json.value()).len();

@@ -27,16 +27,18 @@ pub(crate) async fn check_sole_host(call: &Call, identity: Option<&RequestIdenti
     }
     let host = call.app.documents.host();
     let wait = |limit| host.is_sole_holder(&call.name, limit);
-    match unless_unreachable(host, (&call.name, Need::SoleHolder), call.until.limit(PLACEMENT_TIMEOUT), wait).await {
+    match unless_unreachable(host, (&call.name, Need::SoleHolder), call.until.limit(PLACEMENT_TIMEOUT), wait)
+        .await
+    {
         Ok(true) => Ok(()),
         Ok(false) => Err(multiple_hosts_error(call).into()),
         Err(error) => Err(error.into_failure(|silent| {
             let text = format!(
-                "nothing was written: another host may have this name, because {silent} with the same placement; \
-                 try again"
+                "nothing was written: cannot confirm that the name is unique, because {silent} with the same \
+                 placement; try again"
             );
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-})),
+        })),
     }
 }
 
@@ -62,8 +64,8 @@ fn multiple_hosts_error(Call { app, name, .. }: &Call) -> Problem {
             .max()
     });
     let text = format!(
-        "nothing was written: several hosts hold this name, so it cannot be unique; give it one holder with the line \
-         `{} = {}` in the file of --placement on all hosts",
+        "nothing was written: `unique` needs a single replica host, but this name has several; assign it to one with \
+         the line `{} = {}` in the file of --placement on all hosts",
         &name[..folder.max(longest_line.unwrap_or(0))],
         app.documents.host().name()
     );

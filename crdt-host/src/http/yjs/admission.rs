@@ -78,7 +78,7 @@ async fn wait_for_expiry(app: &App, name: &str) -> Result<(), Problem> {
         && !host.contains(name)
         && timeout(EXISTENCE_TIMEOUT, host.open_draft::<Json>(name)).await.is_err()
     {
-        let text = "the document has expired, unless a host that does not answer has extended it";
+        let text = "the document has expired, unless an unreachable host has extended its TTL";
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     }
     Ok(())

@@ -142,8 +142,9 @@ impl From<Error> for Problem {
                 format!("nothing was written: invalid data for Yjs: {cause}"),
             ),
             Error::TooManyRanges => {
-                let text =
-                    format!("nothing was written: a Yjs document has up to {MAX_RANGES} runs and removals");
+                let text = format!(
+                    "nothing was written: a Yjs document can have at most {MAX_RANGES} inserted and deleted ranges"
+                );
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, text)
             }
         }

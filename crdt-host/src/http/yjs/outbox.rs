@@ -52,7 +52,10 @@ impl Outbox {
         let permit = self.capacity.clone().try_acquire_many_owned(bytes);
         if permit.is_err() && !self.capacity.is_closed() {
             self.capacity.close();
-            self.post(Event::End(Refusal::new(close_code::AGAIN, "too many messages wait for this socket")));
+            self.post(Event::End(Refusal::new(
+                close_code::AGAIN,
+                "the send queue of this WebSocket is full; the client reads too slowly",
+            )));
         }
         Some(Event::Send(message, permit.ok()?))
     }

@@ -98,7 +98,12 @@ impl Parts {
             let mut delta = Ranges::default();
             for (key, value) in arrived {
                 let Some((part, size)) = decode(&value) else {
-                    tracing::warn!(document = ?self.node.document(), ?key, "a value of a Yjs document is no update");
+                    tracing::warn!(
+                        document = ?self.node.document(),
+                        ?key,
+                        hint = "the value was probably written as JSON without --yjs; Yjs clients do not receive it",
+                        "a value of a Yjs document is no update"
+                    );
                     continue;
                 };
                 self.sizes.insert(key, size);
@@ -299,7 +304,7 @@ pub(super) fn deleted() -> Problem {
 
 pub(super) fn too_large(max_bytes: usize) -> Problem {
     let text = format!(
-        "nothing was written: this Yjs document has up to {max_bytes} bytes (--max-yjs-bytes, or maxBytes of a rule)"
+        "nothing was written: this Yjs document is limited to {max_bytes} bytes (--max-yjs-bytes, or maxBytes of a rule)"
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }

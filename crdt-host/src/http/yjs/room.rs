@@ -255,7 +255,10 @@ impl Room {
         loop {
             drop(self.parts().await?);
             if !subscription.changed().await {
-                return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the document has left this host"));
+                return Err(Problem::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the document is no longer available on this host",
+                ));
             }
         }
     }

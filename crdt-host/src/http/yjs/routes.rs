@@ -51,7 +51,7 @@ async fn attach_hocuspocus(
 ) -> Result<Response, Problem> {
     let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
     let upgrade = upgrade.map_err(|error| {
-        Problem::new(error.status(), "this path needs a WebSocket, and a proxy must pass it on")
+        Problem::new(error.status(), "this path needs a WebSocket, and a proxy must forward the upgrade")
     })?;
     Ok(attach(upgrade, rooms, None, &parts))
 }
@@ -121,7 +121,7 @@ async fn write(
     let Call { app, name, caller, .. } = &call;
     check(&call, Right::Write, request.headers())?;
     if app.rules.check_deletion(name, &caller.0).is_err() {
-        let text = r#"nothing was written: the rules must give the writer of a Yjs document the path """#;
+        let text = r#"nothing was written: to write a Yjs document, the rule `write` must allow the whole document (the path "")"#;
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     }
     let limit = app.options.max_yjs_bytes();
@@ -179,9 +179,10 @@ fn check(
     let conditions =
         ["if-match", "if-unmodified-since", SEEN, KINDS].map(|name| (name, headers.contains_key(name)));
     match json_only.into_iter().chain(conditions).find(|(_, is_given)| *is_given) {
-        Some((name, _)) => {
-            Err(Problem::new(StatusCode::BAD_REQUEST, format!("a Yjs document cannot have `{name}`")))
-        }
+        Some((name, _)) => Err(Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("`{name}` is not supported for a Yjs document"),
+        )),
         None => Ok(()),
     }
 }

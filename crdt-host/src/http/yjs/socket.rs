@@ -151,9 +151,9 @@ impl Socket {
                     Some((address, event)) = self.events.recv() => self.deliver(address, event).await?,
                     _ = ticks.tick() => self.tick().await?,
                     () = sleep_until(self.resync_at), if !is_admitting && !self.out_of_sync.is_empty() => {
-                        return Err(Some(Refusal::new(close_code::RESTART, "a document must sync again")));
+                        return Err(Some(Refusal::new(close_code::RESTART, "a document is out of sync; reconnect")));
                     }
-                    () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host stops"))),
+                    () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host is shutting down"))),
                 }
             }
             if read_result.is_err() {
@@ -175,7 +175,9 @@ impl Socket {
         loop {
             match message.ok_or(None)?.map_err(|error| self.on_read_error(error))? {
                 Message::Binary(bytes) => self.inbox.push_back(bytes),
-                Message::Text(_) => return Err(Some(invalid(Error::Invalid("a message is text")))),
+                Message::Text(_) => {
+                    return Err(Some(invalid(Error::Invalid("expected a binary message, but got text"))));
+                }
                 // The next read completes the close handshake, and ends the stream.
                 Message::Close(_) => {}
                 _ => return Ok(()),
@@ -207,7 +209,10 @@ impl Socket {
         if address.len() > MAX_ADDRESS_BYTES
             || self.sessions.len().max(self.out_of_sync.len()) > MAX_DOCUMENTS
         {
-            return Err(Some(Refusal::new(4400, "a name is too long, or the socket has too many documents")));
+            return Err(Some(Refusal::new(
+                4400,
+                "a document name is too long, or the socket has too many documents",
+            )));
         }
         if self.admissions.try_buffer(address, bytes) {
             return Ok(None);
@@ -348,7 +353,10 @@ impl Socket {
             }
         }
         if self.used_at.elapsed() >= ADMISSION_TIMEOUT {
-            return Err(Some(Refusal::new(4408, "the socket has had no document for 30 seconds")));
+            return Err(Some(Refusal::new(
+                4408,
+                "idle timeout: the socket has had no document open for 30 seconds",
+            )));
         }
         let received = self.options.allowance.as_ref().map_or(0, Allowance::take_received);
         self.idle_time = self.idle_time.saturating_sub(pace::time_for(received)) + TICK;

@@ -29,7 +29,7 @@ impl Audit<'_> {
             return Err(keyword_error(
                 &node.pointer,
                 "$ref",
-                "leads back to this schema without a step into the value",
+                "is circular: it leads back to this schema without descending into the value",
             ));
         }
         if !self.visited.insert(id) {
@@ -66,7 +66,7 @@ impl Audit<'_> {
             match self.schema.excluding_keyword(id, Type::of_kind(kind)) {
                 None => self.check_container(id, kind, kinds)?,
                 Some((name, keyword)) if kinds.kind().is_some() && !matches!(keyword, Keyword::Never) => {
-                    let reason = format!("permits no {kind}, but `kinds` declares one for this place");
+                    let reason = format!("permits no {kind}, but `kinds` declares one for this path");
                     return Err(keyword_error(&self.schema.nodes[id].pointer, name, &reason));
                 }
                 Some(_) => {}
@@ -108,20 +108,20 @@ impl Audit<'_> {
 fn explain_unmergeable(name: &str, kind: Kind) -> String {
     let cause = match name {
         "required" | "minProperties" | "minItems" | "minLength" | "contains" => {
-            "a merge of two valid changes can lack a part"
+            "merging two valid changes can remove a required part"
         }
         "uniqueItems" => "two hosts can insert equal items",
         "prefixItems" => "a concurrent insertion shifts the items",
         _ if matches!(kind, Kind::Counter | Kind::Stock) => "additions on different hosts add up",
-        _ => "a merge of two valid values can give another one",
+        _ => "merging two valid values can give an invalid one",
     };
     let remedy = match (kind, name) {
         (Kind::Map | Kind::List, "anyOf" | "oneOf" | "not" | "if") => {
-            format!("exclude a {kind} with `type`, or declare the place as `whole` in `kinds`")
+            format!("exclude a {kind} with `type`, or declare the path as `whole` in `kinds`")
         }
-        (Kind::Map | Kind::List, _) => "remove it, or declare the place as `whole` in `kinds`".to_owned(),
+        (Kind::Map | Kind::List, _) => "remove it, or declare the path as `whole` in `kinds`".to_owned(),
         (Kind::Counter, "minimum") => "remove it, or declare a `stock`, which never falls below 0".to_owned(),
-        _ => "remove it, or take the place out of `kinds`".to_owned(),
+        _ => "remove it, or take the path out of `kinds`".to_owned(),
     };
-    format!("cannot hold for a {kind}, because {cause}; {remedy}")
+    format!("cannot be enforced for a {kind}, because {cause}; {remedy}")
 }

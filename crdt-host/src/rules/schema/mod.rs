@@ -220,7 +220,7 @@ impl Keyword {
     /// Describes the constraint, for error messages.
     fn describe(&self) -> String {
         match self {
-            Self::Never => "it can have no value".to_owned(),
+            Self::Never => "no value is allowed here".to_owned(),
             Self::Type(types) => {
                 let names: Vec<&str> = types.iter().map(|one| one.name()).collect();
                 format!("it must have the type {}", names.join(" or "))
@@ -234,11 +234,11 @@ impl Keyword {
             Self::MinLength(_, min) => format!("its length must be at least {min}"),
             Self::MaxLength(_, max) => format!("its length must be at most {max}"),
             Self::Pattern(_, text) => format!("it must match {text}"),
-            Self::UniqueItems => "its items must differ".to_owned(),
-            Self::Contains(_) => "it lacks a fitting item".to_owned(),
+            Self::UniqueItems => "its items must be unique".to_owned(),
+            Self::Contains(_) => "it must contain a matching item".to_owned(),
             Self::Required(_) => "it is missing".to_owned(),
-            Self::AnyOf(_) => "it must fit one of the alternatives".to_owned(),
-            Self::OneOf(_) => "it must fit exactly one of the alternatives".to_owned(),
+            Self::AnyOf(_) => "it must match one of the alternatives".to_owned(),
+            Self::OneOf(_) => "it must match exactly one of the alternatives".to_owned(),
             Self::Not(_) | Self::PrefixItems | Self::AllOf(_) | Self::If(..) => {
                 "this value is excluded".to_owned()
             }

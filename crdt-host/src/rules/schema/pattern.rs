@@ -24,7 +24,7 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(&translate(pattern, r"\-")).or_else(difference).map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("{pattern:?} is no expression that this host can match: {reason}")
+        format!("invalid or unsupported regular expression {pattern:?}: {reason}")
     })
 }
 

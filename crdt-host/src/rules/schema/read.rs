@@ -81,7 +81,10 @@ impl Reader<'_> {
                 }
             }
             _ => {
-                return Err(format!("schema at \"#{}\": a schema is an object, true or false", node.pointer));
+                return Err(format!(
+                    "schema at \"#{}\": a schema must be an object, true or false",
+                    node.pointer
+                ));
             }
         }
         // Check `type` first, because it gives the most helpful error.
@@ -148,7 +151,7 @@ impl Reader<'_> {
 
     fn reference(&mut self, value: &Value) -> Result<Id, String> {
         let fragment = if let Value::String(uri) = value { uri.strip_prefix('#') } else { None };
-        let fragment = fragment.ok_or("needs a place in this schema, such as \"#/$defs/card\"")?;
+        let fragment = fragment.ok_or("needs a reference within this schema, such as \"#/$defs/card\"")?;
         let query = fragment.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
         let place: String = form_urlencoded::parse(query.as_bytes()).map(|(place, _)| place).collect();
         match self.root.pointer(&place) {
@@ -206,10 +209,10 @@ fn rejection_reason(name: &str) -> &'static str {
         "pattern" => "needs a string",
         "uniqueItems" => "needs true or false",
         "format" => "is not checked by this host; use `pattern`, or remove it",
-        "readOnly" => "is not checked by this host; leave the place out of `write`",
+        "readOnly" => "is not checked by this host; leave the path out of `write`",
         "nullable" => "is unknown; add \"null\" to `type`",
         "dependencies" | "dependentRequired" | "dependentSchemas" => {
-            "is about several keys, and a merge cannot keep it; in a `whole` value, use `if`"
+            "relates several keys, which concurrent writes can violate; in a `whole` value, use `if`"
         }
         _ if UNSUPPORTED.contains(&name) => "is not supported",
         _ => "is unknown",

@@ -18,7 +18,10 @@ impl Schema {
         let mut run = Validation { schema: self, budget };
         let result = run.validate(id, value);
         if run.budget == 0 {
-            Err(RuleError::new("schema", "the value is nested too deeply for the alternatives"))
+            Err(RuleError::new(
+                "schema",
+                "the value is nested too deeply to check against the schema's alternatives",
+            ))
         } else {
             result
         }

@@ -114,7 +114,13 @@ fn a_document_expires_on_all_hosts_unless_a_later_change_clears_its_expiry() {
     let (tokyo, oslo) = start_pair(&dir);
     tokyo.change("PUT /documents/kept?copies=1", "1");
     until("both can delete", || tokyo.request("PUT /documents/kept?expires=3600&copies=1", "1").0 == 200);
+    let expire = || {
+        [&tokyo, &oslo]
+            .map(|host| host.exchange("GET /documents/kept", "", "").0.contains("\ncrdt-expires: "))
+    };
+    until("both have the expiry", || expire() == [true; 2]);
     oslo.change("POST /documents/kept?expires=never&copies=1", "[]");
+    until("both have cleared the expiry", || expire() == [false; 2]);
     tokyo.change("PUT /documents/session?expires=3600&copies=1", r#"{"user": "ann"}"#);
     oslo.change("POST /documents/session?expires=1&copies=1", "[]");
     for host in [&tokyo, &oslo] {

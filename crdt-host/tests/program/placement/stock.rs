@@ -139,7 +139,7 @@ fn the_units_of_a_lost_disk_stay_stranded_until_all_replica_hosts_agree() {
     wait_for_stranded(&lima, 10);
     wait_for_eviction(&[&lima, &oslo]);
     reclaim(&oslo, 0, "oslo has no stranded units");
-    reclaim(&lima, 1, "paris did not agree");
+    reclaim(&lima, 1, "paris did not confirm");
     wait_for_stranded(&lima, 10);
     let paris = cluster.start("paris", "", &[&oslo, &lima], FAST_EVICTION);
     reclaim(&lima, 0, "lima has");

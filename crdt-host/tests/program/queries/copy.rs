@@ -94,7 +94,7 @@ fn documents_work_while_the_query_database_is_unwritable() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     fs::create_dir(dir.join("queries.sqlite-wal")).unwrap();
-    host.check("", "POST /query", "{}", (503, "cannot keep its copy"));
+    host.check("", "POST /query", "{}", (503, "cannot update its query database"));
     host.change("PUT /documents/a", "1");
     fs::remove_dir(dir.join("queries.sqlite-wal")).unwrap();
     assert_eq!(names(&host.query(&json!({}))), ["a"]);

@@ -43,10 +43,10 @@ fn common_encodings_load_and_malformed_files_are_rejected() {
     assert_rejected(load(b"{\n\"$comment\": \"J\xfcrgen\"}"), "line 2 has an invalid character");
     assert_rejected(load("{\n  // note\n}"), "JSON has no comments");
     assert_rejected(load(r#"{"documents": {},}"#), "trailing comma at line 1");
-    assert_rejected(load(r#"{"documents": {"a": {}, "a": {}}}"#), r#"the key "a" is there twice at line 1"#);
+    assert_rejected(load(r#"{"documents": {"a": {}, "a": {}}}"#), r#"the key "a" appears twice at line 1"#);
     assert_rejected(load(""), "invalid JSON");
     assert_rejected(load(r#"{"boards/": {}}"#), r#"unknown key "boards/"; the keys are documents"#);
-    assert_rejected(load(r#"{"documents": {"a": {}, "a*": {}}}"#), "the same meaning");
+    assert_rejected(load(r#"{"documents": {"a": {}, "a*": {}}}"#), "the same names");
     for names in ["a/*/b", "{name}/", "{user}-x", "exact:"] {
         assert_rejected(
             load(json!({"documents": {names: {}}}).to_string()),
@@ -81,7 +81,8 @@ fn a_keyword_that_a_merge_can_violate_is_rejected_unless_the_kind_is_whole() {
     ] {
         let schema = json!({"additionalProperties": {"items": {"$ref": "#/$defs/a%20b"}}, "$defs": {"a b": {keyword: value}}});
         let kinds = kind.map_or(json!({}), |kind| json!({"/x/*": kind}));
-        let reason = format!("documents \"*\": schema at \"#/$defs/a b\": `{keyword}` cannot hold for a");
+        let reason =
+            format!("documents \"*\": schema at \"#/$defs/a b\": `{keyword}` cannot be enforced for a");
         assert_rejected(global_rules(json!({"schema": schema, "kinds": kinds})), &reason);
         assert!(global_rules(json!({"schema": schema, "kinds": {"/*/*": "whole"}})).is_ok(), "{keyword}");
         let at_one_key = global_rules(json!({"schema": schema, "kinds": {"/x/*": "whole"}}));
@@ -96,13 +97,16 @@ fn an_invalid_rule_is_reported_with_its_location() {
         (json!({"schema": {"$defs": {"a": {"format": "email"}}}}), "\"#/$defs/a\": `format` is not checked"),
         (json!({"schema": {"type": "text"}}), "`type` needs"),
         (json!({"schema": {"maxItems": -1}}), "`maxItems` needs a whole number"),
-        (json!({"schema": {"properties": {"a": "string"}}}), "\"#/properties/a\": a schema is an object"),
+        (
+            json!({"schema": {"properties": {"a": "string"}}}),
+            "\"#/properties/a\": a schema must be an object",
+        ),
         (json!({"schema": {"pattern": "(?=a)"}}), "look-around"),
-        (json!({"schema": {"$ref": "card.json"}}), "needs a place in this schema"),
+        (json!({"schema": {"$ref": "card.json"}}), "needs a reference within this schema"),
         (json!({"schema": {"$ref": "#/$defs/a"}}), "does not have"),
         (json!({"schema": {"allOf": [{"$ref": "#"}]}}), "leads back"),
         (json!({"schema": {"type": "number"}, "kinds": {"": "text"}}), "`type` permits no text"),
-        (json!({"kinds": {"/a": "txt"}}), "kinds: \"/a\" needs"),
+        (json!({"kinds": {"/a": "txt"}}), "kinds: invalid kind: \"/a\" needs"),
         (json!({"maxBytes": "1 MB"}), "maxBytes: use a whole number"),
         (json!({"maxbytes": 1}), "unknown key \"maxbytes\""),
         (json!({"write": "/a"}), "write: use a list"),
@@ -112,7 +116,7 @@ fn an_invalid_rule_is_reported_with_its_location() {
         (json!({"write": ["/{name}"]}), "no other `*` or `{`"),
         (json!({"write": {"backend": [""]}}), "`role:NAME`"),
         (json!({"write": {"owner": [""]}}), "needs `{user}`"),
-        (json!({"write": ["/a/{user}"], "kinds": {"/a": "whole"}}), "leads into a value"),
+        (json!({"write": ["/a/{user}"], "kinds": {"/a": "whole"}}), "points inside a value"),
         (json!({"write": ["/0"], "schema": {"type": "array"}}), "permits no such key"),
     ] {
         assert_rejected(global_rules(rules), reason);

@@ -70,7 +70,7 @@ fn provider_roles_are_ignored_and_grant_no_admin_permission() {
         &signed(&json!({ "rights": "team/:none" })),
         "GET /documents",
         "",
-        (401, "invalid right"),
+        (401, "invalid permission"),
     );
 }
 

@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn finish(self) -> Result<()> {
-        if self.0.is_empty() { Ok(()) } else { Err(Error::Invalid("bytes follow the end")) }
+        if self.0.is_empty() { Ok(()) } else { Err(Error::Invalid("trailing bytes after the end")) }
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8]> {

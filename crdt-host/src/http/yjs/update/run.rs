@@ -65,7 +65,9 @@ impl Id {
     fn read_reference(self, reader: &mut Reader<'_>) -> Result<Self> {
         let other = Self { client: reader.number()?, clock: reader.number()? };
         if other.client == self.client && other.clock >= self.clock {
-            return Err(Error::Invalid("a neighbour or parent is not older than its run"));
+            return Err(Error::Invalid(
+                "an item refers to a neighbour or parent that is not older than itself",
+            ));
         }
         Ok(other)
     }
@@ -87,7 +89,7 @@ impl Run {
                 Self { len, kind, has_key: header & HAS_KEY != 0, position, content: content.to_vec() }
             }
         };
-        if run.len == 0 { Err(Error::Invalid("a run has no clocks")) } else { Ok(run) }
+        if run.len == 0 { Err(Error::Invalid("an item has length 0")) } else { Ok(run) }
     }
 
     /// Appends the run that begins at the next clock, `id`. Returns that run if it must stay separate.
@@ -249,10 +251,10 @@ fn read_content<'a>(reader: &mut Reader<'a>, kind: u8) -> Result<(u64, &'a [u8])
         SUBDOCUMENT => {
             reader.string()?;
             if reader.skip_value(0)? != OBJECT {
-                return Err(Error::Invalid("the options of a subdocument are no object"));
+                return Err(Error::Invalid("the options of a subdocument are not an object"));
             }
         }
-        _ => return Err(Error::Invalid("a run has an unknown kind")),
+        _ => return Err(Error::Invalid("an item has an unknown content type")),
     }
     Ok((len, reader.consumed_since(start)))
 }
