@@ -149,7 +149,7 @@ fn read_line(from: &mut impl BufRead, max_bytes: u64) -> io::Result<Option<Strin
     match line.pop() {
         None => Ok(None),
         Some('\n') => Ok(Some(line)),
-        Some(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a line is too long or breaks off")),
+        Some(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a line is too long or truncated")),
     }
 }
 

@@ -11,17 +11,17 @@ pub(crate) const AS_REGION: &str = "--as-region";
 pub(crate) const HELP: &str = "\
 gossip-demo: three regions, three processes, one document
 
-It starts tokyo, london and sao-paulo as processes of their own on loopback, with a secret made
-for this run, and has them write at the same time, apart, and across a crash. Exit status 0 means
-that every story held and that all three show the same.
+It starts tokyo, london and sao-paulo as separate processes on loopback, with a secret generated
+for this run, and writes concurrently, during network partitions and across a crash. Exit status 0
+means that every scenario passed and that all three replicas converged.
 
 usage: gossip-demo [--quick | --updates N]
        gossip-demo --web [--listen ADDRESS]
 
-  --updates N   updates on each side while sao-paulo is cut off, 100 to 100000 [3000]
+  --updates N   updates on each side while sao-paulo is partitioned, 100 to 100000 [3000]
   --quick       the same as --updates 300
   --web         open the regions in a browser: type, drag cards, cut and heal links
-  --listen ADDRESS  where the browser finds them [127.0.0.1:8080]
+  --listen ADDRESS  the HTTP address for --web [127.0.0.1:8080]
   -h, --help    this text
   -V, --version the version
 ";
@@ -71,7 +71,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
             other => return Err(other.unexpected()),
         };
         if updates.replace(wanted).is_some() {
-            return Err("--updates and --quick are given once, and not together".into());
+            return Err("give only one of --updates and --quick, and only once".into());
         }
     }
     match (web, updates, listen) {
@@ -79,9 +79,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
             return Ok(Task::Web { listen: listen.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8080))) });
         }
         (true, Some(_), _) => {
-            return Err("--web runs no stories, so it takes neither --updates nor --quick".into());
+            return Err("--web cannot be combined with --updates or --quick".into());
         }
-        (false, _, Some(_)) => return Err("--listen is for --web".into()),
+        (false, _, Some(_)) => return Err("--listen requires --web".into()),
         (false, _, None) => {}
     }
     match updates.unwrap_or(3000) {
@@ -119,9 +119,9 @@ mod tests {
             (&["--updates", "many"], "many"),
             (&["--updates", "99"], "99"),
             (&["--updates", "100001"], "100001"),
-            (&["--quick", "--updates", "500"], "not together"),
-            (&["--web", "--quick"], "--web runs no stories"),
-            (&["--listen", "127.0.0.1:1"], "for --web"),
+            (&["--quick", "--updates", "500"], "only one of"),
+            (&["--web", "--quick"], "--web cannot be combined"),
+            (&["--listen", "127.0.0.1:1"], "requires --web"),
             (&["--web", "--listen", "here"], "here"),
         ] {
             let error = parsed(args).unwrap_err();

@@ -134,7 +134,7 @@ impl Cluster {
         let wanted: BTreeSet<String> = third.map(|place| place.name().to_owned()).collect();
         self.wait_for(&[one, other], |pulses| {
             let wrong = pulses.iter().find(|(_, pulse)| pulse.linked != wanted);
-            wrong.map(|(place, pulse)| format!("{place} is linked to {:?}", pulse.linked))
+            wrong.map(|(place, pulse)| format!("{place} is connected to {:?}", pulse.linked))
         })
     }
 
@@ -152,7 +152,7 @@ impl Cluster {
         }
         self.wait_for(&RegionId::ALL, |pulses| {
             let wrong = pulses.iter().find(|(place, pulse)| pulse.linked != wanted[place]);
-            wrong.map(|(place, pulse)| format!("{place} is still linked to {:?}", pulse.linked))
+            wrong.map(|(place, pulse)| format!("{place} is still connected to {:?}", pulse.linked))
         })
     }
 
@@ -201,7 +201,10 @@ impl Cluster {
             }
             let fingerprints: BTreeSet<u128> = pulses.values().map(|pulse| pulse.fingerprint).collect();
             if fingerprints.len() > 1 {
-                return Some(format!("equal updates gave {} different fingerprints", fingerprints.len()));
+                return Some(format!(
+                    "replicas diverged: the same updates gave {} different fingerprints",
+                    fingerprints.len()
+                ));
             }
             None
         })

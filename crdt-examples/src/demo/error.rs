@@ -25,8 +25,8 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Process { place, what } => write!(f, "the process of {place} {what}"),
-            Self::Refused { place, reason } => write!(f, "{place} could not: {reason}"),
-            Self::Late { waited, what } => write!(f, "after {waited:?} {what}"),
+            Self::Refused { place, reason } => write!(f, "a command failed in {place}: {reason}"),
+            Self::Late { waited, what } => write!(f, "timed out after {waited:?}: {what}"),
             Self::Wrong(what) => f.write_str(what),
             Self::Output(error) => write!(f, "cannot print: {error}"),
         }

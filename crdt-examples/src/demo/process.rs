@@ -61,10 +61,7 @@ impl Process {
 
     /// Returns the error for a response that does not match its command.
     pub(crate) fn unexpected_response(&self, answer: &Answer) -> Failure {
-        Failure::Process {
-            place: self.place,
-            what: format!("gave another answer than asked for: {answer:?}"),
-        }
+        Failure::Process { place: self.place, what: format!("sent an unexpected response: {answer:?}") }
     }
 
     /// Kills the process without a warning, as a power failure does (on Unix, SIGKILL).
@@ -76,10 +73,13 @@ impl Process {
     fn connection_error(&mut self, error: &str) -> Failure {
         for _ in 0..100 {
             if let Some(status) = self.child.exit_status() {
-                return Failure::Process { place: self.place, what: format!("ended by itself ({status})") };
+                return Failure::Process {
+                    place: self.place,
+                    what: format!("exited unexpectedly ({status})"),
+                };
             }
             thread::sleep(Duration::from_millis(2));
         }
-        Failure::Process { place: self.place, what: format!("is out of reach: {error}") }
+        Failure::Process { place: self.place, what: format!("is unreachable: {error}") }
     }
 }

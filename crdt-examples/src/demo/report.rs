@@ -16,16 +16,16 @@ use super::stories::{Outcome, STORIES, Story};
 /// Returns the first failure, with the name of its story.
 pub(crate) fn run_stories(out: &mut impl Write, updates: usize) -> Result<(), String> {
     let started_at = Instant::now();
-    let mut cluster = start_cluster(out).map_err(|error| format!("at the start: {error}"))?;
+    let mut cluster = start_cluster(out).map_err(|error| format!("startup failed: {error}"))?;
     for (number, story) in STORIES.iter().enumerate() {
         let result = run_story(out, &mut cluster, (number, story), updates);
-        result.map_err(|error| format!("story {number}, {}, failed: {error}", story.title))?;
+        result.map_err(|error| format!("scenario {number}, {}, failed: {error}", story.title))?;
     }
-    print_summary(out, &mut cluster, started_at).map_err(|error| format!("at the end: {error}"))
+    print_summary(out, &mut cluster, started_at).map_err(|error| format!("the final check failed: {error}"))
 }
 
 fn start_cluster(out: &mut impl Write) -> Result<Cluster, Failure> {
-    writeln!(out, "Three processes on loopback, mutual TLS, a secret made for this run.\n")?;
+    writeln!(out, "Three processes on loopback, using mutual TLS with a secret generated for this run.\n")?;
     let progress = Progress { is_enabled: stderr().is_terminal() };
     let cluster = Cluster::start(progress)?;
     let mut rows = Vec::new();
@@ -55,10 +55,10 @@ fn run_story(
     let frames = grouped(sent.frames);
     // A frame counts when QUIC accepts it, which can be before its packet leaves.
     let rest = grouped(sent.bytes.saturating_sub(sent.frame_bytes));
-    writeln!(out, "   equal after {millis} ms")?;
+    writeln!(out, "   converged after {millis} ms")?;
     writeln!(out, "   replication: {bytes} bytes in {frames} frames")?;
     writeln!(out, "   other traffic: {rest} bytes, such as TLS handshakes and QUIC overhead")?;
-    writeln!(out, "   holds: {}\n", ending.invariant.replace('\n', "\n   "))?;
+    writeln!(out, "   verified: {}\n", ending.invariant.replace('\n', "\n   "))?;
     out.flush()?;
     Ok(())
 }
@@ -70,10 +70,14 @@ fn print_summary(out: &mut impl Write, cluster: &mut Cluster, started_at: Instan
     writeln!(out, "{}", table(["region", "fingerprint"], &rows))?;
     let first = fingerprints.values().next();
     if fingerprints.values().any(|print| Some(print) != first) {
-        return Err(Failure::Wrong("the fingerprints differ".to_owned()));
+        return Err(Failure::Wrong("replicas diverged: the state fingerprints differ".to_owned()));
     }
     let seconds = started_at.elapsed().as_secs_f64();
-    writeln!(out, "All {} stories hold, and three processes are equal. ({seconds:.1} s)", STORIES.len())?;
+    writeln!(
+        out,
+        "All {} scenarios passed, and the three replicas converged. ({seconds:.1} s)",
+        STORIES.len()
+    )?;
     Ok(())
 }
 

@@ -38,47 +38,49 @@ pub(crate) struct Outcome {
 pub(crate) const STORIES: [Story; 7] = [
     Story {
         title: "first writes",
-        plot: "each region opens orders before it has met another one",
+        plot: "each region opens orders before it connects to the others",
         aspects: &[("open orders", open_orders)],
         play: first_writes,
     },
     Story {
         title: "counting",
-        plot: "apart, tokyo counts 10 likes and london 5",
+        plot: "during a network partition, tokyo adds 10 likes and london adds 5",
         aspects: &[("likes", likes)],
         play: counting,
     },
     Story {
         title: "cart",
-        plot: "of book and pen, tokyo takes out the book and puts in ink;\nlondon puts the book in once more and takes out the pen",
+        plot: "the cart has a book and a pen; during a partition, tokyo removes the book and adds ink,\n\
+            while london adds the book again and removes the pen",
         aspects: &[("cart", cart)],
         play: shared_cart,
     },
     Story {
         title: "profile",
-        plot: "apart, tokyo edits phone and email, then london edits city and email",
+        plot: "during a partition, tokyo edits phone and email, then london edits city and email",
         aspects: &[
             ("phone", |view| field(view, "phone")),
             ("city", |view| field(view, "city")),
             ("email", |view| field(view, "email")),
-            ("overruled email", overruled_email),
+            ("losing email", overruled_email),
         ],
         play: profile,
     },
     Story {
         title: "partition",
-        plot: "sao-paulo is cut off; both sides open and close orders, and count likes",
+        plot: "a partition isolates sao-paulo; both sides open and close orders, and add likes",
         aspects: &[("open orders", open_orders), ("likes", likes)],
         play: partition,
     },
     Story {
         title: "crash",
-        plot: "london's process is killed; the others go on, and close orders that london had opened;\nlondon starts again with nothing but the secret, and writes at once",
+        plot: "london's process is killed; the others continue, and close orders that london had opened;\n\
+            london restarts without its data, and writes immediately",
         aspects: &[("open orders", open_orders), ("likes", likes)],
         play: crash,
     },
     Story {
-        title: "cause and effect",
+        title: "causal order",
         plot: "the link between tokyo and sao-paulo fails; tokyo enters an address;\nlondon sees the address, and sends a parcel there",
         aspects: &[("address", |view| field(view, "address")), ("parcel", |view| field(view, "parcel"))],
         play: cause_and_effect,
@@ -92,7 +94,7 @@ fn first_writes(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failur
     cluster.write(&[(Tokyo, opened(0)), (London, opened(third)), (SaoPaulo, opened(2 * third))])?;
     let ending = heal_and_check(cluster)?;
     ensure(&ending.after, |view| view.orders.iter().copied().eq(shared.clone()))?;
-    Ok(ending.with_invariant(format!("the {} orders of three regions are open in each", grouped(shared.end))))
+    Ok(ending.with_invariant(format!("every region has all {} orders", grouped(shared.end))))
 }
 
 fn counting(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
@@ -112,7 +114,9 @@ fn shared_cart(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
     cluster.write(&[(Tokyo, in_tokyo), (London, vec![book, Change::remove("alice", "pen")])])?;
     let ending = heal_and_check(cluster)?;
     ensure(&ending.after, |view| view.carts["alice"].iter().eq(["book", "ink"]))?;
-    Ok(ending.with_invariant("the new book is no part of what tokyo took out; the pen stays out"))
+    Ok(ending.with_invariant(
+        "add wins: london's concurrent add of the book survives tokyo's removal; the pen stays removed",
+    ))
 }
 
 fn profile(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
@@ -130,8 +134,9 @@ fn profile(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure> {
             && view.profile["city"] == ["London"]
             && view.profile["email"] == emails
     })?;
-    Ok(ending
-        .with_invariant("both fields stay; the later email shows, the other is readable in every region"))
+    Ok(ending.with_invariant(
+        "phone and city both survive; the last write to email wins, and the losing value stays readable",
+    ))
 }
 
 /// Sets `field`, and an email that names the region.
@@ -149,8 +154,8 @@ fn partition(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failure> 
     let written = grouped(plan.changes().count());
     let closed = grouped(plan.closed().count());
     Ok(ending.with_invariant(format!(
-        "of {written} updates, {closed} of them removals, none is lost and nothing removed is back;\n\
-         {} orders closed in tokyo and opened again in sao-paulo stay open",
+        "none of {written} updates is lost, and none of the {closed} removals among them is undone;\n\
+         add wins: {} orders closed in tokyo and concurrently reopened in sao-paulo stay open",
         grouped(plan.reopened.end)
     )))
 }
@@ -179,7 +184,7 @@ fn crash(cluster: &mut Cluster, updates: usize) -> Result<Outcome, Failure> {
         nothing_is_lost && view.orders.range(closed.clone()).next().is_none()
     })?;
     let holds = format!(
-        "london has its {} acknowledged orders again, but for the {} closed meanwhile",
+        "london recovers its {} acknowledged orders from its peers, except the {} closed meanwhile",
         grouped(count),
         grouped(closed.end - closed.start)
     );
@@ -199,7 +204,7 @@ fn cause_and_effect(cluster: &mut Cluster, _: usize) -> Result<Outcome, Failure>
     let convergence = cluster.since(&mark)?;
     cluster.heal()?;
     let after = cluster.views(&RegionId::ALL)?;
-    let holds = "sao-paulo has the address as soon as it shows the parcel".to_owned();
+    let holds = "causal consistency: sao-paulo never shows the parcel without the address".to_owned();
     Ok(Outcome { before, after, convergence, invariant: holds })
 }
 
@@ -224,7 +229,7 @@ impl Outcome {
 fn ensure(views: &Views, holds: impl Fn(&View) -> bool) -> Result<(), Failure> {
     match views.iter().find(|(_, view)| !holds(view)) {
         None => Ok(()),
-        Some((place, _)) => Err(Failure::Wrong(format!("{place} does not show what the story ends with"))),
+        Some((place, _)) => Err(Failure::Wrong(format!("{place} does not have the expected final state"))),
     }
 }
 

@@ -24,7 +24,7 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     let (out, err) = (lines(&stdout), lines(&stderr));
     assert!(status.success(), "{status}: {err:?}\n{}", String::from_utf8_lossy(&stdout));
     assert!(err.is_empty(), "{err:?}");
-    assert_eq!(out.iter().filter(|line| line.trim_start().starts_with("holds: ")).count(), 7);
+    assert_eq!(out.iter().filter(|line| line.trim_start().starts_with("verified: ")).count(), 7);
     assert_eq!(out.iter().filter(|line| line.contains(" bytes in ")).count(), 7);
     let replication = numbers(&out, "replication: ");
     let other = numbers(&out, "other traffic: ");
@@ -33,7 +33,7 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     assert!((1..other[1]).contains(&replication[1]), "{replication:?}, {other:?}");
     assert!(out.iter().any(|line| line.ends_with("10 + 5 = 15 in every region")));
     assert!(
-        out.iter().any(|line| line.contains("overruled email") && line.ends_with("alice@tokyo.example.org"))
+        out.iter().any(|line| line.contains("losing email") && line.ends_with("alice@tokyo.example.org"))
     );
 
     let last = out.iter().rposition(|line| line.ends_with("fingerprint")).expect("the last table");
@@ -41,7 +41,7 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     let fingerprints: Vec<_> = out[last + 1..last + 4].iter().map(print).collect();
     assert_eq!(fingerprints[0].as_ref().map(String::len), Some(32));
     assert!(fingerprints.iter().all(|print| *print == fingerprints[0]), "{fingerprints:?}");
-    assert!(out.last().is_some_and(|line| line.starts_with("All 7 stories hold")));
+    assert!(out.last().is_some_and(|line| line.starts_with("All 7 scenarios passed")));
 }
 
 #[test]

@@ -7,21 +7,21 @@ use std::path::PathBuf;
 use lexopt::{Error, Parser, ValueExt};
 
 pub(crate) const HELP: &str = "\
-gossip-node: one node of a cluster, to type at
+gossip-node: an interactive cluster node
 
 usage: gossip-node --name NAME --listen ADDRESS --ca FILE --cert FILE --key FILE [--peer HOST:PORT]...
                    [--data DIR] [--allow NETWORK]... [--http ADDRESS] [--service]
        gossip-node certs --dir DIR NAME...
        gossip-node diff FILE FILE
 
-  --name NAME       who the node is; the certificate must say the same
-  --listen ADDRESS  where it takes connections (UDP), for example 127.0.0.1:4401
+  --name NAME       the node's name, which must match its certificate
+  --listen ADDRESS  the UDP address to listen on, for example 127.0.0.1:4401
   --peer HOST:PORT  where another node listens; may be given several times
   --ca FILE         certificate of the authority that all nodes trust
   --cert FILE       certificate of this node
   --key FILE        its private key
-  --data DIR        where it keeps what it knows, in NAME.redb; without it, in memory
-  --allow NETWORK   take connections from this network alone, for example 10.0.0.0/8; may be given several times
+  --data DIR        the directory for the store NAME.redb; without it, data stays in memory
+  --allow NETWORK   accept connections only from this network, for example 10.0.0.0/8; may be given several times
   --http ADDRESS    serve /ready, /live, /status (JSON) and /metrics (Prometheus) there, for example
                     127.0.0.1:9400. Without it, nothing listens. Everybody who reaches the address can read the
                     pages, and nobody can change anything

@@ -57,13 +57,13 @@ pub(crate) fn parse(line: &str) -> Result<Option<Command>, String> {
         ["retire", node] => Command::Retire(node.to_owned()),
         ["help"] => Command::Help,
         ["quit" | "exit"] => Command::Quit,
-        _ => return Err(format!("{:?} is no command; type help", words.join(" "))),
+        _ => return Err(format!("unknown command {:?}; type help", words.join(" "))),
     };
     Ok(Some(command))
 }
 
 fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| format!("{text:?} is no number that fits here"))
+    text.parse().map_err(|_| format!("{text:?} is not a number in the allowed range"))
 }
 
 #[cfg(test)]

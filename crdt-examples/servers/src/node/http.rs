@@ -77,7 +77,7 @@ async fn handle_request(
         block_in_place(|| route(&node, &metrics, uri.path()))
     } else {
         let allow = [(header::ALLOW, "GET, HEAD")];
-        (StatusCode::METHOD_NOT_ALLOWED, allow, "this server only answers questions\n").into_response()
+        (StatusCode::METHOD_NOT_ALLOWED, allow, "this server is read-only\n").into_response()
     };
     ([(header::CACHE_CONTROL, "no-store")], response).into_response()
 }

@@ -53,7 +53,8 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         let session = Session { node: &node, settings, is_service };
         let ended = session.run(http_server, signals).await;
         if !node.shutdown().await {
-            let _ = session.print("* stopped before every linked node and the file had everything\n");
+            let _ = session
+                .print("* stopped before all writes were stored and replicated to the connected nodes\n");
         }
         ended
     });

@@ -136,7 +136,7 @@ fn input_of_one_node_is_printed_by_the_other() {
     b.enter("status");
     assert_eq!(a.expect_line("  fingerprint"), b.expect_line("  fingerprint"));
     a.enter("dance");
-    a.expect_line("\"dance\" is no command");
+    a.expect_line("unknown command \"dance\"");
     b.enter("retire a");
     b.expect_line("* a stays: ");
     a.enter("quit");
