@@ -49,7 +49,7 @@ use crate::view::Crdt;
 /// A fork holds no escrow rights of a [`BoundedCounter`](crate::BoundedCounter), and no replica can spend units that a
 /// fork adds. Change a bounded counter in the document itself.
 #[doc(alias("draft", "branch", "snapshot"))]
-#[must_use = "the edits of a fork count only when its delta is merged"]
+#[must_use = "merge the fork's delta, or its edits are lost"]
 pub struct Fork<T: Crdt> {
     copy: Doc<T>,
     edits: Delta<T>,

@@ -114,7 +114,7 @@ impl fmt::Display for DecodeError {
             }
             Self::TooLarge { limit } => write!(f, "the input exceeds `Limits::{limit}`"),
             Self::Malformed { rule } => {
-                write!(f, "malformed input: the data is corrupt or in another format (violated rule: {rule})")
+                write!(f, "malformed input: the data is corrupt or in another format; in valid data, {rule}")
             }
             Self::OtherType { reason } => write!(
                 f,

@@ -44,7 +44,7 @@ use crate::view::{Crdt, runs};
 /// assert!(group.entries().is_empty());
 /// assert_eq!(group.dead().len(), 1);
 /// ```
-#[must_use = "a delta that reaches nobody leaves the other replicas behind"]
+#[must_use = "send this delta to the other replicas, unless you sync whole documents"]
 pub struct Delta<T: Crdt> {
     /// The readable entries, ascending by dot and without duplicates. Any kept bytes are stored in the list's
     /// *carrier*, so deltas without them need no extra field.

@@ -105,7 +105,7 @@ pub(super) fn commutative<S: Subject>(world: &mut World<'_, S>, history: &Histor
         for other in &deltas[at + 1..] {
             let group = grouped::<S>(one, other);
             let swapped = grouped::<S>(other, one);
-            ensure_same_delta::<S>("two deltas as one, either way", &group, &swapped)?;
+            ensure_same_delta::<S>("two deltas merged in both orders", &group, &swapped)?;
         }
     }
     Ok(())
@@ -125,14 +125,18 @@ pub(super) fn associative<S: Subject>(world: &mut World<'_, S>, history: &Histor
         let z = &deltas[(first + 2) % deltas.len()];
         let left = grouped::<S>(&grouped::<S>(x, y), z);
         let right = grouped::<S>(x, &grouped::<S>(y, z));
-        ensure_same_delta::<S>("three deltas as one, either way", &left, &right)?;
+        ensure_same_delta::<S>("three deltas merged in both groupings", &left, &right)?;
         let mut one_by_one = copy(&states[first % states.len()]);
         let mut at_once = copy(&one_by_one);
         for delta in [x, y, z] {
             world.merge(&mut one_by_one, delta.clone());
         }
         world.merge(&mut at_once, left);
-        ensure_same::<S>("three deltas one by one and as one", &one_by_one, &at_once)?;
+        ensure_same::<S>(
+            "the state after three separate deltas, and after their merged delta",
+            &one_by_one,
+            &at_once,
+        )?;
     }
     Ok(())
 }
@@ -148,8 +152,8 @@ pub(super) fn idempotent<S: Subject>(world: &mut World<'_, S>, history: &History
             let mut once = copy(x);
             world.merge(&mut once, delta.clone());
             let mut again = copy(&once);
-            ensure("a duplicate reports a change", !world.merge(&mut again, delta.clone()))?;
-            ensure_same::<S>("a duplicate and a single", &again, &once)?;
+            ensure("merging a delta again reports a change", !world.merge(&mut again, delta.clone()))?;
+            ensure_same::<S>("the state after merging a delta twice, and once", &again, &once)?;
         }
     }
     deltas
@@ -195,14 +199,11 @@ pub(super) fn inflationary<S: Subject>(world: &mut World<'_, S>, history: &Histo
         for y in &states {
             let mut joined = copy(x);
             let changed = world.merge_from(&mut joined, y);
-            ensure(
-                "a merge reports a wrong answer to whether it changed the document",
-                changed == (joined != *x),
-            )?;
+            ensure("a merge misreports whether it changed the document", changed == (joined != *x))?;
             let mut by_delta = copy(x);
             let changed = world.merge(&mut by_delta, y.to_delta());
             ensure(
-                "the merge of a delta reports a wrong answer to whether it changed the document",
+                "merging a delta misreports whether it changed the document",
                 changed == (by_delta != *x),
             )?;
             for part in [x, y] {
@@ -260,7 +261,10 @@ impl<S: Subject> Observer<S> for DeadDotCheck {
         let state = world.nodes[at].doc.to_delta();
         ensure("a replica forgot a dot", state.context().is_superset(seen))?;
         let resurrected = state.entries().iter().find(|(dot, _)| dead.contains(*dot));
-        ensure(format_args!("{:?} is back", resurrected.map(|(dot, _)| *dot)), resurrected.is_none())?;
+        ensure(
+            format_args!("the removed entry {:?} has reappeared", resurrected.map(|(dot, _)| *dot)),
+            resurrected.is_none(),
+        )?;
         *seen = state.context();
         *dead = state.dead().clone();
         Ok(())

@@ -25,7 +25,7 @@ fn encode_decode_compact<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> 
 }
 
 fn from_bytes<T: Wire>(delta: &Delta<T>, bytes: Result<Vec<u8>, EncodeError>) -> Result<Delta<T>, String> {
-    let bytes = bytes.map_err(|error| format!("{delta:?} has no bytes: {error}"))?;
+    let bytes = bytes.map_err(|error| format!("{delta:?} cannot be encoded: {error}"))?;
     Delta::decode(&bytes, &Limits::default()).map_err(|error| format!("{delta:?} does not decode: {error}"))
 }
 
@@ -33,31 +33,50 @@ pub(super) fn round_trip<S: Subject>(world: &mut World<'_, S>, history: &History
     world.play(history, &mut ())?;
     for update in &world.updates {
         let decoded = encode_decode(&update.delta)?;
-        ensure_same_delta::<S>("a delta decoded and encoded", &decoded, &update.delta)?;
+        ensure_same_delta::<S>(
+            "the bytes of a delta before and after a round trip",
+            &decoded,
+            &update.delta,
+        )?;
         let bytes = update.delta.encode().unwrap_or_default();
         let cut =
             (0..bytes.len()).find(|len| DeltaOf::<S>::decode(&bytes[..*len], &Limits::default()).is_ok());
-        ensure(format_args!("the first {cut:?} bytes of {:?} decode", update.delta), cut.is_none())?;
+        ensure(
+            format_args!("truncated input is accepted: the first {cut:?} bytes of {:?}", update.delta),
+            cut.is_none(),
+        )?;
     }
     for node in &world.nodes {
         let whole = node.doc.to_delta();
         for bytes in [node.doc.encode(), node.doc.encode_compact()] {
-            let bytes = bytes.map_err(|error| format!("{whole:?} has no bytes as a document: {error}"))?;
+            let bytes =
+                bytes.map_err(|error| format!("{whole:?} cannot be encoded as a document: {error}"))?;
             let decoded = DocOf::<S>::decode(&bytes, &Limits::default());
             let decoded =
                 decoded.map_err(|error| format!("{whole:?} does not decode as a document: {error}"))?;
-            ensure_same::<S>("a document encoded and decoded", &decoded, &node.doc)?;
+            ensure_same::<S>("a document before and after a round trip through bytes", &decoded, &node.doc)?;
             let reencoded = [decoded.encode(), decoded.encode_compact()].map(Result::ok);
-            ensure("a document decoded has other bytes", reencoded.contains(&Some(bytes.clone())))?;
+            ensure(
+                "a decoded document encodes to different bytes",
+                reencoded.contains(&Some(bytes.clone())),
+            )?;
             ensure_same_delta::<S>(
-                "a document encoded, and its delta",
+                "the encoding of a document, and of its full-state delta",
                 &from_bytes(&whole, Ok(bytes))?,
                 &whole,
             )?;
         }
         for decoded in [encode_decode(&whole)?, encode_decode_compact(&whole)?] {
-            ensure_same_delta::<S>("a document's delta decoded and encoded", &decoded, &whole)?;
-            ensure_same::<S>("a document encoded and decoded", &decoded.into(), &node.doc)?;
+            ensure_same_delta::<S>(
+                "the bytes of a full-state delta before and after a round trip",
+                &decoded,
+                &whole,
+            )?;
+            ensure_same::<S>(
+                "a document before and after a round trip through bytes",
+                &decoded.into(),
+                &node.doc,
+            )?;
         }
     }
     Ok(())
@@ -91,7 +110,7 @@ pub(super) fn view<S: Subject>(world: &mut World<'_, S>, history: &History) -> C
             };
             world.merge(&mut doc, next.unwrap_or_default());
         }
-        ensure_same::<S>("entries in a random order, and in theirs", &doc, &full)?;
+        ensure_same::<S>("the results for shuffled entries, and for the original order", &doc, &full)?;
     }
     Ok(())
 }
@@ -120,7 +139,7 @@ impl<S: Subject> Observer<S> for FingerprintCheck<S> {
             let agree = equal == [true; 3] || equal == [false; 3];
             if !agree {
                 return Err(format!(
-                    "fingerprints, bytes, states are equal: {equal:?}, of {:?}, {:?}",
+                    "comparing fingerprints, bytes and states must give one result, but gives {equal:?} for {:?} and {:?}",
                     doc.to_delta(),
                     other.to_delta()
                 ));

@@ -22,7 +22,7 @@ impl<S: Subject> Observer<S> for EditCheck<S> {
         let mut joined = copy(before);
         let changed = (self.0.merge)(&mut joined, update.delta.clone());
         ensure(
-            "merging the delta of an edit reports a wrong answer to whether it changed the document",
+            "merging the delta of an edit misreports whether it changed the document",
             changed == (joined != *before),
         )?;
         ensure_same::<S>("x ⊔ mδ(x) and m(x)", &joined, after)?;
@@ -66,7 +66,7 @@ fn an_error_changes_nothing<S: Subject>(before: &DocOf<S>, update: &Update<S>) -
         Err::<Infallible, ()>(())
     });
     ensure("an edit returns an error, but the update succeeds", failed.is_err())?;
-    ensure_same::<S>("a document after a failing edit and before", &doc, before)
+    ensure_same::<S>("the document after and before a failed edit", &doc, before)
 }
 
 /// Checks that each edit, especially a pure removal, arrives through every delivery mechanism.
@@ -80,7 +80,7 @@ impl<S: Subject> Observer<S> for DeliveryCheck<S> {
         let routes: [(&str, DeltaOf<S>); 7] = [
             ("a delta", delta.clone()),
             ("a delta as bytes", encode_decode(delta)?),
-            ("a group with the past", group),
+            ("a delta merged with earlier ones", group),
             ("the whole state", after.to_delta()),
             ("the whole state as bytes", encode_decode(&after.to_delta())?),
             ("the difference", after.difference(before)),
@@ -89,17 +89,29 @@ impl<S: Subject> Observer<S> for DeliveryCheck<S> {
         for (route, delta) in routes {
             let mut receiver = copy(before);
             (self.0.merge)(&mut receiver, delta);
-            ensure_same::<S>(&format!("an edit on the way of {route}, there and here"), &receiver, after)?;
+            ensure_same::<S>(
+                &format!("the receiver and the sender of an edit that was sent as {route}"),
+                &receiver,
+                after,
+            )?;
         }
         let mut receiver = copy(before);
         (self.0.merge_from)(&mut receiver, after);
-        ensure_same::<S>("an edit by `merge_from`, there and here", &receiver, after)?;
+        ensure_same::<S>(
+            "the receiver and the sender of an edit that was sent by `merge_from`",
+            &receiver,
+            after,
+        )?;
         let mut receiver = copy(before);
         let mut transfer = after.walk(&before.context(), usize::MAX);
         while let Some(chunk) = transfer.next_chunk(after, 1, usize::MAX, |_| 0) {
             (self.0.merge)(&mut receiver, chunk);
         }
-        ensure_same::<S>("an edit on the way of a walk, there and here", &receiver, after)
+        ensure_same::<S>(
+            "the receiver and the sender of an edit that was sent by state transfer",
+            &receiver,
+            after,
+        )
     }
 }
 
@@ -110,7 +122,7 @@ pub(super) fn any_order<S: Subject>(world: &mut World<'_, S>, history: &History)
     for node in &world.nodes {
         world.merge_from(&mut states, &node.doc);
     }
-    ensure_same::<S>("all states and all deltas", &states, &full)?;
+    ensure_same::<S>("the merge of all states, and the merge of all deltas", &states, &full)?;
     let deltas: Vec<_> = world.updates.iter().map(|update| update.delta.clone()).collect();
     let mut rng = SeededRng::new(world.settings.seed);
     for round in 0..3 {
@@ -131,14 +143,18 @@ pub(super) fn any_order<S: Subject>(world: &mut World<'_, S>, history: &History)
             }
         }
         world.merge(&mut in_groups, group);
-        ensure_same::<S>("deltas in any order, some twice, and in theirs", &one_by_one, &full)?;
-        ensure_same::<S>("deltas in groups and one by one", &in_groups, &full)?;
+        ensure_same::<S>(
+            "the state after shuffled and duplicated deltas, and after the original order",
+            &one_by_one,
+            &full,
+        )?;
+        ensure_same::<S>("the state after grouped deltas, and after separate ones", &in_groups, &full)?;
     }
     let group = deltas.into_iter().fold(DeltaOf::<S>::default(), |mut group, delta| {
         group.merge(delta);
         group
     });
-    ensure_same_delta::<S>("all deltas as one and the whole state", &group, &full.to_delta())
+    ensure_same_delta::<S>("the merge of all deltas, and the whole state", &group, &full.to_delta())
 }
 
 /// Loses some deltas, and repairs the loss with a whole state, a difference and a state transfer.
@@ -160,14 +176,22 @@ pub(super) fn loss_is_repaired<S: Subject>(world: &mut World<'_, S>, history: &H
     for (route, repair) in repairs {
         let mut repaired = copy(&partial);
         world.merge(&mut repaired, repair);
-        ensure_same::<S>(&format!("{route} after lost deltas, and all deltas"), &repaired, &full)?;
+        ensure_same::<S>(
+            &format!("a replica that lost deltas and then received {route}, and one that lost none"),
+            &repaired,
+            &full,
+        )?;
     }
     let mut repaired = copy(&partial);
     let mut transfer = full.walk(&partial.context(), usize::MAX);
     while let Some(chunk) = transfer.next_chunk(&full, 2, usize::MAX, |_| 0) {
         world.merge(&mut repaired, chunk);
     }
-    ensure_same::<S>("a walk after lost deltas, and all deltas", &repaired, &full)
+    ensure_same::<S>(
+        "a replica that lost deltas and then received a state transfer, and one that lost none",
+        &repaired,
+        &full,
+    )
 }
 
 pub(super) fn difference<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
@@ -221,7 +245,7 @@ impl<S: Subject> Observer<S> for TransferCheck {
     fn on_chunk(&mut self, transfer: &TransferState<'_, S>) -> Check {
         if transfer.complete {
             return ensure_same::<S>(
-                "a receiver after a walk, and joined with the start",
+                "the receiver of a state transfer, and its merge with the sender's state at the start",
                 transfer.current,
                 transfer.expected,
             );
@@ -231,7 +255,7 @@ impl<S: Subject> Observer<S> for TransferCheck {
         let now = S::facts(transfer.current);
         let vanished = before.intersection(&after).find(|fact| !now.contains(*fact));
         ensure(
-            format_args!("{vanished:?} is absent during a walk, although both ends show it"),
+            format_args!("{vanished:?} is missing during a state transfer, although both ends show it"),
             vanished.is_none(),
         )
     }

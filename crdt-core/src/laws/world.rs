@@ -374,7 +374,7 @@ impl<'a, S: Subject> World<'a, S> {
     ) -> Check {
         let donor = self.nodes[from].name;
         let receiver = self.nodes[to].name;
-        self.log(format!("{receiver} <- {donor}: a walk begins"));
+        self.log(format!("{receiver} <- {donor}: a state transfer begins"));
         self.coverage.record(Case::Walk);
         let before = copy(&self.nodes[to].doc);
         let start = copy(&self.nodes[from].doc);
@@ -403,7 +403,7 @@ impl<'a, S: Subject> World<'a, S> {
                 }
                 break;
             };
-            self.log(format!("{receiver} <- {donor}: {part:?} of the walk"));
+            self.log(format!("{receiver} <- {donor}: {part:?} of the state transfer"));
             for (dot, _) in part.entries().iter() {
                 unsent.remove(dot);
             }

@@ -127,10 +127,10 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             #[rare] "keep-keys" "SECONDS", keep_keys = positive, "how long to remember an idempotency key; default 600";
             #[rare] "guest-quota" "BYTES", guest_quota = positive, "maximum data per user and document from validated browser clients; default 16777216";
             #[rare] "max-yjs-bytes" "BYTES", max_yjs_bytes = positive, "maximum size of a Yjs document; default 8388608, at most half of --max-update-bytes";
-            "max-user-documents" "NUMBER", user_limits.documents = count, "maximum documents created per user; default with JWT 1000, or a tenth of --max-documents";
-            "max-user-bytes" "BYTES", user_limits.bytes = count, "maximum data per user in all documents; default with JWT 104857600";
-            "max-user-sockets" "NUMBER", user_limits.sockets = count, "maximum event streams and browser clients per user; default with JWT a tenth of all";
-            "max-user-changes" "NUMBER", user_limits.changes = rate, "maximum changes per second per user; default with JWT 100";
+            "max-user-documents" "NUMBER", user_limits.documents = count, "maximum documents created per user; with JWT authentication, the default is 1000, or a tenth of --max-documents";
+            "max-user-bytes" "BYTES", user_limits.bytes = count, "maximum data per user in all documents; with JWT authentication, the default is 104857600";
+            "max-user-sockets" "NUMBER", user_limits.sockets = count, "maximum event streams and browser clients per user; with JWT authentication, the default is a tenth of all";
+            "max-user-changes" "NUMBER", user_limits.changes = rate, "maximum changes per second per user; with JWT authentication, the default is 100";
         },
     ),
     (

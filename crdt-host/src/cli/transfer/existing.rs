@@ -59,7 +59,7 @@ pub(super) fn compare(
     let missing = record.kinds.iter().find(|(at, kind)| has_value && stored.kinds.get(*at) != Some(kind));
     let missing = missing.map(|(at, kind)| (at.clone(), kind));
     match find_missing_kind(declared, &stored.value, &stored.kinds).or(missing) {
-        Some((at, kind)) => Comparison::Different(format!("lacks the kind {kind} at {at:?}")),
+        Some((at, kind)) => Comparison::Different(format!("does not store {at:?} with the kind {kind}")),
         None if has_value || is_repeated => Comparison::Same,
         None if former.as_ref().is_some_and(is_equal) => Comparison::Legacy,
         None => Comparison::Different("has another value".to_owned()),

@@ -151,8 +151,10 @@ pub(crate) async fn revoke(command: Command, Path(name): Path<String>) -> Result
     command.host().revoke(&name);
     command.persist_revocation(&name, true).await?;
     let is_known = command.host().members().iter().any(|member| member.name == name);
-    let note = if is_known { "" } else { ", although it knows no such member" };
-    Ok(command.finish(&format!("this host refuses {name}{note}; repeat the command on each other host")))
+    let note = if is_known { "" } else { " (no known member has that name, so check the spelling)" };
+    Ok(command.finish(&format!(
+        "this host refuses {name} from now on{note}; repeat the command on each other host"
+    )))
 }
 
 pub(crate) async fn reinstate(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {

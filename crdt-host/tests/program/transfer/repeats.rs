@@ -30,7 +30,7 @@ fn a_reimport_reports_a_kind_that_the_document_lacks() {
     site.import(file, &others, 0, "1 created");
     site.import(file, &others, 0, "1 existing");
     let output = site.import(file, &STOCK, 0, "0 existing, 0 skipped, 0 failed, 1 different");
-    assert!(output.contains(r#"lacks the kind "stock" at "/seats""#), "{output}");
+    assert!(output.contains(r#"does not store "/seats" with the kind "stock""#), "{output}");
     let line = format!(r#"{{"name":"a","value":{file},"kinds":{{"/seats":"stock"}}}}"#);
     site.import(line, &["--format", "export"], 0, "1 different");
 }

@@ -29,7 +29,7 @@ impl fmt::Display for UpdateEachError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "could not apply {} of the items, and applied any others; the failed update: ",
+            "{} of the items failed and changed nothing, and all others were applied; last error: ",
             self.unapplied.len()
         )?;
         match &self.cause {

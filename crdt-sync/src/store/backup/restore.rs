@@ -103,7 +103,7 @@ fn copy_database(reader: &mut dyn Read, mut new: File) -> Result<(), StoreFault>
         let database = open_database(new)?;
         let commits = root::check(&database)?;
         if root::journal(&database)?.is_some() {
-            let reason = "its last writes are in its journal; make a backup of the two files".to_owned();
+            let reason = "it is a store file whose latest writes are in its journal file; create a backup from both files".to_owned();
             return Err(StoreFault::BadBackup { reason });
         }
         root::write(&database, &Batch::default(), commits, incarnations::mark_as_copy)?;
