@@ -10,22 +10,6 @@ use crdt_core::{Doc, OrMap, PnCounter, Replica};
 /// One quantity for each item.
 pub(crate) type Cart = OrMap<String, PnCounter>;
 
-/// Two devices can take out the same last item, so a quantity can fall below zero. The cart shows only positive ones.
-pub(crate) fn lines(cart: &Cart) -> Vec<(&str, i128)> {
-    let all = cart.sorted().into_iter().map(|(item, quantity)| (item.as_str(), quantity.value()));
-    all.filter(|(_, quantity)| *quantity > 0).collect()
-}
-
-/// Adds to the quantity that the shopper sees. A hidden negative quantity would swallow the click, so it is reset first.
-pub(crate) fn add(cart: &OrMapEditor<'_, String, PnCounter>, item: &str, amount: u64) {
-    let quantity = cart.entry(item);
-    if quantity.value() < 0 {
-        // Concurrent resets count once. If two devices added the deficit instead, it would count twice.
-        quantity.reset();
-    }
-    quantity.add(amount);
-}
-
 pub(crate) fn main() {
     // Each device writes with its own replica id. The cart itself is plain data.
     let mut phone = Replica::random();
@@ -56,4 +40,20 @@ pub(crate) fn main() {
     // A device that was away sends its whole cart. It brings nothing back.
     on_phone.merge_from(&old_cart);
     assert_eq!(lines(&on_phone), [("book", 1), ("pen", 1)]);
+}
+
+/// Two devices can take out the same last item, so a quantity can fall below zero. The cart shows only positive ones.
+pub(crate) fn lines(cart: &Cart) -> Vec<(&str, i128)> {
+    let all = cart.sorted().into_iter().map(|(item, quantity)| (item.as_str(), quantity.value()));
+    all.filter(|(_, quantity)| *quantity > 0).collect()
+}
+
+/// Adds to the quantity that the shopper sees. A hidden negative quantity would swallow the click, so it is reset first.
+pub(crate) fn add(cart: &OrMapEditor<'_, String, PnCounter>, item: &str, amount: u64) {
+    let quantity = cart.entry(item);
+    if quantity.value() < 0 {
+        // Concurrent resets count once. If two devices added the deficit instead, it would count twice.
+        quantity.reset();
+    }
+    quantity.add(amount);
 }

@@ -12,7 +12,7 @@ use crdt_sync::{Identity, Node};
 
 /// One counter for each minute and client.
 pub(crate) type Requests = OrMap<Key, GCounter>;
-/// Hash client names of unlimited length, because a removal sends the key once for each gateway.
+/// Keep client names short, because a removal sends the key once for each gateway.
 type Key = (u64, String);
 
 const PER_MINUTE: u128 = 10;

@@ -7,8 +7,19 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crdt_core::editor::OrMapEditor;
-use crdt_core::{OrMap, OrSet};
+use crdt_core::{Doc, OrMap, OrSet, Replica};
 use crdt_sync::{Identity, Node, NodeError};
+
+/// A gateway removes a pod while that pod registers again. The removal has not seen the new insertion, so the pod stays.
+fn an_insertion_wins() {
+    let (mut pod, mut on_pod) = (Replica::random(), Doc::<OrSet<&str>>::new());
+    let (mut gateway, mut on_gateway) = (Replica::random(), on_pod.clone());
+    on_gateway.merge(on_pod.update(&mut pod, |pods| pods.insert("one")));
+    let removal = on_gateway.update(&mut gateway, |pods| pods.remove("one"));
+    on_gateway.merge(on_pod.update(&mut pod, |pods| pods.insert("one")));
+    on_pod.merge(removal);
+    assert!(on_pod.contains("one") && on_gateway.contains("one"));
+}
 
 /// One set of instances for each service.
 pub(crate) type Registry = OrMap<String, OrSet<Instance>>;
@@ -33,6 +44,8 @@ pub(crate) fn routes(registry: &Registry, service: &str, is_here: impl Fn(&str) 
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    an_insertion_wins();
+
     let secret = Identity::new_secret();
     let gateway = start("gateway", &secret, &[]).await?;
     let mut events = gateway.subscribe(); // reports writes, and pods that come or go
