@@ -20,6 +20,16 @@ use crate::proto::state::State;
 use crate::proto::status::Counters;
 use crate::proto::time::Now;
 
+/// The content of a write by escrow. It decides whether the update must be durable before a peer receives it.
+pub(crate) enum Change {
+    /// Transfers or takeovers, with the rights that the edit used or lacked. They are withheld if a takeover can follow.
+    Rights(Vec<RightsDemand>),
+    /// Shares of deliveries, which are always withheld.
+    Shares,
+    /// Marks of a takeover. They change no balance, so they are sent at once.
+    Marks,
+}
+
 /// The node on which escrow runs.
 ///
 /// The node also stores the [`EscrowState`], because every write calls the hooks of escrow, even a write by escrow itself.
@@ -33,8 +43,8 @@ pub(crate) trait Context {
     fn ensure_writer(&mut self, now: Now);
     /// Prepares a write. Fails if the node is frozen.
     fn begin_write(&mut self, now: Now) -> Result<(), UpdateError>;
-    /// Commits the staged delta. Returns its update id, or `None` if it is empty.
-    fn finish_write(&mut self, demands: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError>;
+    /// Commits the staged delta, and withholds it as the [`Change`] requires. Returns its update id, or `None` if it is empty.
+    fn finish_write(&mut self, change: Change, now: Now) -> Result<Option<Dot>, UpdateError>;
     /// Returns whether the node is a member that can write now, and whose updates reach the others.
     fn may_write_internally(&self) -> bool;
     /// Returns a value that changes whenever the document does.

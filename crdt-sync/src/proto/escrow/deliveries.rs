@@ -7,7 +7,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::json::Taker;
 use crdt_core::{Delta, Doc, Json};
 
-use super::{Context, Escrow};
+use super::{Change, Context, Escrow};
 use crate::proto::membership::stability::POLL_INTERVAL;
 use crate::proto::time::Now;
 
@@ -60,8 +60,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     fn write_shares(&mut self, now: Now, change: &dyn Fn(&Doc<Json>, usize) -> Delta<Json>) -> bool {
         let mut limit = self.view().config.max_update_bytes.div_ceil(SHARE_BYTES);
         while limit > 0 && self.node.view_mut().state.doc_mut().stage_json(&|json| change(json, limit)) {
-            if matches!(self.node.finish_write(Vec::new(), now), Ok(Some(_))) {
-                self.node.store_before_sending();
+            if matches!(self.node.finish_write(Change::Shares, now), Ok(Some(_))) {
                 return true;
             }
             // Long paths can make the update exceed its size limit. Retry with fewer shares.

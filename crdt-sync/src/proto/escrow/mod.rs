@@ -27,7 +27,7 @@ mod takeover;
 
 use std::ops::{Deref, DerefMut};
 
-pub(crate) use self::context::{Context, View, ViewMut};
+pub(crate) use self::context::{Change, Context, View, ViewMut};
 use self::rights::TRANSFER;
 pub(super) use self::state::{EscrowState, PredecessorRights};
 use crate::proto::document::RightsDemand;
@@ -136,6 +136,11 @@ impl EscrowState {
         if let Some(inherited) = &mut self.inherited {
             inherited.expect_late_transfers(now.mono);
         }
+    }
+
+    /// Returns whether a later incarnation can take over rights from this node's store.
+    pub(super) fn may_be_inherited(&self) -> bool {
+        self.inherited.is_some() || self.defers_id_registration || !self.retirements.is_empty()
     }
 
     /// Returns whether stranded rights wait for a stability round.

@@ -8,7 +8,7 @@ use crdt_core::{Dot, ReplicaId};
 use rand::Rng;
 
 use super::state::{LATE_SCAN_INTERVAL, Leaving};
-use super::{Context, Escrow, ViewMut};
+use super::{Change, Context, Escrow, ViewMut};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::RightsDemand;
 use crate::proto::error::{PeerError, UpdateError};
@@ -362,10 +362,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// Otherwise a crash could lose an update that a peer has, and the next incarnation would take over the same rights
     /// again. If no takeover can follow from this store, the update need not wait.
     pub(super) fn withhold_until_durable(&mut self) {
-        let may_be_inherited = self.state().inherited.is_some()
-            || self.state().defers_id_registration
-            || !self.state().retirements.is_empty();
-        if may_be_inherited {
+        if self.state().may_be_inherited() {
             self.node.store_before_sending();
         }
     }
@@ -375,7 +372,6 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(super) fn transfer(&mut self, paths: Vec<&[u8]>, now: Now, give: RightsVisitor<'_>) {
         if let Ok(Some(_)) = self.edit_rights(paths, now, give) {
             self.node.view_mut().counters.rights_given += 1;
-            self.withhold_until_durable();
         }
     }
 
@@ -390,7 +386,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         let ViewMut { state, config, .. } = self.node.view_mut();
         let (doc, writer) = state.doc_and_replica();
         let demands = doc.edit_rights(writer, &paths, &config.update_limits(), each);
-        self.node.finish_write(demands, now)
+        self.node.finish_write(Change::Rights(demands), now)
     }
 }
 

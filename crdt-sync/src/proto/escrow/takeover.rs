@@ -61,7 +61,7 @@ use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
 use super::state::{PredecessorRights, RetiredRights};
-use super::{Context, Escrow, ViewMut};
+use super::{Change, Context, Escrow, ViewMut};
 use crate::proto::config::Config;
 use crate::proto::rights::CounterPath;
 use crate::proto::state::State;
@@ -160,9 +160,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             });
         // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
         // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
-        if let Ok(Some(_)) = self.node.finish_write(demands, now) {
-            self.withhold_until_durable();
-        }
+        let _ = self.node.finish_write(Change::Rights(demands), now);
         self.write_takeover_marks(now, |ViewMut { escrow, state, config, .. }| {
             let Some(inherited) = &mut escrow.inherited else { return false };
             stage_takeover_marks(
@@ -176,14 +174,12 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     }
 
     /// Commits one update after each call of `stage`, which returns whether more marks must follow.
-    ///
-    /// Marks change no balance, so peers may receive them before they are durable.
     fn write_takeover_marks(&mut self, now: Now, mut stage: impl FnMut(ViewMut<'_>) -> bool) {
         loop {
             let has_more = stage(self.node.view_mut());
             // Stop after an error, because the same write would fail forever. A missing mark affects only the reported
             // rights of old ids, and not the rights that a node can spend.
-            if self.node.finish_write(Vec::new(), now).is_err() || !has_more {
+            if self.node.finish_write(Change::Marks, now).is_err() || !has_more {
                 return;
             }
         }
@@ -257,9 +253,8 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
                 doc.edit_rights(transfer_writer, &batch, &config.update_limits(), &mut |_, rights| {
                     rights.inherit(ids, local_id);
                 });
-            if let Some(update) = self.node.finish_write(demands, now).ok()? {
+            if let Some(update) = self.node.finish_write(Change::Rights(demands), now).ok()? {
                 moved.insert(update);
-                self.withhold_until_durable();
             }
             self.write_takeover_marks(now, |view| {
                 stage_takeover_marks(view.state, view.config, ids, transfer_writer, &batch)

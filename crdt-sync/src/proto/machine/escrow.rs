@@ -6,9 +6,8 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
 use super::{Content, Machine};
-use crate::proto::document::RightsDemand;
 use crate::proto::error::UpdateError;
-use crate::proto::escrow::{Context, Escrow, View, ViewMut};
+use crate::proto::escrow::{Change, Context, Escrow, View, ViewMut};
 use crate::proto::time::Now;
 
 impl Machine {
@@ -52,8 +51,17 @@ impl Context for Machine {
         self.begin_write(now)
     }
 
-    fn finish_write(&mut self, demands: Vec<RightsDemand>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        self.finish_write(demands, now)
+    fn finish_write(&mut self, change: Change, now: Now) -> Result<Option<Dot>, UpdateError> {
+        let (demands, is_withheld) = match change {
+            Change::Rights(demands) => (demands, self.escrow.may_be_inherited()),
+            Change::Shares => (Vec::new(), true),
+            Change::Marks => (Vec::new(), false),
+        };
+        let update = self.finish_write(demands, now)?;
+        if is_withheld && update.is_some() {
+            self.store_before_sending();
+        }
+        Ok(update)
     }
 
     fn may_write_internally(&self) -> bool {
