@@ -10,6 +10,7 @@ use crdt_core::{Dot, LwwMap};
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, SimConfig, SimRng};
 
+use super::invariants::{Invariant, StableTombstones};
 use crate::size;
 
 type Settings = LwwMap<u8, u32>;
@@ -31,6 +32,7 @@ struct History {
     writes: Vec<Write>,
     /// The commits of each disk before all nodes were linked. An earlier backup knows no members.
     initial_commits: Vec<u64>,
+    invariant: StableTombstones,
     rng: SimRng,
     collected: u64,
 }
@@ -43,7 +45,12 @@ impl History {
         config.skew = Duration::ZERO;
         let cluster = Cluster::new(config, seed).expect("the configuration is valid");
         let rng = SimRng::seed_from_u64(seed);
-        Self { cluster, writes: Vec::new(), initial_commits: Vec::new(), rng, collected: 0 }
+        let invariant = StableTombstones::new(cluster.len());
+        Self { cluster, writes: Vec::new(), initial_commits: Vec::new(), invariant, rng, collected: 0 }
+    }
+
+    fn run_for(&mut self, duration: Duration) {
+        self.invariant.run_for(&mut self.cluster, duration);
     }
 
     fn write(&mut self, node: usize) {
@@ -65,7 +72,7 @@ impl History {
     /// Runs random writes, partitions, crashes and restored backups, and repairs everything.
     fn play(&mut self) {
         let nodes = self.cluster.len();
-        self.cluster.run_for(5 * SECOND);
+        self.run_for(5 * SECOND);
         self.initial_commits = (0..nodes).map(|node| self.commits(node)).collect();
         for _ in 0..120 {
             let node = self.rng.random_range(0..nodes);
@@ -78,20 +85,21 @@ impl History {
                     self.cluster.crash(node);
                     let commits =
                         self.rng.random_range(1..20).min(self.commits(node) - self.initial_commits[node]);
+                    self.invariant.before_restore(&self.cluster, node);
                     self.cluster.restore(node, commits as usize);
                     self.initial_commits[node] = 0;
                 }
                 80..90 => self.cluster.restart(node).expect("its own disk"),
                 // Long enough for a stability round.
-                _ => self.cluster.run_for(25 * SECOND),
+                _ => self.run_for(25 * SECOND),
             }
             let pause = Duration::from_millis(self.rng.random_range(0..1_500));
-            self.cluster.run_for(pause);
+            self.run_for(pause);
             self.collected += u64::from(self.has_collected());
         }
         self.cluster.heal();
         (0..nodes).for_each(|node| self.cluster.restart(node).expect("its own disk"));
-        self.cluster.converge(120 * SECOND).expect("nothing is lost");
+        self.invariant.converge(&mut self.cluster, 120 * SECOND);
     }
 
     fn commits(&self, node: usize) -> u64 {
@@ -135,17 +143,19 @@ fn removed_keys_are_collected_and_stay_removed_in_random_histories() {
     let mut collected = 0;
     let seeds = size(10, 40);
     for seed in 0..seeds {
+        println!("seed {seed}");
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
         // Without faults, no tombstone is left.
-        history.cluster.run_for(90 * SECOND);
+        history.run_for(90 * SECOND);
         history.check(seed);
         for (node, engine) in history.cluster.engines() {
             let doc = engine.doc();
             let left = (0..KEYS).filter(|key| doc.stamp(key).is_some() && doc.get(key).is_none());
             assert_eq!(left.count(), 0, "seed {seed}: node {node} keeps removals");
         }
+        assert!(history.invariant.collections > 0, "seed {seed}: the invariant was never checked");
         collected += history.collected;
     }
     assert!(collected > 5 * seeds, "{collected}: removals were forgotten between the faults, too");

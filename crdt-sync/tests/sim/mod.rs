@@ -11,6 +11,7 @@ mod fleet;
 mod handoff;
 mod history;
 mod interrupted_transfers;
+mod invariants;
 mod joins;
 mod liveness;
 mod mesh;

@@ -11,6 +11,7 @@ use crdt_sync::proto::GoneForGood;
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, SimConfig, SimRng};
 
+use super::invariants::{DurableTransfers, Invariant};
 use crate::size;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -21,6 +22,7 @@ struct History {
     added: Vec<(u64, Dot)>,
     sold: Vec<(u64, Dot)>,
     retired: BTreeSet<usize>,
+    invariant: DurableTransfers,
     rng: SimRng,
 }
 
@@ -31,7 +33,12 @@ impl History {
         config.disk = Some((Duration::from_millis(1), Duration::from_millis(200)));
         let cluster = Cluster::new(config, seed).expect("the configuration is valid");
         let rng = SimRng::seed_from_u64(seed);
-        Self { cluster, added: Vec::new(), sold: Vec::new(), retired: BTreeSet::new(), rng }
+        let invariant = DurableTransfers::default();
+        Self { cluster, added: Vec::new(), sold: Vec::new(), retired: BTreeSet::new(), invariant, rng }
+    }
+
+    fn run_for(&mut self, duration: Duration) {
+        self.invariant.run_for(&mut self.cluster, duration);
     }
 
     fn add(&mut self, node: usize, amount: u64) {
@@ -45,8 +52,10 @@ impl History {
         let amount = if held > 0 { self.rng.random_range(1..=held) } else { 1 };
         if let Ok(written) = self.cluster.write(node, |stock| stock.sub(amount))
             && written.value.is_ok()
+            && let Some(update) = written.update
         {
-            self.sold.extend(written.update.map(|update| (amount, update)));
+            self.sold.push((amount, update));
+            self.invariant.record_sale(node, update);
         }
     }
 
@@ -65,7 +74,7 @@ impl History {
         let is_wrong = self.rng.random_bool(0.3);
         if !is_wrong {
             self.cluster.crash(member);
-            self.cluster.run_for(3 * SECOND);
+            self.run_for(3 * SECOND);
         }
         for _ in 0..self.rng.random_range(1..3) {
             let successor = self.rng.random_range(0..4);
@@ -79,7 +88,7 @@ impl History {
     }
 
     fn play(&mut self) {
-        self.cluster.run_for(2 * SECOND);
+        self.run_for(2 * SECOND);
         self.add(0, 20);
         for _ in 0..70 {
             let node = self.rng.random_range(0..4);
@@ -93,10 +102,10 @@ impl History {
                 // A retired member returns with its store, too.
                 74..86 => self.cluster.restart(node).expect("its own disk"),
                 86..90 => self.retire(node),
-                _ => self.cluster.run_for(15 * SECOND),
+                _ => self.run_for(15 * SECOND),
             }
             let pause = Duration::from_millis(self.rng.random_range(0..800));
-            self.cluster.run_for(pause);
+            self.run_for(pause);
         }
         self.cluster.heal();
         for node in 0..4 {
@@ -105,7 +114,7 @@ impl History {
                 false => self.cluster.restart(node).expect("its own disk"),
             }
         }
-        self.cluster.converge(60 * SECOND).expect("nothing is lost");
+        self.invariant.converge(&mut self.cluster, 60 * SECOND);
     }
 
     /// Checks that the sales in the data of the cluster do not exceed the additions. Returns the counter's value.
@@ -123,19 +132,22 @@ impl History {
 
 #[test]
 fn no_unit_is_sold_twice_or_stranded_when_members_are_retired() {
-    let (mut retired, mut left) = (0, 0);
+    let (mut retired, mut left, mut transfers) = (0, 0, 0);
     let seeds: u64 = size(25, 100);
     for seed in 0..seeds {
+        println!("seed {seed}");
         let mut history = History::new(seed);
         history.play();
         history.check(seed);
         // All remaining members are reachable, so a stability round can complete.
-        history.cluster.run_for(60 * SECOND);
+        history.run_for(60 * SECOND);
         let stock = history.check(seed);
         let held: u64 = (0..4).map(|node| history.rights(node)).sum();
         assert_eq!(held, stock, "seed {seed}: {:?} retired", history.retired);
         retired += history.retired.len();
         left += stock;
+        transfers += history.invariant.transfers;
     }
+    assert!(transfers > 3 * seeds, "only {transfers} transfers were checked");
     assert!(retired as u64 > seeds / 2 && left > 3 * seeds, "{retired} members retired, {left} units left");
 }
