@@ -9,6 +9,7 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::{Dot, LwwMap};
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{Cluster, SimConfig, SimRng};
+use crdt_sync::store::DiskFault;
 
 use super::invariants::{Invariant, StableTombstones};
 use crate::size;
@@ -66,6 +67,7 @@ impl History {
         let engine = self.cluster.engine(node).expect("it is up");
         let delta = engine.delta_of(update).expect("it is new");
         let stamp = engine.doc().stamp(&key).expect("it was just written");
+        self.invariant.record_write(node, update, &seen);
         self.writes.push(Write { key, value, rank: (stamp, delta.entries()[0].0), update, seen });
     }
 
@@ -99,6 +101,29 @@ impl History {
         }
         self.cluster.heal();
         (0..nodes).for_each(|node| self.cluster.restart(node).expect("its own disk"));
+        self.invariant.converge(&mut self.cluster, 120 * SECOND);
+    }
+
+    /// Runs random writes beside stalled links and full disks. All members stay linked, so only the rules of a round protect them.
+    fn play_with_delays(&mut self) {
+        let nodes = self.cluster.len();
+        self.run_for(5 * SECOND);
+        for _ in 0..30 {
+            let slow = self.rng.random_range(0..nodes);
+            let delay = Duration::from_millis(self.rng.random_range(1_000..4_000));
+            if self.rng.random_bool(0.3) {
+                self.cluster.fail_disk(slow, Some(DiskFault::Full));
+            } else {
+                (0..nodes).for_each(|other| _ = self.cluster.stall(slow, other, delay));
+            }
+            for _ in 0..8 {
+                let node = self.rng.random_range(0..nodes);
+                self.write(node);
+                self.write(slow);
+                self.run_for(delay / 8);
+            }
+            self.cluster.fail_disk(slow, None);
+        }
         self.invariant.converge(&mut self.cluster, 120 * SECOND);
     }
 
@@ -159,4 +184,15 @@ fn removed_keys_are_collected_and_stay_removed_in_random_histories() {
         collected += history.collected;
     }
     assert!(collected > 5 * seeds, "{collected}: removals were forgotten between the faults, too");
+}
+
+#[test]
+fn a_collection_waits_for_full_disks_and_stalled_links() {
+    for seed in 0..size(6, 40) {
+        println!("seed {seed}");
+        let mut history = History::new(seed);
+        history.play_with_delays();
+        history.check(seed);
+        assert!(history.invariant.collections > 0, "seed {seed}: the invariant was never checked");
+    }
 }

@@ -50,18 +50,26 @@ fn local_updates<T: Wire>(cluster: &Cluster<T>, step: &Step) -> Vec<(usize, Dot,
     step.events.iter().filter_map(local_update).collect()
 }
 
-/// Every member has stored a tombstone before any node collects it (I35).
+/// When a node collects a tombstone, every member has stored it, and that node has every concurrent write (I35).
 ///
 /// Each write of the application must add an entry, as in an `LwwMap`. An update without one is then a collection.
 pub(super) struct StableTombstones {
     /// The dots that each disk had before an operator replaced it with a backup.
     once_stored: Vec<CausalContext>,
+    /// Each write, with the dots that its node had ever seen by then.
+    writes: Vec<(Dot, CausalContext)>,
     pub(super) collections: u64,
 }
 
 impl StableTombstones {
     pub(super) fn new(nodes: usize) -> Self {
-        Self { once_stored: vec![CausalContext::default(); nodes], collections: 0 }
+        Self { once_stored: vec![CausalContext::default(); nodes], writes: Vec::new(), collections: 0 }
+    }
+
+    pub(super) fn record_write(&mut self, node: usize, update: Dot, seen: &CausalContext) {
+        let mut past = seen.clone();
+        past.union_with(&self.once_stored[node]);
+        self.writes.push((update, past));
     }
 
     pub(super) fn before_restore<T: Wire>(&mut self, cluster: &Cluster<T>, node: usize) {
@@ -76,6 +84,15 @@ impl<T: Wire> Invariant<T> for StableTombstones {
                 continue;
             }
             self.collections += 1;
+            for (update, _) in self.writes.iter().filter(|(_, past)| !past.is_superset(delta.dead())) {
+                let holders = cluster.engines().filter(|(_, engine)| engine.vector().contains(*update));
+                let holders: Vec<usize> = holders.map(|(node, _)| node).collect();
+                // A crash can have lost the write everywhere.
+                assert!(
+                    holders.is_empty() || holders.contains(&collector),
+                    "broken: I35: node {collector} collects tombstones without a concurrent write: {update:?}"
+                );
+            }
             for (member, once_stored) in self.once_stored.iter().enumerate() {
                 let stored = recovered(cluster, member).doc().context();
                 let lacking = delta.dead().difference(&stored).difference(once_stored);
