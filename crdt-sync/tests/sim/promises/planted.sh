@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Switches off each rule behind the six promises, one at a time. The simulation of whole hosts must notice each.
+# For a rule named `engine-*`, the invariants of `../invariants.rs` must, with the seeds of the regular tests.
 #
 #   bash crdt-sync/tests/sim/promises/planted.sh [RULE...]    with the rule `none`, all promises must hold for PROMISE_SEEDS
 #   bash crdt-sync/tests/sim/promises/planted.sh --check      only check that each switch fits the sources
@@ -17,8 +18,8 @@ rules=()
 
 mkdir -p "$copy/check/sim"
 cp -R Cargo.lock crdt-core crdt-sync "$copy"
-cp -R crdt-sync/tests/sim/promises "$copy/check/sim"
-echo 'mod sim { mod promises; }' >"$copy/check/main.rs"
+cp -R crdt-sync/tests/sim/{promises,collect.rs,invariants.rs,retire.rs} "$copy/check/sim"
+echo 'mod sim { mod collect; mod invariants; mod promises; mod retire; }' | cat crdt-sync/tests/size.rs - >"$copy/check/main.rs"
 sed -e '/^members = \[$/,/^\]$/d' -e '/^\[profile\./,$d' Cargo.toml |
     awk '{ print } $0 == "[workspace]" { print "members = [\"check\"]" }' >"$copy/Cargo.toml"
 printf '[profile.dev]\nopt-level = 2\ndebug = false\nincremental = false\n' >>"$copy/Cargo.toml"
@@ -65,6 +66,16 @@ switch() {
 holds() { switch "$1" "$2" "$3" "(OFF || $3)"; }
 fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
 
+# The engine. The types forbid the first bug, so its switch also opens a private field.
+switch engine-snapshot $PROTO/membership/stability.rs 'struct Stable(' 'struct Stable(pub '
+switch engine-snapshot $MACHINE/stability.rs 'then_some(stable)' 'then_some(if OFF { Stable(Box::new(self.state.doc().context().into())) } else { stable })'
+switch engine-takeover $PROTO/escrow/takeover.rs 'Change::Rights(demands), now).ok()' 'if OFF { Change::Marks } else { Change::Rights(demands) }, now).ok()'
+switch engine-restart $PROTO/escrow/takeover.rs 'Change::Rights(demands), now);' 'if OFF { Change::Marks } else { Change::Rights(demands) }, now);'
+switch engine-grant $PROTO/escrow/rights.rs 'Change::Rights(demands)' 'if OFF { Change::Marks } else { Change::Rights(demands) }'
+switch engine-sale $PROTO/escrow/rights.rs 'self.withhold_until_durable();' 'if !OFF { self.withhold_until_durable(); }'
+holds engine-own-store $PROTO/membership/stability.rs 'is_stored(&round.updates)'
+holds engine-all-agree $PROTO/membership/stability.rs 'round.agreed.contains(name)'
+holds engine-peer-store $MACHINE/stability.rs 'peer.updates.replicated().is_superset(&round.updates)'
 # The keepers
 switch keepers-agree $MACHINE/stability.rs 'ReplicaHosts::Named(names) => {' 'ReplicaHosts::Named(_) if OFF => Some(Vec::new()), ReplicaHosts::Named(names) => {'
 switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(OFF || !self.is_in_doubt) && !self.differed'
@@ -174,6 +185,11 @@ finds() {
     printf '%-22s %-18s %s\n' "$1" "$2" "$(grep -m 1 '^broken: ' <<<"$output" | cut -d : -f 2,3)"
 }
 
+missed() {
+    echo "error: nothing breaks without the rule $1" >&2
+    status=1
+}
+
 (($# > 0)) || set -- none "${rules[@]}"
 status=0
 for rule in "$@"; do
@@ -182,11 +198,14 @@ for rule in "$@"; do
         echo 'error: a promise breaks although all rules are on' >&2
         exit 1
     fi
+    if [[ "$rule" == engine-* ]]; then
+        finds "$rule" 'regular seeds' sim::collect 0 || finds "$rule" 'regular seeds' sim::retire 0 || missed "$rule"
+        continue
+    fi
     finds "$rule" 'written history' written 0 && continue
     for ((first = 0; first < SEEDS; first += STEP)); do
         finds "$rule" "seeds $first..$((first + STEP))" random "$first..$((first + STEP))" && continue 2
     done
-    echo "error: nothing breaks without the rule $rule" >&2
-    status=1
+    missed "$rule"
 done
 exit $status
