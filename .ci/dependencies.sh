@@ -53,7 +53,7 @@ step_oldest() {
 # The tests of TLS with the provider of the packaged host. The raw peers of the tests use ring, as released nodes do.
 step_post-quantum() {
     # A folder of its own keeps the default programs in target/debug.
-    cargo test --locked --target-dir target/post-quantum -p crdt-sync -p crdt-sync-tests -p crdt-host --features crdt-host/aws-lc-rs \
+    cargo test --locked --target-dir target/post-quantum -p crdt-sync -p crdt-sync-tests -p crdt-host --features aws-lc-rs \
         --no-fail-fast --lib --test deployments --test real --test program -- \
         tls https secret handshake admission trust network_faults rotation
 }

@@ -131,5 +131,7 @@ async fn dials_back_off_if_the_peer_has_an_expired_certificate() {
     let (counts, [there, back]) = (counts(&a), proxy.bytes_seen());
     // The backoff is 0.1 s, 0.2 s and so on, with 50% jitter.
     assert!((2..=6).contains(&counts.dialled), "{counts:?}");
-    assert!(there + back <= 4_000 * counts.dialled, "{there} and {back} bytes");
+    // A post-quantum ClientHello needs a second packet.
+    let max_bytes_per_dial = 4_000 + if cfg!(feature = "aws-lc-rs") { 1_200 } else { 0 };
+    assert!(there + back <= max_bytes_per_dial * counts.dialled, "{there} and {back} bytes");
 }
