@@ -119,7 +119,9 @@ impl<'de> Deserialize<'de> for Anchor {
                 Some(path) if (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs()) => {
                     Ok(Element { path, replica, key })
                 }
-                _ => Err(D::Error::custom("an anchor has a path, and a key that is the number of a dot")),
+                _ => {
+                    Err(D::Error::custom("invalid text anchor: it needs a path and a valid sequence number"))
+                }
             }
         });
         Ok(Self { element: element.transpose()?, side })
