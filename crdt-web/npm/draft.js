@@ -32,7 +32,7 @@ import { REFUSED, refusalOf } from "./refusal.js";
 const PATIENCE = 3_000;
 /** The milliseconds for which a draft waits for a limit, or for a server that lacks data. */
 const LONGEST_WAIT = 8_000;
-const OCCUPIED = "the server has other content at this address, and cannot validate a copy from `load`; use a new name, or `open` and `set`";
+const OCCUPIED = "cannot connect a document from `load`: the server has other content at this address; use a new name, or `open` it and write your data with `set`";
 
 /** @type {(courier: Courier, check: (status: Status) => unknown) => Promise<void>} */
 const until = (courier, check) =>

@@ -114,7 +114,10 @@ impl fmt::Display for DecodeError {
             }
             Self::TooLarge { limit } => write!(f, "the input exceeds `Limits::{limit}`"),
             Self::Malformed { rule } => {
-                write!(f, "malformed input: the data is corrupt or in another format; in valid data, {rule}")
+                write!(
+                    f,
+                    "malformed input: the data is corrupt or in another format (failed format check, for bug reports: {rule})"
+                )
             }
             Self::OtherType { reason } => write!(
                 f,

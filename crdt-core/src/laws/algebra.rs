@@ -231,7 +231,10 @@ pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &Histor
             live.extend(live_y.difference(&seen_x));
             let expected = (live, seen_x.union(&seen_y).copied().collect());
             let got = dots::<S>(&joined.to_delta());
-            ensure(format_args!("x ⊔ y has {got:?}, and should have {expected:?}"), got == expected)?;
+            ensure(
+                format_args!("x ⊔ y has (live dots, seen dots) = {got:?}; expected {expected:?}"),
+                got == expected,
+            )?;
         }
     }
     Ok(())

@@ -66,7 +66,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "pages" "DIR", pages = path, "a directory of static files to serve, without authentication";
             "tokens" "FILE", tokens = path, "the file of users and access tokens; every request then needs a token";
             "rules" "FILE", rules = path, "validation rules for documents: merge kinds, schemas, writable paths and sizes";
-            "guests" "open|checked", guests = guests, "checked validates each change from a browser; default checked with --rules or JWT";
+            "guests" "open|checked", guests = guests, "whether changes from browsers are validated; default `checked` with --rules or JWT";
             "yjs" "PATTERN...", yjs += text, "serve matching names, such as pages/*, as Yjs documents (y-websocket, Hocuspocus)";
             #[rare] "yjs-keep-removed" "PATTERN...", yjs_keep_removed += text, "keep deleted content in matching Yjs documents, for snapshots";
             "tls-cert" "FILE", tls_cert = path, "the certificate chain for HTTPS";
@@ -89,19 +89,19 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "jwt-issuer" "TEXT...", jwt.issuers += text, "an accepted issuer (claim `iss`); required for JWT";
             "jwt-audience" "TEXT...", jwt.audiences += text, "an accepted audience (claim `aud`, or else `client_id` or `azp`); required for JWT";
             "jwt-rights" "RIGHT...", jwt.rights += text, "a permission for every JWT user, such as users/{user}/=write";
-            #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further permissions, as a name or JSON Pointer; default rights";
-            #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the user name, as a name or JSON Pointer; default sub";
+            #[rare] "jwt-rights-claim" "NAME", jwt.rights_claim = text, "the claim with further permissions, as a name or JSON Pointer; default: the claim `rights`";
+            #[rare] "jwt-user-claim" "NAME", jwt.user_claim = text, "the claim with the user name, as a name or JSON Pointer; default: the claim `sub`";
             #[rare] "jwt-algorithm" "NAME", jwt.algorithm = text, "the algorithm for the secret, or for RSA keys without `alg`; default HS256 and RS256";
             #[rare] "jwt-leeway" "SECONDS", jwt.leeway = seconds, "the clock skew allowed when checking a token's validity period; default 5";
-            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the CA certificates for the URL of --jwt-keys; default the system's";
+            #[rare] "jwt-ca" "FILE", jwt.ca = path, "the CA certificates for the URL of --jwt-keys; default: the system's CAs";
         },
     ),
     (
         "Cluster",
         options! {
-            "name" "NAME", name = text, "the name of this host; default host";
-            "cluster" "NAME", cluster = text, "the name of the cluster; default that of the certificates, or crdt-host";
-            "secret-file" "FILE", secret_file = path, "the cluster's secret from `crdt-host secret`, instead of --certs; a second line is trusted too";
+            "name" "NAME", name = text, "the name of this host; default `host`";
+            "cluster" "NAME", cluster = text, "the name of the cluster; default: the name in the certificates, or `crdt-host`";
+            "secret-file" "FILE", secret_file = path, "the cluster's secret from `crdt-host secret`, instead of --certs; two lines during a rotation";
             "certs" "DIR", certs = path, "the directory with ca.pem, NAME.pem and NAME.key; by default generated in DATA/certs";
             "listen" "ADDRESS", listen = address, "the UDP address for connections from other hosts; default 127.0.0.1:0";
             "peer" "HOST:PORT...", peers += text, "a peer's address; list all, or one with --must-join. NAME@HOST:PORT also checks its name";
@@ -129,7 +129,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             #[rare] "max-yjs-bytes" "BYTES", max_yjs_bytes = positive, "maximum size of a Yjs document; default 8388608, at most half of --max-update-bytes";
             "max-user-documents" "NUMBER", user_limits.documents = count, "maximum documents created per user; with JWT authentication, the default is 1000, or a tenth of --max-documents";
             "max-user-bytes" "BYTES", user_limits.bytes = count, "maximum data per user in all documents; with JWT authentication, the default is 104857600";
-            "max-user-sockets" "NUMBER", user_limits.sockets = count, "maximum event streams and browser clients per user; with JWT authentication, the default is a tenth of all";
+            "max-user-sockets" "NUMBER", user_limits.sockets = count, "maximum event streams and browser clients per user; with JWT authentication, the default is a tenth of the host's limit";
             "max-user-changes" "NUMBER", user_limits.changes = rate, "maximum changes per second per user; with JWT authentication, the default is 100";
         },
     ),
@@ -164,20 +164,20 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
 /// The options that apply only to subcommands.
 pub(crate) const COMMANDS: &[Opt] = options! {
     "url" "URL", url = text, "the URL of the running host; default the address of --http";
-    "url-ca" "FILE", url_ca = path, "the CA certificates for an https URL; default the system's";
+    "url-ca" "FILE", url_ca = path, "the CA certificates for an https URL; default: the system's CAs";
     "token" "TOKEN", token = text, "the access token. Prefer CRDT_HOST_TOKEN, because `ps` shows options";
     "token-file" "FILE", token_file = path, "a file that contains the access token";
     "database" "URL", mirror.database = text, "the PostgreSQL connection: a URL or key=value pairs as for psql, without a password";
     "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD or ~/.pgpass";
-    "database-ca" "FILE", mirror.authorities = path, "the CA certificates for the database; default sslrootcert, or the system's";
-    "table" "NAME", mirror.table = text, "the target table, as TABLE or SCHEMA.TABLE; default documents";
+    "database-ca" "FILE", mirror.authorities = path, "the CA certificates for the database; default: the connection's `sslrootcert`, or the system's";
+    "table" "NAME", mirror.table = text, "the target table, as TABLE or SCHEMA.TABLE; default `documents`";
     "prefix" "START", prefix = text, "the prefix of the document names";
     "plain" "", transfer.is_plain = flag, "print only the values, each with its name as _id, for other databases";
-    "id" "FIELD", transfer.id = text, "the id field of a record, several with commas, or # to number records; default _id or id";
+    "id" "FIELD", transfer.id = text, "the field with each record's id, a comma-separated list, or # for row numbers; default _id or id";
     "kinds" "JSON", transfer.kinds = kinds, r#"how the values at these paths merge, such as {"/seats": "stock"}"#;
     "numbers" "COLUMN...", transfer.numbers += text, "import these table columns, or JSON string fields, as numbers";
     "null" "TEXT", transfer.null = text, r"the unquoted cell text to import as null, or none to disable; default NULL and \N";
-    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb, csv (all auto-detected), mysql or postgresql";
+    "format" "FORMAT", transfer.format = format, "the input format: export, json, mongoexport, couchdb, csv (all auto-detected), mysql or postgresql";
     "write" "", transfer.writes = flag, "apply the listed changes; without it, the command is a dry run";
     "force" "", is_forced = flag, "continue even if the host may lack data";
     "as-new" "", is_new = flag, "restore only the documents, as a new store; for a backup that peers reject";

@@ -57,7 +57,9 @@ impl fmt::Display for DifferenceKind {
         match self {
             Self::OnlyHere => write!(f, "only in the first file"),
             Self::OnlyThere => write!(f, "only in the second file"),
-            Self::Differs { only_here: 0, only_there: 0 } => write!(f, "the same updates, but another state"),
+            Self::Differs { only_here: 0, only_there: 0 } => {
+                write!(f, "diverged: both files have the same updates, but different states")
+            }
             Self::Differs { only_here, only_there } => {
                 write!(f, "updates only in the first file: {only_here}, only in the second: {only_there}")
             }

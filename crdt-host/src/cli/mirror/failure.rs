@@ -23,8 +23,7 @@ const PERMANENT_MESSAGES: [&str; 11] = [
     "unsupported startup parameter",
     "not allowed in statement pooling mode",
 ];
-const CERTIFICATE_HINT: &str =
-    "; pass the server's CA certificate with --database-ca, and sslmode=verify-ca then accepts any name";
+const CERTIFICATE_HINT: &str = "; pass the server's CA certificate with --database-ca; to skip the host name check, also set sslmode=verify-ca";
 
 /// The cause of an interruption.
 #[derive(Debug)]

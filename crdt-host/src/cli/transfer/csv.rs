@@ -125,8 +125,7 @@ impl Table {
     ) -> Result<Option<Values>, ReadError> {
         let Some(row) = self.next_row(input)? else {
             warnings.extend(self.nulls.warnings());
-            let filler =
-                "skipped rows of empty cells, from this line on; if they are records of NULL, use --null ''";
+            let filler = "skipped rows of empty cells (first on this line); to import their cells as null, use --null ''";
             warnings.extend(self.filler_line.map(|line| (line, filler.to_owned())));
             return Ok(None);
         };
@@ -232,7 +231,7 @@ impl Nulls {
         };
         let cells = pluralize(count, "cell");
         let marks = format!(
-            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null \
+            "read {cells} with NULL or \\N as null (first on this line); --null none keeps them as text, and --null \
              TEXT sets the null marker"
         );
         let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";

@@ -277,7 +277,7 @@ impl Reader {
         if let Some((line, number, count)) = self.rounded.take() {
             let advice = "to keep all digits, export the column as text, and leave it out of --numbers";
             let records = pluralize(count, "record");
-            self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records}, from this line on; {advice}"));
+            self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records} (first on this line); {advice}"));
         }
         if !self.seen.is_empty() {
             for pointer in &self.declared.unused {
