@@ -74,7 +74,7 @@ pub(crate) async fn advertise(pod: Node<Registry>, service: &str, at: SocketAddr
     }
 }
 
-/// Removes the instances of former members. Call it once a minute on each node.
+/// Removes the instances of pods that the member list has dropped. Call it once a minute on each node.
 pub(crate) fn prune(node: &Node<Registry>) -> Result<(), NodeError> {
     let observed = node.read(|registry| registry.observe())?; // spares a pod that joins during this call
     let status = node.status()?;

@@ -51,7 +51,7 @@ impl<T: Replicated> Node<T> {
     /// them, and other writes can come between. Only the changes of one item always stay together.
     ///
     /// If a batch turns out too large, it is discarded and split. So `edit` can run several times for an item, but takes
-    /// effect once. The call blocks its thread, so use `spawn_blocking` for very many items.
+    /// effect once. The call collects all items first and blocks its thread, so use `spawn_blocking` for very many.
     ///
     /// ```
     /// use crdt_core::OrSet;
