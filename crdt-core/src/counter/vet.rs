@@ -16,7 +16,7 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, context: Vett
             if is_possible {
                 Ok(())
             } else {
-                Err(Flaw::Forbidden("write a counter total that its increments cannot add up to"))
+                Err(Flaw::Forbidden("send a counter whose total does not match its number of increments"))
             }
         }
         RunEntry::Taken { run, .. } if context.is_own(run.replica) => Ok(()),

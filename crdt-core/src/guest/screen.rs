@@ -169,7 +169,7 @@ fn check_dots(
     }
     if !live.iter().all(|(id, _)| vetting.is_own(id)) {
         return Err(
-            "the change has entries of another writer, for example from an import or an earlier release"
+            "the change has entries of another writer, for example from an import or an earlier release; a client may send only its own writes"
                 .into(),
         );
     }

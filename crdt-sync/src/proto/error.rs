@@ -149,7 +149,7 @@ pub enum PeerError {
         theirs: u64,
     },
     /// The connection leads back to this engine.
-    #[error("the connection leads back to this node")]
+    #[error("the connection leads back to this node (the peer address is its own)")]
     OwnReflection,
     /// The peer did not send its hello in time.
     #[error("timed out waiting for the peer's hello")]

@@ -46,7 +46,7 @@ pub enum StoreFault {
         reason: String,
     },
     /// While the file was open, it was replaced or lost written data.
-    #[error("the file was replaced or lost stored data; start the node again")]
+    #[error("the file was replaced, or has lost data, while the node was running; start the node again")]
     Replaced,
     /// A backup is truncated, corrupt or from a newer version. Nothing was restored from it.
     #[error("the backup cannot be used ({reason}); copy it again, or take another one")]

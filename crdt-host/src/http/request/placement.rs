@@ -89,7 +89,7 @@ impl App {
                 host.check_copies(name, 1).err().map(|(_, unreachable)| unreachable.names),
             ),
             None => Reroute::RetryLater(
-                "the hosts disagree on where this document is stored (their --placement files differ)",
+                "the hosts disagree on where this document is stored (their --placement files differ); give all hosts the same file",
                 Reason::Busy,
             ),
         })

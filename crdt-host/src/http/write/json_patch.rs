@@ -352,7 +352,7 @@ impl KindTree {
     fn capture(node: JsonEditor<'_>, value: &Value) -> Result<Self, EditError> {
         let parts: Vec<(String, &Value)> = match (node.kind(), value) {
             (Some(Kind::Stock), _) => {
-                let text = "a stock cannot be copied, or moved out of its list; use the operation `add` on two stocks";
+                let text = "a stock cannot be copied, or moved out of its list; to transfer units, POST one `add` operation for each of the two stocks";
                 return Err(conflict(text));
             }
             (kind @ Some(Kind::Text | Kind::Counter), _)

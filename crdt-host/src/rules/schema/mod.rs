@@ -240,7 +240,7 @@ impl Keyword {
             Self::AnyOf(_) => "it must match one of the alternatives".to_owned(),
             Self::OneOf(_) => "it must match exactly one of the alternatives".to_owned(),
             Self::Not(_) | Self::PrefixItems | Self::AllOf(_) | Self::If(..) => {
-                "this value is excluded".to_owned()
+                "this value is excluded by the schema".to_owned()
             }
         }
     }

@@ -494,7 +494,9 @@ impl fmt::Display for Reason {
                 "this node was retired (permanently removed from the cluster); \
                 give it a new name and an empty store",
             ),
-            Self::SocketDead => f.write_str("the UDP socket of the node does not work any more"),
+            Self::SocketDead => {
+                f.write_str("the UDP socket of the node does not work any more; restart the process")
+            }
             Self::CatchingUp => f.write_str("a state transfer is incomplete"),
             Self::Behind { documents: 0 } => {
                 f.write_str("the host has not compared its documents with its peers yet")
@@ -518,12 +520,17 @@ impl fmt::Display for Reason {
                     HumanDuration(*ahead)
                 )
             }
-            Self::StoreCloned => {
-                f.write_str("another process runs, or ran, from a copy of this node's store")
-            }
+            Self::StoreCloned => f.write_str(
+                "another process runs, or ran, from a copy of this node's store; \
+                 each node needs its own store",
+            ),
             Self::GuestsWait => f.write_str(GUESTS_WAIT),
             Self::RightsStranded { rights } => write!(f, "{rights} {STRANDED}"),
-            Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
+            Self::PlacementDiffers { peers } => write!(
+                f,
+                "the placement differs on {}; give all hosts the same placement file",
+                peers.join(", ")
+            ),
             Self::HandingOver { documents, awaited } => fmt_handing_over(f, *documents, awaited),
             Self::AwaitsKeepers { prefixes, silent } => fmt_awaits_keepers(f, prefixes, silent),
             Self::StoreRefused => f.write_str(REFUSED),

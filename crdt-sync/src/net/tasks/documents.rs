@@ -94,7 +94,9 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
             break;
         }
         if started_at.elapsed() > hub.net.drain_timeout {
-            let reason = "the document is still replicating or not durable yet; open it again".to_owned();
+            let reason =
+                "timed out, because the document is still replicating or not durable yet; open it again"
+                    .to_owned();
             let fault = StoreFault::Disk { kind: ErrorKind::TimedOut, reason };
             return Err(OpenError::Store(StoreError::new(&*hub.store_of(name).place, fault)));
         }
