@@ -162,7 +162,7 @@ fn a_failure_is_told_as_a_story_of_replicas() {
     assert!(broken.story().iter().any(|line| line.starts_with("a writes as ")), "{text}");
     assert!(broken.story().iter().any(|line| line.contains(": Insert(")), "{text}");
     assert!(broken.story().iter().any(|line| line.contains(" <- ")), "{text}");
-    assert!(broken.reason().ends_with("is back"), "{text}");
+    assert!(broken.reason().ends_with("has reappeared"), "{text}");
 }
 
 #[test]
