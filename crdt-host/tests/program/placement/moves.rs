@@ -30,10 +30,10 @@ fn a_document_stays_until_each_new_replica_host_has_stored_it() {
     // documents as missing.
     let oslo = cluster.start("oslo", NEW, &[&paris], &[]);
     until("the report", || {
-        status_reason(&oslo, "placement_differs").is_some_and(|text| text.ends_with("paris"))
+        status_reason(&oslo, "placement_differs").is_some_and(|text| text.contains("on paris;"))
     });
     until("the report", || {
-        status_reason(&paris, "placement_differs").is_some_and(|text| text.ends_with("oslo"))
+        status_reason(&paris, "placement_differs").is_some_and(|text| text.contains("on oslo;"))
     });
     until("the wait", || status_reason(&oslo, "awaits_keepers").is_some_and(|text| text.contains("paris")));
     assert_eq!(oslo.request("GET /ready", "").0, 503);
