@@ -353,7 +353,11 @@ def check(cluster):
     until("the new certificate", lambda: cluster.status("oslo")["certificate_ends"] > ends)
     cluster.follow("Stop and upgrade")
     assert cluster.has_garden() and cluster.status("oslo")["revoked"] == ["lima"]
-    assert blocks.used == set(re.findall(r"```\w+\n(.*?)```", GUIDE, re.DOTALL)), "a block of the guide did not run"
+    # crdt-examples/servers/tests/programs/metrics.rs tests the recipe for a Rust program, which has two blocks.
+    recipe = set(re.findall(r"```(?:toml|rust)\n(.*?)```", GUIDE, re.DOTALL))
+    assert len(recipe) == 2, "a new block for Rust needs a test"
+    all_blocks = set(re.findall(r"```\w+\n(.*?)```", GUIDE, re.DOTALL))
+    assert blocks.used | recipe == all_blocks, "a block of the guide did not run"
 
 
 def main():
