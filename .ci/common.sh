@@ -113,12 +113,15 @@ skip() {
     echo "$1" >>"$step_folder/skips"
 }
 
-# cargo_tool PACKAGE: installs a missing cargo subcommand. It is built without optimisation, which would take
+# install_cargo_tool PACKAGE[@VERSION]: installs a cargo subcommand. It is built without optimisation, which would take
 # minutes and save seconds. Some tools ask for it even in their debug builds.
+install_cargo_tool() {
+    cargo install --locked --debug --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false "$1"
+}
+
+# cargo_tool PACKAGE: installs a missing cargo subcommand.
 cargo_tool() {
-    if ! command -v "$1" >/dev/null; then
-        cargo install --locked --debug --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false "$1"
-    fi
+    command -v "$1" >/dev/null || install_cargo_tool "$1"
 }
 
 # rust_component COMMAND COMPONENT: installs a missing part of the toolchain.
