@@ -22,8 +22,12 @@ use crate::proto::time::Now;
 
 /// The content of a write by escrow. It decides whether the update must be durable before a peer receives it.
 pub(crate) enum Change {
-    /// Transfers or takeovers, with the rights that the edit used or lacked. They are withheld if a takeover can follow.
+    /// Transfers, also from predecessors, with the rights that the edit used or lacked. They are withheld if a takeover
+    /// can follow.
     Rights(Vec<RightsDemand>),
+    /// The takeover of a retired member's rights or of stranded ones. It is always withheld, even if the store lists no
+    /// incarnations.
+    Takeover(Vec<RightsDemand>),
     /// Shares of deliveries, which are always withheld.
     Shares,
     /// Marks of a takeover. They change no balance, so they are sent at once.

@@ -253,7 +253,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
                 doc.edit_rights(transfer_writer, &batch, &config.update_limits(), &mut |_, rights| {
                     rights.inherit(ids, local_id);
                 });
-            if let Some(update) = self.node.finish_write(Change::Rights(demands), now).ok()? {
+            if let Some(update) = self.node.finish_write(Change::Takeover(demands), now).ok()? {
                 moved.insert(update);
             }
             self.write_takeover_marks(now, |view| {

@@ -54,6 +54,7 @@ impl Context for Machine {
     fn finish_write(&mut self, change: Change, now: Now) -> Result<Option<Dot>, UpdateError> {
         let (demands, is_withheld) = match change {
             Change::Rights(demands) => (demands, self.escrow.may_be_inherited()),
+            Change::Takeover(demands) => (demands, true),
             Change::Shares => (Vec::new(), true),
             Change::Marks => (Vec::new(), false),
         };
