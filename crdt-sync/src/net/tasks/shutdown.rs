@@ -84,8 +84,8 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         join::advance(hub);
         join::publish(hub);
         within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
+        // The final commit writes these to the store.
         hub.store_lags();
-        within(MIN_SHUTDOWN_TIME, wait_roster_stored(hub)).await;
         hub.terminate("shut down");
         // Wait concurrently, so that hung peers do not use up the store's time.
         let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
@@ -165,15 +165,6 @@ async fn log_unresponsive(hub: &Arc<Hub>) {
             hint = "they may lack this node's last writes; keep its store, and restart it while they are running",
             "members did not answer during the stop"
         );
-    }
-}
-
-async fn wait_roster_stored(hub: &Hub) {
-    let mut progress = hub.root.progress();
-    while hub.store_handle.is_configured && !hub.read(Machine::is_roster_stored) {
-        if progress.changed().await.is_err() {
-            break;
-        }
     }
 }
 
