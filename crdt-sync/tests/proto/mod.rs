@@ -29,6 +29,7 @@ mod requests;
 mod retire;
 mod rights;
 mod saving;
+mod stability;
 mod transfer_lifecycle;
 mod transfers;
 mod trees;
