@@ -145,3 +145,6 @@ pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus,
 pub use time::Now;
 pub use token::{Token, Written};
 pub use tombstones::DeletionMark;
+
+#[cfg(test)]
+pub(crate) use engine::tests::TestNode;

@@ -52,3 +52,6 @@ fn flush(engine: &mut Machine, store: &mut dyn Store, (document, is_struct): (&s
     }
     engine.is_stored()
 }
+
+#[cfg(test)]
+mod tests;

@@ -649,3 +649,6 @@ impl<T: Wire> Engine<T> {
         self.machine.migrate(now, name, write)
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests;
