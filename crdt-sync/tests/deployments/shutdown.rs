@@ -1,6 +1,8 @@
 //! Graceful shutdowns of pods whose seed is no help.
 
-use crdt_sync::{Builder, Host, Node};
+use crdt_core::BoundedCounter;
+use crdt_sync::proto::Blocker;
+use crdt_sync::{Builder, Config, Host, Node};
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::disk::{Disk, try_open};
@@ -117,4 +119,34 @@ fn nodes_that_stop_together_return_false_only_if_a_connected_peer_stays_without_
             );
         });
     }
+}
+
+#[test]
+fn a_shutdown_beside_a_healthy_peer_waits_for_no_dial() {
+    simulate(1, async |_| {
+        let seed = builder::<App>(0).start().await.unwrap();
+        let writer = builder::<App>(1).store(try_open(&Disk::default()).unwrap()).start().await.unwrap();
+        pass(3).await;
+        writer.update(|app| app.hits.add(1)).unwrap();
+        let started = Instant::now();
+        assert!(writer.shutdown().await);
+        assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
+        assert_eq!(seed.read(|app| app.hits.value()), Ok(1));
+    });
+}
+
+/// The peers stop waiting for a node that has departed, so no operator would retire it and recover its rights.
+#[test]
+fn a_node_that_keeps_its_rights_does_not_depart() {
+    simulate(1, async |_| {
+        let mut config = Config::new("shop");
+        config.move_rights = false;
+        let seed = builder::<BoundedCounter>(0).config(config).start().await.unwrap();
+        let holder = builder::<BoundedCounter>(1).start().await.unwrap();
+        pass(3).await;
+        holder.update(|stock| stock.add(10)).unwrap();
+        holder.shutdown().await;
+        pass(3).await;
+        assert_eq!(seed.status().unwrap().engine.blockers, [Blocker::Away { name: "pod-1".to_owned() }]);
+    });
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
-use crdt_sync::store::{RedbStore, Store, StoreError};
+use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreError};
 use crdt_sync::{Host, Node};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::net::support::{LIMIT, Set, add, builder, fast_net, loopback};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback};
 
 fn runtime(has_workers: bool) -> Runtime {
     let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
@@ -83,6 +83,35 @@ fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns(
             }
         }
     }
+}
+
+/// The runtime cancels a commit that waits for a thread of its blocking pool.
+#[test]
+fn the_store_has_the_write_and_the_deletion_of_a_cancelled_commit() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let start = async || builder(&ca, "a").store(disk.clone()).start().await.unwrap();
+    let first = Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
+    let (hold, held) = mpsc::channel::<()>();
+    let root = first.block_on(async {
+        let root = start().await;
+        let named = root.host().open::<Set>("named").await.unwrap();
+        named.durable(&add(&named, "x"), LIMIT).await.unwrap();
+        disk.fail(Some(DiskFault::Full));
+        assert_eq!(root.host().delete("named").await, Ok(true));
+        let (has_begun, begun) = tokio::sync::oneshot::channel();
+        tokio::task::spawn_blocking(move || (has_begun.send(()), held.recv()));
+        begun.await.unwrap();
+        disk.fail(None);
+        assert!(root.durable(&add(&root, "x"), Duration::from_millis(100)).await.is_err());
+        root
+    });
+    first.shutdown_background();
+    drop((root, hold));
+    runtime(false).block_on(async {
+        let root = start().await;
+        assert!(has(&root, "x"));
+        assert!(!root.host().contains("named"));
+    });
 }
 
 /// A disk whose commits wait until the sender is gone.

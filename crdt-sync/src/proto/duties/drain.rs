@@ -248,3 +248,6 @@ pub(crate) fn is_received(engine: &Machine) -> bool {
     let required = engine.updates_to_drain();
     required.updates().is_empty() || engine.is_received(&required)
 }
+
+#[cfg(test)]
+mod tests;
