@@ -393,3 +393,47 @@ fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer(
         assert_eq!(shown, [false, true, has_client_edit]);
     }
 }
+
+#[test]
+fn an_update_with_two_dependencies_waits_for_both() {
+    let mut lab = triangle();
+    lab.start("d", &named("d"));
+    lab.link("d", "b");
+    lab.link("d", "c");
+    lab.insert("d", 2);
+    flush(&mut lab, "d", "b");
+    lab.insert("b", 3);
+    assert_eq!(flush(&mut lab, "b", "c"), 1);
+    flush(&mut lab, "a", "c");
+    assert_eq!(lab.elements("c"), [1]);
+    flush(&mut lab, "d", "c");
+    assert_eq!(lab.elements("c"), [1, 2, 3]);
+}
+
+#[test]
+fn a_state_transfer_releases_the_updates_that_wait_for_its_content() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    let mut config = short_log();
+    "donor".clone_into(&mut config.name);
+    lab.start("donor", &config);
+    lab.link("donor", "a");
+    flush(&mut lab, "a", "donor");
+    lab.fill("donor");
+    lab.link("donor", "c");
+    lab.until("donor", "c", |lab| lab.engine("c").status().counters.walks_in_complete == 1);
+    assert_eq!(lab.elements("c"), Vec::from_iter([1, 2].into_iter().chain(100..120)));
+}
+
+#[test]
+fn the_response_to_an_earlier_rewind_request_does_not_reopen_a_link() {
+    const REWOUND: [u8; 2] = [1, 37];
+    let mut lab = thawed();
+    lab.insert("a", 10);
+    lab.inject("a", "reader", &[&REWOUND[..], &[0]].concat()).expect("a valid frame");
+    flush(&mut lab, "a", "reader");
+    assert_eq!(lab.elements("reader"), [0, 1, 2]);
+    lab.settle();
+    assert_eq!(lab.elements("reader"), Vec::from_iter(0..=10));
+}

@@ -99,6 +99,20 @@ fn a_transfer_restarts_when_the_stash_of_removed_entries_overflows() {
     assert_eq!(outcomes, [WalkOutcome::Overflow, WalkOutcome::Complete]);
 }
 
+#[test]
+fn a_transfer_that_overflows_after_much_progress_restarts_without_a_delay() {
+    let mut bounded = short_log();
+    bounded.pinned_bytes = 500;
+    let mut lab = SetLab::new(&["donor", "new"], &bounded);
+    lab.insert_all("donor", 100..150);
+    lab.link("donor", "new");
+    lab.deliver_chunks("donor", "new", 20);
+    lab.insert_all("donor", 0..30);
+    lab.run_for(Duration::ZERO);
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Overflow, WalkOutcome::Complete]);
+    assert_eq!(lab.elements("new"), Vec::from_iter((0..30).chain(100..150)));
+}
+
 /// Large chunks are sent in pieces that fit into frames.
 #[test]
 fn a_chunk_may_be_larger_than_a_frame_budget() {

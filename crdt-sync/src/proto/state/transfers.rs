@@ -184,7 +184,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use crdt_core::OrSet;
+    use crdt_core::{Doc, OrSet, Replica};
 
     use super::*;
     use crate::proto::document::Typed;
@@ -204,5 +204,19 @@ mod tests {
         assert!(state.stop_outgoing(peer).is_some());
         while let SnapshotStep::Piece(_) = state.next_snapshot_step(&config) {}
         assert_eq!(typed.doc().transfers(), 0);
+    }
+
+    #[test]
+    fn a_state_is_smaller_than_a_limit_only_if_its_chunks_are() {
+        let config = Config::new("c");
+        let delta =
+            Doc::<OrSet<String>>::new().update(&mut Replica::random(), |set| set.insert("x".repeat(5_000)));
+        let mut typed = State::new(Typed::<OrSet<String>>::new([0; 16], config.store_format));
+        let state: &mut State = &mut typed;
+        state.doc_mut().merge_stored(&delta.encode().unwrap(), &mut |_| ()).unwrap();
+        let chunks = MaxChunk { bytes: 1 << 20, entries: 1024, uses_v6: false, is_for_client: false };
+        assert!(state.is_smaller_than(6_000, chunks, &config));
+        assert!(!state.is_smaller_than(4_000, chunks, &config));
+        assert!(!state.is_smaller_than(6_000, MaxChunk { bytes: 4_000, ..chunks }, &config));
     }
 }
