@@ -9,7 +9,7 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError, StoreFault};
 use crdt_sync::{Health, Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, pace, peers, until};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, pace, peers, until};
 
 const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -307,4 +307,32 @@ mod file {
         assert!(matches!(refused, StartError::Recover { .. }), "{refused}");
         assert_eq!(RedbStore::open(&path).unwrap().load(), Ok::<_, StoreError>(before));
     }
+}
+
+/// The store cannot report its result while a long write holds the lock of a named document.
+#[test]
+fn a_commit_that_fails_during_a_long_write_is_not_acknowledged() {
+    let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(2).max_blocking_threads(1).enable_all().build().unwrap();
+    let root = runtime.block_on(builder(&ca, "a").store(disk.clone()).start()).unwrap();
+    let named = runtime.block_on(root.host().open::<Set>("named")).unwrap();
+    let durable = |token, limit| runtime.block_on(named.durable(token, limit));
+    let first = add(&named, "first");
+    durable(&first, LIMIT).unwrap();
+
+    // The commit waits behind this task, which occupies the only thread for the store.
+    let (hold, held) = std::sync::mpsc::channel::<()>();
+    runtime.spawn_blocking(move || held.recv());
+    let second = add(&named, "second");
+    assert!(durable(&second, SHORT_TIMEOUT).is_err());
+    disk.fail(Some(DiskFault::Full));
+    let long_write = named.update(|_| {
+        drop(hold);
+        std::thread::sleep(SHORT_TIMEOUT);
+    });
+    long_write.unwrap();
+    assert!(durable(&second, SHORT_TIMEOUT).is_err());
+    disk.fail(None);
+    durable(&second, LIMIT).unwrap();
 }

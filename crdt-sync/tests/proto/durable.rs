@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 use crdt_core::{LwwMap, OrSet};
-use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored, Token};
+use crdt_sync::proto::{Blocker, Config, Engine, Now, RecoverError, Stored, Token};
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
 
-use crate::proto::lab::{Lab, SetLab, config, short_log};
+use crate::proto::lab::{Lab, SetLab, config, named, short_log};
 
 /// Writes batches until none is left. Returns how many succeeded.
 fn persist(lab: &mut SetLab, name: &str, disk: &FaultyStore) -> usize {
@@ -354,4 +354,38 @@ fn a_corrupt_store_or_one_of_another_cluster_is_rejected() {
     let mut other = Lab::<OrSet<u64>>::new(&["x"], &config());
     let foreign_id = other.insert("x", 1);
     assert!(matches!(changed(&|stored| stored.records[0].number = foreign_id), RecoverError::Corrupt { .. }));
+}
+
+/// New updates would get positions that the snapshot covers, so the next recovery would skip them.
+#[test]
+fn a_store_whose_records_end_before_its_snapshot_is_rejected() {
+    let (mut lab, disk) = pair(&config());
+    lab.insert_all("kept", 0..5);
+    persist(&mut lab, "kept", &disk);
+    let mut stored = disk.content();
+    stored.records.pop().expect("the last records stay beside the snapshot");
+    let error = Engine::<OrSet<u64>>::recover(config(), [1; 32], Now::default(), &stored).err();
+    assert_eq!(
+        error,
+        Some(RecoverError::Corrupt { reason: "log records are missing at the end".to_owned() })
+    );
+}
+
+/// Without the member, a stability round after a restart would not wait for it.
+#[test]
+fn a_new_member_is_stored_again_after_a_failed_write() {
+    let mut disk = FaultyStore::default();
+    let mut lab = SetLab::new(&[], &config());
+    lab.start_from("kept", &named("kept"), &disk);
+    lab.start("peer", &named("peer"));
+    persist(&mut lab, "kept", &disk);
+    lab.link("kept", "peer");
+    lab.settle();
+    for fault in [Some(DiskFault::Full), None] {
+        disk.fail(fault);
+        persist(&mut lab, "kept", &disk);
+    }
+    lab.start_from("kept", &named("kept"), &disk);
+    lab.engine("kept").recall(&disk.members().unwrap()).expect("a good disk");
+    assert_eq!(lab.engine("kept").status().blockers, [Blocker::Away { name: "peer".to_owned() }]);
 }

@@ -76,6 +76,23 @@ impl Site {
 }
 
 #[test]
+fn a_writer_gets_the_durability_ack_of_a_write_that_arrives_during_a_commit() {
+    let mut site = Site::new();
+    site.clients[0].update(site.now, |set| set.insert(1)).expect("a small write");
+    site.wait(1);
+    assert!(site.host.poll_persist().is_some());
+    site.clients[0].update(site.now, |set| set.insert(2)).expect("a small write");
+    site.wait(1);
+    site.host.persisted(site.now);
+    site.exchange();
+    assert_eq!(site.has_ack(), [false, false]);
+    assert!(site.host.poll_persist().is_some());
+    site.host.persisted(site.now);
+    site.exchange();
+    assert_eq!(site.has_ack(), [true, false]);
+}
+
+#[test]
 fn a_reader_gets_a_durability_ack_on_request_or_after_a_delay() {
     let mut site = Site::new();
     assert_eq!(site.has_ack(), [true, true]);

@@ -2,7 +2,7 @@
 
 use crdt_core::{Dot, ReplicaId};
 use crdt_sync::proto::{Batch, Record, Snapshot, Stored};
-use crdt_sync::store::{DocumentInfo, FaultyStore, MemoryStore, NamedBatch, RedbStore, Store};
+use crdt_sync::store::{DeletionBatch, DocumentInfo, FaultyStore, MemoryStore, NamedBatch, RedbStore, Store};
 
 use crate::store::file::path;
 
@@ -100,4 +100,28 @@ fn a_file_with_a_thousand_documents_still_holds_the_one_without_a_name() {
     drop(store);
     let bytes = std::fs::metadata(&path).unwrap().len();
     assert!(bytes < 3 << 20, "{bytes} bytes");
+}
+
+#[test]
+fn a_file_shrinks_only_if_it_is_half_empty_and_keeps_the_other_documents() {
+    let path = path("shrinking.redb");
+    let size = || std::fs::metadata(&path).unwrap().len();
+    let mut store = RedbStore::open(&path).unwrap();
+    let content = |number: u32| number.to_le_bytes().repeat(350);
+    let document = |number: u32| {
+        let batch = state(true, &[&content(number)], Some(0));
+        NamedBatch::new(format!("{number:04}"), DocumentInfo::new(1, true), batch)
+    };
+    store.commit_documents(&(0..3_000).map(document).collect::<Vec<_>>()).unwrap();
+    for (deleted, shrinks) in [(0..600, false), (600..2_900, true)] {
+        let mut deletions = DeletionBatch::default();
+        deletions.documents = deleted.map(|number| format!("{number:04}")).collect();
+        store.commit_deletions(&deletions).unwrap();
+        let before = size();
+        store.shrink().unwrap();
+        assert_eq!(size() < before, shrinks, "from {before} to {} bytes", size());
+    }
+    for number in 2_900..3_000 {
+        assert_eq!(store.load_document(&format!("{number:04}")).unwrap().state, [content(number)]);
+    }
 }
