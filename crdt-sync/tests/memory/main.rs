@@ -44,13 +44,19 @@ fn an_engine_with_one_key_takes_a_few_kilobytes() {
     if !run_isolated() {
         return;
     }
+    // The harness can still allocate about 150 bytes after it has started the test. An average hides them.
+    const ENGINES: u64 = 1_000;
+    let mut engines = Vec::with_capacity(ENGINES as usize);
     let (now, before) = (Now::default(), HEAP.allocated());
-    let engine = Engine::<LwwMap<String, u64>>::new(Config::new("small"), seed(1), now);
-    let mut engine = Box::new(engine.expect("a configuration that works"));
-    engine.update(now, |map| map.insert("key".into(), 1)).expect("a small write");
-    while engine.poll_event().is_some() {}
-    let taken = HEAP.allocated() - before;
-    assert!(taken <= 6_000, "{taken} bytes");
+    for number in 0..ENGINES {
+        let engine = Engine::<LwwMap<String, u64>>::new(Config::new("small"), seed(number), now);
+        let mut engine = Box::new(engine.expect("a configuration that works"));
+        engine.update(now, |map| map.insert("key".into(), 1)).expect("a small write");
+        while engine.poll_event().is_some() {}
+        engines.push(engine);
+    }
+    let taken = (HEAP.allocated() - before) as u64 / ENGINES;
+    assert!(taken <= 6_000, "{taken} bytes for each engine");
 }
 
 type Set = Engine<OrSet<u64>>;
