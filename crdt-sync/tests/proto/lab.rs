@@ -49,6 +49,16 @@ pub(crate) fn short_log() -> Config {
     config
 }
 
+/// Returns a store that has these pieces of a snapshot as the fragment of an unfinished state transfer.
+pub(crate) fn as_fragment(mut state: Vec<Vec<u8>>) -> Stored {
+    // The header ends with the number of updates, the version vector and an empty fragment vector. Swap the two
+    // vectors.
+    let end = 2 + config().cluster.len();
+    state[0][end] = 0;
+    state[0][end + 1..].rotate_right(1);
+    Stored { state, ..Stored::default() }
+}
+
 impl<T: Wire> Lab<T> {
     pub(crate) fn new(names: &[&'static str], config: &Config) -> Self {
         let mut lab = Self {
@@ -361,12 +371,7 @@ impl SetLab {
         let batch = self.engine(donor).poll_persist().expect("a new store needs a snapshot");
         let mut state = batch.snapshot.expect("this is that snapshot").pieces;
         state.truncate(4);
-        // The header ends with the number of updates, the version vector and an empty fragment vector. Swap the two
-        // vectors.
-        let end = 2 + short_log().cluster.len();
-        state[0][end] = 0;
-        state[0][end + 1..].rotate_right(1);
-        self.recover(name, &short_log(), &Stored { state, ..Stored::default() });
+        self.recover(name, &short_log(), &as_fragment(state));
     }
 
     pub(crate) fn contains(&mut self, name: &str, element: u64) -> bool {

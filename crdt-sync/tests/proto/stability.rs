@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crdt_core::codec::Wire;
 use crdt_core::{BoundedCounter, Crdt, LwwMap};
-use crdt_sync::proto::GoneForGood;
+use crdt_sync::proto::{GoneForGood, Stored};
 use crdt_sync::store::{FaultyStore, Store};
 
-use crate::proto::lab::{Lab, config, named};
+use crate::proto::lab::{Lab, as_fragment, config, named};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const STEP: Duration = Duration::from_millis(10);
@@ -137,6 +137,26 @@ fn the_round_of_a_takeover_keeps_the_tombstones_that_an_offline_client_needs() {
     lab.attach("browser", "a");
     lab.settle();
     assert_eq!([setting(&mut lab, "a"), setting(&mut lab, "browser")], [(None, true); 2]);
+}
+
+/// The members agree on the applied updates, and those do not include a fragment.
+#[test]
+fn a_tombstone_in_the_fragment_of_an_old_store_stays() {
+    let mut lab = ShopLab::new(&[], &config());
+    lab.recover("a", &named("a"), &Stored::default());
+    write(&mut lab, "a", |shop| shop.settings.insert(KEY, 1));
+    write(&mut lab, "a", |shop| _ = shop.settings.remove(&KEY));
+    let batch = lab.engine("a").poll_persist().expect("a new store needs a snapshot");
+    lab.recover("a", &named("a"), &as_fragment(batch.snapshot.expect("this is that snapshot").pieces));
+    lab.engine("a").recall(&batch.members.expect("a new store needs a roster")).expect("a good disk");
+    let disk = FaultyStore::default();
+    for _ in 0..60 {
+        lab.persist("a", &disk);
+        lab.run_for(MINUTE / 60);
+    }
+    assert!(lab.engine("a").is_partial());
+    assert_eq!(lab.engine("a").status().blockers, []);
+    assert_eq!(setting(&mut lab, "a"), (None, true));
 }
 
 #[test]
