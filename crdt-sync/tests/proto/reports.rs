@@ -5,7 +5,7 @@ use std::time::Duration;
 use crdt_core::{Json, OrSet};
 use crdt_sync::proto::{Config, Engine, Now, PeerId, Stored};
 
-use super::lab::Lab;
+use super::lab::{Lab, short_log};
 
 type Set = Engine<OrSet<u8>>;
 
@@ -18,7 +18,11 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
-        let (config, now) = (Config::new("c"), Now::default());
+        Self::with_config(&Config::new("c"))
+    }
+
+    fn with_config(config: &Config) -> Self {
+        let now = Now::default();
         let mut host =
             Engine::recover(config.clone(), [9; 32], now, &Stored::default()).expect("the engine accepts it");
         host.will_ask_to_save();
@@ -90,6 +94,23 @@ fn a_writer_gets_the_durability_ack_of_a_write_that_arrives_during_a_commit() {
     site.host.persisted(site.now);
     site.exchange();
     assert_eq!(site.has_ack(), [true, false]);
+}
+
+#[test]
+fn a_writer_gets_the_durability_ack_of_a_state_transfer_without_delay() {
+    let mut site = Site::with_config(&short_log());
+    for element in 1..=200 {
+        site.clients[1].update(site.now, |set| set.insert(element)).expect("a small write");
+        while site.clients[1].poll_event().is_some() {}
+    }
+    site.wait(1);
+    site.wait(1);
+    assert_eq!((site.host.doc().len(), site.host.status().counters.walks_in_complete), (201, 1));
+    while site.host.poll_persist().is_some() {
+        site.host.persisted(site.now);
+    }
+    site.exchange();
+    assert_eq!(site.has_ack(), [false, true]);
 }
 
 #[test]
