@@ -5,7 +5,7 @@ use crdt_sync::proto::Blocker;
 use crdt_sync::{Builder, Config, Host, Node};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::disk::{Disk, try_open};
+use crate::disk::{Disk, Fault, try_open};
 use crate::model::App;
 use crate::network::simulate;
 use crate::pod::{address, builder, identity, pass, until_ready};
@@ -59,6 +59,28 @@ fn a_job_that_ends_before_its_first_link_delivers_its_writes() {
         assert_eq!(seed.read(|app| app.journal.len()), Ok(KEYS));
         assert_eq!(seed.status().unwrap().engine.blockers, []);
     });
+}
+
+#[test]
+fn a_job_whose_first_link_is_late_waits_for_the_store_of_its_peer() {
+    for (fault, is_stored) in [(Fault::Nothing, true), (Fault::ReadOnly, false)] {
+        simulate(1, async |network| {
+            let disk = Disk::default();
+            let seed = builder::<App>(0).store(try_open(&disk).unwrap()).start().await.unwrap();
+            pass(1).await;
+            disk.fail(fault);
+            // The handshake outlasts the wait for the first dials.
+            network.routes().latency = Duration::from_millis(600);
+            let job = builder::<App>(1).start().await.unwrap();
+            job.update(|app| app.hits.add(1)).unwrap();
+            let (is_delivered, ()) = tokio::join!(job.shutdown(), async {
+                pass(1).await;
+                network.routes().latency = Duration::from_millis(20);
+            });
+            assert_eq!(seed.read(|app| app.hits.value()), Ok(1));
+            assert_eq!(is_delivered, is_stored);
+        });
+    }
 }
 
 #[test]
