@@ -1,6 +1,8 @@
 //! Requests during a catch-up. The oracle is a plain map with the last confirmed credit of each account: a host that lets a
-//! conditional write, a creation or a deletion run must show that credit (I57).
+//! conditional write, a creation or a deletion run must show that credit (I57). As the manual says, a majority waits for the
+//! writes of a minority only in the first three seconds of their link.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crdt_sync::proto::{Dependence, Lookup};
@@ -13,6 +15,8 @@ use super::oracle::{Broken, Verdict, require};
 
 /// On a working link, each request runs within this time.
 const MAX_WAIT: Duration = Duration::from_secs(6);
+/// A majority waits this long for the writes that only a minority has.
+const GRACE: Duration = Duration::from_secs(3);
 /// The pause between two polls of a request, in milliseconds.
 const POLL_MS: u64 = 20;
 const REQUESTS: usize = 16;
@@ -30,8 +34,9 @@ enum Outage {
 const OUTAGES: [Outage; 4] = [Outage::Partition, Outage::Crash, Outage::ShortPause, Outage::LongPause];
 
 impl Ledger<'_> {
-    /// Changes, creates, deletes and recreates accounts during an outage of host 0, and ends that outage.
-    fn diverge(&mut self, outage: Outage, accounts: usize, note_bytes: usize) {
+    /// Changes, creates, deletes and recreates accounts during an outage of host 0, and ends that outage. Returns the
+    /// accounts that host 0 has changed without the majority.
+    fn diverge(&mut self, outage: Outage, accounts: usize, note_bytes: usize) -> BTreeSet<String> {
         let names: Vec<String> = (0..accounts).map(|at| format!("accounts/{at}")).collect();
         for name in &names {
             let credit = self.client.rng.random_bool(0.6).then_some(1);
@@ -51,12 +56,16 @@ impl Ledger<'_> {
         }
         self.client.wait(0);
         self.note_bytes = note_bytes;
+        let mut minority_writes = BTreeSet::new();
         for name in &names {
             let first = usize::from(outage != Outage::Partition);
             let host = self.client.rng.random_range(first..self.client.members.len());
             let writes: [&[_]; 5] = [&[], &[None], &[None, Some(50)], &[Some(100)], &[Some(99), Some(100)]];
             for credit in writes[self.client.rng.random_range(0..writes.len())] {
                 self.write(host, name, *credit);
+                if host == 0 && self.client.members.len() > 2 {
+                    minority_writes.insert(name.clone());
+                }
             }
         }
         self.note_bytes = 0;
@@ -68,10 +77,12 @@ impl Ledger<'_> {
         if outage == Outage::Partition {
             self.client.wait(0);
         }
+        minority_writes
     }
 
     /// Sends overlapping requests for distinct accounts, most of them to host 0.
-    fn serve(&mut self) -> Verdict {
+    fn serve(&mut self, minority_writes: &BTreeSet<String>) -> Verdict {
+        let grace_end = self.client.hosts.elapsed() + GRACE;
         let mut names: Vec<String> = self.credits.keys().cloned().collect();
         names.shuffle(&mut self.client.rng);
         let mut names = names.iter().take(REQUESTS);
@@ -98,6 +109,10 @@ impl Ledger<'_> {
                 }
                 let seen = self.credit(host, name);
                 let confirmed = self.credits[name];
+                if seen != confirmed && host != 0 && now >= grace_end && minority_writes.contains(name) {
+                    // Without a concurrent write, the final check still demands the minority's credit on all hosts.
+                    continue;
+                }
                 require!(
                     seen == confirmed,
                     "P4: a write is confirmed on stale data",
@@ -167,9 +182,9 @@ fn random_catch_ups_confirm_no_write_on_stale_data() {
         let count = [2, 3, 2, 4, 2][number % 5];
         let outage = OUTAGES[number % 4];
         with_ledger(count, seed, |ledger| {
-            ledger.diverge(outage, accounts, note_bytes);
-            if let Err(Broken(promise, details)) = ledger.serve().and_then(|()| ledger.check_final_credits())
-            {
+            let minority_writes = ledger.diverge(outage, accounts, note_bytes);
+            let verdict = ledger.serve(&minority_writes).and_then(|()| ledger.check_final_credits());
+            if let Err(Broken(promise, details)) = verdict {
                 panic!("\nbroken: {promise}: {details}, after {outage:?} among {count} hosts, seed {seed}");
             }
         });
@@ -219,7 +234,7 @@ fn written_history_of_a_long_update_on_an_open_substream_during_a_pause() {
 fn requests_overtake_thousands_of_differing_documents() {
     with_ledger(2, 0, |ledger| {
         ledger.diverge(Outage::Partition, 3_000, 10);
-        assert_eq!(ledger.serve().err().map(|Broken(_, details)| details), None);
+        assert_eq!(ledger.serve(&BTreeSet::new()).err().map(|Broken(_, details)| details), None);
     });
 }
 
@@ -228,7 +243,7 @@ fn a_requested_document_needs_no_free_memory() {
     with_ledger(2, 0, |ledger| {
         ledger.diverge(Outage::Partition, 200, 1_500);
         ledger.client.hosts.limit_memory(0, 5);
-        assert_eq!(ledger.serve().err().map(|Broken(_, details)| details), None);
+        assert_eq!(ledger.serve(&BTreeSet::new()).err().map(|Broken(_, details)| details), None);
     });
 }
 
