@@ -14,11 +14,11 @@ use wasmparser::{
 };
 
 /// Two functions are similar if they share sequences of this many bytes.
-const GRAM: usize = 7;
+const GRAM: usize = 6;
 /// A sequence in more functions than this is near in any order.
-const COMMON: usize = 100;
+const COMMON: usize = 40;
 /// The next function is compared with this many bytes before it.
-const WINDOW: usize = 12_000;
+const WINDOW: usize = 18_000;
 /// Indices below this take one byte.
 const SHORT_INDICES: usize = 128;
 
