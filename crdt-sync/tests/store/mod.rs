@@ -22,6 +22,8 @@ mod released;
 mod restore;
 mod rights;
 mod stocks;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+mod syncs;
 mod torn;
 mod types;
 
