@@ -143,6 +143,56 @@ fn nodes_that_stop_together_return_false_only_if_a_connected_peer_stays_without_
     }
 }
 
+/// Starts ten nodes with few links. Returns the last one, which has no store, its neighbours, and the other nodes.
+async fn partial_mesh(has_stores: bool) -> (Node<App>, Vec<Node<App>>, Vec<Node<App>>) {
+    let mut pods = Vec::new();
+    for number in 0..9 {
+        let pod = builder::<App>(number).few_links();
+        let pod = if has_stores { pod.store(try_open(&Disk::default()).unwrap()) } else { pod };
+        pods.push(pod.start().await.unwrap());
+    }
+    let last = builder(9).few_links().start().await.unwrap();
+    pass(3).await;
+    let is_neighbour = |pod: &Node<App>| pod.host().status().links.iter().any(|link| link.name == "pod-9");
+    let (neighbours, others) = pods.into_iter().partition(is_neighbour);
+    (last, neighbours, others)
+}
+
+#[test]
+fn a_node_whose_neighbours_have_just_crashed_delivers_to_other_members() {
+    for has_stores in [false, true] {
+        simulate(1, async |network| {
+            let (writer, neighbours, others) = partial_mesh(has_stores).await;
+            for pod in &neighbours {
+                network.simulation.unbind(pod.local_addr());
+            }
+            writer.update(|app| app.hits.add(1)).unwrap();
+            let is_delivered = writer.shutdown().await;
+            assert_eq!(others[0].read(|app| app.hits.value()), Ok(1), "stores: {has_stores}");
+            assert!(is_delivered, "stores: {has_stores}");
+        });
+    }
+}
+
+#[test]
+fn a_node_whose_neighbours_have_crashed_or_stop_too_delivers_to_other_members() {
+    simulate(1, async |network| {
+        let (writer, neighbours, others) = partial_mesh(false).await;
+        let (stopping, crashed) = neighbours.split_first().unwrap();
+        for pod in crashed {
+            network.simulation.unbind(pod.local_addr());
+        }
+        // The stopping neighbour cannot pass the write on.
+        for pod in &others {
+            network.routes().blocked.insert((stopping.local_addr(), pod.local_addr()));
+        }
+        writer.update(|app| app.hits.add(1)).unwrap();
+        let (is_delivered, _) = tokio::join!(writer.shutdown(), stopping.shutdown());
+        assert_eq!(others[0].read(|app| app.hits.value()), Ok(1));
+        assert!(is_delivered);
+    });
+}
+
 #[test]
 fn a_shutdown_beside_a_healthy_peer_waits_for_no_dial() {
     simulate(1, async |_| {

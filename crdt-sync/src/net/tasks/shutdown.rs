@@ -13,14 +13,12 @@ use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
-use crate::net::link::connection::PROBE_TIMEOUT;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
 use crate::proto::digest::Key;
 use crate::proto::duties::drain::{
     CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
 };
-use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
 use crate::proto::machine::Machine;
 
@@ -105,7 +103,12 @@ async fn flush(host: &mut Driver, drain: &mut Drain<Driver>) {
     if hub.store_handle.is_configured {
         return flush_links.await;
     }
-    tokio::join!(flush_links, survivors::deliver(&hub, is_received));
+    let deliver = async { tokio::join!(flush_links, survivors::deliver(&hub, is_received)) };
+    tokio::select! {
+        biased;
+        _ = deliver => {}
+        never = survivors::bypass_silent_peers(&hub) => match never {},
+    }
     // A link may have begun after the flush.
     hub.root.wait_replicated(&hub).await;
 }
@@ -151,12 +154,8 @@ async fn announce_departure(hub: &Hub) {
 
 /// Logs the members that are disconnected or unresponsive.
 async fn log_unresponsive(hub: &Arc<Hub>) {
-    let mut limit = MIN_SHUTDOWN_TIME;
-    hub.each_link(|link| {
-        limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.timeout_margin().min(PROBE_TIMEOUT))
-    });
     let mut members = hub.read(Machine::present_members);
-    let silent = Driver(hub.clone()).unresponsive_peers(limit).await;
+    let silent = survivors::silent_peers(hub).await;
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
         tracing::warn!(

@@ -7,18 +7,25 @@
 //! Nodes with a store do not depart, and named documents have no common version vector. There, the shutdown only finishes the first
 //! dials, so that the flush includes each known member.
 
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::POLL_INTERVAL;
+use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use crate::net::hub::Hub;
+use crate::net::link::connection::PROBE_TIMEOUT;
+use crate::proto::duties::effects::HostEffects;
 use crate::proto::keepers::join::Untried;
 use crate::proto::machine::Machine;
 
 /// A live member responds within this time, even on another continent.
 const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
+/// A peer is *silent* if it does not respond to a ping within this time and three round trips.
+const MAX_SILENCE: Duration = Duration::from_millis(250);
 
 /// Waits for the first dials. A node with a store and without a link is offline, and does not wait.
 pub(super) async fn finish_first_dials(hub: &Hub) {
@@ -45,6 +52,38 @@ pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bo
         has_waited = true;
     }
     has_waited
+}
+
+/// Dials further members once, if the flush waits only for silent peers. A link outlives a crashed peer by some seconds. The
+/// other peers may all stop too, and they announce that only after their own flush.
+pub(super) async fn bypass_silent_peers(hub: &Arc<Hub>) -> Infallible {
+    // Most flushes end sooner, and need no ping.
+    sleep(MAX_SILENCE).await;
+    while !awaits_only_silent_peers(hub).await {
+        sleep(MAX_SILENCE).await;
+    }
+    // A new peer that stops too would count as a copy of a named document, but would not pass it on.
+    let has_only_root = hub.has_root && hub.documents.len() == 0;
+    if has_only_root && hub.input(Machine::seek_untried_survivors) {
+        hub.set_wants_links(true);
+    }
+    pending().await
+}
+
+/// Returns `false` while a responsive peer lacks data, because further links would compete with it for a slow uplink.
+async fn awaits_only_silent_peers(hub: &Arc<Hub>) -> bool {
+    let silent = silent_peers(hub).await;
+    let mut responsive = Driver(hub.clone()).links();
+    responsive.retain(|link| !silent.contains(&link.name));
+    !silent.is_empty()
+        && hub.read(|engine| responsive.iter().all(|link| engine.is_drained_to_peer(link.peer)))
+}
+
+/// Pings all peers, and returns the names of the [silent](MAX_SILENCE) ones.
+pub(super) async fn silent_peers(hub: &Arc<Hub>) -> Vec<String> {
+    let mut margin = Duration::ZERO;
+    hub.each_link(|link| margin = margin.max(link.activity.timeout_margin()));
+    Driver(hub.clone()).unresponsive_peers(MAX_SILENCE + margin.min(PROBE_TIMEOUT)).await
 }
 
 /// Returns whether the node is still making its first link.

@@ -88,11 +88,13 @@ impl Machine {
 
     /// Returns whether a survivor is connected, or awaits its first dial. A node with few links requests such dials.
     pub(crate) fn seek_survivor(&mut self, now: Now) -> bool {
+        self.linked_survivors().next().is_some() || self.seek_untried_survivors(now)
+    }
+
+    /// Returns whether a survivor awaits its first dial. A node with few links requests such dials.
+    pub(crate) fn seek_untried_survivors(&mut self, now: Now) -> bool {
         /// As many as the neighbours of a node with few links.
         const DIALS: usize = 8;
-        if self.linked_survivors().next().is_some() {
-            return true;
-        }
         let Some(schedule) = &self.members.dial_schedule else { return false };
         let departed = self.departed();
         let untried = self.members().into_iter().filter(|member| schedule.is_untried(member));
@@ -100,6 +102,12 @@ impl Machine {
             untried.map(|member| member.name).filter(|name| !departed.contains(name)).take(DIALS).collect();
         self.seek_members(&names, now);
         !names.is_empty()
+    }
+
+    /// Returns whether a peer has the [updates to drain](Self::updates_to_drain).
+    pub(crate) fn is_drained_to_peer(&self, id: crate::proto::PeerId) -> bool {
+        let required = self.updates_to_drain();
+        self.peers.get(&id).is_some_and(|peer| peer.updates.applied().is_superset(required.updates()))
     }
 
     fn survivors_hold(&self, updates: &CausalContext) -> bool {
