@@ -63,6 +63,38 @@ fn setting(lab: &mut ShopLab, name: &str) -> (Option<u8>, bool) {
     (settings.get(&KEY).copied(), settings.stamp(&KEY).is_some())
 }
 
+/// Runs the link between `a` and `b` for a minute, and loses some frames from `b`.
+fn run_with_loss(lab: &mut ShopLab, is_lost: impl Fn(&[u8]) -> bool) {
+    for _ in 0..240 {
+        lab.wait(MINUTE / 240);
+        while lab.send_one("a", "b") {}
+        while lab.enqueue("b", "a", 1) == 1 {
+            let frame = lab.dequeue("b", "a");
+            if !is_lost(&frame) {
+                lab.inject("b", "a", &frame).expect("an honest frame");
+            }
+        }
+    }
+}
+
+/// Rule 1: only `b` knows `c`, which has an older write. The roster of `b` does not arrive.
+#[test]
+fn a_tombstone_stays_while_a_member_may_know_further_members() {
+    const ROSTER: [u8; 2] = [1, 25];
+    let mut lab = linked(&["b", "c"]);
+    write(&mut lab, "b", |shop| shop.settings.insert(KEY, 1));
+    lab.settle();
+    lab.disconnect("b", "c");
+    write(&mut lab, "c", |shop| shop.settings.insert(KEY, 2));
+    write(&mut lab, "b", |shop| _ = shop.settings.remove(&KEY));
+    lab.start("a", &named("a"));
+    lab.connect("a", "b");
+    run_with_loss(&mut lab, |frame| frame.starts_with(&ROSTER));
+    assert_eq!(setting(&mut lab, "a"), (None, true));
+    link_all(&mut lab, &["a", "c"]);
+    assert_eq!([setting(&mut lab, "a").0, setting(&mut lab, "c").0], [None; 2]);
+}
+
 /// Rule 3: the response of `b` lists its older write, but the write itself does not arrive.
 #[test]
 fn a_tombstone_stays_until_each_write_that_a_member_reports_has_arrived() {
@@ -73,16 +105,7 @@ fn a_tombstone_stays_until_each_write_that_a_member_reports_has_arrived() {
     lab.settle();
     write(&mut lab, "b", |shop| shop.settings.insert(KEY, 2));
     write(&mut lab, "a", |shop| _ = shop.settings.remove(&KEY));
-    for _ in 0..240 {
-        lab.wait(MINUTE / 240);
-        while lab.send_one("a", "b") {}
-        while lab.enqueue("b", "a", 1) == 1 {
-            let frame = lab.dequeue("b", "a");
-            if frame[0] < UPDATES {
-                lab.inject("b", "a", &frame).expect("an honest frame");
-            }
-        }
-    }
+    run_with_loss(&mut lab, |frame| frame[0] >= UPDATES);
     assert_eq!(lab.engine("a").vector().len(), 2, "a has only its own two writes");
     assert_eq!(setting(&mut lab, "b"), (None, true));
     lab.run_for(MINUTE);
