@@ -61,6 +61,37 @@ fn an_update_waits_for_its_dependency_and_nothing_is_sent_twice() {
 }
 
 #[test]
+fn an_update_waits_for_the_last_overtaken_update_of_a_writer() {
+    let mut lab = triangle();
+    assert_eq!(lab.enqueue("a", "c", 1), 1);
+    lab.insert("a", 2);
+    flush(&mut lab, "a", "b");
+    lab.insert("b", 3);
+    assert_eq!(flush(&mut lab, "b", "c"), 1);
+    lab.deliver("a", "c", 1);
+    assert_eq!(lab.elements("c"), [1]);
+    flush(&mut lab, "a", "c");
+    assert_eq!(lab.elements("c"), [1, 2, 3]);
+}
+
+#[test]
+fn no_update_follows_one_whose_dependency_has_an_unknown_short_id() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    let mut frame = lab.lose("b", "c");
+    assert_eq!(frame[..4], [AFTER[0], AFTER[1], 1, 2], "one dependency, with a whole id");
+    frame[3] |= 1;
+    frame.splice(4..20, [0; 2]);
+    lab.inject("b", "c", &frame).expect("a valid frame");
+    flush(&mut lab, "a", "c");
+    lab.insert("b", 3);
+    flush(&mut lab, "b", "c");
+    assert_eq!(lab.elements("c"), [1]);
+    lab.run_for(SECOND);
+    assert_eq!(lab.elements("c"), [1, 2, 3]);
+}
+
+#[test]
 fn a_lost_writer_stalls_nobody() {
     let mut lab = triangle();
     lab.insert("b", 2);
