@@ -285,6 +285,42 @@ fn a_state_with_an_unknown_result_leaves_no_gap_in_the_records() {
     assert!(has_failed);
 }
 
+/// Returns a node that has stored the first batch of a long snapshot with the elements up to 100, and its disk.
+fn in_a_snapshot() -> (SetLab, FaultyStore) {
+    let mut config = short_log();
+    config.store_batch_bytes = 200;
+    let mut lab = SetLab::new(&[], &config);
+    let mut disk = FaultyStore::default();
+    lab.start_from("kept", &config, &disk);
+    lab.insert_all("kept", 0..100);
+    let batch = lab.engine("kept").poll_persist().expect("a new store needs a snapshot");
+    disk.commit(&batch).expect("a good disk");
+    assert_eq!(batch.snapshot.expect("this is that snapshot").keep_from, None);
+    let now = lab.now;
+    lab.engine("kept").persisted(now);
+    (lab, disk)
+}
+
+#[test]
+fn a_snapshot_starts_again_after_the_disk_has_rejected_some_of_its_pieces() {
+    let (mut lab, disk) = in_a_snapshot();
+    disk.fail(Some(DiskFault::Full));
+    assert_eq!(persist(&mut lab, "kept", &disk), 0);
+    disk.fail(None);
+    persist(&mut lab, "kept", &disk);
+    lab.start_from("kept", &config(), &disk);
+    assert_eq!(lab.elements("kept"), to_vec(0..100));
+}
+
+#[test]
+fn a_snapshot_starts_again_if_the_log_drops_later_writes_meanwhile() {
+    let (mut lab, disk) = in_a_snapshot();
+    lab.insert_all("kept", 100..200);
+    persist(&mut lab, "kept", &disk);
+    lab.start_from("kept", &config(), &disk);
+    assert_eq!(lab.elements("kept"), to_vec(0..200));
+}
+
 /// The node was down only for a short time, so neither it nor its peers need a state transfer.
 #[test]
 fn a_restart_serves_its_peers_from_the_log() {
