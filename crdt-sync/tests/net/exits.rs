@@ -3,6 +3,8 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::json::{Kind, Kinds};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreError};
@@ -112,6 +114,23 @@ fn the_store_has_the_write_and_the_deletion_of_a_cancelled_commit() {
         assert!(has(&root, "x"));
         assert!(!root.host().contains("named"));
     });
+}
+
+/// No task runs between the write and the drop, so only the last commit can record the replica id that holds the rights.
+#[test]
+fn stock_that_was_created_just_before_the_drop_can_be_sold_after_a_restart() {
+    let ca = Ca::generate("test").unwrap();
+    let disk = FaultyStore::default();
+    let runtime = runtime(false);
+    let start = || {
+        let node = Node::<Json>::builder().listen(loopback()).identity(ca.issue("a").unwrap());
+        runtime.block_on(node.store(disk.clone()).start()).unwrap()
+    };
+    let kinds = Kinds::default().with("", Kind::Stock).unwrap();
+    start().try_update(|stock| stock.with_kinds(&kinds).add(12)).unwrap();
+    let shop = start();
+    let sales = (0..20).filter(|_| shop.try_update(|stock| stock.add(-1)).is_ok());
+    assert_eq!(sales.count(), 12);
 }
 
 /// A disk whose commits wait until the sender is gone.

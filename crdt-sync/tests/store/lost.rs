@@ -11,7 +11,7 @@ use crdt_sync::proto::Batch;
 use crdt_sync::store::{RedbStore, Store, StoreFault};
 use crdt_sync::{Health, Host, Node, Notice, Replicated, Subscription, WaitError};
 
-use crate::net::support::{LIMIT, until};
+use crate::net::support::{LIMIT, add, builder, until};
 use crate::store::file::{path, remove_open};
 
 /// Starts a host, and stores one write.
@@ -64,6 +64,17 @@ async fn a_drain_reports_the_documents_of_a_removed_file_as_unsaved() {
     assert_eq!((report.unsaved, report.is_complete), (1, false));
     assert_ne!(host.health(), Health::Healthy);
     until_replaced(notices).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_shutdown_of_a_node_whose_file_was_removed_returns_false() {
+    let file = path("node.redb");
+    let store = RedbStore::open(&file).unwrap();
+    let node = builder(&Ca::generate("test").unwrap(), "a").store(store).start().await.unwrap();
+    node.durable(&add(&node, "x"), LIMIT).await.unwrap();
+    remove_open(&file);
+    until("the loss is noticed", || node.host().health() != Health::Healthy).await;
+    assert!(!node.shutdown().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -54,7 +54,8 @@ impl Store for FullStore {
 fn a_store_forgets_no_predecessor_before_the_takeover_is_durable() {
     let (_, mut disk) = stocked("a");
     for serial in 0..PRUNE_THRESHOLD as u8 {
-        Shop::recover("a", 3 + serial, &mut FullStore(disk.clone()));
+        let shop = Shop::recover("a", 3 + serial, &mut FullStore(disk.clone()));
+        assert!(!shop.engine.covers_durably(&shop.engine.token()), "the disk has rejected the takeover");
     }
     assert_eq!(rights(&Shop::recover("a", 2, &mut disk)), 10);
 }
