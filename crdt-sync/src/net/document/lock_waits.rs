@@ -55,18 +55,31 @@ impl LockWaits {
                 || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
             )
         };
-        self.with_priority(lock.try_read().map(plain_guard), wait, Duration::ZERO)
+        // Readers that have given way read together. One that queued behind the task would end its next priority early.
+        let join_readers = || {
+            self.lock(
+                |timeout| lock.try_read_recursive_for(timeout).map(plain_guard),
+                || plain_guard(lock.read_recursive()),
+            )
+        };
+        self.with_priority(lock.try_read().map(plain_guard), wait, join_readers, Duration::ZERO)
     }
 
     pub(super) fn write<'a, M: ?Sized>(&self, lock: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
         let wait = || self.lock(|timeout| lock.try_write_for(timeout), || lock.write());
         // Links always wait briefly for a loop of short writes, which would lose throughput if it gave way each time.
-        self.with_priority(lock.try_write(), wait, SHORT_WAIT)
+        self.with_priority(lock.try_write(), wait, wait, SHORT_WAIT)
     }
 
     /// Returns `uncontended`, or else waits for the lock. A task earns priority by that wait. The application gives way once, if
-    /// more than `negligible` remains of a priority.
-    fn with_priority<G>(&self, uncontended: Option<G>, wait: impl Fn() -> G, negligible: Duration) -> G {
+    /// more than `negligible` remains of a priority, and then calls `reacquire`.
+    fn with_priority<G>(
+        &self,
+        uncontended: Option<G>,
+        wait: impl FnOnce() -> G,
+        reacquire: impl FnOnce() -> G,
+        negligible: Duration,
+    ) -> G {
         let guard = uncontended.unwrap_or_else(|| {
             let started_at = env::instant();
             let guard = wait();
@@ -81,7 +94,7 @@ impl LockWaits {
                 let wait_briefly =
                     |timeout| (priority.wait(limit.min(timeout)) || limit <= timeout).then_some(());
                 self.lock(wait_briefly, || _ = priority.wait(limit));
-                wait()
+                reacquire()
             }
             _ => guard,
         }
@@ -136,4 +149,42 @@ impl<M: ?Sized> Deref for ReadLock<'_, M> {
 
 fn is_on_multi_thread_runtime() -> bool {
     Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+    use std::thread;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(45);
+
+    fn wait_until(condition: impl Fn() -> bool) {
+        while !condition() {
+            thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_reader_that_has_given_way_does_not_queue_behind_the_next_writer() {
+        let (waits, lock) = (LockWaits::default(), RwLock::new(()));
+        let grant = waits.priority.get_or_init(Arc::default).clone().grant(LIMIT);
+        let (has_read, reads) = sync_channel(1);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                drop(waits.read(&lock));
+                has_read.send(()).unwrap();
+            });
+            wait_until(|| waits.stalled.load(Ordering::Relaxed) == 1);
+
+            // Another reader is first, and lets no one overtake. A writer waits for it.
+            let _first_reader = waits.overtake(&lock).unwrap();
+            scope.spawn(|| drop(lock.write()));
+            wait_until(|| lock.try_read().is_none());
+
+            drop(grant);
+            assert_eq!(reads.recv_timeout(LIMIT), Ok(()));
+        });
+    }
 }
