@@ -161,7 +161,9 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(45);
 
     fn wait_until(condition: impl Fn() -> bool) {
+        let started_at = env::instant();
         while !condition() {
+            assert!(started_at.elapsed() < LIMIT, "the other thread did not begin to wait");
             thread::yield_now();
         }
     }
