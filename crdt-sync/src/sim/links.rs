@@ -41,6 +41,9 @@ pub enum Links {
     /// Lets each node choose its links from its member list, as real nodes do. These are all members, or a few
     /// with [`Config::few_links`](crate::proto::Config::few_links). A node without links dials one of the nodes
     /// `0..seeds`. Nodes then have [names](super::SimConfig::names).
+    ///
+    /// A real node dials all its seeds, and a simulated one does not. So several seeds that start together
+    /// can form separate clusters. With one seed, all nodes join the same cluster.
     Members {
         /// The number of nodes that all others know from the start.
         seeds: usize,
