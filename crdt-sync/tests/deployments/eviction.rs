@@ -1,11 +1,15 @@
 //! `evict_after`: its timer, the return of an evicted member, and the rejected combinations.
 
+use std::time::Duration;
+
 use crdt_core::{BoundedCounter, Json};
+use crdt_sync::proto::MemberState;
 use crdt_sync::{Config, Host, Node, OpenError};
+use tokio::time::{Instant, sleep};
 
 use crate::model::{App, has_garbage};
 use crate::network::simulate;
-use crate::pod::{EVICT_AFTER, address, builder, identity, pass};
+use crate::pod::{EVICT_AFTER, address, builder, identity, pass, unseeded};
 
 const TIMEOUT: u64 = EVICT_AFTER.as_secs();
 
@@ -59,6 +63,55 @@ fn a_member_that_crashes_together_with_its_only_relay_is_evicted() {
         network.simulation.unbind(address(3));
         pass(2 * TIMEOUT).await;
         assert_eq!(pods[0].status().unwrap().engine.blockers, []);
+    });
+}
+
+/// Each restarted pod learns of the crashed ones from another, so no pod has lost a link to them.
+#[test]
+fn crashed_members_are_evicted_after_a_rolling_restart_of_the_others() {
+    simulate(1, async |network| {
+        let mut pods = Vec::new();
+        for number in 0..7 {
+            pods.push(start(number).await);
+        }
+        for number in 3..7 {
+            network.simulation.unbind(address(number));
+        }
+        for number in 0..3 {
+            let pod = &mut pods[usize::from(number)];
+            pod.shutdown().await;
+            network.simulation.unbind(address(number));
+            let node = unseeded(number).peers([address((number + 1) % 3)]).evict_after(EVICT_AFTER);
+            *pod = node.start().await.unwrap();
+            pass(2).await;
+        }
+        leave_tombstone(&pods[0]);
+        assert_eq!(pods[0].status().unwrap().engine.blockers.len(), 4);
+        pass(4 * TIMEOUT).await;
+        assert_eq!(pods[0].status().unwrap().engine.blockers, []);
+        assert!(!has_garbage(&pods[0]));
+    });
+}
+
+#[test]
+fn devices_that_reach_only_their_server_do_not_suspect_each_other() {
+    simulate(1, async |network| {
+        let round_trip = Duration::from_millis(80);
+        network.routes().latency = round_trip / 2;
+        for from in 1..7 {
+            network.routes().blocked.extend((1..7).map(|to| (address(from), address(to))));
+        }
+        let mut pods = Vec::new();
+        for number in 0..7 {
+            pods.push(start(number).await);
+        }
+        // A device refutes a mark within one round trip.
+        let end = Instant::now() + 3 * EVICT_AFTER;
+        while Instant::now() < end {
+            let members = pods[0].host().members();
+            assert_eq!(members.iter().filter(|member| member.state == MemberState::Here).count(), 6);
+            sleep(round_trip / 2).await;
+        }
     });
 }
 

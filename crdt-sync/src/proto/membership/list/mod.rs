@@ -596,8 +596,10 @@ impl Members {
                 return;
             }
             // A device that reaches only its server relies on that server to detect failures of other
-            // devices.
-            trusted.extend(self.links.values().filter_map(|link| link.name.as_ref()));
+            // devices. After a rolling restart, a few peers can all rely on each other, and would evict nobody. A peer
+            // in a mesh has too many links to rely on another.
+            let servers = self.links.values().filter(|link| link.is_in_mesh || config.evict_after.is_none());
+            trusted.extend(servers.filter_map(|link| link.name.as_ref()));
         }
         let mut unreachable = Vec::new();
         for (name, entry) in &mut self.rows {
