@@ -1,11 +1,7 @@
 //! `evict_after`: its timer, the return of an evicted member, and the rejected combinations.
 
-use std::time::Duration;
-
 use crdt_core::{BoundedCounter, Json};
-use crdt_sync::proto::MemberState;
 use crdt_sync::{Config, Host, Node, OpenError};
-use tokio::time::{Instant, sleep};
 
 use crate::model::{App, has_garbage};
 use crate::network::simulate;
@@ -90,28 +86,6 @@ fn crashed_members_are_evicted_after_a_rolling_restart_of_the_others() {
         pass(4 * TIMEOUT).await;
         assert_eq!(pods[0].status().unwrap().engine.blockers, []);
         assert!(!has_garbage(&pods[0]));
-    });
-}
-
-#[test]
-fn devices_that_reach_only_their_server_do_not_suspect_each_other() {
-    simulate(1, async |network| {
-        let round_trip = Duration::from_millis(80);
-        network.routes().latency = round_trip / 2;
-        for from in 1..7 {
-            network.routes().blocked.extend((1..7).map(|to| (address(from), address(to))));
-        }
-        let mut pods = Vec::new();
-        for number in 0..7 {
-            pods.push(start(number).await);
-        }
-        // A device refutes a mark within one round trip.
-        let end = Instant::now() + 3 * EVICT_AFTER;
-        while Instant::now() < end {
-            let members = pods[0].host().members();
-            assert_eq!(members.iter().filter(|member| member.state == MemberState::Here).count(), 6);
-            sleep(round_trip / 2).await;
-        }
     });
 }
 

@@ -30,7 +30,7 @@ mod relay;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::detector::GRACE_FACTOR;
+use self::detector::{GRACE_FACTOR, Source};
 use super::absences::Contact;
 #[cfg(any(feature = "quic", feature = "sim"))]
 use super::dial_plan::DialSchedule;
@@ -98,7 +98,7 @@ struct MemberEntry {
     /// Whether the row is [from the store](recalled).
     is_from_store: bool,
     /// The peer from which this node has the row, while it has had no link of its own to the member.
-    learned_from: Option<String>,
+    learned_from: Option<Source>,
 }
 
 /// One connection.
@@ -482,7 +482,10 @@ impl Members {
                 }
                 return false;
             }
-            entry.row = row;
+            let earlier = std::mem::replace(&mut entry.row, row);
+            if earlier.incarnation != entry.row.incarnation {
+                self.on_restart(&name, now);
+            }
         } else {
             // Ignore an unknown unreachable member. Otherwise peers would keep restoring rows that the others have
             // dropped.
@@ -517,10 +520,9 @@ impl Members {
     fn publish_change(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
         if let Some(entry) = self.rows.get_mut(name) {
             entry.unreachable_at = entry.row.is_unreachable().then_some(entry.unreachable_at.unwrap_or(now));
-            entry.learned_from = None;
-            if !entry.was_linked && !config.few_links {
+            if from.is_some() && !entry.was_linked && !config.few_links {
                 let link = from.and_then(|peer| self.links.get(&peer));
-                entry.learned_from = link.and_then(|link| link.name.clone());
+                entry.learned_from = link.and_then(|link| link.name.clone()).map(Source::new);
             }
             self.changes.push(entry.member(name));
             if entry.unreachable_at.is_some() {
