@@ -30,7 +30,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: registry.example.org/crdt-host:0.1.8
+          image: registry.example.org/crdt-host:0.1.9
           command:
             - sh
             - -ec
