@@ -5,9 +5,9 @@
 # The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3. Overtaking frames begin with 0.1.6.
 declare -rA COMMITS=(
     [0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75 [0.1.5]=61e64fb8 [0.1.6]=1a589324
-    [0.1.7]=4db1795f
+    [0.1.7]=4db1795f [0.1.8]=47cf3c39
 )
-readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7)
+readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7 0.1.8)
 # shellcheck disable=SC2034 # `.ci/full` makes a step for each version
 readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}") PROTOCOL_VERSIONS=("${VERSIONS[@]:6}")
 # A release never changes, so all clones share its programs and its npm package.
