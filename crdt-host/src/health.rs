@@ -11,7 +11,7 @@ pub fn ready(readiness: &Readiness) -> String {
     let mut text = if readiness.is_ready() { "ready\n" } else { "not ready\n" }.to_owned();
     for reason in &readiness.reasons {
         let kind = if reason.blocks() { "error" } else { "warning" };
-        text.push_str(&format!("{kind} {}: {}\n", reason.name(), one_line(&reason.to_string())));
+        text.push_str(&format!("{kind} {}: {}\n", reason.name(), one_line(&readiness.describe(reason))));
     }
     text
 }
@@ -29,7 +29,7 @@ pub fn status(status: &NodeStatus, readiness: &Readiness) -> Value {
     let reasons: Vec<Value> = readiness
         .reasons
         .iter()
-        .map(|reason| json!({ "name": reason.name(), "blocks": reason.blocks(), "text": reason.to_string() }))
+        .map(|reason| json!({ "name": reason.name(), "blocks": reason.blocks(), "text": readiness.describe(reason) }))
         .collect();
     let engine = &status.engine;
     let links = &status.connections;

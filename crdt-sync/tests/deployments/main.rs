@@ -14,6 +14,7 @@ mod eviction;
 mod failure_detection;
 mod generator;
 mod handshakes;
+mod joining;
 mod model;
 mod network;
 mod pod;

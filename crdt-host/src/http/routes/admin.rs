@@ -114,7 +114,8 @@ pub(crate) async fn reclaim(command: Command) -> Result<Response, Problem> {
         }
     };
     if timeout(RECLAIM_TIMEOUT, ready).await.is_err() {
-        let reasons: Vec<String> = host.readiness().reasons.iter().map(ToString::to_string).collect();
+        let readiness = host.readiness();
+        let reasons: Vec<_> = readiness.reasons.iter().map(|reason| readiness.describe(reason)).collect();
         return Err(unavailable(format!("{name} is not ready: {}", reasons.join("; "))));
     }
     let report = host.reclaim(GoneForGood, RECLAIM_TIMEOUT).await;

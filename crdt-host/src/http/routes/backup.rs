@@ -118,7 +118,8 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
             },
         }
     } else {
-        let reasons: Vec<_> = host.readiness().reasons.iter().map(ToString::to_string).collect();
+        let readiness = host.readiness();
+        let reasons: Vec<_> = readiness.reasons.iter().map(|reason| readiness.describe(reason)).collect();
         format!("it may not have received all documents from its peers: {}", reasons.join("; "))
     };
     let text = format!(

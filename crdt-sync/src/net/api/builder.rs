@@ -201,15 +201,15 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Declares that the cluster already exists. A node that starts empty is then not [ready](Node::readiness) until it
-    /// has a member's data, or every configured peer has responded. With [`few_links`](Self::few_links), one peer is
-    /// enough.
+    /// Keeps a node that starts empty from being [ready](Node::readiness) until it has the data of an established member, or
+    /// every configured address has responded. Each address of a DNS name counts. So a new cluster needs all listed nodes at
+    /// once, and a single node must omit this call. The error of [`Node::wait_ready`] names the missing addresses.
     ///
     /// By default, an empty node waits for one dial attempt per configured address, and for the data of all peers that
-    /// respond. If no peer with data responds, it assumes that it is the cluster's first node. If all its peers are new
-    /// too, it waits for [`handshake_timeout`](crate::NetConfig::handshake_timeout). A node that has seen a member with
-    /// data stays unready until it has received a member's data. Therefore list established members as peers, not only
-    /// other new nodes.
+    /// respond. It also waits while an address rejects it. If no peer with data responds within
+    /// [`handshake_timeout`](crate::NetConfig::handshake_timeout), it assumes that its cluster is new. A node that has seen a
+    /// member with data stays unready until it has received a member's data. In both cases, list established members as
+    /// peers, not only other new nodes.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;

@@ -140,8 +140,8 @@ impl HostBuilder {
         self
     }
 
-    /// Declares that the cluster already exists. A host with [`keep_all`](Self::keep_all) that starts empty is then not
-    /// ready until it has reached a peer. By default, it assumes that it is the first host if no peer responds.
+    /// Keeps an empty host with [`keep_all`](Self::keep_all) from being ready until it has the data of an established host, or
+    /// every configured address has responded. By default, it assumes that it is the first host if no peer responds.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(self) -> Self {
         Self { node: self.node.must_join() }

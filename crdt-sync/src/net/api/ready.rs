@@ -39,7 +39,7 @@ impl<T: Replicated> Node<T> {
     /// Waits until the node is [ready](Node::readiness). Call it after `start`, before you serve requests.
     ///
     /// A node that started empty then has the data of its peers. If no peer responds for five seconds, it assumes that the
-    /// cluster is new, unless it has [`must_join`](crate::Builder::must_join).
+    /// cluster is new, unless an address rejects it, or it has [`must_join`](crate::Builder::must_join).
     ///
     /// ```
     /// use crdt_core::GCounter;

@@ -6,9 +6,11 @@
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `peers`: connects peers to an engine, and disconnects them
 //! - `link_context`: exposes one link to the replication policy; opens and closes substreams
+//! - `awaited`: the configured addresses that a join waits for
 //! - `host_context`: exposes the host to the rules for replica hosts
 //! - `store_task`: lets the last handle cancel the store's task
 
+mod awaited;
 mod backlogs;
 mod catalog;
 mod engine;

@@ -51,6 +51,8 @@ pub(in crate::net) struct DialTarget {
     parent: Option<u64>,
     /// Whether a node with few links should dial this target once.
     dial_requested: bool,
+    /// Whether a node with few links should dial this target until it responds, because its join waits for that.
+    pub(in crate::net) is_awaited: bool,
     /// Interrupts the backoff when the address changes, the target is removed or a dial is requested.
     pub(in crate::net) wake: Arc<Notify>,
     /// The name of the peer at this address, if known.
@@ -59,6 +61,8 @@ pub(in crate::net) struct DialTarget {
     pub(in crate::net) is_name_stale: bool,
     pub(in crate::net) phase: DialPhase,
     pub(in crate::net) failure: Option<Failure>,
+    /// Whether a handshake was rejected since the last link. A later timeout does not disprove that a cluster runs here.
+    pub(in crate::net) has_rejected: bool,
 }
 
 /// The state of dialling.
@@ -110,10 +114,12 @@ impl DialTarget {
             expected,
             parent: None,
             dial_requested: true,
+            is_awaited: false,
             wake: Arc::default(),
             is_name_stale: false,
             phase: DialPhase::Idle,
             failure: None,
+            has_rejected: false,
         }
     }
 
@@ -124,8 +130,18 @@ impl DialTarget {
         self.is_name_stale = self.name.is_some() && self.expected.is_none();
         // A joining node must wait for the first dial to the new address.
         self.failure = None;
+        self.has_rejected = false;
         self.wake.notify_one();
         is_first
+    }
+
+    /// Returns whether a link with this name and address leads to this target.
+    pub(in crate::net) fn is_reached_by(&self, name: &str, address: SocketAddr) -> bool {
+        if !self.is_name_stale && self.name.as_deref() == Some(name) {
+            return true;
+        }
+        // An expected peer can be linked from another address. Any other peer at this address does not count.
+        self.expected.is_none() && self.address == Some(address)
     }
 
     /// Returns whether the host is an IP address with a port, or a name with a port.
@@ -190,14 +206,9 @@ impl PeerTable {
         for address in fresh {
             let new = DialTarget {
                 address: Some(address),
-                name: configured.expected.clone(),
-                phase: DialPhase::Idle,
-                failure: None,
                 parent: Some(target),
-                wake: Arc::default(),
-                is_name_stale: false,
                 dial_requested: false,
-                ..configured.clone()
+                ..DialTarget::new(configured.host.clone(), configured.expected.clone())
             };
             to_dial.push(self.insert(new));
         }
@@ -224,6 +235,7 @@ impl PeerTable {
             target.address = another.address;
             target.name = another.name;
             target.is_name_stale = another.is_name_stale;
+            target.has_rejected = another.has_rejected;
         }
     }
 
@@ -303,6 +315,25 @@ impl PeerTable {
         }
     }
 
+    /// Sets the targets that the join waits for.
+    pub(in crate::net) fn set_awaited(&mut self, awaited: &BTreeSet<u64>) {
+        for (number, target) in &mut self.targets {
+            let was_awaited = std::mem::replace(&mut target.is_awaited, awaited.contains(number));
+            if target.is_awaited && !was_awaited {
+                target.wake.notify_one();
+            }
+        }
+    }
+
+    /// Returns the name of the peer that was last found at a target, whichever side has dialled.
+    pub(in crate::net) fn last_name_at<'a>(&'a self, target: &'a DialTarget) -> Option<&'a str> {
+        if target.name.is_some() && !target.is_name_stale {
+            return target.name.as_deref();
+        }
+        let at_address = self.known.iter().filter(|(_, peer)| Some(peer.address) == target.address);
+        at_address.max_by_key(|(_, peer)| peer.updated_at).map(|(name, _)| name.as_str())
+    }
+
     /// Returns whether a dial attempt was requested, and clears the request.
     pub(in crate::net) fn take_dial_request(&mut self, target: u64) -> bool {
         self.targets.get_mut(&target).is_some_and(|target| std::mem::take(&mut target.dial_requested))
@@ -328,6 +359,7 @@ impl PeerTable {
             if *number == target {
                 other.name = Some(name.to_owned());
                 other.is_name_stale = false;
+                other.has_rejected = false;
             } else if other.name.as_deref() == Some(name) {
                 other.is_name_stale |= is_new && other.expected.is_none();
             }
@@ -338,6 +370,7 @@ impl PeerTable {
     pub(in crate::net) fn dial_failed(&mut self, target: u64, error: LinkError) -> Option<&str> {
         let target = self.targets.get_mut(&target)?;
         let is_new_error = target.failure.as_ref().is_none_or(|before| before.error != error);
+        target.has_rejected |= error.is_rejection();
         target.failure = Some(Failure::new(error));
         is_new_error.then_some(target.host.as_str())
     }
@@ -389,6 +422,11 @@ impl PeerTable {
         let peer = self.entry(name, address, is_linked);
         peer.address = canonical(address);
         peer.link_count += 1;
+        for target in self.targets.values_mut() {
+            if target.is_reached_by(name, canonical(address)) {
+                target.has_rejected = false;
+            }
+        }
     }
 
     /// Records the end of a connection.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::connection::Link;
 use super::overload::HandshakeTimes;
-use super::peer_table::{DialPhase, DialTarget, Failure, PeerTable};
+use super::peer_table::{DialPhase, DialTarget, PeerTable};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
@@ -94,13 +94,24 @@ impl Links {
         target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
     }
 
-    /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
+    /// Returns whether a peer runs at any configured address, and one side rejects the other.
     pub(in crate::net) fn is_rejected(&self) -> bool {
-        self.peers.targets().filter(|target| target.phase != DialPhase::Local).any(|target| {
-            let history = target.name.as_ref().and_then(|name| self.peers.known().get(name));
-            is_rejection(target.failure.as_ref())
-                || history.is_some_and(|known_peer| is_rejection(known_peer.failure.as_ref()))
-        })
+        self.peers.numbered().any(|(_, target)| self.is_rejected_at(target))
+    }
+
+    /// Returns whether a peer runs at this target, and one side rejects the other.
+    pub(in crate::net) fn is_rejected_at(&self, target: &DialTarget) -> bool {
+        if target.phase == DialPhase::Local {
+            return false;
+        }
+        if target.has_rejected {
+            return true;
+        }
+        // A peer can also reject the hello. Each attempt is then a link for a moment.
+        let Some(name) = self.peers.last_name_at(target) else { return false };
+        let failure = self.peers.known().get(name).and_then(|known_peer| known_peer.failure.as_ref());
+        failure.is_some_and(|failure| failure.error.is_rejection())
+            && self.live.get(name).is_none_or(|link| link.since.elapsed() < STABLE_LINK_AGE)
     }
 
     /// Requests a dial of one random idle target without a link, except at these addresses.
@@ -126,7 +137,3 @@ impl Links {
 
 /// A link that lasts this long counts as stable, and resets the dial backoff.
 pub(in crate::net) const STABLE_LINK_AGE: Duration = Duration::from_secs(5);
-
-fn is_rejection(failure: Option<&Failure>) -> bool {
-    failure.is_some_and(|failure| failure.error.is_rejection())
-}

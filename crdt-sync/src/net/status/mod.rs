@@ -4,6 +4,7 @@
 //! - `inbound`: frames that wait for a document
 //! - `conflicts`: counts and records of conflicts
 //! - `store_health`: whether the store works
+//! - `join_obstacles`: the addresses that a new node waits for
 //! - `readiness`: the problems of a node
 //! - `totals`: sums over documents
 //! - `notice`: the messages to subscribers
@@ -12,6 +13,7 @@
 pub(super) mod clock;
 pub(super) mod conflicts;
 pub(super) mod inbound;
+pub(super) mod join_obstacles;
 pub(super) mod notice;
 pub(super) mod readiness;
 pub(super) mod report;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::join_obstacles::JoinObstacles;
 use crate::net::transport::link_error::LinkError;
 use crate::proto::Silent;
 use crate::store::StoreError;
@@ -44,6 +45,8 @@ use crate::store::StoreError;
 pub struct Readiness {
     /// All problems. Those that make the node not ready come first.
     pub reasons: Vec<Reason>,
+    /// The details of [`Reason::Joining`], whose released form has no fields.
+    pub(in crate::net) join_obstacles: JoinObstacles,
 }
 
 /// A problem or warning in a node's health check.
@@ -65,8 +68,8 @@ pub enum Reason {
         held: usize,
     },
     /// The node started empty, and is waiting for one dial attempt per configured address and for each connected
-    /// member's data. If no peer with data responds, it proceeds alone. A rejection counts as a response. **Not
-    /// ready.**
+    /// member's data. Without the data of an established member, it also waits while an address rejects it, or with
+    /// [`must_join`](crate::Builder::must_join) is silent. [`Readiness::describe`] names those addresses. **Not ready.**
     Joining,
     /// Writes to the store are failing. New data is lost when the process exits, unless a peer has it. **Not ready.**
     StoreFailing {
@@ -342,7 +345,17 @@ impl Reason {
 impl Readiness {
     pub(in crate::net) fn new(mut reasons: Vec<Reason>) -> Self {
         reasons.sort_by_key(|reason| !reason.blocks());
-        Self { reasons }
+        Self { reasons, join_obstacles: JoinObstacles::default() }
+    }
+
+    /// Returns the text of one of the [`reasons`](Self::reasons). For [`Reason::Joining`], it adds the addresses that the node
+    /// waits for, and the remedy.
+    #[must_use]
+    pub fn describe(&self, reason: &Reason) -> String {
+        match reason {
+            Reason::Joining => format!("{reason}{}", self.join_obstacles),
+            _ => reason.to_string(),
+        }
     }
 
     /// Returns whether a load balancer should send requests to this node.
@@ -366,7 +379,7 @@ impl fmt::Display for Readiness {
             (false, _) => "not ready: ",
         };
         for (index, reason) in self.reasons.iter().enumerate() {
-            write!(f, "{}{reason}", if index == 0 { prefix } else { "; " })?;
+            write!(f, "{}{}", if index == 0 { prefix } else { "; " }, self.describe(reason))?;
         }
         Ok(())
     }

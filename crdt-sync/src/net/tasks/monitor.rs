@@ -97,7 +97,7 @@ impl ProblemLog {
             let is_reportable = !reason.is_transient() || now - *since >= GRACE_PERIOD;
             if is_reportable && logged_at.is_none_or(|told| now - told >= RELOG_INTERVAL) {
                 *logged_at = Some(now);
-                tracing::warn!(reason = reason.name(), details = %reason, "needs attention");
+                tracing::warn!(reason = reason.name(), details = %readiness.describe(reason), "needs attention");
             }
         }
     }

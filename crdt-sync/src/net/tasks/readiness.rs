@@ -14,6 +14,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::Failure;
 use crate::net::link::table::Links;
+use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
@@ -94,7 +95,27 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     if !unretirable.is_empty() {
         reasons.push(Reason::RetirementBlocked { members: unretirable });
     }
-    Readiness::new(reasons)
+    let mut readiness = Readiness::new(reasons);
+    if readiness.reasons.contains(&Reason::Joining) {
+        readiness.join_obstacles = join_obstacles(hub, &review);
+    }
+    readiness
+}
+
+fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
+    let mut obstacles = JoinObstacles::default();
+    for awaited in hub.awaited_addresses() {
+        if awaited.has_rejected {
+            obstacles.rejecting.push(awaited.address);
+        } else if !review.view.has_complete_peer() {
+            // Otherwise the transfer from that peer ends the join, whatever the address does.
+            obstacles.silent.push(awaited.address);
+        }
+    }
+    obstacles.lacks_peers = obstacles == JoinObstacles::default()
+        && review.view.members.is_empty()
+        && hub.placement.completeness.read().awaits_cluster();
+    obstacles
 }
 
 /// The root document's state, read under a single lock.

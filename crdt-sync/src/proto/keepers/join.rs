@@ -16,7 +16,7 @@
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link; while no peer is complete, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
 //! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
-//! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
+//! | N4 | while a configured address rejects it, unless a peer is complete | two new pods with a wrong secret become ready, and a deployment stops the others |
 //!
 //! | | exception and end | failure that the rule prevents |
 //! |---|---|---|
@@ -24,6 +24,8 @@
 //! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a partition, and stays ready when it finds its cluster |
 //! | N7 | N2 ends for a lost link when each member is linked, retired or departed | the only donor is gone, and the node is never ready |
 //! | N8 | the store keeps the updates of N2 until the join has ended, and a restart treats them as those of a lost link | a node restarts with a part of the data, and is ready |
+//!
+//! With `must_join`, the node is also not ready until it is complete, so rule J9 of a host applies to it.
 //!
 //! After the end, the node never waits again. Otherwise a network fault could stop a whole cluster.
 
@@ -141,8 +143,7 @@ impl Join {
                 }
             }
             Self::Waiting(wait) => {
-                let is_rejected = is_empty && !has_link && dials.is_rejected; // N4
-                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) || is_rejected {
+                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) {
                     return true;
                 }
             }
@@ -192,11 +193,14 @@ impl Wait {
         is_behind && within_timeout || engine.awaits_state()
     }
 
-    /// Returns whether the node must still wait for links (N1, N3).
+    /// Returns whether the node must still wait for links (N1, N3, N4).
     fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
         let seeks_donor = self.delivered_at.is_none() && now < self.last_behind_at + STRAGGLER_TIMEOUT;
         let peers: Vec<Source<'_>> = engine.sources().collect();
         let has_complete_peer = peers.iter().any(|peer| peer.is_complete);
+        if dials.is_rejected && !has_complete_peer && self.delivered_at.is_none() {
+            return true;
+        }
         if seeks_donor && !has_complete_peer && dials.has_untried_members {
             return true;
         }

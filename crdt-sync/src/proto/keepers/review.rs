@@ -196,11 +196,12 @@ fn resolve(
     if !ours.is_current(&view.placement) || ours.is_refused() {
         return (proof, Silent::default());
     }
+    let mut has_complete_donor = false;
     for (name, member) in &view.members {
         let Some(donor) = delivered_donor(view, donors, name, member) else { continue };
         let Some(link) = &member.link else { continue };
         if donor.has_root && (link.keeps_all == Some(true) || !view.keeps_all) {
-            inherit_certainty(ours, view, (name, link), donor, &mut proof);
+            has_complete_donor |= inherit_certainty(ours, view, (name, link), donor, &mut proof);
         }
     }
     let is_awaited = |name: &str, member: &Member| {
@@ -216,7 +217,9 @@ fn resolve(
     let is_outside =
         proof.certainty == Certainty::Unknown && expects_peers && view.members.is_empty() && !has_retired;
     let awaited_peers: &[String] = if ours.must_join || is_outside { &view.unreached } else { &[] };
-    let awaited = Silent::check(awaited_hosts.chain(awaited_peers)).err();
+    // A complete member knows the cluster, so a further address cannot lead to an older one (J9).
+    let awaited_addresses: &[String] = if has_complete_donor { &[] } else { &view.dialling.awaited };
+    let awaited = Silent::check(awaited_hosts.chain(awaited_peers).chain(awaited_addresses)).err();
     // A departed node has no data, and a fleet has many of them.
     let is_exempt = |name: &String| !view.keeps_all && view.departed.contains(name);
     let all_delivered =
@@ -239,14 +242,15 @@ fn resolve(
     (proof, awaited.unwrap_or_default())
 }
 
-/// Inherits the certainty of a peer that has delivered its data, and that keeps all documents that this host does.
+/// Inherits the certainty of a peer that has delivered its data, and that keeps all documents that this host does. Returns
+/// whether the peer is complete.
 fn inherit_certainty(
     ours: &mut Completeness,
     view: &ClusterView,
     (name, link): (&str, &LinkState),
     donor: &Donor,
     proof: &mut Proof,
-) {
+) -> bool {
     ours.incomplete.retain(|prefix| {
         let is_peer_complete = match &link.compared {
             _ if !view.placement.holds(name, prefix) => false,
@@ -263,6 +267,7 @@ fn inherit_certainty(
     let knows_all = is_complete && link.trust().is_none_or(|theirs| !theirs.roster_in_doubt);
     let has_same_roster = link.status.as_ref().is_none_or(|(theirs, _)| theirs.roster == view.roster);
     proof.knows_members |= knows_all && (has_same_roster || donor.has_same_roster);
+    is_complete
 }
 
 /// Returns whether a member is linked, and has not yet shown that it stores only the documents placed on it.

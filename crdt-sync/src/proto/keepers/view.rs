@@ -324,6 +324,12 @@ impl ClusterView {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
 
+    /// Returns whether a linked member has announced that it is complete.
+    #[cfg(feature = "quic")]
+    pub(crate) fn has_complete_peer(&self) -> bool {
+        self.links().any(|(_, link)| link.trust().is_some_and(|theirs| theirs.is_complete))
+    }
+
     /// Returns whether a peer has shown that it stores only the documents placed on it.
     pub(super) fn has_handed_over(&self, link: &LinkState) -> bool {
         let has_handed_over = self.placement.is_empty() || link.progress == Progress::Clear;

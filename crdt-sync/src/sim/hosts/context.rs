@@ -109,6 +109,8 @@ impl<T: Wire> HostContext for Host<T> {
         DialStatus {
             unreached: unreached.copied().map(host_name).collect(),
             unlinked: self.disconnected.keys().copied().map(host_name).collect(),
+            // Simulated hosts have no host names, so `unreached` is complete.
+            awaited: Vec::new(),
             awaits_peers: self.now.mono < HANDSHAKE_TIMEOUT && self.links.len() < peers.len(),
             is_rejected: self.tasks.is_rejected,
         }

@@ -175,7 +175,7 @@ fn should_dial(hub: &Hub, number: u64, target: &DialTarget) -> bool {
         return false;
     }
     let mut links = hub.links();
-    let is_requested = links.peers.take_dial_request(number);
+    let is_requested = links.peers.take_dial_request(number) || target.is_awaited;
     !links.is_connected(target) && (is_requested || !hub.few_links || links.live.is_empty())
 }
 

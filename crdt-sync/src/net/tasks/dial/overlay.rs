@@ -10,10 +10,10 @@ use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
-use crate::proto::PeerId;
 use crate::proto::backoff::Backoff;
 use crate::proto::machine::Machine;
 use crate::proto::membership::dial_plan::spare_link_deadline;
+use crate::proto::{Member, MemberState, PeerId};
 
 /// The maximum interval between probe dials. A probe discovers members if two parts of a cluster have never been
 /// connected.
@@ -47,6 +47,7 @@ impl OverlayMaintenance {
             hub.links().dial_random(u64::from_le_bytes(env::random()), &BTreeSet::new());
             self.next_probe = now + jitter(self.interval.next_delay());
         }
+        dial_awaited(hub);
         self.close_spare_links(hub).into_iter().chain(self.search_donor(hub)).min()
     }
 
@@ -86,4 +87,18 @@ impl OverlayMaintenance {
         }
         deadlines.into_iter().min()
     }
+}
+
+/// Dials the addresses that the join waits for. In a new cluster, each node would dial all others. So the one with the lowest name
+/// begins alone, and the others become complete through it.
+fn dial_awaited(hub: &Hub) {
+    let age = hub.started.elapsed();
+    let mut awaited = hub.awaited_addresses();
+    if !awaited.is_empty() && age < hub.net.handshake_timeout.saturating_mul(2) {
+        let precedes = |member: &Member| member.state == MemberState::Here && member.name < hub.name;
+        if age < MIN_PROBE_INTERVAL || hub.read(Machine::members).iter().any(precedes) {
+            awaited.clear();
+        }
+    }
+    hub.links().peers.set_awaited(&awaited.iter().map(|awaited| awaited.target).collect());
 }

@@ -1,0 +1,75 @@
+//! Finds the configured addresses that keep a new member from concluding that its whole cluster is new.
+//!
+//! Two new members that reach only each other cannot prove that no data exists. An established member can run at each other
+//! address, and a deployment would stop it as soon as they are ready. So a member with `must_join` waits for every address, and
+//! any other new member for each one that rejects it. The data of a complete member ends the wait.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use super::Hub;
+use crate::net::link::peer_table::{DialPhase, DialTarget};
+use crate::net::link::table::Links;
+use crate::proto::MemberState;
+use crate::proto::keepers::bootstrap::HostState;
+use crate::proto::machine::Machine;
+
+/// A configured address that a join waits for.
+pub(in crate::net) struct AwaitedAddress {
+    /// The number of its dial target.
+    pub(in crate::net) target: u64,
+    /// The IP address with its port, or the host name while that has none.
+    pub(in crate::net) address: String,
+    /// The peer that is expected there, or was last found there.
+    pub(in crate::net) name: Option<String>,
+    pub(in crate::net) has_rejected: bool,
+}
+
+impl Hub {
+    /// Returns the addresses that the join waits for. There are none after the join, so a stale DNS record blocks nothing then.
+    pub(in crate::net) fn awaited_addresses(&self) -> Vec<AwaitedAddress> {
+        let completeness = self.placement.completeness.read();
+        let must_join = completeness.awaits_cluster();
+        let is_new_host =
+            completeness.bootstrap.state() == HostState::Joining && completeness.bootstrap.started_empty();
+        drop(completeness);
+        let is_new = is_new_host || self.placement.join.lock().is_waiting();
+        if !must_join && !(is_new && self.links().is_rejected()) {
+            return Vec::new();
+        }
+
+        let (settled, retired) = self.read(|engine| (self.settled_members(engine), engine.retired()));
+        let links = self.links();
+        let mut awaited = Vec::new();
+        for (number, target) in links.peers.numbered() {
+            let name = links.peers.last_name_at(target);
+            let has_rejected = links.is_rejected_at(target);
+            let is_settled = name.is_some_and(|name| settled.contains(name) || retired.contains(name));
+            if has_rejected || must_join && !is_settled && !self.has_responded(&links, target) {
+                awaited.push(AwaitedAddress {
+                    target: number,
+                    address: target.address.as_ref().map_or(target.host.clone(), SocketAddr::to_string),
+                    name: name.map(str::to_owned),
+                    has_rejected,
+                });
+            }
+        }
+        awaited
+    }
+
+    /// Returns the members whose addresses need no link, once this node has met them there. An evicted member is not among them,
+    /// because it may run behind a partition.
+    fn settled_members(&self, engine: &Machine) -> BTreeSet<String> {
+        let mut members = engine.members();
+        // With few links, a link ends soon after the peer has responded.
+        members.retain(|member| member.has_stopped || self.few_links && member.state == MemberState::Here);
+        members.into_iter().map(|member| member.name).collect()
+    }
+
+    fn has_responded(&self, links: &Links, target: &DialTarget) -> bool {
+        // The phase changes whenever the node checks its own address again.
+        let is_local = target.phase == DialPhase::Local
+            || !target.is_name_stale && target.name.as_ref() == Some(&self.name);
+        is_local || links.is_connected(target)
+    }
+}

@@ -1,0 +1,51 @@
+//! The causes that keep a new node from joining, with their remedies.
+
+use std::fmt;
+
+/// The maximum number of addresses of one kind in the text.
+const MAX_SHOWN: usize = 8;
+
+/// Explains why waiting alone may not end a join. Displays as a suffix for the text of that reason.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::net) struct JoinObstacles {
+    /// The configured addresses at which one side rejects the other.
+    pub(in crate::net) rejecting: Vec<String>,
+    /// The other configured addresses that `must_join` waits for.
+    pub(in crate::net) silent: Vec<String>,
+    /// Whether the node must join, but knows neither another member nor another address.
+    pub(in crate::net) lacks_peers: bool,
+}
+
+impl fmt::Display for JoinObstacles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.rejecting.is_empty() {
+            write!(
+                f,
+                "; the connection to {} was rejected, so check the secret, the cluster name and the certificates, \
+                 and see the log for the error",
+                list(&self.rejecting)
+            )?;
+        }
+        if !self.silent.is_empty() {
+            write!(
+                f,
+                "; `must_join` waits for a response from {}, so start all listed nodes, let UDP pass between them, \
+                 or remove former addresses",
+                list(&self.silent)
+            )?;
+        }
+        if self.lacks_peers {
+            f.write_str(
+                "; `must_join` waits for another node, but none is listed, so add a peer, or omit the option for a \
+                 single node and for the first node of a new cluster",
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn list(addresses: &[String]) -> String {
+    let (shown, others) = addresses.split_at(addresses.len().min(MAX_SHOWN));
+    let shown = shown.join(", ");
+    if others.is_empty() { shown } else { format!("{shown} and {} more", others.len()) }
+}
