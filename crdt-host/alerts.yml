@@ -36,6 +36,12 @@ groups:
         for: 10m
         annotations:
           summary: No host reaches a member. Start it, or retire it.
+      # It compares all nodes of a job, so give each cluster its own job.
+      - alert: ClusterSplit
+        expr: min by (job) (crdt_sync_members_here) < count by (job) (crdt_sync_members_here)
+        for: 10m
+        annotations:
+          summary: Some running nodes do not reach each other. Check the network and their credentials.
       - alert: PeerBehind
         expr: crdt_sync_peer_lag_seconds_max > 30
         for: 2m

@@ -113,6 +113,12 @@ def dead_peer():
     yield ["MemberMissing", "PeerBehind"], calm, tokyo.reaches("crdt_sync_peer_lag_seconds_max", 5)
 
 
+def two_clusters():
+    tokyo, oslo, _ = pair()
+    calm = tokyo.reaches("crdt_sync_members_here", 2) | oslo.reaches("crdt_sync_members_here", 2)
+    yield ["ClusterSplit"], calm, Host("lima").scrape() | calm
+
+
 def paused_peer():
     tokyo, oslo, calm = pair("--idle-timeout", "120")
     oslo.process.send_signal(signal.SIGSTOP)
@@ -174,7 +180,9 @@ def rule_test(alerts, calm, faulty):
         before, after = calm.get(name, 0), faulty.get(name)
         grows = re.search(r"(_total|_bucket|_not_durable|_lag_seconds_max)\{", name)
         later = "stale" if after is None else f"{after:f}+{max(after - before, 0) if grows else 0:f}x{FAULTY}"
-        series.append({"series": name, "values": f"{before:f}+0x{CALM} {later}"})
+        # A gauge of a new host must not count it during the calm minutes.
+        earlier = f"_x{CALM + 1}" if name not in calm and not grows else f"{before:f}+0x{CALM}"
+        series.append({"series": name, "values": f"{earlier} {later}"})
     checks = [{"expr": "ALERTS", "eval_time": f"{CALM}m", "exp_samples": []}]
     for alert in alerts:
         firing = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}}) > bool 0'
@@ -183,10 +191,10 @@ def rule_test(alerts, calm, faulty):
 
 
 with tempfile.TemporaryDirectory() as FOLDER:
-    subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([PROGRAM, "certs", "--dir", FOLDER, "tokyo", "oslo", "lima"], check=True, stdout=subprocess.DEVNULL)
     tests, fired = [], set()
     faults = (stopped_host, full_disk, old_certificate, dead_peer, paused_peer, second_process, fast_clock)
-    for case in (*faults, old_backup, lost_disk, limits, bad_keys):
+    for case in (*faults, old_backup, two_clusters, lost_disk, limits, bad_keys):
         with contextlib.ExitStack() as CLEANUP:
             for result in case():
                 tests.append(rule_test(*result))

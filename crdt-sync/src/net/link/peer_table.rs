@@ -307,6 +307,11 @@ impl PeerTable {
         self.targets.get(&target).is_some_and(|target| target.parent.is_some())
     }
 
+    /// Returns whether this target is one of several addresses of a host name, such as a pod of a headless service.
+    pub(in crate::net) fn is_in_service(&self, target: u64) -> bool {
+        self.is_additional(target) || self.targets_of(target).nth(1).is_some()
+    }
+
     /// Requests one dial attempt from this target's task.
     pub(in crate::net) fn request_dial(&mut self, target: u64) {
         if let Some(target) = self.targets.get_mut(&target) {

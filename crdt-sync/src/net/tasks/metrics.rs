@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::collect_status;
+use super::member_counts::MemberCounts;
 use super::readiness;
 use crate::net::document::node_task::node_task;
 use crate::net::env;
@@ -22,7 +23,7 @@ use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
-use crate::proto::{MemberState, PeerState};
+use crate::proto::PeerState;
 
 /// The maximum number of node names whose totals are kept. Beyond it, a new name evicts another.
 const MAX_NODES: usize = 1_024;
@@ -77,9 +78,10 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
         loop {
             let status = collect_status::status(&hub);
             let readiness = readiness::readiness(&hub);
+            let members = MemberCounts::new(&hub, &status);
             for (facade, counters) in &mut exports {
                 counters.export(facade, &status);
-                export_gauges(facade, &status, &readiness);
+                export_gauges(facade, &status, &readiness, &members);
             }
             if *ended.borrow_and_update() {
                 return;
@@ -174,35 +176,35 @@ fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = Metric<u64>> 
 }
 
 /// Exports the current values.
-fn export_gauges(facade: &Facade, status: &NodeStatus, readiness: &Readiness) {
+fn export_gauges(facade: &Facade, status: &NodeStatus, readiness: &Readiness, members: &MemberCounts) {
     for used in &status.engine.limits {
         let gauge =
             ("crdt_sync_limit_use", "The part of a limit in the configuration that is in use", used.share());
         (facade.set_gauge)(gauge, &[("node", status.name.clone()), ("limit", used.limit.to_owned())]);
     }
     let labels = [("node", status.name.clone())];
-    for gauge in gauge_values(status, readiness) {
+    for gauge in gauge_values(status, readiness, members) {
         (facade.set_gauge)(gauge, &labels);
     }
 }
 
 /// Returns the name, help text and value of each gauge.
 #[rustfmt::skip]
-fn gauge_values(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = Metric<f64>> {
+fn gauge_values(status: &NodeStatus, readiness: &Readiness, members: &MemberCounts) -> impl IntoIterator<Item = Metric<f64>> {
     let engine = &status.engine;
-    // Exclude revoked peers, whose lag would grow forever.
-    let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));
+    // The lag of a former or revoked member would grow forever.
+    let is_expected = |name: &String| members.awaited.contains(name) && !status.revoked.contains(name);
+    let absent = || engine.absent.iter().filter(|peer| is_expected(&peer.name));
     let updates = engine.peers.iter().filter_map(|peer| peer.lag_updates);
     let updates = updates.chain(absent().map(|peer| peer.lag_updates)).max();
     let bytes = engine.peers.iter().filter_map(|peer| peer.lag_bytes);
     let bytes = bytes.chain(absent().filter_map(|peer| peer.lag_bytes)).max();
     let lag =
         engine.peers.iter().filter_map(|peer| peer.lag).chain(absent().filter_map(|peer| peer.lag)).max();
-    let present = status.peers.iter().filter(|peer| peer.state != LinkState::Revoked);
+    let present = status.peers.iter().filter(|peer| peer.state == LinkState::Up || peer.name.as_ref().is_some_and(is_expected));
     let documents = present.filter_map(|peer| peer.lag_documents).max();
     let missing = engine.peers.iter().filter_map(|peer| peer.missing_updates).max();
     let reconciling = engine.peers.iter().filter(|peer| peer.state == PeerState::Reconciling).count();
-    let unreachable = status.members.iter().filter(|member| member.state == MemberState::Missed).count();
     let unstored = engine.durable.map_or(0, |durable| engine.updates.saturating_sub(durable));
     let gauges = [
         ("crdt_sync_updates", "Updates applied", engine.updates as f64),
@@ -224,7 +226,8 @@ fn gauge_values(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator
         ("crdt_sync_connections", "Peers that are linked", status.connections.open as f64),
         ("crdt_sync_guests", "Attached replicas outside the cluster, such as browsers", engine.guests.len() as f64),
         ("crdt_sync_members", "Members of the cluster that the node has heard of, itself included", 1.0 + status.members.len() as f64),
-        ("crdt_sync_members_missed", "Members that others lost and that have not answered since", unreachable as f64),
+        ("crdt_sync_members_here", "Reachable members, this node included", 1.0 + members.here as f64),
+        ("crdt_sync_members_missed", "Unreachable members that the cluster waits for, or that DNS still lists", members.missed as f64),
         ("crdt_sync_peers_reconciling", "Linked peers that need a state transfer", reconciling as f64),
         ("crdt_sync_peer_lag_updates_max", "Updates that the slowest peer lacks", updates.unwrap_or(0) as f64),
         ("crdt_sync_peer_lag_bytes_max", "Bytes of the updates that the slowest peer lacks", bytes.unwrap_or(0) as f64),

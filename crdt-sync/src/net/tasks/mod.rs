@@ -27,6 +27,7 @@
 //! - `collect_status`: builds the status
 //! - `readiness`: runs the health checks
 //! - `monitor`: logs problems, and monitors certificates and the socket
+//! - `member_counts`: the members that the gauges count
 //! - `metrics`: exports the metrics
 
 pub(super) mod accept;
@@ -45,6 +46,8 @@ pub(super) mod handover;
 pub(super) mod handshake;
 pub(super) mod join;
 pub(super) mod keepers;
+#[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
+mod member_counts;
 #[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
 pub(super) mod metrics;
 pub(super) mod monitor;
