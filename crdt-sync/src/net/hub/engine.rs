@@ -26,7 +26,7 @@ use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::OfferScope;
-use crate::proto::{Event, MemberState, Now, PeerError, PeerId, WalkRole};
+use crate::proto::{Event, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
 type EraseType<D> = fn(&mut Machine<D>) -> &mut Machine;
@@ -273,112 +273,16 @@ impl Loaded {
 
     /// Logs an event, and passes it to the parts of the host that depend on it.
     fn record_event(&self, hub: &Hub, event: &Event) {
-        let document = (!self.name.is_empty()).then_some(self.name.as_str());
+        hub.log_event((!self.is_root()).then_some(self.name.as_str()), event);
         match event {
-            // Substreams begin and end all the time, while their link stays. They would flood the log.
-            Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
-                tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
-            }
-            Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
-            Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
-            Event::Member(member) => {
-                if self.is_root() && member.state == MemberState::Retired {
-                    tracing::info!(node = %hub.name, member = member.name, "member retired");
-                }
-                // The dialling tasks read the member list again, because they may have a new member to dial.
-                hub.links_changed();
-            }
-            Event::Evicted { name } => tracing::info!(member = name, "member evicted"),
-            Event::Diverged { peer, ours, theirs } => {
-                tracing::error!(
-                    document,
-                    link = peer.0,
-                    ours,
-                    theirs,
-                    hint = "the node repairs the data; test the memory of both machines, then report a bug",
-                    "replicas diverged: same updates, different state"
-                );
-            }
-            Event::Drift { ahead, .. } => {
-                hub.clock.record_skew(*ahead);
-                tracing::warn!(
-                    document,
-                    ?ahead,
-                    hint = "clock skew; check NTP on all machines",
-                    "timestamp ahead of the local clock"
-                );
-            }
+            // The dialling tasks read the member list again, because they may have a new member to dial.
+            Event::Member(_) => hub.links_changed(),
+            Event::Drift { ahead, .. } => hub.clock.record_skew(*ahead),
             Event::Conflict { update, dot } => self.conflicts.enqueue(*update, *dot),
-            Event::WalkStarted { peer, role } => {
-                tracing::info!(document, link = peer.0, ?role, "state transfer started");
-            }
-            Event::WalkFinished { peer, role, outcome } => {
-                // A state transfer reports no single conflicts, so the receiver searches the document for them.
-                if *role == WalkRole::Receiver {
-                    self.conflicts.request_search();
-                }
-                tracing::info!(document, link = peer.0, ?role, ?outcome, "state transfer finished");
-            }
-            _ => log_event(document, event),
+            // A state transfer reports no single conflicts, so the receiver searches the document for them.
+            Event::WalkFinished { role: WalkRole::Receiver, .. } => self.conflicts.request_search(),
+            _ => {}
         }
-    }
-}
-
-/// Logs a warning about the data of a document. Any other event is only traced.
-fn log_event(document: Option<&str>, event: &Event) {
-    match event {
-        Event::Voided { users, .. } => {
-            tracing::warn!(
-                document,
-                ?users,
-                hint = "a tampered browser client sent different writes under one id; block these users",
-                "a modified page gave two hosts different contents; both were removed"
-            );
-        }
-        Event::MigrationRepaired { .. } => {
-            tracing::warn!(
-                document,
-                hint = "compare the old fields with the migrated ones before you drop them",
-                "migration ran with different data, one copy removed"
-            );
-        }
-        Event::NearLimit { limit, used, allowed } => {
-            tracing::warn!(
-                document,
-                limit,
-                used,
-                allowed,
-                hint = "raise this limit, one node at a time",
-                "80 % of a limit in use"
-            );
-        }
-        Event::TooLarge { peer, name, update, size, allowed } => {
-            tracing::warn!(
-                document,
-                link = peer.0,
-                peer = %name,
-                ?update,
-                size,
-                allowed,
-                hint = "the peer receives no newer updates until you raise its size limits",
-                "data above the limit of a peer"
-            );
-        }
-        // The texts come from peers: `Debug` escapes them.
-        Event::Unreadable { path, reason, entries, .. } => {
-            tracing::warn!(
-                document,
-                ?path,
-                ?reason,
-                entries,
-                hint = "the value is kept and forwarded; upgrade this node, or fix its type",
-                "value not readable by this build"
-            );
-        }
-        Event::HiddenRecords(hidden) => {
-            tracing::warn!(document, %hidden, "records hidden by a new field")
-        }
-        _ => tracing::trace!(document, ?event, "event"),
     }
 }
 

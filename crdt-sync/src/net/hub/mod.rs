@@ -3,6 +3,7 @@
 //! - `catalog`: finds documents by name
 //! - `placement`: applies the placement to the links
 //! - `backlogs`: the documents that each peer lacks
+//! - `log`: logs the events of engines, and the errors of links
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `peers`: connects peers to an engine, and disconnects them
 //! - `link_context`: exposes one link to the replication policy; opens and closes substreams
@@ -16,6 +17,7 @@ mod catalog;
 mod engine;
 mod host_context;
 mod link_context;
+mod log;
 mod peers;
 mod placement;
 mod store_task;
@@ -52,6 +54,7 @@ use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
 use super::status::store_health::{STORE_STALL_TIMEOUT, StoreHealth};
+use super::status::warnings::{Warning, WarningLimits};
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
@@ -85,6 +88,7 @@ pub(super) struct Hub {
     pub(super) store_health: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
+    pub(super) warnings: WarningLimits,
     /// Whether the system has closed the socket, and there is no new one yet.
     pub(super) socket_lost: AtomicBool,
     /// The validity of the current certificate.
@@ -174,6 +178,7 @@ impl Hub {
             store_task: StoreTask::new(net.drain_timeout.saturating_add(STORE_STALL_TIMEOUT)),
             clock: ClockWatch::new(start_time, config.max_drift),
             inbound: Inbound::default(),
+            warnings: WarningLimits::default(),
             socket_lost: AtomicBool::new(false),
             validity: Mutex::default(),
             net,
@@ -221,10 +226,13 @@ impl Hub {
     /// waiting for the lock could be earlier than the engine's last one.
     pub(super) fn now(&self) -> Now {
         let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms() };
-        if let Some(by_ms) = self.clock.detect_step(now) {
+        if let Some(by_ms) = self.clock.detect_step(now)
+            && let Some(count) = self.warnings.admit(Warning::ClockStep, ())
+        {
             tracing::warn!(
                 node = %self.name,
                 by_ms,
+                count,
                 hint = "the system clock jumped, or the machine was suspended; check NTP",
                 "this machine's clock was set"
             );
@@ -317,23 +325,7 @@ impl Hub {
 
     /// Passes a recorded error to the log, the engine and the subscribers.
     fn publish_error(&self, name: &str, address: SocketAddr, error: LinkError) {
-        match &error {
-            LinkError::DuplicateName { .. } => tracing::error!(
-                peer = %name,
-                %address,
-                %error,
-                hint = "the connection with this peer was rejected; see the error",
-                "refused"
-            ),
-            error if error.needs_attention() => tracing::warn!(
-                peer = %name,
-                %address,
-                %error,
-                hint = "the connection with this peer was rejected; see the error",
-                "refused"
-            ),
-            error => tracing::debug!(peer = %name, %address, %error, "not linked"),
-        }
+        self.log_link_error(name, address, &error);
         if matches!(&error, LinkError::DuplicateName { name } if *name == self.name) {
             self.root.input(self, |engine, now| engine.escrow_mut().rejected_as_duplicate(name, now));
         }
@@ -352,14 +344,7 @@ impl Hub {
         (name, address): (String, SocketAddr),
         error: LinkError,
     ) {
-        tracing::warn!(
-            document = %document.name,
-            peer = %name,
-            %address,
-            %error,
-            hint = "this document does not replicate with this peer; other documents do",
-            "document refused"
-        );
+        self.log_document_error(&document.name, &name, address, &error);
         document.rejections.lock().insert(name.clone(), (error.clone(), env::instant()));
         document.notify(Notice::Refused { name, address, error });
     }

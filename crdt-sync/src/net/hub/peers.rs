@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink};
+use crate::net::transport::link_error::Disconnect;
 use crate::proto::machine::Machine;
 use crate::proto::{DeletionMark, Now, PeerId};
 
@@ -56,7 +57,19 @@ impl Loaded {
 
     /// Disconnects a peer from the engine.
     pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
+        self.detach_for(hub, peer, Disconnect::Closed);
+    }
+
+    /// Like [`detach`](Self::detach), with the cause for the log.
+    pub(in crate::net) fn detach_for(&self, hub: &Hub, peer: PeerId, cause: Disconnect) {
         self.sinks().remove(&peer);
-        self.input(hub, |engine, now| engine.disconnected(peer, now));
+        self.input(hub, |engine, now| {
+            if self.is_root()
+                && let Some(name) = engine.greeted_name(peer)
+            {
+                tracing::info!(peer = %name, link = peer.0, cause = cause.name(), "peer down");
+            }
+            engine.disconnected(peer, now);
+        });
     }
 }

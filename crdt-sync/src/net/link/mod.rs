@@ -1,5 +1,6 @@
 //! One connection with its substreams, and the tables of all peers. Nothing here starts a task.
 //!
+//! - `outage`: the failed dials to one address
 //! - `peer_table`: addresses to dial, and former peers
 //! - `overload`: paces dials after slow handshakes
 //! - `substreams`: the named documents on one connection
@@ -7,6 +8,7 @@
 //! - `table`: all connections
 
 pub(super) mod connection;
+pub(super) mod outage;
 pub(super) mod overload;
 pub(super) mod peer_table;
 pub(super) mod substreams;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::outage::Outage;
 use crate::net::env;
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
@@ -61,8 +62,8 @@ pub(in crate::net) struct DialTarget {
     pub(in crate::net) is_name_stale: bool,
     pub(in crate::net) phase: DialPhase,
     pub(in crate::net) failure: Option<Failure>,
-    /// Whether a handshake was rejected since the last link. A later timeout does not disprove that a cluster runs here.
-    pub(in crate::net) has_rejected: bool,
+    /// The failed dials since the last link. Unlike `failure`, it ends with the next link.
+    pub(in crate::net) outage: Option<Outage>,
 }
 
 /// The state of dialling.
@@ -100,7 +101,7 @@ pub(in crate::net) struct Failure {
 }
 
 impl Failure {
-    fn new(error: LinkError) -> Self {
+    pub(in crate::net) fn new(error: LinkError) -> Self {
         Self { error, at: env::instant() }
     }
 }
@@ -119,7 +120,7 @@ impl DialTarget {
             is_name_stale: false,
             phase: DialPhase::Idle,
             failure: None,
-            has_rejected: false,
+            outage: None,
         }
     }
 
@@ -130,7 +131,7 @@ impl DialTarget {
         self.is_name_stale = self.name.is_some() && self.expected.is_none();
         // A joining node must wait for the first dial to the new address.
         self.failure = None;
-        self.has_rejected = false;
+        self.outage = None;
         self.wake.notify_one();
         is_first
     }
@@ -235,7 +236,7 @@ impl PeerTable {
             target.address = another.address;
             target.name = another.name;
             target.is_name_stale = another.is_name_stale;
-            target.has_rejected = another.has_rejected;
+            target.outage = another.outage;
         }
     }
 
@@ -364,20 +365,11 @@ impl PeerTable {
             if *number == target {
                 other.name = Some(name.to_owned());
                 other.is_name_stale = false;
-                other.has_rejected = false;
+                other.outage = None;
             } else if other.name.as_deref() == Some(name) {
                 other.is_name_stale |= is_new && other.expected.is_none();
             }
         }
-    }
-
-    /// Records a failed attempt to dial. Returns the host if the error differs from the previous one.
-    pub(in crate::net) fn dial_failed(&mut self, target: u64, error: LinkError) -> Option<&str> {
-        let target = self.targets.get_mut(&target)?;
-        let is_new_error = target.failure.as_ref().is_none_or(|before| before.error != error);
-        target.has_rejected |= error.is_rejection();
-        target.failure = Some(Failure::new(error));
-        is_new_error.then_some(target.host.as_str())
     }
 
     pub(in crate::net) fn known(&self) -> &BTreeMap<String, PeerHistory> {
@@ -429,7 +421,7 @@ impl PeerTable {
         peer.link_count += 1;
         for target in self.targets.values_mut() {
             if target.is_reached_by(name, canonical(address)) {
-                target.has_rejected = false;
+                target.outage = None;
             }
         }
     }
@@ -471,18 +463,6 @@ mod tests {
         for host in ["::1", "::1:4433", "[::1]", "[::1]:0", "[london]:1", "quic://london:4433"] {
             assert!(!is_address(host), "{host}");
         }
-    }
-
-    #[test]
-    fn a_dial_failure_is_reported_only_when_the_error_changes() {
-        let mut table = PeerTable::default();
-        let target = table.add(DialTarget::new("london:4433".to_owned(), None)).unwrap();
-        let failed = |table: &mut PeerTable, error| table.dial_failed(target, error).map(str::to_owned);
-        assert_eq!(failed(&mut table, LinkError::Timeout).as_deref(), Some("london:4433"));
-        assert_eq!(failed(&mut table, LinkError::Timeout), None);
-        assert!(failed(&mut table, LinkError::Unresolved).is_some());
-        assert!(table.remove("london:4433", None));
-        assert_eq!(failed(&mut table, LinkError::Timeout), None, "nobody asks for it any more");
     }
 
     /// Tests all histories of three lookups, each of which finds some of four addresses.

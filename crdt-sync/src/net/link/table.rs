@@ -8,15 +8,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::connection::Link;
+use super::outage::Outage;
 use super::overload::HandshakeTimes;
 use super::peer_table::{DialPhase, DialTarget, PeerTable};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket;
-
-/// The minimum interval between warnings about failed handshakes from unauthenticated peers.
-const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The connections of a node.
 #[derive(Default)]
@@ -45,8 +43,8 @@ pub(in crate::net) struct Links {
     pub(in crate::net) socket: Arc<socket::Shared>,
     /// The number of links that each pending call requires.
     pub(in crate::net) demands: Vec<usize>,
-    /// The time of the last warning about a failed handshake.
-    last_warning: Option<Instant>,
+    /// When a peer last announced its shutdown.
+    pub(in crate::net) last_shutdown: Option<Instant>,
 }
 
 impl Links {
@@ -59,17 +57,6 @@ impl Links {
         old
     }
 
-    /// Counts a failed incoming handshake. Returns whether to log a warning. Warnings are rate-limited, because
-    /// unauthenticated peers can cause any number of failures.
-    pub(in crate::net) fn incoming_failed(&mut self) -> bool {
-        self.counts.incoming_failed += 1;
-        let should_warn = self.last_warning.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
-        if should_warn {
-            self.last_warning = Some(env::instant());
-        }
-        should_warn
-    }
-
     /// Returns how many links the node should have at least.
     pub(in crate::net) fn demand(&self) -> usize {
         self.demands.iter().copied().max().unwrap_or(0)
@@ -78,6 +65,9 @@ impl Links {
     pub(in crate::net) fn record_failure(&mut self, name: &str, address: SocketAddr, error: LinkError) {
         if error.is_retirement() {
             self.split_from.insert(name.to_owned(), env::instant());
+        }
+        if error == LinkError::Stopped {
+            self.last_shutdown = Some(env::instant());
         }
         let Self { peers, live, counts, .. } = self;
         counts.refused += u64::from(error.needs_attention());
@@ -104,7 +94,7 @@ impl Links {
         if target.phase == DialPhase::Local {
             return false;
         }
-        if target.has_rejected {
+        if target.outage.as_ref().is_some_and(Outage::has_rejected) {
             return true;
         }
         // A peer can also reject the hello. Each attempt is then a link for a moment.

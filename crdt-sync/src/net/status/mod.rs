@@ -1,6 +1,7 @@
 //! The status types that a node reports. Other layers populate them.
 //!
 //! - `clock`: steps of the clock, and timestamps from the future
+//! - `warnings`: the rate limit of log warnings
 //! - `inbound`: frames that wait for a document
 //! - `conflicts`: counts and records of conflicts
 //! - `store_health`: whether the store works
@@ -19,3 +20,4 @@ pub(super) mod readiness;
 pub(super) mod report;
 pub(super) mod store_health;
 pub(super) mod totals;
+pub(super) mod warnings;

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::handshake::{ExpectedPeer, HandshakeError, establish, serve};
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::report::Connections;
+use crate::net::status::warnings::Warning;
 use crate::net::transport::admission::{Admission, FAILURE_COOLDOWN, HandshakePermit};
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
@@ -65,12 +66,20 @@ fn record_failed_handshake(
     address: std::net::SocketAddr,
     HandshakeError { name, error, .. }: HandshakeError,
 ) -> bool {
-    let should_warn = hub.links().incoming_failed();
+    hub.links().counts.incoming_failed += 1;
     match &name {
         Some(name) if error.needs_attention() => hub.report_error(name, address, error),
         Some(name) => tracing::debug!(peer = %name, %address, %error, "not linked"),
-        None if should_warn => tracing::warn!(%address, %error, "incoming handshake failed"),
-        None => tracing::debug!(%address, %error, "incoming handshake failed"),
+        // A member abandons its handshake if it shuts down, or finds another node at a reused address. That is no fault.
+        None => {
+            if error.is_rejection()
+                && let Some(count) = hub.warnings.admit(Warning::HandshakeFailed, address.ip())
+            {
+                tracing::warn!(%address, %error, count, "incoming handshake failed");
+            } else {
+                tracing::debug!(%address, %error, "incoming handshake failed");
+            }
+        }
     }
     name.is_none()
 }

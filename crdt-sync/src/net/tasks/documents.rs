@@ -134,13 +134,7 @@ pub(in crate::net) async fn find_or_load(
     let capacity = Capacity { keeps_all, documents: hub.documents.len(), is_full };
     admit(hub.documents.contains(&key), capacity)?;
     load_any(hub, name, peer_params.is_struct).await.map_err(|error| {
-        tracing::error!(
-            node = %hub.name,
-            document = name,
-            %error,
-            hint = "if the store is corrupt, stop the host and restore a backup",
-            "document not loaded"
-        );
+        hub.log_not_loaded(name, &error);
         CloseReason::Absent
     })
 }
@@ -298,12 +292,7 @@ fn recover(
     }
     let resumes = parked.is_some_and(|parked| engine.resume(parked));
     if !resumes && let Err(error) = inherit(engine, store, (name, is_struct), now) {
-        tracing::warn!(
-            document = name,
-            %error,
-            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
-            "replica id not stored, rights of earlier starts not taken over"
-        );
+        hub.log_id_not_stored(name, &error);
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::status::store_health::Health;
+use crate::net::status::warnings::Warning;
 use crate::proto::digest::Key;
 use crate::proto::duties::drain::is_flushed;
 use crate::proto::duties::effects::{HostEffects, Outcome};
@@ -66,13 +67,7 @@ impl HostEffects for Driver {
     fn report(&mut self, outcome: Outcome<'_, OpenError>) {
         match outcome {
             Outcome::NotLoaded(document, error) if !self.is_stopping() => {
-                tracing::error!(
-                    node = %self.name,
-                    document,
-                    %error,
-                    hint = "if the store is corrupt, stop the host and restore a backup",
-                    "document not loaded"
-                );
+                self.log_not_loaded(document, &error)
             }
             Outcome::Leaving(count, awaited) => {
                 *self.placement.awaited_hosts.lock() = awaited;
@@ -225,12 +220,15 @@ impl HostEffects for Driver {
                 match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
                     // The next incarnation finds the document, and hands it off again.
                     Some(Err(error)) => {
-                        tracing::warn!(
-                            document = loaded.name,
-                            %error,
-                            hint = "check the disk; no data is lost",
-                            "document not removed from the store"
-                        )
+                        if let Some(count) = self.warnings.admit(Warning::DocumentNotRemoved, ()) {
+                            tracing::warn!(
+                                document = loaded.name,
+                                %error,
+                                count,
+                                hint = "check the disk; no data is lost",
+                                "document not removed from the store"
+                            );
+                        }
                     }
                     _ => _ = self.tombstones.removed.fetch_add(1, Ordering::Relaxed),
                 }

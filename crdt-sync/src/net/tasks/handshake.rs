@@ -19,7 +19,7 @@ use crate::net::hub::Hub;
 use crate::net::link::connection::{Link, PROBE_TIMEOUT};
 use crate::net::tls::certs::node_of;
 use crate::net::transport::admission::HandshakePermit;
-use crate::net::transport::link_error::{Close, LinkError};
+use crate::net::transport::link_error::{Close, Disconnect, LinkError};
 use crate::net::transport::socket::canonical;
 use crate::net::transport::trust::chain_of;
 
@@ -149,8 +149,26 @@ pub(in crate::net) struct RegisteredLink {
     pub(in crate::net) link: Arc<Link>,
 }
 
+impl RegisteredLink {
+    fn cause_of_end(&self) -> Disconnect {
+        let has_restarted = self
+            .hub
+            .links()
+            .live
+            .get(&self.link.name)
+            .is_some_and(|live| live.incarnation != self.link.incarnation);
+        match Disconnect::new(self.link.connection.close_reason().as_ref()) {
+            // This node has replaced the dead link of a crashed incarnation.
+            Disconnect::Closed if has_restarted => Disconnect::Lost,
+            Disconnect::Lost if !self.hub.wants_links() => Disconnect::Closed,
+            cause => cause,
+        }
+    }
+}
+
 impl Drop for RegisteredLink {
     fn drop(&mut self) {
+        let cause = self.cause_of_end();
         // If the connection is closed already, this does nothing.
         let reason = if self.hub.is_stopping() { Close::Shutdown } else { Close::Redundant };
         self.link.close(reason, "over");
@@ -161,7 +179,7 @@ impl Drop for RegisteredLink {
             links.live.remove(&self.link.name);
         }
         drop(links);
-        self.hub.root.detach(&self.hub, self.link.peer);
+        self.hub.root.detach_for(&self.hub, self.link.peer, cause);
         self.hub.end_substreams(&self.link);
         self.hub.links_changed();
     }

@@ -12,7 +12,10 @@ use super::readiness;
 use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
+use crate::net::link::outage::PLANNED_RESTART;
+use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
+use crate::net::status::warnings::Warning;
 use crate::net::transport::socket::Rebinder;
 use crate::proto::keepers::review;
 use crate::proto::multidoc::policy;
@@ -94,13 +97,32 @@ impl ProblemLog {
                 continue;
             }
             let (since, logged_at) = self.reasons.entry(reason.name()).or_insert((now, None));
-            let is_reportable = !reason.is_transient() || now - *since >= GRACE_PERIOD;
-            if is_reportable && logged_at.is_none_or(|told| now - told >= RELOG_INTERVAL) {
+            let is_reportable = now - *since >= grace_period(hub, readiness, reason);
+            // A problem that comes and goes is new each time, so it needs the rate limit too.
+            if is_reportable
+                && logged_at.is_none_or(|told| now - told >= RELOG_INTERVAL)
+                && hub.warnings.admit(Warning::NeedsAttention, reason.name()).is_some()
+            {
                 *logged_at = Some(now);
                 tracing::warn!(reason = reason.name(), details = %readiness.describe(reason), "needs attention");
             }
         }
     }
+}
+
+/// Returns how long a problem must persist before it is logged.
+fn grace_period(hub: &Hub, readiness: &Readiness, reason: &Reason) -> Duration {
+    let is_part_of_restart = match reason {
+        _ if !reason.is_transient() => return Duration::ZERO,
+        Reason::Busy | Reason::StoreBlocked { .. } => false,
+        Reason::Joining => readiness.join_obstacles == JoinObstacles::default(),
+        Reason::Stopping | Reason::Behind { .. } | Reason::CatchingUp => true,
+        // These two also last during the transfer of a join.
+        Reason::GuestsWait | Reason::AwaitsKeepers { .. } if !readiness.is_ready() => true,
+        // The peer needs a moment to connect after its restart.
+        _ => hub.links().last_shutdown.is_some_and(|at| at.elapsed() < PLANNED_RESTART + GRACE_PERIOD),
+    };
+    if is_part_of_restart { PLANNED_RESTART + GRACE_PERIOD } else { GRACE_PERIOD }
 }
 
 /// Closes links whose peer certificates have expired. Revocations and CA changes trigger their own recheck.

@@ -1,5 +1,7 @@
 //! Connection errors and QUIC close codes.
 
+use std::mem::{Discriminant, discriminant};
+
 use quinn::VarInt;
 
 use crate::proto::{Fault, PeerError};
@@ -110,6 +112,13 @@ pub enum LinkError {
     },
 }
 
+/// The kind of an error without its details, which can differ in each attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(in crate::net) struct Cause {
+    variant: Discriminant<LinkError>,
+    is_rejection: bool,
+}
+
 impl LinkError {
     /// Returns which side has to change something.
     #[must_use]
@@ -151,6 +160,18 @@ impl LinkError {
         // Only the transport's error text distinguishes a rejected certificate from a missing response.
         self.needs_attention()
             || matches!(self, Self::Handshake { reason } if reason.contains("cryptographic handshake"))
+    }
+
+    /// Returns whether the peer has ended a handshake because it shuts down, or is busy with other handshakes.
+    pub(in crate::net) fn is_postponement(&self) -> bool {
+        match self {
+            Self::Handshake { reason } => !self.is_rejection() && reason.contains(" by peer"),
+            _ => *self == Self::Stopped,
+        }
+    }
+
+    pub(in crate::net) fn cause(&self) -> Cause {
+        Cause { variant: discriminant(self), is_rejection: self.is_rejection() }
     }
 
     pub(in crate::net) fn handshake(reason: &impl ToString) -> Self {
@@ -264,6 +285,36 @@ impl Close {
             return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
         }
         LinkError::from_close(error, local_name)
+    }
+}
+
+/// How a link has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::net) enum Disconnect {
+    /// The peer has announced its shutdown.
+    Shutdown,
+    /// The peer has crashed, or the network has failed.
+    Lost,
+    /// One side has closed the link for another reason, such as a rejection or the shutdown of this node.
+    Closed,
+}
+
+impl Disconnect {
+    /// Classifies the close reason of a connection. A silent one has none.
+    pub(in crate::net) fn new(reason: Option<&quinn::ConnectionError>) -> Self {
+        match reason.map(|reason| (reason, Close::from_peer(reason))) {
+            Some((_, Some(Close::Shutdown))) => Self::Shutdown,
+            Some((_, Some(_)) | (quinn::ConnectionError::LocallyClosed, _)) => Self::Closed,
+            Some(_) | None => Self::Lost,
+        }
+    }
+
+    pub(in crate::net) fn name(self) -> &'static str {
+        match self {
+            Self::Shutdown => "shutdown",
+            Self::Lost => "lost",
+            Self::Closed => "closed",
+        }
     }
 }
 

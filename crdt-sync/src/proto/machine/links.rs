@@ -64,6 +64,12 @@ impl Machine {
             .collect()
     }
 
+    /// Returns the name of a peer whose hello was accepted.
+    #[cfg(feature = "quic")]
+    pub(crate) fn greeted_name(&self, peer: PeerId) -> Option<&str> {
+        self.peers.get(&peer).filter(|peer| peer.is_hello_accepted()).map(|peer| peer.name.as_str())
+    }
+
     pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
         self.interrupt_transfers(peer, now);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::failures::dial_failed;
 use super::pacing;
 use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
@@ -117,7 +118,12 @@ async fn attempt(hub: &Arc<Hub>, target: u64, address: SocketAddr, snapshot: &Di
             if failed.close == Some(Close::SelfDial) {
                 hub.links().peers.record_name(target, &hub.name);
             } else {
-                dial_failed(hub, target, Some(address), failed.name, failed.error);
+                dial_failed(hub, target, &failed.error);
+                if let Some(name) = failed.name
+                    && failed.error.needs_attention()
+                {
+                    hub.report_error(&name, address, failed.error);
+                }
             }
             failed.close
         }
@@ -182,29 +188,5 @@ fn should_dial(hub: &Hub, number: u64, target: &DialTarget) -> bool {
 pub(in crate::net) fn set_phase(hub: &Hub, target: u64, phase: DialPhase) {
     if let Some(target) = hub.links().peers.target_mut(target) {
         target.phase = phase;
-    }
-}
-
-/// Records a failed dial. A repeated error is logged only at debug level.
-pub(in crate::net) fn dial_failed(
-    hub: &Hub,
-    target: u64,
-    address: Option<SocketAddr>,
-    name: Option<String>,
-    error: LinkError,
-) {
-    let mut links = hub.links();
-    links.counts.dials_failed += 1;
-    let host_if_new = links.peers.dial_failed(target, error.clone()).map(str::to_owned);
-    drop(links);
-    let at = address.map(tracing::field::display);
-    match host_if_new {
-        Some(peer) => tracing::warn!(%peer, address = at, %error, "peer unreachable, retrying"),
-        None => tracing::debug!(number = target, %error, "dialling failed again"),
-    }
-    if let (Some(address), Some(name)) = (address, name)
-        && error.needs_attention()
-    {
-        hub.report_error(&name, address, error);
     }
 }

@@ -9,6 +9,7 @@ use tokio::time::sleep_until;
 
 use super::configured;
 use super::configured::dial;
+use super::failures::dial_failed;
 use crate::net::env::{self, jitter};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::DialPhase;
@@ -96,7 +97,7 @@ fn record_unresolved(hub: &Hub, target: u64) {
     if !is_known {
         hub.links().counts.dialled += 1;
         configured::set_phase(hub, target, DialPhase::Backoff);
-        configured::dial_failed(hub, target, None, None, LinkError::Unresolved);
+        dial_failed(hub, target, &LinkError::Unresolved);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Outgoing connections.
 //!
 //! - `pacing`: postpones dials under overload
+//! - `failures`: records and logs failed dials
 //! - `configured`: the configured peers
 //! - `dns`: resolution of host names
 //! - `overlay`: maintenance of the partial mesh under `few_links`
@@ -9,6 +10,7 @@
 
 pub(in crate::net) mod configured;
 pub(in crate::net) mod dns;
+mod failures;
 #[cfg(feature = "mdns")]
 pub(in crate::net) mod lan;
 pub(in crate::net) mod members;

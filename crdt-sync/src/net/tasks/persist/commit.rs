@@ -10,6 +10,7 @@ use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
+use crate::net::status::warnings::Warning;
 use crate::proto::Batch;
 use crate::proto::backoff::Backoff;
 use crate::proto::machine::Machine;
@@ -77,12 +78,7 @@ async fn record_incarnation(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<()
         }))
     };
     if let Some(Err(error)) = hub.store_of(&document.name).with(record).await.transpose()? {
-        tracing::warn!(
-            document = document.name,
-            %error,
-            hint = "bounded counter units from before the restart cannot be spent; repair the disk, and restart",
-            "replica id not stored, rights of earlier starts not taken over"
-        );
+        hub.log_id_not_stored(&document.name, &error);
     }
     Ok(())
 }
@@ -168,7 +164,10 @@ fn publish_health(hub: &Hub, failure: Option<StoreError>) {
     let health = hub.store_health.health();
     match &health {
         Health::StoreFailing { error, .. } => {
-            tracing::error!(%error, "store failing, writes are not durable");
+            // A disk that is nearly full can fail each second commit.
+            if let Some(count) = hub.warnings.admit(Warning::StoreFailing, error.to_string()) {
+                tracing::error!(%error, count, "store failing, writes are not durable");
+            }
         }
         Health::Healthy => tracing::info!("the store works again"),
     }

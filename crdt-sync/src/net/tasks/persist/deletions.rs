@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use super::commit::update_health;
 use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
+use crate::net::status::warnings::Warning;
 use crate::store::{Store, StoreError};
 
 /// Commits all pending deletions. Concurrent calls share a transaction.
@@ -41,8 +42,9 @@ pub(in crate::net) fn remove_predecessor(
 pub(in crate::net) async fn shrink(hub: &Hub) {
     if hub.tombstones.removed.load(Ordering::Relaxed) > 0
         && let Some(Err(error)) = hub.store_handle.with(|store| store.shrink()).await
+        && let Some(count) = hub.warnings.admit(Warning::StoreNotCompacted, ())
     {
-        tracing::warn!(%error, hint = "check the disk; no data is lost", "store not compacted");
+        tracing::warn!(%error, count, hint = "check the disk; no data is lost", "store not compacted");
     }
 }
 
