@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::effects::POLL_INTERVAL;
-use crate::net::env::BoxFuture;
+use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
@@ -56,8 +56,10 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
     if hub.placement.join.lock().has_ended() {
         return None;
     }
+    let has_invalid_certificate = hub.validity().is_some_and(|validity| !validity.contains(env::wall()));
     let links = hub.links();
     Some(Dials {
+        has_invalid_certificate,
         untried: links.untried(),
         links: links.live.len(),
         is_starting: hub.started.elapsed() < hub.net.handshake_timeout,

@@ -24,6 +24,7 @@
 //! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a partition, and stays ready when it finds its cluster |
 //! | N7 | N2 ends for a lost link when each member is linked, retired or departed | the only donor is gone, and the node is never ready |
 //! | N8 | the store keeps the updates of N2 until the join has ended, and a restart treats them as those of a lost link | a node restarts with a part of the data, and is ready |
+//! | N9 | N4 spares a node that has written data while its own certificate is not valid | an expiry or a wrong clock takes a device's own data out of service |
 //!
 //! With `must_join`, the node is also not ready until it is complete, so rule J9 of a host applies to it.
 //!
@@ -79,6 +80,8 @@ pub(crate) struct Dials {
     pub(crate) is_starting: bool,
     /// Whether a configured peer runs, and one side does not accept the other.
     pub(crate) is_rejected: bool,
+    /// Whether the node's own certificate has expired, or is not valid yet.
+    pub(crate) has_invalid_certificate: bool,
 }
 
 /// The configured addresses that have no link, and at which no dial has failed.
@@ -198,7 +201,8 @@ impl Wait {
         let seeks_donor = self.delivered_at.is_none() && now < self.last_behind_at + STRAGGLER_TIMEOUT;
         let peers: Vec<Source<'_>> = engine.sources().collect();
         let has_complete_peer = peers.iter().any(|peer| peer.is_complete);
-        if dials.is_rejected && !has_complete_peer && self.delivered_at.is_none() {
+        let serves_own_data = dials.has_invalid_certificate && !engine.held().is_empty(); // N9
+        if dials.is_rejected && !has_complete_peer && self.delivered_at.is_none() && !serves_own_data {
             return true;
         }
         if seeks_donor && !has_complete_peer && dials.has_untried_members {

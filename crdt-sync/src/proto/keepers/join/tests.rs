@@ -206,6 +206,18 @@ fn a_rejected_node_without_data_is_not_ready() {
 }
 
 #[test]
+fn neither_a_local_write_nor_a_new_peer_ends_the_wait_of_a_rejected_node() {
+    let mut pod = Pod::new();
+    pod.dials = Dials { is_rejected: true, ..Dials::default() };
+    write(&mut pod.node, 1);
+    assert!(!pod.is_ready());
+    pod.sync_with(&mut node(1, 1, false));
+    assert!(!pod.is_ready());
+    pod.sync_with(&mut node(2, 9, true));
+    assert!(pod.is_ready());
+}
+
+#[test]
 fn a_peer_that_joins_itself_does_not_end_the_wait() {
     for is_joining in [true, false] {
         let mut pod = Pod::new();
