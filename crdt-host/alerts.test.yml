@@ -146,7 +146,7 @@ tests:
         exp_alerts:
           - exp_labels: { node: "tokyo" }
             exp_annotations:
-              summary: Two hosts had the same updates and different data. Test their memory, then report a bug.
+              summary: Two hosts had the same updates and different data, or one was reverted to a memory snapshot. Read their logs.
       - { alertname: ReplicasDiverged, eval_time: 90m }
   - interval: 1m
     input_series:

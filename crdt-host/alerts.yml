@@ -55,7 +55,7 @@ groups:
       - alert: ReplicasDiverged
         expr: increase(crdt_sync_divergences_total[1h]) > 0
         annotations:
-          summary: Two hosts had the same updates and different data. Test their memory, then report a bug.
+          summary: Two hosts had the same updates and different data, or one was reverted to a memory snapshot. Read their logs.
       - alert: DuplicateName
         expr: increase(crdt_sync_duplicate_names_total[5m]) > 0
         annotations:

@@ -145,7 +145,7 @@ fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = Metric<u64>> 
         ("crdt_sync_walks_received_total", "State transfers received in full", sums.walks_in_complete),
         ("crdt_sync_walks_given_total", "State transfers begun as the sender", sums.walks_out),
         ("crdt_sync_walk_overflows_total", "State transfers that started again because a bound was exceeded", sums.walk_overflows),
-        ("crdt_sync_divergences_total", "Nodes with the same updates and different states, which is a fault", sums.diverged),
+        ("crdt_sync_divergences_total", "Nodes with the same updates and different states, and reused replica ids; both are faults", sums.diverged),
         ("crdt_sync_drifts_total", "Writes with a time from the future", sums.drifts),
         ("crdt_sync_conflicts_total", "Writes of peers that contradict others", sums.conflicts),
         ("crdt_sync_unreadable_received_total", "Entries of peers that this build cannot read", sums.unreadable),
