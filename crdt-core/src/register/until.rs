@@ -76,10 +76,16 @@ impl<V> RankedRegister<Until<V>> {
 }
 
 impl<V: Clone> RankedRegisterEditor<'_, Until<V>> {
+    /// Returns a copy of the value, unless it has expired at `now_ms`. It includes the changes of this update.
+    #[must_use]
+    pub fn at(&self, now_ms: u64) -> Option<V> {
+        self.get().filter(|until| until.at(now_ms).is_some()).map(|until| until.value)
+    }
+
     /// Returns whether the register is empty or has expired at `now_ms`, including the changes of this update.
     #[must_use]
     #[doc(alias = "is_expired")]
     pub fn has_ended(&self, now_ms: u64) -> bool {
-        self.get().is_none_or(|value| value.at(now_ms).is_none())
+        self.at(now_ms).is_none()
     }
 }

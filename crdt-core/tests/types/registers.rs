@@ -1,7 +1,7 @@
 //! Registers.
 
 use crdt_core::{
-    Doc, Max, Min, MvRegister, OrMap, RankedRegister, RankedRegisterEditor, Resolve, ResolvedRegister,
+    Doc, Max, Min, MvRegister, OrMap, RankedRegister, RankedRegisterEditor, Resolve, ResolvedRegister, Until,
 };
 
 use super::{concurrently, replica};
@@ -166,4 +166,20 @@ fn removing_a_maximum_keeps_unseen_values() {
         read,
     );
     assert_eq!(left, Some(8));
+}
+
+#[test]
+fn an_editor_reads_an_expiring_value_until_its_deadline() {
+    let mut me = replica(1);
+    let mut offer = Doc::<RankedRegister<Until<u8>>>::default();
+    let _ = offer.update(&mut me, |offer| {
+        assert_eq!(offer.at(0), None);
+        offer.set(Until::new(10, 1));
+    });
+    let _ = offer.update(&mut me, |offer| {
+        assert_eq!((offer.at(9), offer.at(10)), (Some(1), None));
+        assert_eq!((offer.has_ended(9), offer.has_ended(10)), (false, true));
+        offer.set(Until::new(20, 2));
+        assert_eq!((offer.at(10), offer.at(20)), (Some(2), None));
+    });
 }
