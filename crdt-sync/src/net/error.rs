@@ -274,6 +274,42 @@ pub enum TryError<E> {
     Node(#[from] NodeError),
 }
 
+impl<E: From<NodeError>> TryError<E> {
+    /// Returns the closure's error, or the node's error converted to that type.
+    ///
+    /// `anyhow::Error` and `Box<dyn Error>` do not implement `Error`, so `?` cannot convert a `TryError` that contains
+    /// one. Call this method first. A downcast to [`NodeError`] still identifies an error of the node.
+    ///
+    /// ```
+    /// use crdt_core::PnCounter;
+    /// use crdt_sync::{Node, TryError};
+    /// use std::error::Error;
+    ///
+    /// fn sell(node: &Node<PnCounter>) -> Result<(), Box<dyn Error>> {
+    ///     let sale = node.try_update(|stock| -> Result<(), Box<dyn Error>> {
+    ///         stock.sub(1);
+    ///         if stock.value() < 0 { Err("sold out".into()) } else { Ok(()) }
+    ///     });
+    ///     sale.map_err(TryError::flatten)?;
+    ///     Ok(())
+    /// }
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn Error>> {
+    /// # let identity = crdt_sync::certs::Ca::generate("shop")?.issue("tokyo")?;
+    /// # let node = Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
+    /// assert_eq!(sell(&node).unwrap_err().to_string(), "sold out");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("anyhow", "into_inner"))]
+    pub fn flatten(self) -> E {
+        match self {
+            Self::Closure(error) => error,
+            Self::Node(error) => error.into(),
+        }
+    }
+}
+
 impl<E> From<TryUpdateError<E>> for TryError<E> {
     fn from(error: TryUpdateError<E>) -> Self {
         match error {

@@ -312,6 +312,15 @@ async fn methods_that_do_not_wait_work_on_any_thread() {
 }
 
 #[test]
+fn a_flattened_error_keeps_its_type() {
+    let insufficient = InsufficientRights { asked: 6, held: 5 };
+    let of_closure = TryError::<Box<dyn Error>>::Closure(insufficient.into());
+    assert_eq!(of_closure.flatten().downcast_ref(), Some(&insufficient));
+    let of_node = TryError::<Box<dyn Error + Send + Sync>>::Node(NodeError::Stopped);
+    assert_eq!(of_node.flatten().downcast_ref(), Some(&NodeError::Stopped));
+}
+
+#[test]
 fn wrapping_errors_expose_their_source() {
     let refused = InsufficientRights { asked: 6, held: 5 };
     let error = TryError::Closure(refused);
