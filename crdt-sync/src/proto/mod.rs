@@ -143,7 +143,7 @@ pub use persist::{Batch, Record, Snapshot, Stored};
 pub use placement::{Placement, PlacementError};
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};
 pub use time::Now;
-pub use token::{Token, Written};
+pub use token::{ParseTokenError, Token, Written};
 pub use tombstones::DeletionMark;
 
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! Session tokens, which give read-your-writes across nodes, and the result of a write.
 
+mod text;
+
 use std::sync::Arc;
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use text::ParseTokenError;
 
 /// A session token: the ids of all updates that a node had applied, including the write that returned the token.
 ///
@@ -12,10 +16,20 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// token to a reader that must see at least as much, for example with a redirect to another data centre.
 /// Without a token, that reader can still have an earlier state.
 ///
+/// `to_string` and `parse` convert a token to and from a text that needs no escaping in a cookie, a header or a URL.
+/// All later versions will parse that text. It has about 30 bytes for each replica id that has ever written, so put a
+/// [short token](Written::short_token) in a cookie. The text is not signed, so a client can forge a token. That can only
+/// make a wait for the token time out, or end early.
+///
 /// ```
 /// use crdt_sync::proto::Token;
 ///
 /// assert!(Token::default().updates().is_empty());
+///
+/// let token: Token = "v1.ASNFZ4mrze8BI0VniavN7w.1-17".parse()?;
+/// assert_eq!(token.updates().len(), 17);
+/// assert_eq!(token.to_string(), "v1.ASNFZ4mrze8BI0VniavN7w.1-17");
+/// # Ok::<(), crdt_sync::proto::ParseTokenError>(())
 /// ```
 #[doc(alias = "causality token")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,8 +79,8 @@ pub struct Written<R> {
 impl<R> Written<R> {
     /// Returns a token for the writes of this node alone, up to this one, or `None` if the closure changed nothing.
     ///
-    /// The full [`token`](Self::token) names each incarnation of each node that ever wrote. This one takes under 100
-    /// bytes as JSON, so it fits a cookie. A node that covers it shows the write. By causal consistency, that node also
+    /// The full [`token`](Self::token) names each incarnation of each node that ever wrote. The text of this one has at
+    /// most 48 bytes, so it fits a cookie. A node that covers it shows the write. By causal consistency, that node also
     /// shows all updates that the writer had seen, unless the cluster has nodes up to version 0.1.5.
     ///
     /// ```

@@ -30,6 +30,7 @@ mod retire;
 mod rights;
 mod saving;
 mod stability;
+mod token_text;
 mod transfer_lifecycle;
 mod transfers;
 mod trees;
