@@ -82,6 +82,8 @@ pub struct GCounterEditor<'a> {
 
 impl GCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
+    ///
+    /// This counter cannot be decremented. A [`PnCounter`](crate::PnCounter) also has `sub` and `add_signed`.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
         // The delta carries the new total of the run, not `amount`, so it includes earlier additions whose

@@ -83,6 +83,9 @@ pub struct PnCounterEditor<'a> {
 
 impl PnCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
+    ///
+    /// To decrement, call [`sub`](Self::sub). For an `i64`, call [`add_signed`](Self::add_signed), because a conversion to
+    /// `u64` fails or wraps for a negative amount.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
         self.runs.increment(amount);

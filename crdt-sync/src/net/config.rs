@@ -80,6 +80,9 @@ pub struct NetConfig {
     /// Whether application tasks use tokio's `block_in_place` for long waits on a document's lock, so that other tasks
     /// move to another thread. The node's own tasks always do. Leave it off if you call the node inside a `LocalSet`,
     /// where `block_in_place` panics. It has no effect on a single-threaded runtime. Default `false`.
+    ///
+    /// With this option, stop your own tasks before the runtime ends, for example with `JoinSet::shutdown`. Otherwise a
+    /// task that waited for the lock can continue after the runtime's timers have stopped, and panic.
     pub block_in_place: bool,
 
     /// How long a host retains the tombstone of a [deleted](crate::Host::delete) document, at least 1 s. Retention is

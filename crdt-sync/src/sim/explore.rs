@@ -25,6 +25,9 @@ use super::shrink::shrink;
 /// random values from its generator, with the methods of [`rand::RngExt`]. The same seed then gives the same
 /// run.
 ///
+/// The simulator commits the changes of `write` even if it returns an error, like `Node::update` and unlike
+/// `Node::try_update`. So check each condition before the first change, for example the stock before a `sub`.
+///
 /// # Errors
 ///
 /// If an invariant fails, the cluster does not converge, two replicas diverge, or a node rejects an honest peer. The

@@ -89,7 +89,7 @@ impl<T: Replicated> Node<T> {
     /// If the update cannot be encoded or is larger than [`max_update_bytes`](crate::Config::max_update_bytes). If
     /// the node is frozen, retired or shut down, or its runtime is gone. If the call comes from within the node's own
     /// `update` or `read`. Nothing was written.
-    // The compiler suggests `update` to users who call one of these methods on a node.
+    // The aliases serve the search of rustdoc. The compiler does not suggest them in other crates.
     #[doc(alias("transact", "write", "add", "clear", "entry", "insert", "push", "remove", "set"))]
     pub fn update<R>(&self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<Written<R>, NodeError> {
         self.write(|engine, now| engine.update(now, None, edit))?.map_err(NodeError::Update)
@@ -122,7 +122,8 @@ impl<T: Replicated> Node<T> {
     /// peers. Retry when the document has [changed](Subscription::changed).
     ///
     /// # Errors
-    /// The closure's error, or the node's as in [`update`](Node::update). Nothing was written.
+    /// The closure's error, or the node's as in [`update`](Node::update). Nothing was written. If the closure returns
+    /// `anyhow::Error` or `Box<dyn Error>`, call [`TryError::flatten`] before `?`.
     pub fn try_update<R, E>(
         &self,
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
@@ -132,6 +133,9 @@ impl<T: Replicated> Node<T> {
 
     /// Reads the document. Keep the closure short, because writes wait for it, including those of peers. A task that
     /// waits in `update` blocks its worker thread, unless you set [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
+    ///
+    /// To serialise the value, for example as JSON, pass `&**doc` or a field, because the [`Doc`] itself serialises as the
+    /// bytes of its whole state, which can include removed keys.
     ///
     /// The node stays locked while the closure runs. If the closure calls another node of the same process,
     /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
@@ -286,6 +290,9 @@ impl<T: Replicated> Node<T> {
     }
 
     /// Waits until this node shows all updates of the token.
+    ///
+    /// If a write was lost with its node, no node ever covers its token, and every call with that token takes the whole
+    /// `limit`. A forged token has the same effect. So drop a token after a timeout, for example by deleting its cookie.
     ///
     /// # Errors
     /// [`WaitError::Timeout`] after the limit, with the number of missing updates.
@@ -477,8 +484,8 @@ impl<T: Replicated> Node<T> {
     /// again.
     ///
     /// If a node without a store returns `true`, the others garbage-collect removed keys without waiting for it. After
-    /// a crash, or if it has yet to take over a retired member's rights, they wait until it rejoins or is
-    /// [retired](Node::retire).
+    /// a crash, or if it has yet to take over a retired member's rights, they wait until it rejoins, is
+    /// [evicted](crate::Builder::evict_after) or is [retired](Node::retire).
     ///
     /// From now on writes are rejected, but reads still work. The store is closed, unless its disk hangs. The port is
     /// released when the last handle is dropped and QUIC has stopped waiting for unresponsive peers, after about three
