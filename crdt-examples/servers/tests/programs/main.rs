@@ -4,4 +4,6 @@ mod cli;
 mod metrics;
 mod node;
 mod released;
+#[cfg(unix)]
+mod shop;
 mod units;

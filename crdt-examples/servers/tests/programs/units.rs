@@ -4,3 +4,5 @@
 
 #[path = "../../src/node/main.rs"]
 mod node;
+#[path = "../../src/shop/main.rs"]
+mod shop;

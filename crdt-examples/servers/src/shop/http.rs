@@ -1,0 +1,189 @@
+//! The routes, with read-your-writes through a cookie.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Path, Request, State};
+use axum::http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post, put};
+use axum::{Json, Router};
+use crdt_core::Until;
+use crdt_sync::{Node, NodeError, Token, TryError, Written};
+use metrics_exporter_prometheus::PrometheusHandle;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::document::{Shop, ShopEditor};
+use super::now_ms;
+
+const MAX_BODY_BYTES: usize = 1024;
+/// How long a request waits for the last write of its client.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
+const DELETE_COOKIE: HeaderValue = HeaderValue::from_static("shop_token=; Path=/; Max-Age=0");
+
+#[derive(Clone)]
+pub(super) struct App {
+    pub(super) node: Node<Shop>,
+    /// Unlike the node's readiness, this stays true while the load balancer reacts to a shutdown.
+    pub(super) has_joined: Arc<AtomicBool>,
+    pub(super) banner: watch::Receiver<Option<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Item {
+    cents: u32,
+    #[serde(default)]
+    featured: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Sale {
+    coupon: Option<String>,
+}
+
+/// The error of a rule or of the node. Nothing was written.
+struct Failure(anyhow::Error);
+
+type Reply = Result<Response, Failure>;
+
+pub(super) fn router(app: App, metrics: PrometheusHandle) -> Router {
+    Router::new()
+        .route("/shop", get(show))
+        .route("/banner", put(set_banner).get(follow_banner))
+        .route("/items/{item}", put(set_item).delete(remove_item))
+        .route("/items/{item}/stock", post(restock))
+        .route("/items/{item}/sales", post(sell))
+        .route("/coupons/{code}", put(set_coupon))
+        .route_layer(from_fn_with_state(app.clone(), read_your_writes))
+        // These routes also respond while the node joins.
+        .route("/ready", get(ready))
+        .route("/live", get(live))
+        .route("/metrics", get(async move || metrics.render()))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .with_state(app)
+}
+
+async fn show(State(app): State<App>) -> Reply {
+    // `&**shop` is the value. The document itself would serialise as the bytes of its state.
+    let json = app.node.read(|shop| serde_json::to_string(&**shop))??;
+    Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
+}
+
+async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
+    write(&app.node, |shop| {
+        shop.banner.set(text);
+        Ok(())
+    })
+}
+
+/// Sends the banner and its changes as server-sent events. The stream ends when the sender is dropped.
+async fn follow_banner(State(mut app): State<App>) -> impl IntoResponse {
+    app.banner.mark_changed();
+    let events = futures_util::stream::unfold(app.banner, async |mut banner| {
+        banner.changed().await.ok()?;
+        let event = Event::default().json_data(&*banner.borrow_and_update());
+        Some((event, banner))
+    });
+    Sse::new(events).keep_alive(KeepAlive::default())
+}
+
+async fn set_item(State(app): State<App>, Path(name): Path<String>, Json(item): Json<Item>) -> Reply {
+    write(&app.node, |shop| shop.set_item(name, item.cents, item.featured))
+}
+
+async fn remove_item(State(app): State<App>, Path(item): Path<String>) -> Reply {
+    write(&app.node, |shop| Ok(shop.remove_item(&item)))
+}
+
+async fn restock(State(app): State<App>, Path(item): Path<String>, Json(change): Json<i32>) -> Reply {
+    write(&app.node, |shop| shop.restock(&item, change))
+}
+
+async fn sell(State(app): State<App>, Path(item): Path<String>, Json(sale): Json<Sale>) -> Reply {
+    write(&app.node, |shop| shop.sell(&item, sale.coupon.as_deref(), now_ms()))
+}
+
+async fn set_coupon(
+    State(app): State<App>,
+    Path(code): Path<String>,
+    Json(cents): Json<Until<u32>>,
+) -> Reply {
+    write(&app.node, |shop| shop.set_coupon(&code, cents))
+}
+
+async fn ready(State(app): State<App>) -> (StatusCode, String) {
+    let readiness = app.node.readiness();
+    probe(readiness.is_ready() && app.has_joined.load(Ordering::Relaxed), readiness.to_string())
+}
+
+async fn live(State(app): State<App>) -> (StatusCode, String) {
+    let readiness = app.node.readiness();
+    probe(!readiness.needs_restart(), readiness.to_string())
+}
+
+fn probe(passes: bool, text: String) -> (StatusCode, String) {
+    (if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+}
+
+/// Applies all changes of `edit`, or none if it fails. The response does not wait for the store or a peer, so a crash
+/// can lose the last writes. For a write that must survive, await `Node::durable` or `Node::replicated` here.
+fn write<R: Serialize>(node: &Node<Shop>, edit: impl FnOnce(ShopEditor<'_>) -> anyhow::Result<R>) -> Reply {
+    let written = node.try_update(edit).map_err(TryError::flatten)?;
+    let header = cookie(&written).map(|cookie| [(SET_COOKIE, cookie)]);
+    Ok((header, Json(written.value)).into_response())
+}
+
+/// Returns a cookie of constant size, which replaces the client's previous one. That is enough, because this node has
+/// waited for the previous write, and all nodes apply writes in causal order.
+pub(super) fn cookie<R>(written: &Written<R>) -> Option<String> {
+    written.short_token().map(|token| format!("shop_token={token}; Path=/; HttpOnly; SameSite=Lax"))
+}
+
+/// Delays a request until this node has the client's last write. After a timeout, it serves the local data.
+async fn read_your_writes(State(app): State<App>, request: Request, next: Next) -> Response {
+    if !app.has_joined.load(Ordering::Relaxed) {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the node is joining; see /ready").into_response();
+    }
+    let keeps_cookie = match token_text(request.headers()).map(str::parse::<Token>) {
+        Some(Ok(token)) if token.updates().runs() == 1 => {
+            app.node.wait_for(&token, TOKEN_TIMEOUT).await.is_ok()
+        }
+        Some(_) => false,
+        None => true,
+    };
+    let mut response = next.run(request).await;
+    if !keeps_cookie {
+        // If the write was lost with its node, the cookie would delay every later request.
+        response.headers_mut().entry(SET_COOKIE).or_insert(DELETE_COOKIE);
+    }
+    response
+}
+
+fn token_text(headers: &HeaderMap) -> Option<&str> {
+    // The cookies of other applications need not be UTF-8.
+    let mut cookies =
+        headers.get_all(COOKIE).iter().flat_map(|list| list.as_bytes().split(|byte| *byte == b';'));
+    str::from_utf8(cookies.find_map(|cookie| cookie.trim_ascii().strip_prefix(b"shop_token="))?).ok()
+}
+
+impl<E: Into<anyhow::Error>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let is_unavailable = self.0.is::<NodeError>();
+        let status =
+            if is_unavailable { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::UNPROCESSABLE_ENTITY };
+        (status, self.0.to_string()).into_response()
+    }
+}

@@ -1,0 +1,67 @@
+//! Cases that need many pods or an exact order of events, in virtual time.
+
+use std::time::Duration;
+
+use crdt_core::Until;
+use crdt_sync::sim::{Cluster, SimConfig};
+use crdt_sync::{NodeError, Token, TryError};
+use serde_json::json;
+
+use super::document::Shop;
+use super::http::cookie;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[test]
+fn the_cookie_stays_small_after_1000_crashed_pods() {
+    let mut config = SimConfig::quic(2);
+    config.disk = Some((Duration::ZERO, Duration::from_millis(1)));
+    let mut pods = Cluster::<Shop>::new(config, 1).unwrap();
+    // A handshake after each restart would only slow the test down.
+    pods.partition(&[&[0], &[1]]);
+    for _ in 0..1_000 {
+        pods.write(0, |shop| shop.banner.set("old".to_owned())).unwrap();
+        pods.run_for(Duration::from_secs(2));
+        pods.crash(0);
+        pods.restart(0).unwrap();
+    }
+    let written = pods.write(0, |shop| shop.banner.set("new".to_owned())).unwrap();
+    assert!(written.token.updates().replicas() > 1_000, "each crash uses up an id");
+    let cookie = cookie(&written).unwrap();
+    assert!(cookie.len() < 100, "{cookie}");
+
+    let token: Token = cookie.split(['=', ';']).nth(1).unwrap().parse().unwrap();
+    assert!(!pods.engine(1).unwrap().covers(&token));
+    pods.heal();
+    pods.converge(MINUTE).unwrap();
+    assert!(pods.engine(1).unwrap().covers(&token));
+}
+
+#[test]
+fn a_renewed_coupon_survives_sweeps_on_all_pods() {
+    let mut pods = Cluster::<Shop>::new(SimConfig::quic(3), 1).unwrap();
+    for code in ["expired", "renewed"] {
+        pods.write(0, |shop| shop.set_coupon(code, Until::new(10, 5)).unwrap()).unwrap();
+    }
+    pods.converge(MINUTE).unwrap();
+
+    // Each pod has collected both codes. Only the first pod knows of the renewal when it removes them.
+    pods.write(0, |shop| shop.set_coupon("renewed", Until::new(30, 5)).unwrap()).unwrap();
+    for pod in 0..3 {
+        for code in ["expired", "renewed"] {
+            pods.write(pod, |shop| shop.remove_if_expired(code, 20)).unwrap();
+        }
+    }
+    pods.converge(MINUTE).unwrap();
+    for (_, pod) in pods.engines() {
+        let shop = serde_json::to_value(&**pod.doc()).unwrap();
+        assert_eq!(shop["coupons"], json!({ "renewed": { "deadline_ms": 30, "value": 5 } }));
+    }
+}
+
+/// The status code of a failed request depends on this.
+#[test]
+fn anyhow_tells_an_error_of_the_node_from_that_of_a_rule() {
+    assert!(TryError::<anyhow::Error>::Node(NodeError::Stopped).flatten().is::<NodeError>());
+    assert!(!TryError::Closure(anyhow::anyhow!("sold out")).flatten().is::<NodeError>());
+}

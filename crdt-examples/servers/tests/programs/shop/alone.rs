@@ -1,0 +1,150 @@
+//! One process: its settings, rules, cookie and shutdown.
+
+use std::io::{BufRead, BufReader};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::pod::{ANY_PORT, Pod, SECRET, until};
+
+fn start(variables: &[(&str, &str)]) -> Pod {
+    let pod = Pod::try_start(&[&[("SHOP_HTTP", ANY_PORT)], variables].concat()).expect("the pod starts");
+    pod.wait_ready();
+    pod
+}
+
+#[test]
+fn the_service_starts_on_loopback_without_settings() {
+    let pod = match Pod::try_start(&[]) {
+        Ok(pod) => pod,
+        Err(output) => {
+            // Another program has the default port.
+            assert!(output.contains("cannot listen on 127.0.0.1:8080; set SHOP_HTTP"), "{output}");
+            start(&[])
+        }
+    };
+    assert!(pod.http.starts_with("127.0.0.1:") && pod.udp.starts_with("127.0.0.1:"));
+    pod.wait_ready();
+    pod.send("PUT /banner", b"", r#""open""#).json();
+    assert_eq!(pod.get("/shop").json()["banner"], "open");
+    assert!(pod.stop().contains("lost without one"));
+}
+
+#[test]
+fn a_bad_or_partial_setting_is_an_error_that_names_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("missing/shop.redb");
+    let store = ("SHOP_STORE", store.to_str().unwrap());
+    let peers = ("SHOP_PEERS", "127.0.0.1");
+    let name = ("SHOP_NAME", "a");
+    let secret = ("SHOP_SECRET", SECRET);
+    let cases: [(&[_], _); 11] = [
+        (&[peers], "set SHOP_SECRET too"),
+        (&[peers, secret], "set SHOP_NAME too"),
+        (&[peers, secret, name], "set SHOP_STORE too"),
+        (&[secret], "set SHOP_PEERS too"),
+        (&[("SHOP_FIRST_START", "1")], "set SHOP_PEERS too"),
+        (&[peers, secret, name, store, ("SHOP_FIRST_START", "true")], "date +%s"),
+        (&[peers, name, store, ("SHOP_SECRET", "hunter2")], "invalid SHOP_NAME or SHOP_SECRET"),
+        (&[store], "cannot open SHOP_STORE"),
+        (&[("SHOP_PEER", "a:1")], "unknown variable SHOP_PEER"),
+        (&[("SHOP_STORE", "")], "SHOP_STORE is empty"),
+        (&[("SHOP_STOP_NOTICE", "5s")], "invalid SHOP_STOP_NOTICE"),
+    ];
+    for (variables, cause) in cases {
+        let output = Pod::try_start(&[&[("SHOP_HTTP", ANY_PORT)], variables].concat()).err().expect(cause);
+        assert!(output.contains(cause) && !output.contains("hunter2"), "{output}");
+    }
+}
+
+#[test]
+fn a_rejected_request_changes_nothing() {
+    let pod = start(&[]);
+    pod.send("PUT /items/pen", b"", r#"{"cents":100}"#).json();
+    pod.send("PUT /items/ink", b"", r#"{"cents":100}"#).json();
+    pod.send("POST /items/pen/stock", b"", "1").json();
+    pod.send("PUT /coupons/old", b"", r#"{"deadline_ms":1,"value":5}"#).json();
+    let before = pod.get("/shop").json();
+    let long = "x".repeat(65);
+    let cases = [
+        ("POST /items/ink/sales", "{}", 422, "sold out"),
+        ("POST /items/cap/sales", "{}", 422, "no such item"),
+        ("POST /items/cap/stock", "1", 422, "no such item"),
+        ("POST /items/pen/sales", r#"{"coupon":"old"}"#, 422, "expired coupon"),
+        (&format!("PUT /items/{long}"), r#"{"cents":1}"#, 422, "at most 64 bytes"),
+        (&format!("PUT /coupons/{long}"), r#"{"deadline_ms":1,"value":5}"#, 422, "at most 64 bytes"),
+        ("PUT /banner", &json!("x".repeat(1024)).to_string(), 413, "length limit"),
+    ];
+    for (request, body, status, cause) in cases {
+        let reply = pod.send(request, b"", body);
+        assert!(reply.status == status && reply.body.contains(cause), "{request}: {reply:?}");
+    }
+    assert_eq!(pod.get("/shop").json(), before);
+}
+
+#[test]
+fn a_full_shop_accepts_changes_but_no_new_keys() {
+    let pod = start(&[]);
+    for (route, body) in
+        [("items", r#"{"cents":1}"#), ("coupons", r#"{"deadline_ms":9000000000000,"value":5}"#)]
+    {
+        let put = |key: u32| pod.send(&format!("PUT /{route}/{key}"), b"", body).status;
+        assert!((0..1_000).all(|key| put(key) == 200));
+        assert_eq!((put(1_000), put(0)), (422, 200));
+    }
+}
+
+#[test]
+fn a_bad_cookie_is_deleted_and_a_good_one_is_kept() {
+    let pod = start(&[]);
+    let bad: [&[u8]; 4] = [b"shop_token=", b"shop_token=v2.x", b"shop_token=v1", b"a=\xff; shop_token=v1.%"];
+    for cookies in bad {
+        let reply = pod.send("GET /shop", cookies, "");
+        assert!(reply.status == 200 && reply.deletes_cookie(), "{reply:?}");
+    }
+    assert_eq!(pod.send("GET /shop", b"shop_token=\xff", "").status, 200);
+    let good = pod.send("PUT /banner", b"shop_token=bad", r#""open""#).cookie.unwrap();
+    assert!(good.starts_with("shop_token=v1."), "{good}");
+    assert_eq!(pod.send("GET /shop", good.as_bytes(), "").cookie, None);
+}
+
+#[test]
+fn the_cookie_of_a_lost_write_delays_one_request() {
+    let lost = start(&[]).send("PUT /banner", b"", r#""lost""#).cookie.unwrap();
+    let pod = start(&[]);
+    let started = Instant::now();
+    let reply = pod.send("GET /shop", format!("theme=dark; {lost}").as_bytes(), "");
+    assert!(started.elapsed() >= Duration::from_secs(2), "the pod waits for the write");
+    assert!(reply.status == 200 && reply.deletes_cookie(), "{reply:?}");
+}
+
+#[test]
+fn an_event_stream_follows_the_banner_and_ends_with_the_service() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("shop.redb");
+    let store = [("SHOP_STORE", store.to_str().unwrap())];
+    let pod = start(&store);
+    let lines = BufReader::new(pod.open("GET /banner", b"", "")).lines();
+    let mut events = lines.map(Result::unwrap).filter(|line| line.starts_with("data"));
+    assert_eq!(events.next().unwrap(), "data: null");
+    pod.send("PUT /items/pen", b"", r#"{"cents":100}"#).json();
+    pod.send("PUT /banner", b"", r#""two\r\nlines""#).json();
+    assert_eq!(events.next().unwrap(), r#"data: "two\r\nlines""#);
+
+    pod.expect_log("serving");
+    pod.terminate();
+    // A blocked drain would log its timeout first.
+    assert_eq!(pod.expect_log("shop_service: "), "stopped, all data was delivered");
+    assert_eq!(events.next(), None);
+    drop(pod);
+    assert_eq!(start(&store).get("/shop").json()["banner"], "two\r\nlines");
+}
+
+#[test]
+fn a_stopping_pod_is_not_ready_but_still_serves() {
+    let pod = start(&[("SHOP_STOP_NOTICE", "600")]);
+    pod.terminate();
+    until("the pod is not ready", || pod.get("/ready").status == 503);
+    assert_eq!(pod.get("/live").status, 200);
+    assert_eq!(pod.send("PUT /banner", b"", r#""closing""#).status, 200);
+}

@@ -1,0 +1,164 @@
+//! Several processes: joins, a crash and a rolling deployment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::UdpSocket;
+use std::path::Path;
+use std::time::SystemTime;
+
+use serde_json::{Value, json};
+
+use super::pod::{ANY_PORT, Pod, SECRET, until};
+
+/// A client with a cookie. It predicts the shop from its own requests, without any CRDT.
+#[derive(Default)]
+struct Client {
+    cookie: String,
+    rounds: u32,
+    prices: BTreeMap<String, u32>,
+    featured: BTreeSet<String>,
+    stock: BTreeMap<String, i32>,
+    revenue: u32,
+}
+
+impl Client {
+    /// Writes each type, and sends each request to the next pod.
+    fn trade(&mut self, pods: &[Pod]) {
+        self.rounds += 1;
+        let mut pods = pods.iter().cycle().skip(self.rounds as usize);
+        let mut write =
+            |client: &mut Self, request: &str, body| client.write(pods.next().unwrap(), request, body);
+        let item = format!("item{}", self.rounds % 3);
+        let cents = 100 * self.rounds;
+        let is_featured = self.rounds.is_multiple_of(2);
+
+        if self.rounds.is_multiple_of(5) {
+            write(self, &format!("DELETE /items/{item}"), Value::Null);
+            self.stock.remove(&item);
+        }
+        write(self, &format!("PUT /items/{item}"), json!({ "cents": cents, "featured": is_featured }));
+        write(self, &format!("POST /items/{item}/stock"), json!(9));
+        write(self, &format!("POST /items/{item}/stock"), json!(-2));
+        assert_eq!(write(self, &format!("POST /items/{item}/sales"), json!({})), cents);
+        assert_eq!(
+            write(self, &format!("POST /items/{item}/sales"), json!({ "coupon": "valid" })),
+            cents - 30
+        );
+        write(self, "PUT /banner", json!(format!("round {}", self.rounds)));
+
+        self.prices.insert(item.clone(), cents);
+        self.featured.remove(&item);
+        self.featured.extend(is_featured.then(|| item.clone()));
+        *self.stock.entry(item).or_default() += 5;
+        self.revenue += 2 * cents - 30;
+    }
+
+    fn check(&self, pods: &[Pod]) {
+        let expected = json!({
+            "banner": format!("round {}", self.rounds),
+            "prices": self.prices,
+            "featured": self.featured,
+            "stock": self.stock,
+            "revenue": self.revenue,
+        });
+        for pod in pods {
+            let mut shop = self.read(pod);
+            shop.as_object_mut().expect("an object").remove("coupons");
+            assert_eq!(shop, expected);
+        }
+    }
+
+    fn write(&mut self, pod: &Pod, request: &str, body: Value) -> Value {
+        self.read(pod);
+        let reply = pod.send(request, self.cookie.as_bytes(), &body.to_string());
+        let value = reply.json();
+        self.cookie = reply.cookie.expect("a write sets the cookie");
+        value
+    }
+
+    /// Repeats a read whose wait has timed out, which can happen on a busy machine.
+    fn read(&self, pod: &Pod) -> Value {
+        let mut shop = Value::Null;
+        until("the pod has the last write", || {
+            let reply = pod.send("GET /shop", self.cookie.as_bytes(), "");
+            shop = reply.json();
+            !reply.deletes_cookie()
+        });
+        shop
+    }
+}
+
+fn start(folder: &Path, name: &str, peers: &str, extra: &[(&str, &str)]) -> Pod {
+    let store = folder.join(name);
+    let variables = [
+        ("SHOP_NAME", name),
+        ("SHOP_SECRET", SECRET),
+        ("SHOP_PEERS", peers),
+        ("SHOP_STORE", store.to_str().expect("UTF-8")),
+        ("SHOP_HTTP", ANY_PORT),
+        ("SHOP_LISTEN", ANY_PORT),
+    ];
+    Pod::try_start(&[&variables, extra].concat()).expect("the pod starts")
+}
+
+fn join(folder: &Path, name: &str, pods: &mut Vec<Pod>) {
+    let peers: Vec<&str> = pods.iter().map(|pod| pod.udp.as_str()).collect();
+    let pod = start(folder, name, &peers.join(","), &[]);
+    pod.wait_ready();
+    pods.push(pod);
+}
+
+/// Starts a pod whose only peer never responds, with a switch that was set this long ago.
+fn start_first(folder: &Path, silent: &UdpSocket, seconds_ago: u64) -> Pod {
+    let set_at = SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs() - seconds_ago;
+    let peer = silent.local_addr().expect("an address").to_string();
+    start(folder, "a", &peer, &[("SHOP_FIRST_START", &set_at.to_string())])
+}
+
+#[test]
+fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let silent = UdpSocket::bind(ANY_PORT).unwrap();
+    let mut pods = vec![start_first(folder, &silent, 0)];
+    pods[0].wait_ready();
+    let mut client = Client::default();
+    let valid = json!({ "deadline_ms": u64::MAX, "value": 30 });
+    client.write(&pods[0], "PUT /coupons/valid", valid.clone());
+    client.write(&pods[0], "PUT /coupons/expired", json!({ "deadline_ms": 1, "value": 30 }));
+    join(folder, "b", &mut pods);
+    join(folder, "c", &mut pods);
+    client.trade(&pods);
+    client.check(&pods);
+
+    drop(pods.remove(1));
+    client.trade(&pods);
+    join(folder, "b", &mut pods);
+    client.check(&pods);
+
+    // Each new pod has a new name and an empty store. The old pod takes writes until just before its SIGTERM.
+    for name in ["d", "e", "f"] {
+        client.trade(&pods);
+        client.trade(&pods[..1]);
+        pods.remove(0).stop();
+        client.check(&pods);
+        join(folder, name, &mut pods);
+        assert_eq!(pods[2].get("/shop").json()["revenue"], client.revenue, "a ready pod has the data");
+    }
+    client.trade(&pods);
+    client.check(&pods);
+    for pod in &pods {
+        until("the expired coupon is removed", || client.read(pod)["coupons"] == json!({ "valid": valid }));
+    }
+}
+
+#[test]
+fn an_empty_pod_waits_for_its_cluster_despite_a_forgotten_first_start_switch() {
+    let folder = tempfile::tempdir().unwrap();
+    let silent = UdpSocket::bind(ANY_PORT).unwrap();
+    let pod = start_first(folder.path(), &silent, 16 * 60);
+    assert!(pod.expect_log("waiting for the cluster").contains("not ready"));
+    assert_eq!([pod.get("/ready").status, pod.get("/shop").status, pod.get("/live").status], [503, 503, 200]);
+    assert_eq!(pod.send("PUT /banner", b"", r#""early""#).status, 503);
+    until("there are metrics", || pod.get("/metrics").body.contains("crdt_sync_ready{node=\"a\"} 0"));
+    pod.stop();
+}
