@@ -6,6 +6,7 @@ use crdt_core::json::{Error, Value};
 use crdt_core::{Dot, Json, Side};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::{Person, plain, sync_pair};
 
@@ -185,4 +186,32 @@ fn a_number_with_arbitrary_precision_stays_a_number() {
         assert!(convert(inexact).unwrap_err().to_string().ends_with("has more than 64 bits"));
     }
     assert!(convert("1e999").is_err() && convert("three").is_err());
+}
+
+#[derive(Serialize, Deserialize)]
+struct Message {
+    body: Box<RawValue>,
+}
+
+fn message(body: &str) -> Message {
+    Message { body: RawValue::from_string(body.to_owned()).unwrap() }
+}
+
+#[test]
+fn a_raw_value_is_stored_as_its_value_and_can_be_read_back() {
+    for body in [r#"{"a":[1,-2,1.5,null],"b":"\"é"}"#, "18446744073709551615", r#""text""#, "true", "null"] {
+        let mut ann = Person::new(1);
+        ann.edit(|root| root.set_from(&message(body)).unwrap());
+        assert_eq!(serde_json::to_string(&*ann.doc).unwrap(), format!(r#"{{"body":{body}}}"#));
+        let read: Message = crdt_core::json::to_serde(&*ann.doc).unwrap();
+        assert_eq!(read.body.get(), body);
+    }
+}
+
+#[test]
+fn a_raw_value_that_cannot_be_parsed_is_an_error_with_its_path() {
+    for body in ["1e999".to_owned(), "[".repeat(10_000) + &"]".repeat(10_000)] {
+        let error = Value::from_serde(&message(&body)).unwrap_err();
+        assert!(matches!(&error, Error::Mismatch { at, .. } if at == "/body"), "{error}");
+    }
 }

@@ -1,11 +1,13 @@
 //! Deserializes any serde type from a [`Value`].
 
-use core::fmt;
+use alloc::string::ToString;
+use core::{fmt, iter};
 
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, Deserialize, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde::{Serialize, forward_to_deserialize_any};
 
+use super::ser::RAW_VALUE;
 use crate::json::{Error, Value};
 
 impl Value {
@@ -131,9 +133,13 @@ impl<'a> Deserializer<'a> for ValueDeserializer<'a> {
 
     fn deserialize_newtype_struct<V: Visitor<'a>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        if name == RAW_VALUE {
+            let field = (RAW_VALUE, self.value.to_string());
+            return self.read(|_| visitor.visit_map(MapDeserializer::new(iter::once(field))));
+        }
         self.read(|part| visitor.visit_newtype_struct(part))
     }
 
