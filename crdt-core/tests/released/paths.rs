@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.7 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.8 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 #![expect(deprecated, reason = "deprecated paths must stay too")]
 

@@ -3,6 +3,7 @@
 
 mod v0_1_4;
 mod v0_1_5;
+mod v0_1_8;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
