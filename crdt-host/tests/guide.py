@@ -95,7 +95,7 @@ class Cluster:
     def __init__(self, root, program, cleanup):
         self.root, self.program, self.cleanup = root, program, cleanup
         addresses = [address(name) for name in HOSTS]
-        self.http, self.https, self.links = (reserve_port(addresses) for _ in range(3))
+        self.http, self.https, self.links, self.drill = (reserve_port(addresses) for _ in range(4))
         self.running = list(HOSTS)
         for name in HOSTS:
             for folder in FOLDERS:
@@ -112,6 +112,7 @@ class Cluster:
         """Moves paths, addresses and ports to those of a machine."""
         text = re.sub(r"/(etc|var|usr/local)/", lambda found: f"{self.root / name}{found[0]}", text)
         text = text.replace("127.0.0.1:8080", f"{address(name)}:{self.http}").replace(":4433", f":{self.links}")
+        text = text.replace("127.0.0.1:8081", f"{address(name)}:{self.drill}")
         return text.replace("192.0.2.", "127.0.0.").replace("listen 443", f"listen {address(name)}:{self.https}")
 
     def spawn(self, *command, stdout=None, **options):
@@ -243,6 +244,18 @@ def check_proxy(cluster):
     page.close()
 
 
+def check_drill(cluster):
+    """The drill runs in a shell with the settings of the cluster, whose shop has been emptied since the backup."""
+    folder = cluster.root / "tokyo/var/backups"
+    [backup] = folder.iterdir()
+    content = backup.read_bytes()
+    cluster.follow("Inspect a backup")
+    exported = [json.loads(line) for line in (folder / "drill.jsonl").read_text().splitlines()]
+    assert [record["value"] for record in exported if record.get("name") == "shop"] == [SHOP], exported
+    assert backup.read_bytes() == content
+    assert sorted(member["name"] for member in cluster.status("oslo")["members"]) == ["lima", "tokyo"]
+
+
 def check_files(cluster):
     machine = cluster.root / "tokyo"
     [settings] = blocks("Alerts", "yaml")
@@ -331,6 +344,7 @@ def check(cluster):
     assert cluster.ask("tokyo", "/documents/shop", "app", "PUT", json.dumps(SHOP)).status == 200
     cluster.follow("Back up")
     assert cluster.ask("tokyo", "/documents/shop", "app", "PUT", '{"items": []}').status == 200
+    check_drill(cluster)
     cluster.follow("Recover documents")
     assert json.load(cluster.ask("tokyo", "/documents/shop", "app")) == {"items": []}, "the plan has written"
     assert cluster.ask("tokyo", "/documents/after-the-backup", "app", "PUT", "1").status == 200

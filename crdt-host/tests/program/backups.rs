@@ -210,3 +210,42 @@ fn a_backup_replaces_a_stale_part_file_but_not_a_locked_one() {
     assert!(host.stop());
     check("--data", &data);
 }
+
+#[test]
+fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_plain_restore_joins_the_cluster() {
+    let dir = Dir::new();
+    let [backup, drill_data, restored] = ["backup", "drill", "lima"].map(|name| dir.join(name));
+    expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"], 0, "");
+    let start = |name: &str, more: &[&str]| {
+        Host::start(&dir.0.join(name), &[&["--certs", &dir.join("certs"), "--name", name], more].concat())
+    };
+    let tokyo = start("tokyo", &[]);
+    let oslo = start("oslo", &["--peer", &tokyo.peer_addr]);
+    until("a copy", || tokyo.request("PUT /documents/a?copies=1", "1").0 == 200);
+    // With a stock, the new store keeps the names of the members.
+    let stock = "crdt-kinds: {\"/pens\": \"stock\"}\r\n";
+    assert_eq!(tokyo.request_with("PUT /documents/shelf?copies=1", stock, r#"{"pens": 10}"#).0, 200);
+    expect(&["backup", "--url", &tokyo.url(), &backup], 0, "2 documents,");
+    tokyo.change("DELETE /documents/a?copies=1", "");
+    let bytes = fs::read(&backup).unwrap();
+
+    expect(&["restore", "--data", &drill_data, "--as-new", &backup], 0, "2 documents,");
+    let drill = Host::start(drill_data.as_ref(), &[]);
+    until("the drill is ready", || drill.request("GET /ready", "").0 == 200);
+    drill.change("PUT /documents/test", "1");
+    // A live host dials the drill, as it would if a member had had this address.
+    expect(&["add-peer", "--url", &oslo.url(), &drill.peer_addr], 0, "");
+    until("the rejection", || drill.log().contains("incoming handshake failed"));
+
+    expect(&["restore", "--data", &restored, &backup], 0, "2 documents,");
+    let lima = start("lima", &[]);
+    until("the deletion reaches the restored host", || lima.request("GET /documents/a", "").0 == 404);
+
+    // The drill has run for longer than the other host needed to join.
+    let connections = &drill.get("/status")["connections"];
+    assert!(connections["made"] == 0 && connections["dials_failed"] == 0, "{connections}");
+    assert_eq!(drill.get("/documents"), json!(["a", "shelf", "test"]));
+    assert_eq!(drill.get("/documents/shelf"), json!({"pens": 10}));
+    assert_eq!(oslo.get("/documents"), json!(["shelf"]));
+    assert!(fs::read(&backup).unwrap() == bytes, "the backup has changed");
+}

@@ -4,6 +4,7 @@
 mod changed;
 mod disk;
 mod documents;
+mod drills;
 mod feed;
 pub(crate) mod file;
 mod full;

@@ -26,13 +26,19 @@ impl<T: Replicated> Node<T> {
     /// Writes a backup of the store to a new file while the node keeps running. The backup contains all updates that
     /// were [durable](Node::durable) at the time of the call, and possibly later ones.
     ///
-    /// Commits to a `RedbStore` continue during the backup. To restore it, open a store from the file. The restored
-    /// store does not inherit this node's `BoundedCounter` escrow rights. For other destinations and for progress
-    /// reporting, see `Host::begin_backup`.
+    /// Commits to a `RedbStore` continue during the backup. For other destinations and for progress reporting, see
+    /// `Host::begin_backup`.
+    ///
+    /// To restore a lost node, open a store from the file. **That converts the file in place. The node then dials the
+    /// stored members, even without configured peers, so it receives their changes and sends its own.** For example, a
+    /// later `clear` empties the file too. The store does not inherit this node's `BoundedCounter` escrow rights.
+    ///
+    /// To inspect a backup or to rehearse a restore, follow this example. It changes neither the file nor the cluster.
     ///
     /// ```
     /// use crdt_core::OrSet;
-    /// use crdt_sync::{Node, certs::Ca, store::RedbStore};
+    /// use crdt_sync::store::{RedbStore, StoreFile};
+    /// use crdt_sync::{Identity, Node, certs::Ca};
     /// use std::time::Duration;
     ///
     /// # #[tokio::main]
@@ -44,13 +50,18 @@ impl<T: Replicated> Node<T> {
     /// let node = node.store(RedbStore::open(dir.join("tokyo.redb"))?).start().await?;
     /// let written = node.update(|cart| cart.insert("apple".to_owned()))?;
     /// node.durable(&written.token, Duration::from_secs(10)).await?;
-    /// node.back_up(dir.join("copy.redb")).await?;
+    /// node.back_up(dir.join("backup.redb")).await?;
+    /// node.update(|cart| cart.clear())?;
     ///
-    /// let restored = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("oslo")?);
-    /// let restored = restored.store(RedbStore::open(dir.join("copy.redb"))?).start().await?;
-    /// assert!(restored.read(|cart| cart.contains("apple"))?);
+    /// // The copy has no addresses of members, so its node dials nobody.
+    /// StoreFile::open(dir.join("backup.redb"))?.into_backup().restore_as_new(dir.join("copy.redb"), &[])?;
+    /// // The cluster's name must stay. With a new secret, no member can connect to the node.
+    /// let isolated = Identity::from_secret("shop", "drill", &Identity::new_secret())?;
+    /// let drill = Node::<OrSet<String>>::builder().listen(any).identity(isolated);
+    /// let drill = drill.store(RedbStore::open(dir.join("copy.redb"))?).start().await?;
+    /// assert!(drill.read(|cart| cart.contains("apple"))?);
     /// # node.shutdown().await;
-    /// # restored.shutdown().await;
+    /// # drill.shutdown().await;
     /// # std::fs::remove_dir_all(&dir)?;
     /// # Ok(())
     /// # }

@@ -19,6 +19,9 @@ impl Backup {
     /// Peers accept this store even if the backup is older than their tombstones, or from a retired member. So **documents
     /// that were deleted after the backup can return.** Prefer [`RedbStore::restore`](crate::store::RedbStore::restore).
     ///
+    /// The call only reads the backup, and the new store has no addresses of members. So it also serves to inspect a
+    /// backup: start a node on it without peers, and with a new secret, as the example of `Node::back_up` does.
+    ///
     /// ```
     /// use crdt_sync::store::{RedbStore, StoreFile};
     ///

@@ -1,0 +1,62 @@
+//! A backup that is opened beside its live cluster, after an accidental `clear`.
+
+use std::fs;
+use std::path::Path;
+
+use crdt_sync::store::{RedbStore, StoreFile};
+use crdt_sync::{Builder, Identity, Node};
+
+use crate::net::support::{LIMIT, Set, add, has, loopback, until};
+
+/// Has the default settings, so the node dials the members that it knows.
+fn builder(name: &str, secret: &str, store: &Path) -> Builder<Set> {
+    let identity = Identity::from_secret("shop", name, secret).unwrap();
+    Node::builder().listen(loopback()).identity(identity).store(RedbStore::open(store).unwrap())
+}
+
+/// Starts two nodes, writes `backup` with an apple, and then clears the set.
+async fn cleared_cluster(folder: &Path, secret: &str) -> [Node<Set>; 2] {
+    let tokyo = builder("tokyo", secret, &folder.join("tokyo")).start().await.unwrap();
+    let oslo = builder("oslo", secret, &folder.join("oslo")).peers([tokyo.local_addr()]);
+    let oslo = oslo.start().await.unwrap();
+    oslo.wait_ready(LIMIT).await.unwrap();
+    tokyo.replicated(&add(&tokyo, "apple"), 1, LIMIT).await.unwrap();
+    until("the member is known", || tokyo.status().unwrap().is_here("oslo")).await;
+    tokyo.back_up(folder.join("backup")).await.unwrap();
+    let cleared = tokyo.update(|set| set.clear()).unwrap();
+    oslo.wait_for(&cleared.token, LIMIT).await.unwrap();
+    [tokyo, oslo]
+}
+
+#[tokio::test]
+async fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_backup_opened_as_a_store_changes_both() {
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Identity::new_secret();
+    let [tokyo, oslo] = cleared_cluster(folder.path(), &secret).await;
+    let [backup, copy] = ["backup", "copy"].map(|name| folder.path().join(name));
+    let bytes = fs::read(&backup).unwrap();
+
+    StoreFile::open(&backup).unwrap().into_backup().restore_as_new(&copy, &[]).unwrap();
+    let drill = builder("drill", &Identity::new_secret(), &copy).start().await.unwrap();
+    drill.wait_ready(LIMIT).await.unwrap();
+    add(&drill, "test write");
+    // A live node dials the drill, as it would if a member had had this address.
+    tokyo.add_peer(drill.local_addr()).unwrap();
+    until("the rejection", || drill.status().unwrap().connections.incoming_failed > 0).await;
+    assert!(fs::read(&backup).unwrap() == bytes, "the backup has changed");
+
+    let opened = builder("lima", &secret, &backup).start().await.unwrap();
+    assert!(fs::read(&backup).unwrap() != bytes, "the file is a store now");
+    add(&opened, "leaked write");
+    until("the write reaches the cluster", || has(&oslo, "leaked write")).await;
+    until("the removal reaches the file", || !has(&opened, "apple")).await;
+
+    // The drill has run for longer than the other node needed to join.
+    let status = drill.status().unwrap();
+    assert_eq!((status.connections.dialled, status.connections.made), (0, 0));
+    assert!(status.members.is_empty() && has(&drill, "apple"));
+    for node in [&tokyo, &oslo] {
+        assert!(!has(node, "test write") && !has(node, "apple"));
+        assert!(node.status().unwrap().members.iter().all(|member| member.name != "drill"));
+    }
+}
