@@ -135,7 +135,9 @@ pub enum Event {
     },
     /// The wall clock of this node stepped back by more than [`Config::max_drift`](super::Config::max_drift).
     /// It was wrong before, or it is wrong now. New writes use the new time. Values that this node wrote
-    /// before the step may win over later writes by nodes that had not seen them. Write these keys again.
+    /// before the step may win over later writes by nodes that had not seen them. A write that replaces
+    /// such a value inherits its timestamp. So `clear` a register in one update, and `set` it in the next. Remove the key
+    /// of a map, and insert it again after garbage collection.
     ClockStep {
         /// The size of the step.
         back: Duration,

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crdt_core::{Crdt, LwwMap, PnCounter};
+use crdt_core::{Crdt, LwwMap, LwwRegister, PnCounter};
 use crdt_sync::proto::Event;
 use crdt_sync::sim::{Cluster, SimConfig};
 
@@ -12,6 +12,7 @@ use crdt_sync::sim::{Cluster, SimConfig};
 pub(crate) struct Site {
     texts: LwwMap<String, String>,
     edits: PnCounter,
+    motto: LwwRegister<String>,
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -22,6 +23,10 @@ const TRUE_TIME: Duration = YEARS;
 fn cluster(disks: bool) -> Cluster<Site> {
     let mut config = SimConfig::quic(3);
     config.disk = disks.then_some((Duration::from_millis(1), Duration::from_millis(20)));
+    start(config)
+}
+
+fn start(config: SimConfig) -> Cluster<Site> {
     let mut cluster = Cluster::new(config, 1).expect("a valid configuration");
     (0..3).for_each(|node| cluster.set_clock(node, TRUE_TIME));
     cluster.run_for(5 * SECOND);
@@ -113,6 +118,73 @@ fn a_value_from_the_future_is_replaced_by_any_node_that_saw_it() {
         }
         assert_later_wins(&mut cluster, writer, (writer + 1) % 3);
     }
+}
+
+/// Returns a cluster whose title and motto have timestamps from the future. All its clocks are correct again.
+fn cluster_with_future_values() -> Cluster<Site> {
+    let mut config = SimConfig::quic(3);
+    // Garbage collection needs the names of the members.
+    config.names = true;
+    let mut cluster = start(config);
+    cluster.set_clock(2, 2 * YEARS);
+    set_both(&mut cluster, 2, "from another time");
+    cluster.run_for(3 * SECOND);
+    cluster.set_clock(2, TRUE_TIME);
+    cluster
+}
+
+fn set_both(cluster: &mut Cluster<Site>, node: usize, text: &str) {
+    set(cluster, node, "title", text);
+    cluster.write(node, |site| site.motto.set(text.to_owned())).expect("the node is up");
+}
+
+fn clear_both(site: &SiteEditor<'_>) {
+    site.texts.remove("title");
+    site.motto.clear();
+}
+
+/// Returns whether the title and the motto have timestamps from the future.
+fn are_in_future(cluster: &mut Cluster<Site>) -> [bool; 2] {
+    cluster.converge(60 * SECOND).expect("they converge");
+    set(cluster, 1, "now", "");
+    let site = cluster.engine(1).expect("it is up").doc();
+    let now = site.texts.stamp("now");
+    [site.texts.stamp("title"), site.motto.stamp()].map(|stamp| Some(stamp.expect("it has a value")) > now)
+}
+
+#[test]
+fn a_rewritten_value_inherits_its_future_timestamp() {
+    let mut cluster = cluster_with_future_values();
+    set_both(&mut cluster, 0, "rewritten");
+    assert_eq!(are_in_future(&mut cluster), [true, true]);
+}
+
+#[test]
+fn a_register_loses_its_future_timestamp_if_an_earlier_update_clears_it() {
+    let mut cluster = cluster_with_future_values();
+    let in_one_update = |site: SiteEditor<'_>| {
+        clear_both(&site);
+        site.texts.insert("title".to_owned(), "rewritten".to_owned());
+        site.motto.set("rewritten".to_owned());
+    };
+    cluster.write(0, in_one_update).expect("the node is up");
+    assert_eq!(are_in_future(&mut cluster), [true, true]);
+
+    cluster.write(0, |site| clear_both(&site)).expect("the node is up");
+    set_both(&mut cluster, 0, "rewritten");
+    assert_eq!(are_in_future(&mut cluster), [true, false], "the tombstone of the map keeps the timestamp");
+}
+
+#[test]
+fn a_key_loses_its_future_timestamp_when_its_removal_is_garbage_collected() {
+    let mut cluster = cluster_with_future_values();
+    cluster.write(0, |site| clear_both(&site)).expect("the node is up");
+    cluster.run_for(120 * SECOND);
+    assert!(cluster.engines().all(|(_, engine)| engine.doc().live_len() == 1), "only the counter is left");
+    set_both(&mut cluster, 0, "rewritten");
+    assert_eq!(are_in_future(&mut cluster), [false, false]);
+    assert_later_wins(&mut cluster, 0, 1);
+    assert_later_wins(&mut cluster, 1, 0);
 }
 
 #[test]
