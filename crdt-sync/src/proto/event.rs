@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crdt_core::Dot;
+use crdt_core::{Dot, ReplicaId};
 
 use super::membership::list::Member;
 use super::peer_id::PeerId;
@@ -164,6 +164,16 @@ pub enum Event {
     Evicted {
         /// The name of the member.
         name: String,
+    },
+    /// This node has received writes under its own replica id that it has not made. Usually its machine was reverted to a
+    /// memory snapshot, or cloned while it ran. The next write uses a new id.
+    ///
+    /// If the node has written between the revert and this event, these writes share their ids with others. **The replicas
+    /// then differ, and no state transfer repairs that.** Save the data that you need from this node, and restart it with
+    /// an empty store. There is at most one of these events per minute.
+    ReplicaIdReused {
+        /// The former id of this node.
+        replica: ReplicaId,
     },
 }
 

@@ -267,7 +267,9 @@ pub struct Counters {
     pub walks_out: u64,
     /// State transfers that this node restarted as donor because they exceeded a limit.
     pub walk_overflows: u64,
-    /// Exchanges with equal version vectors and different states, although both states were complete.
+    /// Exchanges with equal version vectors and different states, although both states were complete. It also counts
+    /// each [reused replica id](super::Event::ReplicaIdReused), which can cause such a difference without changing a
+    /// fingerprint.
     pub diverged: u64,
     /// Timestamps beyond `Config::max_drift`, and backward steps of this node's clock, which leave such
     /// timestamps behind.

@@ -16,6 +16,7 @@ mod lab;
 mod limits;
 mod links;
 mod members;
+mod memory_snapshots;
 mod names;
 mod nested;
 mod order;

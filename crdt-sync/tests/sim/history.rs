@@ -273,7 +273,7 @@ impl History {
 
     fn count_event(&mut self, node: usize, event: &Event) {
         match event {
-            Event::Diverged { .. } => self.tally.count("diverged", 1),
+            Event::Diverged { .. } | Event::ReplicaIdReused { .. } => self.tally.count("diverged", 1),
             Event::WalkStarted { role: WalkRole::Receiver, .. } => _ = self.receivers.insert(node),
             Event::WalkFinished { role: WalkRole::Receiver, outcome, .. } => {
                 self.receivers.remove(&node);

@@ -10,6 +10,7 @@
 //! update ids get no gap. A write waits neither for a peer nor for the store (I18), which both read the log later.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use crdt_core::codec::Wire;
 use crdt_core::guest::Ledger;
@@ -32,6 +33,9 @@ use crate::proto::token::Written;
 
 /// The highest value of `max_update_bytes`.
 const MAX_RESTORED_BYTES: usize = 1 << 30;
+
+/// The shortest time between two events [`Event::ReplicaIdReused`]. A faulty peer can claim each new id of this node.
+const REUSE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The origin of the data in an edit, which decides its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,6 +260,18 @@ impl Machine {
         }
         // The state has read the wall clock, and may have found a step back.
         self.emit_clock_step();
+        self.emit_id_reuse();
+    }
+
+    /// Reports that another process has written under the id of this node, if the state has found that.
+    pub(super) fn emit_id_reuse(&mut self) {
+        if CAN_BE_MEMBER && let Some(replica) = self.state.take_shared_id() {
+            self.counters.diverged += 1;
+            if self.now >= self.next_reuse_report {
+                self.next_reuse_report = self.now.saturating_add(REUSE_REPORT_INTERVAL);
+                self.emit(Event::ReplicaIdReused { replica });
+            }
+        }
     }
 
     /// Merges the staged delta as the next local update, and starts all work that follows a write.

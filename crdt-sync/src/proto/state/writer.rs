@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crdt_core::clock::{Clock, Intervals, Stamp};
+use crdt_core::clock::{CausalContext, Clock, Intervals, Stamp};
 use crdt_core::{Replica, ReplicaId};
 
 use super::State;
@@ -24,6 +24,8 @@ pub(crate) struct Writer {
     /// The sequence number of the last dot that was issued before `replica` was created, as after a clock step or a
     /// handoff.
     last_issued_dot: u64,
+    /// Whether another process has written under this id too.
+    is_shared: bool,
 }
 
 /// The wall time of the last input.
@@ -48,8 +50,26 @@ impl State {
     ) {
         self.read_clock(now, config);
         self.wall.0.store(now.wall_ms, Ordering::Relaxed);
-        self.writer.take_if(|writer| writer.has_foreign_dots(&self.doc));
+        self.check_writer();
+        self.writer.take_if(|writer| writer.is_shared);
         self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest_stamp));
+    }
+
+    /// Checks whether the node has received dots or updates of its own id that it has not written. That happens after
+    /// its machine is reverted to a memory snapshot, which copies the writer in spite of I7.
+    pub(in crate::proto) fn check_writer(&mut self) {
+        if let Some(writer) = &mut self.writer
+            && !writer.is_shared
+            && (writer.has_foreign_dots(&self.doc) || writer.has_foreign_updates(self.applied.vector()))
+        {
+            writer.is_shared = true;
+            self.unreported_shared_id = Some(writer.replica.id());
+        }
+    }
+
+    /// Returns the id that [`check_writer`](Self::check_writer) has found shared since the last call.
+    pub(in crate::proto) fn take_shared_id(&mut self) -> Option<ReplicaId> {
+        self.unreported_shared_id.take()
     }
 
     /// Takes the right to write out of the state, for example before its eviction.
@@ -154,6 +174,7 @@ impl From<SpareId> for Writer {
             replica: Replica::new(spare.id),
             next_seq: spare.last_update + 1,
             last_issued_dot: spare.last_dot,
+            is_shared: false,
         }
     }
 }
@@ -170,7 +191,7 @@ impl Writer {
     fn new(id: ReplicaId, wall: WallClock, highest: Stamp) -> Self {
         let mut replica = Replica::with_clock(id, wall);
         replica.observe(highest);
-        Self { replica, next_seq: 1, last_issued_dot: 0 }
+        Self { replica, next_seq: 1, last_issued_dot: 0, is_shared: false }
     }
 
     /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
@@ -184,5 +205,11 @@ impl Writer {
     /// Returns whether the document has seen dots of this replica that it never created.
     fn has_foreign_dots(&self, doc: &dyn Document) -> bool {
         doc.last_seen(self.replica.id()) > self.replica.last().max(self.last_issued_dot)
+    }
+
+    /// Returns whether the version vector has updates of this replica that it never wrote. A removal needs no new dot, so
+    /// it shows only here.
+    fn has_foreign_updates(&self, applied: &CausalContext) -> bool {
+        applied.get(self.replica.id()).is_some_and(|seqs| seqs.max() >= self.next_seq)
     }
 }

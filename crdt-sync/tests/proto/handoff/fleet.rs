@@ -249,6 +249,7 @@ impl Fleet {
         let Node { engine, disk } = &mut self.nodes[node];
         while let Some(event) = engine.poll_event() {
             assert!(!matches!(event, Event::Diverged { .. }), "node {node} has diverged");
+            assert!(!matches!(event, Event::ReplicaIdReused { .. }), "node {node} shares its id");
         }
         while let Some(batch) = engine.poll_persist() {
             disk.stored.apply(&batch);
