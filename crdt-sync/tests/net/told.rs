@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crdt_core::{Doc, Replica};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::store::{DiskFault, FaultyStore};
@@ -145,6 +146,25 @@ async fn the_log_has_the_documented_events() {
     stranger.shutdown().await;
     assert_eq!(log.count(&["INFO stopped", "node=x"]), 1);
     assert_eq!(log.count(&["peer up", "node=x"]), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_logs_an_error_if_another_process_has_written_under_its_id() {
+    pace();
+    let log = Log::default();
+    let _listening = tracing::subscriber::set_default(log.clone());
+    let _other = tracing::Dispatch::new(log.clone());
+    let ca = Ca::generate("test").unwrap();
+    let a = builder(ca.issue("a").unwrap(), &[]).start().await.unwrap();
+    let b = builder(ca.issue("b").unwrap(), &[a.local_addr()]).start().await.unwrap();
+    add(&a, "own");
+    let mut twin = Replica::new(a.status().unwrap().engine.replica.unwrap());
+    b.import(Doc::<Set>::new().update(&mut twin, |set| set.extend(["x".to_owned(), "y".to_owned()])))
+        .unwrap();
+    log.wait_for(1, &["ERROR replica id reused, replicas may have diverged", "node=a"]).await;
+    add(&a, "later");
+    until("the write under a new id", || has(&b, "later")).await;
+    assert_eq!(log.count(&["ERROR"]), 1);
 }
 
 /// Returns the messages of all calls of a `tracing` macro: the last quoted text of each call.

@@ -47,6 +47,7 @@ impl Hub {
     fn admit_event(&self, document: Option<&str>, event: &Event) -> Option<u64> {
         match event {
             Event::Diverged { .. } => self.warnings.admit(Warning::Diverged, document),
+            Event::ReplicaIdReused { .. } => self.warnings.admit(Warning::IdReused, document),
             Event::Drift { .. } => self.warnings.admit(Warning::ClockSkew, ()),
             Event::Voided { users, .. } => self.warnings.admit(Warning::Voided, users),
             Event::NearLimit { limit, .. } => self.warnings.admit(Warning::NearLimit, (document, limit)),
@@ -131,6 +132,13 @@ fn warn_about(document: Option<&str>, event: &Event, count: u64) {
             count,
             hint = "the node repairs the data; test the memory of both machines, then report a bug",
             "replicas diverged: same updates, different state"
+        ),
+        Event::ReplicaIdReused { replica } => tracing::error!(
+            document,
+            %replica,
+            count,
+            hint = "was this machine reverted to a memory snapshot? Restart the node with an empty store",
+            "replica id reused, replicas may have diverged"
         ),
         Event::Drift { ahead, .. } => tracing::warn!(
             document,

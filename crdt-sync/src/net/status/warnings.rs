@@ -31,6 +31,7 @@ pub(in crate::net) enum Warning {
     IdNotStored,
     NeedsAttention,
     Diverged,
+    IdReused,
     Voided,
     NearLimit,
     TooLarge,
