@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use crdt_core::{LwwRegister, OrMap};
-use crdt_sync::{Host, Node, NodeError, certs::Ca};
+use crdt_sync::{Host, Node, NodeError, Reason, certs::Ca};
 
 /// The activity of each user, by the name of the node.
 type Presence = OrMap<String, LwwRegister<String>>;
@@ -24,8 +24,11 @@ fn show(node: &Node<Presence>, doing: &str) -> Result<(), NodeError> {
 /// Returns all users that can be reached, with their activity.
 fn online(node: &Node<Presence>) -> Result<Vec<String>, NodeError> {
     let status = node.status()?;
+    // A node without any connection can keep its last member list, so it shows only its own user.
+    let is_isolated = node.readiness().reasons.iter().any(|reason| matches!(reason, Reason::Isolated { .. }));
+    let is_online = |name: &str| if is_isolated { name == status.name } else { status.is_here(name) };
     node.read(|all| {
-        let here = all.sorted().into_iter().filter(|(name, _)| status.is_here(name));
+        let here = all.sorted().into_iter().filter(|(name, _)| is_online(name));
         here.filter_map(|(name, doing)| Some(format!("{name} {}", doing.get()?))).collect()
     })
 }
@@ -56,6 +59,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     show(&ann, "writes")?;
     show(&bob, "reads")?;
     until(&ann, &["ann writes", "bob reads"]).await?;
+    until(&bob, &["ann writes", "bob reads"]).await?;
+
+    // Bob goes offline. His member list still has Ann, but he shows only himself.
+    bob.cut(None);
+    until(&bob, &["bob reads"]).await?;
+    assert!(bob.status()?.is_here("ann"));
+    bob.heal();
     until(&bob, &["ann writes", "bob reads"]).await?;
 
     bob.host().shutdown().await;
