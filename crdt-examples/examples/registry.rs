@@ -36,7 +36,9 @@ pub(crate) fn register(registry: &Editor<'_>, service: &str, instance: &Instance
     }
 }
 
-/// Skips the unreachable pods, because a crashed pod cannot remove its instance.
+/// Skips the unreachable pods, because a crashed pod cannot remove its instance. A crash usually shows after 15 to 20 s. It
+/// takes 70 s or more if most pods crash, or if a deployment follows at once. A lower `Config::missed_after`, such as 2 s,
+/// shortens these waits.
 pub(crate) fn routes(registry: &Registry, service: &str, is_here: impl Fn(&str) -> bool) -> Vec<SocketAddr> {
     let instances = registry.get(service).map(OrSet::sorted).unwrap_or_default();
     instances.into_iter().filter(|(pod, _)| is_here(pod)).map(|(_, address)| *address).collect()
