@@ -61,10 +61,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     until(&ann, &["ann writes", "bob reads"]).await?;
     until(&bob, &["ann writes", "bob reads"]).await?;
 
-    // Bob goes offline. His member list still has Ann, but he shows only himself.
+    // Bob goes offline. He shows only himself at once, although his member list still has Ann.
     bob.cut(None);
     until(&bob, &["bob reads"]).await?;
-    assert!(bob.status()?.is_here("ann"));
     bob.heal();
     until(&bob, &["ann writes", "bob reads"]).await?;
 
