@@ -26,7 +26,7 @@ impl Client {
         self.rounds += 1;
         let mut pods = pods.iter().cycle().skip(self.rounds as usize);
         let mut write =
-            |client: &mut Self, request: &str, body| client.write(pods.next().unwrap(), request, body);
+            |client: &mut Self, request: &str, body| client.write(pods.next().expect("a pod"), request, body);
         let item = format!("item{}", self.rounds % 3);
         let cents = 100 * self.rounds;
         let is_featured = self.rounds.is_multiple_of(2);

@@ -52,7 +52,7 @@ impl Pod {
 
     /// Waits for a log line with this text, and returns the rest of the line.
     pub(super) fn expect_log(&self, text: &str) -> String {
-        self.find_log(text).unwrap_or_else(|log| panic!("no {text:?} in:\n{log}"))
+        self.find_log(text).unwrap_or_else(|log| unreachable!("no {text:?} in:\n{log}"))
     }
 
     pub(super) fn wait_ready(&self) {
