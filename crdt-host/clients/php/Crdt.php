@@ -1,5 +1,5 @@
 <?php
-// A client for crdt-host. It needs PHP 8.1 with curl, and docs/http/php.md shows its use.
+// A client for crdt-host. It needs PHP 8.1 with curl, and docs/http/clients.md shows its use.
 
 class Refused extends Exception {} // nothing was written; the code is the status
 class Unavailable extends Exception {
