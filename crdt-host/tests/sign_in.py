@@ -52,7 +52,7 @@ def jwk(key: Any, algorithm: str, **fields: str) -> dict[str, Any]:
 
 
 def check_guide() -> None:
-    secret, command = re.search(r"```sh\n(.*?)```", GUIDE, re.DOTALL)[1].replace("\\\n", "").splitlines()
+    secret, command = re.search(r"```sh jwt\n(.*?)```", GUIDE, re.DOTALL)[1].replace("\\\n", "").splitlines()
     subprocess.run(["sh", "-ec", secret], check=True)
     example: dict[str, Any] = {}
     exec(re.search(r"```python\n(.*?)```", GUIDE, re.DOTALL)[1], example)
