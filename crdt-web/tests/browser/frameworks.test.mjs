@@ -1,4 +1,4 @@
-// Runs the code of `docs/browser/frameworks.md`.
+// Runs the code under "Vue and Svelte" in `docs/browser/guide.md`.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -10,8 +10,9 @@ import { build } from "vite";
 import { startHost, until } from "../host.mjs";
 import { openPage, startChromium } from "./bundled.mjs";
 
-const guide = readFileSync(join(process.env.REPOSITORY, "docs/browser/frameworks.md"), "utf8");
-const blocks = [...guide.matchAll(/^```\w* ?(.*)\n([^]*?)^```$/gm)].map(([, name, code]) => ({ name, code }));
+const guide = readFileSync(join(process.env.REPOSITORY, "docs/browser/guide.md"), "utf8");
+const [section] = guide.match(/^## Vue and Svelte\n[^]*?^## /m);
+const blocks = [...section.matchAll(/^```\w* ?(.*)\n([^]*?)^```$/gm)].map(([, name, code]) => ({ name, code }));
 const PAGE = `<!doctype html><link rel="icon" href="data:,"><main></main><script type="module">
   import { mount } from "svelte";
   import { createApp } from "vue";

@@ -207,7 +207,11 @@ test("the Rust block is the example that the compiler checks", () => {
 });
 
 test("the guide has no block without a test", () => {
-  assert.deepEqual([...unused], []);
+  const runElsewhere = [
+    ...["shared.js", "Post.vue", "Post.svelte"], // frameworks.test.mjs
+    "tree.js", // ../node/trees.test.mjs
+  ];
+  assert.deepEqual([...unused].map(({ name }) => name), runElsewhere);
 });
 
 /** Returns a program that fails unless the example prints the values of its comments. */

@@ -121,7 +121,7 @@ function run(t, name, code, args = []) {
 }
 
 test("the example of the guide gives its stated results", (t) => {
-  const [, code] = read("docs/browser/trees.md").match(/```js\n([^]*?)```/);
+  const [, code] = read("docs/browser/guide.md").match(/```js tree\.js\n([^]*?)```/);
   const checked = code.replace(/console\.log\((.*)\); \/\/ → (.*)/g, "assert.deepEqual($1, $2);");
   assert.doesNotMatch(checked, /console/);
   run(t, "example.js", `import assert from "node:assert/strict";${checked}`);
