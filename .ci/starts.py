@@ -1,7 +1,7 @@
-"""Runs the README's starts with curl and with a page: `python3 .ci/starts.py PATH/crdt-host [PATH/crdt-web/npm]`.
+"""Runs the quick starts for curl and the browser: `python3 .ci/starts.py PATH/crdt-host [PATH/crdt-web/npm]`.
 
 The page runs only with the second argument, the built npm package. It needs Chromium, on the PATH or in $CHROMIUM.
-The start with a Rust struct is a doctest of crdt-examples.
+The README's quick start in Rust is a doctest of crdt-examples.
 """
 
 import json
@@ -22,7 +22,9 @@ from urllib.request import ProxyHandler, build_opener
 sys.path.append(str(Path(__file__).resolve().parents[1] / "crdt-host/tests"))
 from launcher import Host, running  # noqa: E402
 
-README = (Path(__file__).resolve().parents[1] / "README.md").read_text(encoding="utf-8")
+DOCS = Path(__file__).resolve().parents[1] / "docs"
+HTTP_GUIDE = (DOCS / "http/requests.md").read_text(encoding="utf-8")
+BROWSER_GUIDE = (DOCS / "browser/guide.md").read_text(encoding="utf-8")
 RUN_HOST = "cargo run --bin crdt-host"
 BUILD_PACKAGE = "bash crdt-web/build.sh"
 
@@ -45,9 +47,9 @@ VISITOR = """<!doctype html><iframe src="/"></iframe><iframe src="/"></iframe>
 </script>"""
 
 
-def block(info: str) -> list[str]:
-    """Returns the lines of the README's only code block with this text after the backquotes."""
-    [code] = re.findall(rf"^```{info}\n(.*?)^```", README, re.M | re.S)
+def block(guide: str, info: str) -> list[str]:
+    """Returns the lines of a guide's only code block with this text after the backquotes."""
+    [code] = re.findall(rf"^```{info}\n(.*?)^```", guide, re.M | re.S)
     return str(code).splitlines()
 
 
@@ -73,8 +75,8 @@ def read(url: str) -> object:
 
 
 def check_curl(folder: Path) -> None:
-    [start] = block("sh host")
-    script = "\n".join(block("sh curl"))
+    [start] = block(HTTP_GUIDE, "sh host")
+    script = "\n".join(block(HTTP_GUIDE, "sh curl"))
     with host(start, folder) as url:
         answers = subprocess.check_output(["sh", "-ec", script.replace("http://127.0.0.1:8080", url)], text=True)
         expect(read(f"{url}/documents/shop"), {"name": "Corner shop", "note": "Open", "sold": 2})
@@ -86,11 +88,11 @@ def check_page(folder: Path, package: Path, before: tuple[int, str]) -> None:
     """Runs the page start in `folder`, whose document has the values `before`."""
     names = [os.environ.get("CHROMIUM", "chromium"), "chromium-browser", "google-chrome"]
     chromium = next(filter(shutil.which, names), None) or sys.exit("starts: install Chromium")
-    build, *prepare, start = block("sh page")
+    build, *prepare, start = block(BROWSER_GUIDE, "sh quick-start")
     expect(build, BUILD_PACKAGE)
     shutil.copytree(package, folder / "crdt-web/npm")
     subprocess.run(["sh", "-ec", "\n".join(prepare)], cwd=folder, check=True)
-    (folder / "site/index.html").write_text("\n".join(block("html")), encoding="utf-8")
+    (folder / "site/index.html").write_text("\n".join(block(BROWSER_GUIDE, "html quick-start")), encoding="utf-8")
     (folder / "site/visitor.html").write_text(VISITOR, encoding="utf-8")
     options = ["--headless", "--no-sandbox", "--disable-gpu", "--no-proxy-server", "--log-level=3"]
     options += ["--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]

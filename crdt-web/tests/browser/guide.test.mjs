@@ -208,6 +208,7 @@ test("the Rust block is the example that the compiler checks", () => {
 
 test("the guide has no block without a test", () => {
   const runElsewhere = [
+    ...["quick-start", "quick-start"], // .ci/starts.py
     ...["shared.js", "Post.vue", "Post.svelte"], // frameworks.test.mjs
     "tree.js", // ../node/trees.test.mjs
   ];
