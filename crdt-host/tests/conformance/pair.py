@@ -1,4 +1,4 @@
-"""Tests the column for two hosts of "While a host is unreachable" in docs/concepts/promises.md.
+"""Tests the column for two hosts of "While a host is unreachable" in docs/http/guarantees.md.
 
 Usage: `python3 crdt-host/tests/conformance/pair.py PATH/crdt-host [stopped] [frozen] [cut]`. It needs tsc and php.
 """

@@ -1,4 +1,4 @@
-"""Tests each row of "While a host is unreachable" in docs/concepts/promises.md. `pair.py` has the column for two hosts.
+"""Tests each row of "While a host is unreachable" in docs/http/guarantees.md. `pair.py` has the column for two hosts.
 
 Usage: `python3 crdt-host/tests/conformance/promises.py PATH/crdt-host [stopped] [frozen] [cut]`. It needs tsc, php and
 nginx. A test is a generator that yields the phase in which it continues, so all tests share one outage.
@@ -317,7 +317,7 @@ def check(cluster, adapters, tests):
 
 
 def check_that_each_row_has_a_test(tests):
-    page = (ROOT / "docs/concepts/promises.md").read_text()
+    page = (ROOT / "docs/http/guarantees.md").read_text()
     section = page.split("## While a host is unreachable")[1].split("\n## ")[0]
     rows = re.findall(r"^\| (.*?) \|", section, re.MULTILINE)[1:]
     for call, beginning in zip(rows, dict(tests), strict=True):
