@@ -20,15 +20,15 @@ mod pages {
     }
 
     pages! {
+        StartTypes: "start/types.md",
+        StartReplicate: "start/replicate.md",
+        StartSchema: "start/schema.md",
         ChoosingAType: "concepts/choosing-a-type.md",
-        Money: "concepts/money.md",
         Promises: "concepts/promises.md",
         Stock: "concepts/stock.md",
         Nodes: "rust/nodes.md",
         Changes: "rust/changes.md",
         ManyDocuments: "rust/many-documents.md",
-        Operating: "rust/operating.md",
-        Upgrading: "reference/upgrading.md",
         Readme: "../README.md",
         CoreReadme: "../crdt-core/README.md",
     }
