@@ -158,7 +158,12 @@ pub struct DamagedStore {
 
 impl fmt::Display for DamagedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the local store is damaged at {:?}; nothing was changed", self.key)
+        write!(
+            f,
+            "the local store is damaged at {:?}; nothing was changed; to download the document again, delete the local \
+             copy with its unsent edits (`forget` in JavaScript)",
+            self.key
+        )
     }
 }
 

@@ -119,9 +119,10 @@ impl<'de> Deserialize<'de> for Anchor {
                 Some(path) if (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs()) => {
                     Ok(Element { path, replica, key })
                 }
-                _ => {
-                    Err(D::Error::custom("invalid text anchor: it needs a path and a valid sequence number"))
-                }
+                _ => Err(D::Error::custom(
+                    "invalid text anchor: the id of its character is malformed; \
+                     create a new anchor, and store it unchanged",
+                )),
             }
         });
         Ok(Self { element: element.transpose()?, side })

@@ -183,7 +183,12 @@ fn a_number_with_arbitrary_precision_stays_a_number() {
     // Without the feature, `serde_json` parses this as a double too.
     assert_eq!(convert("100000000000000000000"), Value::from_serde(&1e20));
     for inexact in ["18446744073709551617", "-9223372036854775809"] {
-        assert!(convert(inexact).unwrap_err().to_string().ends_with("has more than 64 bits"));
+        assert!(
+            convert(inexact)
+                .unwrap_err()
+                .to_string()
+                .ends_with("has more than 64 bits; store it as a string")
+        );
     }
     assert!(convert("1e999").is_err() && convert("three").is_err());
 }

@@ -54,9 +54,8 @@ async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>,
     let mut progress = size.map(|size| Progress::new("received", size));
     let mut chunks = response.into_body().into_data_stream();
     let mut received_bytes = 0;
-    while let Some(part) =
-        timeout(remote::IDLE_TIMEOUT, chunks.next()).await.map_err(|_| "the host stopped sending")?
-    {
+    let stalled = "the host stopped sending; check its log and the connection, and try again";
+    while let Some(part) = timeout(remote::IDLE_TIMEOUT, chunks.next()).await.map_err(|_| stalled)? {
         let part = part.map_err(|error| format!("the transfer was interrupted: {error}"))?;
         file.write_all(&part).map_err(error_text)?;
         received_bytes += part.len() as u64;

@@ -201,7 +201,7 @@ fn explain(error: ConfigError, settings: &Settings) -> String {
         "max_frame" if u32::try_from(settings.config.max_frame).is_ok() => {
             "is too small for max_update_bytes, max_replicas and max_runs; raise it, or lower them"
         }
-        "log_bytes" => "must be at least max_update_bytes or 1048576",
+        "log_bytes" => "must be at least max_update_bytes or 1048576, whichever is smaller",
         _ => error.rule,
     };
     let text = format!("{} {rule}", error.field);

@@ -142,9 +142,9 @@ impl Verifier {
         if ["role", "group", "scope", "scp", "permission"].iter().any(|word| claim.contains(word)) {
             tracing::warn!(
                 claim,
-                hint = "identity provider roles with these names grant host privileges; \
+                hint = "the host reads the identity provider's roles in this claim as its own permissions; \
                     use a dedicated --jwt-rights-claim",
-                "a role of the login with the name admin, operator or unlimited can give that right"
+                "a role of the login with the name admin, operator or unlimited can grant the host permission of that name"
             );
         }
         Ok(Self {

@@ -50,7 +50,10 @@ pub enum RecoverError {
         reason: String,
     },
     /// The content of the store is damaged, or it is a document of another type.
-    #[error("the data is damaged, or the document has another type: {reason}")]
+    #[error(
+        "the data is damaged, or the document has another type: {reason}; if the type is right, restore a backup, or \
+         move the store aside so that peers resend the data"
+    )]
     Corrupt {
         /// The details.
         reason: String,

@@ -143,7 +143,8 @@ impl From<Error> for Problem {
             ),
             Error::TooManyRanges => {
                 let text = format!(
-                    "nothing was written: a Yjs document can have at most {MAX_RANGES} inserted and deleted ranges"
+                    "nothing was written: a Yjs document can have at most {MAX_RANGES} inserted and deleted ranges; \
+                     continue in a new one"
                 );
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, text)
             }

@@ -60,7 +60,7 @@ pub enum LinkError {
         allowed: u64,
     },
     /// The peer ended its stream, perhaps inside a frame. A healthy peer never does this.
-    #[error("the peer ended its stream")]
+    #[error("the peer ended its stream without closing the connection; check the peer's log if this repeats")]
     StreamEnded,
     /// The peer violated the protocol, or has a different value for a setting that must match on all nodes.
     #[error("{0}")]

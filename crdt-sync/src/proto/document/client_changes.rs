@@ -45,7 +45,11 @@ impl Offer<'_> {
     /// one update.
     fn decode_changes(&self, decode: &mut Decode<'_>) -> Result<(Vec<ReplicaId>, Sources), Objection> {
         if self.keys.len() > MAX_KEYS {
-            return Err(format!("a change can have at most {MAX_KEYS} client keys").into());
+            let reason = format!(
+                "a change can have at most {MAX_KEYS} client keys, one for each page load with an edit; \
+                 submit the edits of fewer page loads together"
+            );
+            return Err(reason.into());
         }
         let total = self.bytes().max(1) as u128;
         let mut sources = Sources::new();

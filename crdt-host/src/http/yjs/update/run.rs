@@ -57,7 +57,7 @@ impl Id {
     pub(super) fn end(self, len: u64) -> Result<u64> {
         Some(self.clock + len)
             .filter(|end| *end <= 1 << 48)
-            .ok_or(Error::Invalid("a clock has more than 48 bits"))
+            .ok_or(Error::Invalid("a clock (item number) has more than 48 bits; send the update unchanged"))
     }
 
     /// Reads the id of a neighbour or parent of the run at `self`. Rejects a later id of the same client, for which Yjs
