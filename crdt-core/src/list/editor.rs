@@ -323,7 +323,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Removes the items for which `keep` returns false. `keep` gets the editor of each item.
     ///
     /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
-    /// ids in `read`, and remove 1,000 per update.
+    /// ids in `read`, and remove them with `Node::update_each`.
     ///
     /// ```
     /// use crdt_core::{Doc, List, Replica, Text};
@@ -360,7 +360,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Removes every item, and [drops the leftovers](Self::drop_leftovers).
     ///
     /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
-    /// ids in `read`, and remove 1,000 per update.
+    /// ids in `read`, and remove them with `Node::update_each`.
     pub fn clear(&self)
     where
         V: Reset,

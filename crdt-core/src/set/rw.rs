@@ -149,7 +149,7 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
     /// It also removes the elements that this build cannot decode, but a concurrent insertion of those wins.
     ///
     /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
-    /// elements in `read`, and remove 1,000 per update.
+    /// elements in `read`, and remove them with `Node::update_each`.
     pub fn clear(&self) {
         self.retain(|_| false);
         self.inner.remove_unreadable_keys();
@@ -159,7 +159,7 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
     /// An element that this build cannot decode stays.
     ///
     /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
-    /// elements in `read`, and remove 1,000 per update.
+    /// elements in `read`, and remove them with `Node::update_each`.
     pub fn retain(&self, mut keep: impl FnMut(&K) -> bool) {
         for element in self.to_vec() {
             if !keep(&element) {
