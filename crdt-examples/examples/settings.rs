@@ -4,12 +4,14 @@
 
 use crdt_core::{Crdt, Doc, LwwMap, Max, Replica};
 
-/// Each field merges by its own rule.
+/// Each field merges by its own rule. Its tag identifies it in stored data, so never change or reuse a tag.
 #[derive(Crdt)]
 pub(crate) struct Account {
     /// A removed key keeps a tombstone unless a node collects it, so use a fixed set of keys.
+    #[crdt(tag = 1)]
     pub(crate) settings: LwwMap<String, String>,
     /// Seconds since 1970.
+    #[crdt(tag = 2)]
     pub(crate) last_login: Max<u64>,
 }
 
