@@ -1,4 +1,4 @@
-//! One document with the five examples of the README and two long-lived counters.
+//! One document with five recipes of `crdt-examples` and two long-lived counters.
 
 #![expect(dead_code, reason = "engines in virtual time replace the nodes and the `main` of each example")]
 

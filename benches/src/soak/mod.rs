@@ -1,4 +1,4 @@
-//! Ages a cluster that runs the five examples of the README, in virtual time.
+//! Ages a cluster that runs five recipes of `crdt-examples`, in virtual time.
 //!
 //! Each day has a rolling deployment, with new or stable [`PodNames`]. One minute of traffic follows, in which all pods write
 //! concurrently. The clock skips the rest of the day. After each round of writes, and after garbage collection, each pod must
