@@ -1,4 +1,4 @@
-"""Runs the comparisons of benches/RESULTS.md on Linux, and prints each ratio beside the one on that page."""
+"""Runs the comparisons with other programs on Linux, and prints each ratio beside the published one."""
 
 import argparse
 import datetime
@@ -15,7 +15,7 @@ from pathlib import Path
 from xml.sax.saxutils import escape
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "benches/RESULTS.md"
+PAGES = [ROOT / "benches/RESULTS.md", *sorted((ROOT / "benches/results").glob("*.md"))]
 HOST = "target/release-lto/crdt-host"
 BUILD_HOST = "cargo build --profile release-lto --locked -p crdt-host"
 INSTALL_WEB = "npm install --prefix benches/web --no-audit --no-fund"
@@ -134,9 +134,17 @@ def section(name: str) -> re.Pattern[str]:
     return re.compile(rf"(?<=<!-- {name} -->\n).*?(?=<!-- /{name} -->)", re.S)
 
 
+def page_of(name: str) -> Path:
+    """Returns the page that has the markers of a comparison."""
+    for page in PAGES:
+        if section(name).search(page.read_text(encoding="utf-8")):
+            return page
+    sys.exit(f"evidence: no page of results has the marker <!-- {name} -->")
+
+
 def published(name: str) -> dict[str, str]:
     """Returns the advantages on the page, by row."""
-    lines = "".join(section(name).findall(PAGE.read_text(encoding="utf-8"))).splitlines()
+    lines = "".join(section(name).findall(page_of(name).read_text(encoding="utf-8"))).splitlines()
     cells = [[cell.strip(" *") for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
     return {row[0]: row[-1] for row in cells}
 
@@ -147,10 +155,12 @@ def publish(name: str, rows: list[Row]) -> None:
     model = re.sub(r"\((R|TM)\)| Processor| CPU", "", models[0]) if models else "unknown processor"
     machine = f"{os.cpu_count()} cores of an {model}"
     today = datetime.datetime.now(datetime.UTC).date()
-    text = f"\n![The column advantage as bars](../docs/images/{name}.svg)\n\n{table(rows, None)}\n"
+    page = page_of(name)
+    image = ROOT / f"docs/images/{name}.svg"
+    text = f"\n![The column advantage as bars]({os.path.relpath(image, page.parent)})\n\n{table(rows, None)}\n"
     text += f"Version {version}, {machine}, {today}.\n\n"
-    PAGE.write_text(section(name).sub(lambda _: text, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
-    (ROOT / f"docs/images/{name}.svg").write_text(plot(rows), encoding="utf-8")
+    page.write_text(section(name).sub(lambda _: text, page.read_text(encoding="utf-8")), encoding="utf-8")
+    image.write_text(plot(rows), encoding="utf-8")
 
 
 def run(words: list[str]) -> None:
@@ -197,7 +207,7 @@ def main() -> None:
     parser.add_argument("--host", type=Path, metavar="PROGRAM", help="measure this crdt-host instead of building one")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="smaller and shorter runs, with other ratios")
-    mode.add_argument("--write", action="store_true", help="replace the tables and plots of the page")
+    mode.add_argument("--write", action="store_true", help="replace the tables and plots of the pages")
     options = parser.parse_args()
     names: list[str] = options.parts or list(PARTS)
     for name in names:
