@@ -173,28 +173,59 @@ fn messages(code: &str, name: &str) -> Vec<String> {
     let calls = code.split(&call).skip(1);
     let message = |rest: &str| {
         let parts: Vec<&str> = rest.split('"').collect();
-        let last = parts[1..].chunks_exact(2).find(|pair| pair[1].trim_start().starts_with(')'))?;
-        Some(last[0].to_owned())
+        let mut depth = 0;
+        for window in parts.windows(3).step_by(2) {
+            let (before, text, after) = (window[0], window[1], window[2]);
+            depth = (depth + before.matches('(').count()).checked_sub(before.matches(')').count())?;
+            if depth == 0 && after.trim_start().starts_with(')') {
+                return Some(text.to_owned());
+            }
+        }
+        None
     };
     calls.filter_map(message).collect()
 }
 
-#[test]
-fn every_log_message_is_documented() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("src");
-    let documentation = std::fs::read_to_string(src.join("../../docs/reference/troubleshooting.md")).unwrap();
-    let mut found = 0;
-    let mut paths = vec![src.join("net")];
+/// Returns the messages that the code in a folder of the repository logs at these levels.
+fn messages_below(folder: &str, levels: &[&str]) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder)];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-            continue;
-        }
-        let code = std::fs::read_to_string(path).unwrap();
-        for message in ["error", "warn", "info"].iter().flat_map(|name| messages(&code, name)) {
-            assert!(documentation.contains(&format!("`{message}`")), "{message}");
-            found += 1;
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let code = std::fs::read_to_string(path).unwrap();
+            found.extend(levels.iter().flat_map(|name| messages(&code, name)));
         }
     }
-    assert!(found > 15, "{found}");
+    found
+}
+
+fn troubleshooting() -> String {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/troubleshooting.md");
+    std::fs::read_to_string(page).unwrap()
+}
+
+#[test]
+fn every_log_message_is_documented() {
+    let documentation = troubleshooting();
+    let found = messages_below("crdt-sync/src/net", &["error", "warn", "info"]);
+    for message in &found {
+        assert!(documentation.contains(&format!("`{message}`")), "{message}");
+    }
+    assert!(found.len() > 15, "{}", found.len());
+}
+
+/// The page may shorten a long message after a word, as in `no tokens: …`.
+#[test]
+fn every_warning_and_error_of_the_host_is_documented() {
+    let documentation = troubleshooting();
+    let is_listed = |message: &String| {
+        let mut shortened = message.match_indices(' ').map(|(at, _)| format!("`{} …`", &message[..at]));
+        documentation.contains(&format!("`{message}`")) || shortened.any(|text| documentation.contains(&text))
+    };
+    let found = messages_below("crdt-host/src", &["error", "warn"]);
+    let missing: Vec<_> = found.iter().filter(|message| !is_listed(message)).collect();
+    assert!(missing.is_empty(), "{missing:#?}");
+    assert!(found.len() > 30, "{}", found.len());
 }
