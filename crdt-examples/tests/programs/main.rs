@@ -4,6 +4,7 @@ mod cli;
 mod demo;
 mod examples;
 mod faults;
+mod production_page;
 mod released;
 #[path = "../../examples/tasks.rs"]
 mod tasks;
