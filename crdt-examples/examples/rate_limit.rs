@@ -1,6 +1,6 @@
 //! `GCounter`: concurrent increments add up. Two gateways share a rate limit.
 //!
-//! `cargo run --example rate_limit`. `docs/rust/nodes.md` has the checklist for production.
+//! `cargo run --example rate_limit`. `docs/start/production.md` has the checklist for production.
 
 use std::error::Error;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! `OrSet`: concurrent insertions are all kept, and win against removals. Pods register their services for a load balancer.
 //!
-//! `cargo run --example registry`. `docs/rust/nodes.md` has the checklist for production.
+//! `cargo run --example registry`. `docs/start/production.md` has the checklist for production.
 
 use std::error::Error;
 use std::net::SocketAddr;
