@@ -4,8 +4,10 @@ use std::fmt::{Debug, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use crdt_core::{Doc, Replica};
+use crdt_core::clock::Clock;
+use crdt_core::{Doc, LwwMap, Replica, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
 use crdt_sync::store::{DiskFault, FaultyStore};
@@ -14,7 +16,8 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::net::support::{Set, add, fast_net, has, loopback, pace, peers, until};
+use crate::net::proxy::{Conditions, IDEAL, Proxy};
+use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, pace, peers, short_idle_net, until};
 
 /// Log lines with the fields of their spans.
 #[derive(Clone, Default)]
@@ -165,6 +168,65 @@ async fn a_node_logs_an_error_if_another_process_has_written_under_its_id() {
     add(&a, "later");
     until("the write under a new id", || has(&b, "later")).await;
     assert_eq!(log.count(&["ERROR"]), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_clock_and_a_rejected_peer_warn_once_however_often_they_recur() {
+    struct FarFuture;
+
+    impl Clock for FarFuture {
+        fn now_millis(&mut self) -> u64 {
+            4_000_000_000_000
+        }
+    }
+
+    pace();
+    let log = Log::default();
+    let _listening = tracing::subscriber::set_default(log.clone());
+    let _other = tracing::Dispatch::new(log.clone());
+    let ca = Ca::generate("test").unwrap();
+    let node = |name| Node::<LwwMap<u8, u8>>::builder().listen(loopback()).identity(ca.issue(name).unwrap());
+    let a = node("a").start().await.unwrap();
+    let b = node("b").peers([a.local_addr()]).start().await.unwrap();
+    let mut ahead = Replica::with_clock(ReplicaId::random(), FarFuture);
+    let mut doc = Doc::<LwwMap<u8, u8>>::new();
+    for key in 0..20 {
+        a.import(doc.update(&mut ahead, |map| map.insert(key, key))).unwrap();
+        b.wait_for(&a.token().unwrap(), LIMIT).await.unwrap();
+    }
+    assert_eq!(b.status().unwrap().engine.counters.drifts, 20);
+    assert_eq!(log.count(&["WARN timestamp ahead", "node=b"]), 1);
+    assert_eq!(log.count(&["WARN timestamp ahead", "node=b", "count=1"]), 1);
+
+    let c = node("c").peer(a.local_addr(), "not-a").net(fast_net()).start().await.unwrap();
+    until("many rejections", || c.status().unwrap().connections.refused >= 6).await;
+    assert_eq!(log.count(&["WARN refused", "node=c"]), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_warns_but_a_restart_does_not_and_peer_down_tells_them_apart() {
+    pace();
+    let log = Log::default();
+    let _listening = tracing::subscriber::set_default(log.clone());
+    let _other = tracing::Dispatch::new(log.clone());
+    let ca = Ca::generate("test").unwrap();
+    let mut net = short_idle_net();
+    net.handshake_timeout = Duration::from_secs(1);
+    let a = builder(ca.issue("a").unwrap(), &[]).start().await.unwrap();
+    let proxy = Proxy::start(a.local_addr(), 1).await;
+    let b = builder(ca.issue("b").unwrap(), &[proxy.address]).net(net).start().await.unwrap();
+    until("the link", || b.status().unwrap().is_here("a")).await;
+    a.shutdown().await;
+    until("two failed dials", || b.status().unwrap().connections.dials_failed >= 2).await;
+    let a = builder(ca.issue("a").unwrap(), &[]).start().await.unwrap();
+    proxy.redirect(a.local_addr());
+    until("the next link", || b.status().unwrap().is_here("a")).await;
+    assert_eq!(log.count(&["INFO peer down", "peer=a", "node=b", r#"cause="shutdown""#]), 1);
+    assert_eq!(log.count(&["WARN", "node=b"]), 0);
+
+    proxy.set_conditions(Conditions { drop_upstream: true, drop_downstream: true, ..IDEAL });
+    log.wait_for(1, &["INFO peer down", "peer=a", "node=b", r#"cause="lost""#]).await;
+    log.wait_for(1, &["WARN peer unreachable, retrying", "node=b", "count=1"]).await;
 }
 
 /// Returns the messages of all calls of a `tracing` macro: the last quoted text of each call.
