@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
-use axum::http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
+use axum::http::header::{COOKIE, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -15,11 +15,10 @@ use axum::{Json, Router};
 use crdt_core::Until;
 use crdt_sync::{Node, NodeError, Token, TryError, Written};
 use metrics_exporter_prometheus::PrometheusHandle;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::sync::watch;
 
-use super::document::{Shop, ShopEditor};
-use super::now_ms;
+use super::document::{Shop, ShopEditor, now_ms};
 
 const MAX_BODY_BYTES: usize = 1024;
 /// How long a request waits for the last write of its client.
@@ -34,32 +33,15 @@ pub(super) struct App {
     pub(super) banner: watch::Receiver<Option<String>>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Item {
-    cents: u32,
-    #[serde(default)]
-    featured: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Sale {
-    coupon: Option<String>,
-}
-
-/// The error of a rule or of the node. Nothing was written.
-struct Failure(anyhow::Error);
-
-type Reply = Result<Response, Failure>;
+type Reply = Result<Response, (StatusCode, String)>;
 
 pub(super) fn router(app: App, metrics: PrometheusHandle) -> Router {
     Router::new()
         .route("/shop", get(show))
         .route("/banner", put(set_banner).get(follow_banner))
-        .route("/items/{item}", put(set_item).delete(remove_item))
-        .route("/items/{item}/stock", post(restock))
+        .route("/items/{item}", put(set_price).delete(remove_item))
         .route("/items/{item}/sales", post(sell))
+        .route("/stock", post(restock))
         .route("/coupons/{code}", put(set_coupon))
         .route_layer(from_fn_with_state(app.clone(), read_your_writes))
         // These routes also respond while the node joins.
@@ -72,8 +54,7 @@ pub(super) fn router(app: App, metrics: PrometheusHandle) -> Router {
 
 async fn show(State(app): State<App>) -> Reply {
     // `&**shop` is the value. The document itself would serialise as the bytes of its state.
-    let json = app.node.read(|shop| serde_json::to_string(&**shop))??;
-    Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
+    app.node.read(|shop| Json(&**shop).into_response()).map_err(failure)
 }
 
 async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
@@ -94,28 +75,27 @@ async fn follow_banner(State(mut app): State<App>) -> impl IntoResponse {
     Sse::new(events).keep_alive(KeepAlive::default())
 }
 
-async fn set_item(State(app): State<App>, Path(name): Path<String>, Json(item): Json<Item>) -> Reply {
-    write(&app.node, |shop| shop.set_item(name, item.cents, item.featured))
+async fn set_price(State(app): State<App>, Path(item): Path<String>, Json(cents): Json<u32>) -> Reply {
+    write(&app.node, |shop| shop.set_price(item, cents))
 }
 
 async fn remove_item(State(app): State<App>, Path(item): Path<String>) -> Reply {
     write(&app.node, |shop| Ok(shop.remove_item(&item)))
 }
 
-async fn restock(State(app): State<App>, Path(item): Path<String>, Json(change): Json<i32>) -> Reply {
-    write(&app.node, |shop| shop.restock(&item, change))
+async fn sell(State(app): State<App>, Path(item): Path<String>, Json(coupon): Json<Option<String>>) -> Reply {
+    write(&app.node, |shop| shop.sell(&item, coupon.as_deref(), now_ms()))
 }
 
-async fn sell(State(app): State<App>, Path(item): Path<String>, Json(sale): Json<Sale>) -> Reply {
-    write(&app.node, |shop| shop.sell(&item, sale.coupon.as_deref(), now_ms()))
+async fn restock(State(app): State<App>, Json(change): Json<i32>) -> Reply {
+    write(&app.node, |shop| {
+        shop.stock.add_signed(change.into());
+        Ok(())
+    })
 }
 
-async fn set_coupon(
-    State(app): State<App>,
-    Path(code): Path<String>,
-    Json(cents): Json<Until<u32>>,
-) -> Reply {
-    write(&app.node, |shop| shop.set_coupon(&code, cents))
+async fn set_coupon(State(app): State<App>, Path(code): Path<String>, Json(off): Json<Until<u32>>) -> Reply {
+    write(&app.node, |shop| shop.set_coupon(&code, off))
 }
 
 async fn ready(State(app): State<App>) -> (StatusCode, String) {
@@ -135,9 +115,17 @@ fn probe(passes: bool, text: String) -> (StatusCode, String) {
 /// Applies all changes of `edit`, or none if it fails. The response does not wait for the store or a peer, so a crash
 /// can lose the last writes. For a write that must survive, await `Node::durable` or `Node::replicated` here.
 fn write<R: Serialize>(node: &Node<Shop>, edit: impl FnOnce(ShopEditor<'_>) -> anyhow::Result<R>) -> Reply {
-    let written = node.try_update(edit).map_err(TryError::flatten)?;
+    let written = node.try_update(edit).map_err(TryError::flatten).map_err(failure)?;
     let header = cookie(&written).map(|cookie| [(SET_COOKIE, cookie)]);
     Ok((header, Json(written.value)).into_response())
+}
+
+/// Converts the error of a rule or of the node. Nothing was written.
+fn failure(error: impl Into<anyhow::Error>) -> (StatusCode, String) {
+    let error = error.into();
+    let is_rule = !error.is::<NodeError>();
+    let status = if is_rule { StatusCode::UNPROCESSABLE_ENTITY } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, error.to_string())
 }
 
 /// Returns a cookie of constant size, which replaces the client's previous one. That is enough, because this node has
@@ -171,19 +159,4 @@ fn token_text(headers: &HeaderMap) -> Option<&str> {
     let mut cookies =
         headers.get_all(COOKIE).iter().flat_map(|list| list.as_bytes().split(|byte| *byte == b';'));
     str::from_utf8(cookies.find_map(|cookie| cookie.trim_ascii().strip_prefix(b"shop_token="))?).ok()
-}
-
-impl<E: Into<anyhow::Error>> From<E> for Failure {
-    fn from(error: E) -> Self {
-        Self(error.into())
-    }
-}
-
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        let is_unavailable = self.0.is::<NodeError>();
-        let status =
-            if is_unavailable { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::UNPROCESSABLE_ENTITY };
-        (status, self.0.to_string()).into_response()
-    }
 }

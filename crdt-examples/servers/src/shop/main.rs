@@ -6,30 +6,30 @@
 mod document;
 mod http;
 mod settings;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use crdt_sync::error::ReadyError;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Identity, Node};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::net::TcpListener;
+use tokio::signal;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use self::document::Shop;
+use self::document::{Shop, now_ms};
 use self::http::App;
-use self::settings::Settings;
+use self::settings::var;
 
 /// Longer than the longest network partition, and shorter than the lifetime of a pod.
 const EVICT_AFTER: Duration = Duration::from_secs(60 * 60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const JOIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long open requests can delay a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,120 +38,104 @@ async fn main() -> Result<()> {
     let stop = tokio::spawn(stop_signal());
     tracing_subscriber::fmt::init();
     let metrics = PrometheusBuilder::new().install_recorder()?;
-    let settings = Settings::from_env(now_ms())?;
-    let listener = TcpListener::bind(settings.http).await;
-    let listener = listener.with_context(|| format!("cannot listen on {}; set SHOP_HTTP", settings.http))?;
+    settings::check()?;
+    let stop_notice = Duration::from_secs(var("SHOP_STOP_NOTICE")?.unwrap_or(0));
+    let address = var("SHOP_HTTP")?.unwrap_or_else(|| "127.0.0.1:8080".to_owned());
+    let listener = TcpListener::bind(&address).await;
+    let listener = listener.with_context(|| format!("cannot listen on {address}; set SHOP_HTTP"))?;
     tracing::info!(http = %listener.local_addr()?, "listening");
 
-    let node = start_node(&settings).await?;
-    let served = serve(&node, listener, metrics, settings.stop_notice, async { stop.await? }).await;
-    if node.shutdown().await {
-        tracing::info!("stopped, all data was delivered");
-    } else {
-        tracing::warn!("stopped, the last writes may be only in the local store, or lost without one");
-    }
-    served
-}
-
-async fn start_node(settings: &Settings) -> Result<Node<Shop>> {
-    let identity = Identity::from_secret("shop", &settings.name, &settings.secret);
-    let mut builder = Node::builder()
-        .listen(settings.listen)
-        .identity(identity.context("invalid SHOP_NAME or SHOP_SECRET")?)
-        .peers(&settings.peers)
-        .evict_after(EVICT_AFTER) // a crashed pod does not block garbage collection
-        .reuse_replica_ids(); // counters do not grow with each deployment
-    if !settings.peers.is_empty() && !settings.is_first_start {
-        builder = builder.must_join(); // an empty node does not serve without its cluster
-    }
-    if let Some(path) = &settings.store {
-        builder = builder.store(RedbStore::open(path).context("cannot open SHOP_STORE")?);
-    }
-    Ok(builder.start().await?)
-}
-
-/// Serves HTTP until `stop`. Then it drains the requests and stops the tasks, so that no write follows the shutdown.
-async fn serve(
-    node: &Node<Shop>,
-    listener: TcpListener,
-    metrics: PrometheusHandle,
-    stop_notice: Duration,
-    stop: impl Future<Output = Result<()>>,
-) -> Result<()> {
+    let node = start_node().await?;
     let (publisher, banner) = watch::channel(None);
     let app = App { node: node.clone(), has_joined: Arc::default(), banner };
     let (drain, draining) = oneshot::channel::<()>();
     let server = axum::serve(listener, http::router(app.clone(), metrics));
     let server = tokio::spawn(server.with_graceful_shutdown(async { _ = draining.await }).into_future());
-    let mut tasks = JoinSet::new();
-    tasks.spawn(publish_banner(node.clone(), publisher));
-    tasks.spawn(join_and_sweep(app));
 
+    // The first result cancels the other branch. That drops `publisher`, which ends the event streams.
     let result = tokio::select! {
-        result = stop => result,
-        Some(ended) = tasks.join_next() => ended.unwrap_or_else(|panic| Err(panic.into())),
+        result = run_until(stop, app, stop_notice) => result,
+        () = publish_banner(&node, publisher) => Ok(()),
     };
 
-    node.host().announce_stop(); // `/ready` fails, but requests still succeed
-    sleep(stop_notice).await; // the load balancer removes this node
-    tasks.shutdown().await; // drops `publisher`, which ends the event streams
+    // The requests end first, so that no write follows the shutdown.
     drop(drain);
     if timeout(DRAIN_TIMEOUT, server).await.is_err() {
         tracing::warn!("timed out waiting for open requests");
     }
+    if node.shutdown().await {
+        tracing::info!("stopped, all data was delivered");
+    } else {
+        tracing::warn!("stopped, the last writes may be only in the local store, or lost without one");
+    }
+    result
+}
+
+async fn start_node() -> Result<Node<Shop>> {
+    let name = var("SHOP_NAME")?.unwrap_or_else(|| "local".to_owned());
+    let secret = var("SHOP_SECRET")?.unwrap_or_else(Identity::new_secret);
+    let mut builder = Node::builder()
+        .identity(Identity::from_secret("shop", &name, &secret).context("invalid SHOP_NAME or SHOP_SECRET")?)
+        .evict_after(EVICT_AFTER) // a crashed pod does not block garbage collection
+        .reuse_replica_ids(); // counters do not grow with each deployment
+    if let Some(peers) = var::<String>("SHOP_PEERS")? {
+        let address = var("SHOP_LISTEN")?.unwrap_or("0.0.0.0:4433".parse()?);
+        builder = builder.listen(address).peers(peers.split(',').map(str::trim));
+        if !settings::is_first_start(now_ms())? {
+            builder = builder.must_join(); // an empty node does not serve without its cluster
+        }
+    } else {
+        builder = builder.listen("127.0.0.1:0".parse()?);
+    }
+    if let Some(path) = var::<String>("SHOP_STORE")? {
+        builder = builder.store(RedbStore::open(path).context("cannot open SHOP_STORE")?);
+    }
+    Ok(builder.start().await?)
+}
+
+/// Runs until the signal or an error, and then leaves the load balancer.
+async fn run_until(stop: JoinHandle<Result<()>>, app: App, notice: Duration) -> Result<()> {
+    let result = tokio::select! {
+        result = stop => result?,
+        result = join_and_sweep(&app) => result,
+    };
+    app.node.host().announce_stop(); // `/ready` fails, but requests still succeed
+    sleep(notice).await; // the load balancer removes this node
     result
 }
 
 /// Opens the shop's routes once the node has the data of its cluster, and then removes expired keys forever.
-async fn join_and_sweep(app: App) -> Result<()> {
-    wait_until_ready(&app.node).await?;
+async fn join_and_sweep(app: &App) -> Result<()> {
+    // There is no time limit, because a restart would only interrupt the state transfer.
+    while let Err(error) = app.node.wait_ready(JOIN_LOG_INTERVAL).await {
+        ensure!(matches!(error, ReadyError::Timeout { .. }), error);
+        tracing::info!(%error, "waiting for the cluster");
+    }
     app.has_joined.store(true, Ordering::Relaxed);
     tracing::info!("serving");
     loop {
-        document::sweep(&app.node, now_ms())?;
+        document::sweep(&app.node)?;
         sleep(SWEEP_INTERVAL).await;
     }
 }
 
-/// Waits without a time limit, because a restart would only interrupt the state transfer.
-async fn wait_until_ready(node: &Node<Shop>) -> Result<()> {
-    let mut log_after = Duration::from_secs(10);
-    loop {
-        match node.wait_ready(log_after).await {
-            Err(error @ ReadyError::Timeout { .. }) => tracing::info!(%error, "waiting for the cluster"),
-            result => return Ok(result?),
-        }
-        log_after = Duration::from_secs(60);
-    }
-}
-
 /// Feeds all event streams from one watch, because each watch of a node makes every write slower.
-async fn publish_banner(node: Node<Shop>, publisher: watch::Sender<Option<String>>) -> Result<()> {
+async fn publish_banner(node: &Node<Shop>, publisher: watch::Sender<Option<String>>) {
     let mut changes = node.watch();
     while let Some(banner) = changes.next(|shop, _| shop.banner.get().cloned()).await {
         if *publisher.borrow() != banner {
             publisher.send_replace(banner);
         }
     }
-    Ok(())
 }
 
-#[cfg(unix)]
 async fn stop_signal() -> Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut terminate = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_close()?;
     tokio::select! {
         _ = terminate.recv() => Ok(()),
-        result = tokio::signal::ctrl_c() => Ok(result?),
+        result = signal::ctrl_c() => Ok(result?),
     }
-}
-
-#[cfg(not(unix))]
-async fn stop_signal() -> Result<()> {
-    Ok(tokio::signal::ctrl_c().await?)
-}
-
-fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64)
 }

@@ -4,5 +4,5 @@
 
 #[path = "../../src/node/main.rs"]
 mod node;
-#[path = "../../src/shop/main.rs"]
+#[path = "shop/simulated.rs"]
 mod shop;

@@ -60,18 +60,21 @@ fn a_bad_or_partial_setting_is_an_error_that_names_it() {
 #[test]
 fn a_rejected_request_changes_nothing() {
     let pod = start(&[]);
-    pod.send("PUT /items/pen", b"", r#"{"cents":100}"#).json();
-    pod.send("PUT /items/ink", b"", r#"{"cents":100}"#).json();
-    pod.send("POST /items/pen/stock", b"", "1").json();
+    pod.send("PUT /items/pen", b"", "100").json();
+    let sold_out = pod.get("/shop").json();
+    let reply = pod.send("POST /items/pen/sales", b"", "null");
+    assert!(reply.status == 422 && reply.body.contains("sold out"), "{reply:?}");
+    assert_eq!(pod.get("/shop").json(), sold_out);
+
+    pod.send("POST /stock", b"", "1").json();
     pod.send("PUT /coupons/old", b"", r#"{"deadline_ms":1,"value":5}"#).json();
     let before = pod.get("/shop").json();
     let long = "x".repeat(65);
     let cases = [
-        ("POST /items/ink/sales", "{}", 422, "sold out"),
-        ("POST /items/cap/sales", "{}", 422, "no such item"),
-        ("POST /items/cap/stock", "1", 422, "no such item"),
-        ("POST /items/pen/sales", r#"{"coupon":"old"}"#, 422, "expired coupon"),
-        (&format!("PUT /items/{long}"), r#"{"cents":1}"#, 422, "at most 64 bytes"),
+        ("POST /items/cap/sales", "null", 422, "no such item"),
+        ("POST /items/pen/sales", r#""old""#, 422, "expired coupon"),
+        ("POST /stock", "3000000000", 422, "expected i32"),
+        (&format!("PUT /items/{long}"), "1", 422, "at most 64 bytes"),
         (&format!("PUT /coupons/{long}"), r#"{"deadline_ms":1,"value":5}"#, 422, "at most 64 bytes"),
         ("PUT /banner", &json!("x".repeat(1024)).to_string(), 413, "length limit"),
     ];
@@ -85,9 +88,7 @@ fn a_rejected_request_changes_nothing() {
 #[test]
 fn a_full_shop_accepts_changes_but_no_new_keys() {
     let pod = start(&[]);
-    for (route, body) in
-        [("items", r#"{"cents":1}"#), ("coupons", r#"{"deadline_ms":9000000000000,"value":5}"#)]
-    {
+    for (route, body) in [("items", "1"), ("coupons", r#"{"deadline_ms":9000000000000,"value":5}"#)] {
         let put = |key: u32| pod.send(&format!("PUT /{route}/{key}"), b"", body).status;
         assert!((0..1_000).all(|key| put(key) == 200));
         assert_eq!((put(1_000), put(0)), (422, 200));
@@ -127,7 +128,7 @@ fn an_event_stream_follows_the_banner_and_ends_with_the_service() {
     let lines = BufReader::new(pod.open("GET /banner", b"", "")).lines();
     let mut events = lines.map(Result::unwrap).filter(|line| line.starts_with("data"));
     assert_eq!(events.next().unwrap(), "data: null");
-    pod.send("PUT /items/pen", b"", r#"{"cents":100}"#).json();
+    pod.send("PUT /items/pen", b"", "100").json();
     pod.send("PUT /banner", b"", r#""two\r\nlines""#).json();
     assert_eq!(events.next().unwrap(), r#"data: "two\r\nlines""#);
 

@@ -15,8 +15,8 @@ struct Client {
     cookie: String,
     rounds: u32,
     prices: BTreeMap<String, u32>,
-    featured: BTreeSet<String>,
-    stock: BTreeMap<String, i32>,
+    unsold: BTreeSet<String>,
+    stock: i32,
     revenue: u32,
 }
 
@@ -29,26 +29,24 @@ impl Client {
             |client: &mut Self, request: &str, body| client.write(pods.next().expect("a pod"), request, body);
         let item = format!("item{}", self.rounds % 3);
         let cents = 100 * self.rounds;
-        let is_featured = self.rounds.is_multiple_of(2);
+        let other = format!("item{}", (self.rounds + 1) % 3);
 
-        if self.rounds.is_multiple_of(5) {
-            write(self, &format!("DELETE /items/{item}"), Value::Null);
-            self.stock.remove(&item);
-        }
-        write(self, &format!("PUT /items/{item}"), json!({ "cents": cents, "featured": is_featured }));
-        write(self, &format!("POST /items/{item}/stock"), json!(9));
-        write(self, &format!("POST /items/{item}/stock"), json!(-2));
-        assert_eq!(write(self, &format!("POST /items/{item}/sales"), json!({})), cents);
-        assert_eq!(
-            write(self, &format!("POST /items/{item}/sales"), json!({ "coupon": "valid" })),
-            cents - 30
-        );
+        write(self, &format!("PUT /items/{item}"), json!(cents));
+        write(self, "POST /stock", json!(9));
+        write(self, "POST /stock", json!(-2));
+        assert_eq!(write(self, &format!("POST /items/{item}/sales"), Value::Null), cents);
+        assert_eq!(write(self, &format!("POST /items/{item}/sales"), json!("valid")), cents - 30);
+        write(self, &format!("PUT /items/{other}"), json!(1));
         write(self, "PUT /banner", json!(format!("round {}", self.rounds)));
-
-        self.prices.insert(item.clone(), cents);
-        self.featured.remove(&item);
-        self.featured.extend(is_featured.then(|| item.clone()));
-        *self.stock.entry(item).or_default() += 5;
+        self.unsold.remove(&item);
+        self.unsold.insert(other.clone());
+        self.prices.extend([(item, cents), (other.clone(), 1)]);
+        if self.rounds.is_multiple_of(4) {
+            write(self, &format!("DELETE /items/{other}"), Value::Null);
+            self.unsold.remove(&other);
+            self.prices.remove(&other);
+        }
+        self.stock += 5;
         self.revenue += 2 * cents - 30;
     }
 
@@ -56,7 +54,7 @@ impl Client {
         let expected = json!({
             "banner": format!("round {}", self.rounds),
             "prices": self.prices,
-            "featured": self.featured,
+            "unsold": self.unsold,
             "stock": self.stock,
             "revenue": self.revenue,
         });
@@ -108,10 +106,10 @@ fn join(folder: &Path, name: &str, pods: &mut Vec<Pod>) {
 }
 
 /// Starts a pod whose only peer never responds, with a switch that was set this long ago.
-fn start_first(folder: &Path, silent: &UdpSocket, seconds_ago: u64) -> Pod {
+fn start_first(folder: &Path, silent: &UdpSocket, seconds_ago: u64, stop_notice: &str) -> Pod {
     let set_at = SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs() - seconds_ago;
     let peer = silent.local_addr().expect("an address").to_string();
-    start(folder, "a", &peer, &[("SHOP_FIRST_START", &set_at.to_string())])
+    start(folder, "a", &peer, &[("SHOP_FIRST_START", &set_at.to_string()), ("SHOP_STOP_NOTICE", stop_notice)])
 }
 
 #[test]
@@ -119,7 +117,7 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let silent = UdpSocket::bind(ANY_PORT).unwrap();
-    let mut pods = vec![start_first(folder, &silent, 0)];
+    let mut pods = vec![start_first(folder, &silent, 0, "0")];
     pods[0].wait_ready();
     let mut client = Client::default();
     let valid = json!({ "deadline_ms": u64::MAX, "value": 30 });
@@ -155,7 +153,8 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
 fn an_empty_pod_waits_for_its_cluster_despite_a_forgotten_first_start_switch() {
     let folder = tempfile::tempdir().unwrap();
     let silent = UdpSocket::bind(ANY_PORT).unwrap();
-    let pod = start_first(folder.path(), &silent, 16 * 60);
+    // `wait_ready` fails during the notice, which must not turn the shutdown into an error.
+    let pod = start_first(folder.path(), &silent, 16 * 60, "1");
     assert!(pod.expect_log("waiting for the cluster").contains("not ready"));
     assert_eq!([pod.get("/ready").status, pod.get("/shop").status, pod.get("/live").status], [503, 503, 200]);
     assert_eq!(pod.send("PUT /banner", b"", r#""early""#).status, 503);

@@ -1,4 +1,11 @@
 //! Cases that need many pods or an exact order of events, in virtual time.
+//!
+//! They are outside the service's folder, so that a copy of that folder needs no dependencies for tests.
+
+#[path = "../../../src/shop/document.rs"]
+mod document;
+#[path = "../../../src/shop/http.rs"]
+mod http;
 
 use std::time::Duration;
 
@@ -7,8 +14,8 @@ use crdt_sync::sim::{Cluster, SimConfig};
 use crdt_sync::{NodeError, Token, TryError};
 use serde_json::json;
 
-use super::document::Shop;
-use super::http::cookie;
+use self::document::Shop;
+use self::http::cookie;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
