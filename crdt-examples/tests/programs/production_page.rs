@@ -2,12 +2,15 @@
 
 const PAGE: &str = include_str!("../../../docs/start/production.md");
 const MANIFEST: &str = include_str!("../../servers/kubernetes/shop.yaml");
-/// The reference service, and the documentation test of `Node::back_up`.
-const RUST_SOURCES: [&str; 3] = [
+const SERVICE: [&str; 4] = [
     include_str!("../../servers/src/shop/main.rs"),
     include_str!("../../servers/src/shop/document.rs"),
-    include_str!("../../../crdt-sync/src/net/api/backup.rs"),
+    include_str!("../../servers/src/shop/http.rs"),
+    include_str!("../../servers/src/shop/settings.rs"),
 ];
+const SERVICE_PACKAGE: &str = include_str!("../../servers/Cargo.toml");
+/// Has the documentation test of `Node::back_up`.
+const BACKUP: &str = include_str!("../../../crdt-sync/src/net/api/backup.rs");
 
 /// Returns the lines of a text without their indentation and this comment marker.
 fn bare_lines<'a>(text: &'a str, marker: &str) -> Vec<&'a str> {
@@ -19,7 +22,7 @@ fn quotations(language: &str) -> Vec<Vec<&'static str>> {
     let mut quotations = Vec::new();
     for block in PAGE.split("```").skip(1).step_by(2) {
         let lines: Vec<&str> = block.lines().map(str::trim).collect();
-        assert!(["rust", "sh"].contains(&lines[0]), "no test checks this block: {block}");
+        assert!(["rust", "sh", "toml"].contains(&lines[0]), "no test checks this block: {block}");
         if lines[0] == language {
             quotations.extend(lines[1..].split(|line| *line == "// …").map(<[_]>::to_vec));
         }
@@ -34,7 +37,7 @@ fn contains(source: &[&str], quotation: &[&str]) -> bool {
 
 #[test]
 fn the_rust_code_occurs_in_the_service_or_the_backup_example() {
-    let sources = RUST_SOURCES.map(|source| bare_lines(source, "///"));
+    let sources = Vec::from_iter(SERVICE.into_iter().chain([BACKUP]).map(|source| bare_lines(source, "///")));
     for quotation in quotations("rust") {
         let is_found = sources.iter().any(|source| contains(source, &quotation));
         assert!(is_found, "no source has these lines:\n{}", quotation.join("\n"));
@@ -44,7 +47,28 @@ fn the_rust_code_occurs_in_the_service_or_the_backup_example() {
 #[test]
 fn the_commands_occur_in_the_manifest() {
     let manifest = bare_lines(MANIFEST, "#");
-    for quotation in quotations("sh") {
-        assert!(contains(&manifest, &quotation), "the manifest lacks these lines:\n{}", quotation.join("\n"));
+    // The service's own tests run the first block, which starts a local cluster.
+    let quotations = quotations("sh");
+    assert!(quotations[0].iter().any(|line| line.contains("cargo run --bin shop-service")));
+    for quotation in &quotations[1..] {
+        assert!(contains(&manifest, quotation), "the manifest lacks these lines:\n{}", quotation.join("\n"));
     }
+}
+
+#[test]
+fn the_dependencies_are_the_crates_that_the_service_imports() {
+    let code = SERVICE.concat();
+    let path_starts: Vec<&str> = code
+        .split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':')
+        .filter_map(|path| Some(path.split_once("::")?.0))
+        .collect();
+    let package = SERVICE_PACKAGE.lines().skip_while(|line| *line != "[dependencies]");
+    let package = package.take_while(|line| !line.is_empty());
+    let mut imported = keys(package);
+    imported.retain(|name| path_starts.contains(&name.replace('-', "_").as_str()));
+    assert_eq!(keys(quotations("toml").concat()), imported);
+}
+
+fn keys<'a>(toml_lines: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    toml_lines.into_iter().filter_map(|line| Some(line.split_once(" = ")?.0)).collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::UdpSocket;
 use std::path::Path;
+use std::process::Command;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
@@ -147,6 +148,47 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     for pod in &pods {
         until("the expired coupon is removed", || client.read(pod)["coupons"] == json!({ "valid": valid }));
     }
+}
+
+/// Runs the manual's commands, but only records the variables of each `cargo run`, because their ports may be in use.
+fn variables_in_the_manual(folder: &Path) -> [String; 3] {
+    let page = include_str!("../../../../../docs/start/production.md");
+    let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+    let commands = blocks.find(|block| block.contains("cargo run --bin shop-service")).expect("a block");
+    let script = format!(
+        "openssl() {{ echo {SECRET}; }}; cargo() {{ env | grep ^SHOP_ > $SHOP_NAME.env; }}\n{commands}wait"
+    );
+    let status = Command::new("bash").args(["-ec", &script]).current_dir(folder).status();
+    assert!(status.expect("there is bash").success());
+    [1, 2, 3].map(|n| std::fs::read_to_string(folder.join(format!("shop{n}.env"))).expect("a started node"))
+}
+
+#[test]
+fn the_commands_of_the_manual_start_a_cluster_of_three() {
+    let folder = tempfile::tempdir().unwrap();
+    let nodes = variables_in_the_manual(folder.path());
+    let free = [(); 3].map(|()| UdpSocket::bind(ANY_PORT).unwrap());
+    let free = free.map(|socket| socket.local_addr().unwrap().to_string());
+    let mut pods = Vec::new();
+    for (n, text) in (1..).zip(nodes) {
+        let mut text = text.replace(&format!("127.0.0.1:808{n}\n"), &format!("{ANY_PORT}\n"));
+        text = text.replace("SHOP_STORE=", &format!("SHOP_STORE={}/", folder.path().display()));
+        // The manual's ports have four digits, so a delimiter tells them from the start of a free port.
+        for (peer, address) in (1..).zip(&free) {
+            for end in [',', '\n'] {
+                text = text.replace(&format!("127.0.0.1:443{peer}{end}"), &format!("{address}{end}"));
+            }
+        }
+        let variables: Vec<_> = text.lines().map(|line| line.split_once('=').unwrap()).collect();
+        pods.push(Pod::try_start(&variables).unwrap());
+    }
+    for pod in &pods {
+        pod.wait_ready();
+    }
+    let mut client = Client::default();
+    client.write(&pods[0], "PUT /coupons/valid", json!({ "deadline_ms": u64::MAX, "value": 30 }));
+    client.trade(&pods);
+    client.check(&pods);
 }
 
 #[test]
