@@ -34,7 +34,8 @@ impl Hub {
             completeness.bootstrap.state() == HostState::Joining && completeness.bootstrap.started_empty();
         drop(completeness);
         let is_new = is_new_host || self.placement.join.lock().is_waiting();
-        if !must_join && !(is_new && self.links().is_rejected()) {
+        let may_wait = must_join || is_new && self.links().is_rejected();
+        if !may_wait {
             return Vec::new();
         }
 
