@@ -11,8 +11,10 @@ use crate::network::{Network, SERVICE, simulate};
 use crate::pod::{address, pass};
 
 const MINUTE: Duration = Duration::from_secs(60);
+const MUST_JOIN: Settings =
+    Settings { is_host: false, few_links: false, must_join: true, has_wrong_secret: false };
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Settings {
     is_host: bool,
     few_links: bool,
@@ -143,20 +145,35 @@ fn two_pods_that_must_join_wait_behind_a_partition_and_name_the_silent_addresses
     }
 }
 
+/// Partitions two new pods from their two donors during the transfer. Returns the old pods and the new ones.
+async fn interrupt_join(network: &Network) -> (Vec<Pod>, Vec<Pod>) {
+    let old = MUST_JOIN.establish(network).await;
+    let noise = (0..100_000_u64).map(|n| char::from(33 + (n.pow(3) % 99_991 % 90) as u8)).collect();
+    old[0].document().await.update(|app| app.padding.set(noise)).unwrap();
+    list(network, 0..4);
+    network.routes().slow.extend([2, 3].map(|number| (address(number), Instant::now())));
+    let new = MUST_JOIN.start_all(2..4).await;
+    pass(2).await;
+    network.routes().far_side = [address(2), address(3)].into();
+    (old, new)
+}
+
 #[test]
 fn the_eviction_of_a_listed_donor_does_not_end_the_wait() {
     simulate(1, async |network| {
-        let settings = Settings { must_join: true, ..Settings::default() };
-        let old = settings.establish(&network).await;
-        let noise = (0..100_000_u64).map(|n| char::from(33 + (n.pow(3) % 99_991 % 90) as u8)).collect();
-        old[0].document().await.update(|app| app.padding.set(noise)).unwrap();
-        list(&network, 0..4);
-        network.routes().slow.extend([2, 3].map(|number| (address(number), Instant::now())));
-        let new = settings.start_all(2..4).await;
-        pass(2).await;
-        network.routes().far_side = [address(2), address(3)].into();
-        assert_unready(&new, 150, settings).await;
+        let (_old, new) = interrupt_join(&network).await;
+        assert_unready(&new, 150, MUST_JOIN).await;
         assert_eq!(new[0].host.status().engine.blockers, [], "the donors are evicted");
+    });
+}
+
+#[test]
+fn a_pod_names_the_lost_donors_that_are_no_longer_listed() {
+    simulate(1, async |network| {
+        let (_old, new) = interrupt_join(&network).await;
+        list(&network, 2..4);
+        assert_unready(&new, 50, MUST_JOIN).await;
+        assert_names(&new[0].host.readiness().to_string(), &["pod-0, pod-1", "retire"]);
     });
 }
 
@@ -214,12 +231,34 @@ fn a_new_cluster_is_ready_once_its_last_pod_runs_or_is_unlisted() {
 }
 
 #[test]
+fn a_new_cluster_is_ready_although_a_pod_is_replaced_before_the_last_one_starts() {
+    for (settings, crashes) in Settings::all(true).into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        simulate(1, async |network| {
+            list(&network, 0..3);
+            let mut pods = settings.start_all(0..2).await;
+            pass(12).await;
+            let replaced = pods.remove(0);
+            if !crashes {
+                replaced.host.shutdown().await;
+            }
+            network.simulation.unbind(address(0));
+            pass(20).await;
+            list(&network, 1..4);
+            pods.extend(settings.start_all(2..4).await);
+            for pod in &pods {
+                let result = pod.host.wait_ready(MINUTE / 2).await;
+                assert_eq!(result, Ok(()), "{settings:?}, crashes: {crashes}");
+            }
+        });
+    }
+}
+
+#[test]
 fn a_new_cluster_with_few_links_is_ready_after_five_seconds_without_a_full_mesh() {
     simulate(1, async |network| {
         list(&network, 0..40);
         let started = Instant::now();
-        let pods =
-            Settings { few_links: true, must_join: true, ..Settings::default() }.start_all(0..40).await;
+        let pods = Settings { few_links: true, ..MUST_JOIN }.start_all(0..40).await;
         for pod in &pods {
             pod.host.wait_ready(MINUTE).await.unwrap();
         }

@@ -62,8 +62,12 @@ impl Hub {
     /// because it may run behind a partition.
     fn settled_members(&self, engine: &Machine) -> BTreeSet<String> {
         let mut members = engine.members();
-        // With few links, a link ends soon after the peer has responded.
-        members.retain(|member| member.has_stopped || self.few_links && member.state == MemberState::Here);
+        let departed = engine.departed();
+        members.retain(|member| match member.state {
+            // With few links, a link ends soon after the peer has responded.
+            MemberState::Here => self.few_links,
+            _ => member.has_stopped && departed.contains(&member.name),
+        });
         members.into_iter().map(|member| member.name).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The maximum number of addresses of one kind in the text.
+/// The maximum number of addresses or names of one kind in the text.
 const MAX_SHOWN: usize = 8;
 
 /// Explains why waiting alone may not end a join. Displays as a suffix for the text of that reason.
@@ -12,6 +12,8 @@ pub(in crate::net) struct JoinObstacles {
     pub(in crate::net) rejecting: Vec<String>,
     /// The other configured addresses that `must_join` waits for.
     pub(in crate::net) silent: Vec<String>,
+    /// The unreachable members whose data `must_join` waits for.
+    pub(in crate::net) members: Vec<String>,
     /// Whether the node must join, but knows neither another member nor another address.
     pub(in crate::net) lacks_peers: bool,
 }
@@ -21,8 +23,8 @@ impl fmt::Display for JoinObstacles {
         if !self.rejecting.is_empty() {
             write!(
                 f,
-                "; the connection to {} was rejected, so check the secret, the cluster name and the certificates, \
-                 and see the log for the error",
+                "; the connection to {} was rejected, so see the log for the cause, such as another secret, cluster name or \
+                 document type",
                 list(&self.rejecting)
             )?;
         }
@@ -32,6 +34,13 @@ impl fmt::Display for JoinObstacles {
                 "; `must_join` waits for a response from {}, so start all listed nodes, let UDP pass between them, \
                  or remove former addresses",
                 list(&self.silent)
+            )?;
+        }
+        if !self.members.is_empty() {
+            write!(
+                f,
+                "; `must_join` waits for the data of {}, so start these members, or retire those that are permanently lost",
+                list(&self.members)
             )?;
         }
         if self.lacks_peers {
@@ -44,8 +53,8 @@ impl fmt::Display for JoinObstacles {
     }
 }
 
-fn list(addresses: &[String]) -> String {
-    let (shown, others) = addresses.split_at(addresses.len().min(MAX_SHOWN));
+fn list(items: &[String]) -> String {
+    let (shown, others) = items.split_at(items.len().min(MAX_SHOWN));
     let shown = shown.join(", ");
     if others.is_empty() { shown } else { format!("{shown} and {} more", others.len()) }
 }

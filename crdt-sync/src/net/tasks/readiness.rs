@@ -21,6 +21,7 @@ use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::keepers::review::Review;
+use crate::proto::machine::Machine;
 
 /// The time limit for reading the document during a readiness check.
 const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,9 +113,13 @@ fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
             obstacles.silent.push(awaited.address);
         }
     }
-    obstacles.lacks_peers = obstacles == JoinObstacles::default()
-        && review.view.members.is_empty()
-        && hub.placement.completeness.read().awaits_cluster();
+    let must_join = hub.placement.completeness.read().awaits_cluster();
+    if must_join && obstacles == JoinObstacles::default() && !review.view.has_complete_peer() {
+        obstacles.lacks_peers = review.view.members.is_empty();
+        let unreachable = hub.read(Machine::unreachable_members).into_iter();
+        let completeness = hub.placement.completeness.read();
+        obstacles.members = unreachable.filter(|name| !completeness.has_data_of(name)).collect();
+    }
     obstacles
 }
 

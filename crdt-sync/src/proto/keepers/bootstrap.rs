@@ -50,6 +50,7 @@
 //! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and assumes that it is the first host |
 //! | J8 | while an empty host waits by J1, only a complete peer can make it complete | two new hosts meet just before their donor responds, and assume that they are the whole cluster |
 //! | J9 | the same holds while a configured address rejects a new host, or with `must_join` is silent | two new hosts with a wrong secret become ready, and a deployment stops the others |
+//! | J10 | a member that has delivered its data during that wait need not stay | a pod of a new cluster is replaced before the last one starts, and no pod ever becomes ready |
 //!
 //! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster. So
 //! an intact host that has lost its link during the join, and has served alone, only catches up on the next link.

@@ -48,6 +48,8 @@ pub(crate) struct Completeness {
     pub(super) incomplete: BTreeSet<String>,
     /// The members that had another placement on their last link. They can have written any document since.
     pub(super) differing: BTreeSet<String>,
+    /// The members that have delivered their data while the join waited for an address (J10).
+    pub(super) early_donors: BTreeSet<String>,
     pub(crate) bootstrap: Bootstrap,
     pub(super) admission: EscrowAdmission,
     /// For each member and each unreached peer, the time of the last review at which it was linked, or else of the
@@ -85,6 +87,7 @@ impl Completeness {
             earlier,
             incomplete: BTreeSet::new(),
             differing: BTreeSet::new(),
+            early_donors: BTreeSet::new(),
             admission: EscrowAdmission { is_stored: start.origin.is_confirmed, ..EscrowAdmission::default() },
             last_seen: BTreeMap::new(),
             bootstrap: Bootstrap::new(start.origin, start.keeps_all),
@@ -147,6 +150,12 @@ impl Completeness {
     /// Returns whether a node that must join has yet to get the data of the cluster.
     pub(crate) fn awaits_cluster(&self) -> bool {
         self.must_join && self.bootstrap.certainty() == Certainty::Unknown
+    }
+
+    /// Returns whether an unfinished join no longer needs this member.
+    #[cfg(feature = "quic")]
+    pub(crate) fn has_data_of(&self, member: &str) -> bool {
+        self.early_donors.contains(member)
     }
 
     /// Returns whether the host knows that it has lost no data.

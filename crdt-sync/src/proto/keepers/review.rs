@@ -63,6 +63,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
         let was_complete = ours.is_complete();
         update_last_seen(ours, &view, now.mono);
         ours.differing = view.last_differing();
+        update_early_donors(ours, &view, &donors);
         let (proof, awaited) = resolve(ours, &view, &donors, links, has_retired);
         ours.bootstrap.advance(Event::Reviewed { now: now.mono, links, proof, hosts });
         let incomplete =
@@ -183,6 +184,21 @@ fn update_last_seen(ours: &mut Completeness, view: &ClusterView, at: Duration) {
     }
 }
 
+fn update_early_donors(ours: &mut Completeness, view: &ClusterView, donors: &[Donor]) {
+    if ours.bootstrap.certainty() != Certainty::Unknown {
+        ours.early_donors.clear();
+        return;
+    }
+    ours.early_donors.retain(|name| view.members.contains_key(name));
+    for (name, member) in view.members.iter().filter(|(_, member)| member.link.is_some()) {
+        if delivered_donor(view, donors, name, member).is_none() {
+            ours.early_donors.remove(name);
+        } else if !view.dialling.awaited.is_empty() {
+            ours.early_donors.insert(name.clone());
+        }
+    }
+}
+
 /// Marks the placement rules whose data has arrived as complete. Returns the resulting proof, and the members that have
 /// not delivered their data.
 fn resolve(
@@ -205,7 +221,9 @@ fn resolve(
         }
     }
     let is_awaited = |name: &str, member: &Member| {
-        !member.is_relayed && delivered_donor(view, donors, name, member).is_none()
+        !member.is_relayed
+            && !ours.early_donors.contains(name)
+            && delivered_donor(view, donors, name, member).is_none()
     };
     let hosts = view.members.iter().filter(|(_, member)| view.keeps_all && !member.is_device());
     let awaited_hosts = hosts
