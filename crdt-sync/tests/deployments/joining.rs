@@ -82,6 +82,15 @@ impl Pod {
         }
     }
 
+    /// Returns the error of a wait for readiness.
+    async fn obstacles(&self) -> String {
+        let result = match &self.root {
+            Some(node) => node.wait_ready(Duration::ZERO).await,
+            None => self.host.wait_ready(Duration::ZERO).await,
+        };
+        result.unwrap_err().to_string()
+    }
+
     async fn hits_when_ready(&self) -> u128 {
         self.host.wait_ready(MINUTE).await.unwrap();
         self.document().await.read(|app| app.hits.value()).unwrap()
@@ -119,7 +128,7 @@ fn two_pods_with_a_wrong_secret_never_become_ready_and_name_the_rejecting_addres
             // A timeout does not disprove the earlier rejection.
             network.routes().far_side = [address(2), address(3)].into();
             assert_unready(&new, 50, settings).await;
-            let error = new[0].host.wait_ready(Duration::ZERO).await.unwrap_err().to_string();
+            let error = new[0].obstacles().await;
             assert_names(&error, &["127.0.1.0:4433", "127.0.1.1:4433", "rejected", "secret"]);
         });
     }
@@ -134,7 +143,7 @@ fn two_pods_that_must_join_wait_behind_a_partition_and_name_the_silent_addresses
             network.routes().far_side = [address(2), address(3)].into();
             let new = settings.start_all(2..4).await;
             assert_unready(&new, 30, settings).await;
-            let text = new[0].host.readiness().to_string();
+            let text = new[0].obstacles().await;
             assert_names(&text, &["127.0.1.0:4433", "127.0.1.1:4433", "must_join"]);
             assert!(!text.contains("127.0.1.2") && !text.contains("127.0.1.3"), "{text}");
             network.routes().far_side.clear();
@@ -173,7 +182,7 @@ fn a_pod_names_the_lost_donors_that_are_no_longer_listed() {
         let (_old, new) = interrupt_join(&network).await;
         list(&network, 2..4);
         assert_unready(&new, 50, MUST_JOIN).await;
-        assert_names(&new[0].host.readiness().to_string(), &["pod-0, pod-1", "retire"]);
+        assert_names(&new[0].obstacles().await, &["pod-0, pod-1", "retire"]);
     });
 }
 
@@ -273,8 +282,9 @@ fn a_single_pod_that_must_join_names_the_option() {
     for settings in Settings::all(true) {
         simulate(1, async |network| {
             list(&network, 0..1);
-            let error = settings.start(0).await.host.wait_ready(MINUTE).await.unwrap_err();
-            assert_names(&error.to_string(), &["must_join", "single node"]);
+            let pod = settings.start(0).await;
+            pass(60).await;
+            assert_names(&pod.obstacles().await, &["must_join", "single node"]);
         });
     }
 }

@@ -54,14 +54,14 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("ready", "healthy", "health check", "probe"))]
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        let mut reasons = readiness::readiness(self.hub()).reasons;
+        let Readiness { mut reasons, join_obstacles } = readiness::readiness(self.hub());
         if !self.loaded().is_root() {
             let status = self.loaded().try_read(Duration::ZERO, Machine::status);
             reasons.extend(
                 status.filter(|status| status.frozen).map(|status| Reason::Frozen { held: status.held }),
             );
         }
-        Readiness::new(reasons)
+        Readiness { join_obstacles, ..Readiness::new(reasons) }
     }
 
     /// Dials this peer too, as if it had been among [`Builder::peers`](crate::Builder::peers). Use it for
