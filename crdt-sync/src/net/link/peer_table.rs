@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::outage::Outage;
 use crate::net::env;
-use crate::net::transport::link_error::LinkError;
+use crate::net::transport::link_error::{Disconnect, LinkError};
 use crate::net::transport::socket::canonical;
 use crate::proto::PeerError;
 
@@ -88,6 +88,8 @@ pub(in crate::net) struct PeerHistory {
     pub(in crate::net) link_count: u64,
     /// The time of the last packet on a connection that has ended.
     pub(in crate::net) last_received: Option<Instant>,
+    /// How the last connection has ended.
+    pub(in crate::net) last_end: Option<Disconnect>,
     pub(in crate::net) failure: Option<Failure>,
     /// The time of the last change of this entry.
     updated_at: Instant,
@@ -321,6 +323,18 @@ impl PeerTable {
         }
     }
 
+    /// Requests one dial of each idle target of a peer. With few links, nothing else would report that its address is silent.
+    pub(in crate::net) fn request_redial(&mut self, name: &str, address: SocketAddr) {
+        let idle = self.numbered().filter(|(_, target)| target.phase == DialPhase::Idle);
+        let numbers: Vec<u64> = idle
+            .filter(|(_, target)| target.is_reached_by(name, address))
+            .map(|(number, _)| number)
+            .collect();
+        for number in numbers {
+            self.request_dial(number);
+        }
+    }
+
     /// Sets the targets that the join waits for.
     pub(in crate::net) fn set_awaited(&mut self, awaited: &BTreeSet<u64>) {
         for (number, target) in &mut self.targets {
@@ -401,6 +415,7 @@ impl PeerTable {
             address: canonical(address),
             link_count: 0,
             last_received: None,
+            last_end: None,
             failure: None,
             updated_at,
         };
@@ -427,9 +442,15 @@ impl PeerTable {
     }
 
     /// Records the end of a connection.
-    pub(in crate::net) fn record_disconnect(&mut self, name: &str, last_received: Instant) {
+    pub(in crate::net) fn record_disconnect(
+        &mut self,
+        name: &str,
+        last_received: Instant,
+        cause: Disconnect,
+    ) {
         if let Some(peer) = self.known.get_mut(name) {
             peer.last_received = Some(last_received);
+            peer.last_end = Some(cause);
             peer.updated_at = env::instant();
         }
     }

@@ -174,7 +174,10 @@ impl Drop for RegisteredLink {
         self.link.close(reason, "over");
         let mut links = self.hub.links();
         links.closed_traffic += self.link.traffic();
-        links.peers.record_disconnect(&self.link.name, self.link.last_received());
+        links.peers.record_disconnect(&self.link.name, self.link.last_received(), cause);
+        if cause == Disconnect::Lost && self.hub.few_links {
+            links.peers.request_redial(&self.link.name, self.link.address());
+        }
         if links.live.get(&self.link.name).is_some_and(|live| Arc::ptr_eq(live, &self.link)) {
             links.live.remove(&self.link.name);
         }

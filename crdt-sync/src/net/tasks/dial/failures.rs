@@ -7,8 +7,7 @@ use crate::net::hub::Hub;
 use crate::net::link::outage::{Outage, PLANNED_RESTART};
 use crate::net::link::peer_table::Failure;
 use crate::net::status::warnings::Warning;
-use crate::net::transport::link_error::LinkError;
-use crate::proto::machine::Machine;
+use crate::net::transport::link_error::{Disconnect, LinkError};
 
 /// Records a failed dial. A repeated or expected error is logged only at debug level.
 pub(super) fn dial_failed(hub: &Hub, number: u64, error: &LinkError) {
@@ -18,8 +17,13 @@ pub(super) fn dial_failed(hub: &Hub, number: u64, error: &LinkError) {
 
     let mut links = hub.links();
     links.counts.dials_failed += 1;
+    let is_connected = links.peers.target(number).is_some_and(|target| links.is_connected(target));
     let Some(target) = links.peers.target_mut(number) else { return };
     target.failure = Some(Failure::new(error.clone()));
+    if is_connected {
+        // A restarted peer has connected while this dial was waiting for its timeout.
+        return;
+    }
     let outage = target.outage.get_or_insert_with(|| Outage::new(quiet_until));
     let subject = (&target.host, target.address, error.cause());
     let is_due = outage.record(error, now) && hub.warnings.admit(Warning::DialFailed, subject).is_some();
@@ -49,12 +53,13 @@ fn end_of_grace(hub: &Hub, number: u64, error: &LinkError, now: Instant) -> Inst
 
 /// Returns whether a deployment explains the silence of a target.
 fn is_deployment(hub: &Hub, number: u64) -> bool {
-    let members = hub.read(Machine::members);
     let links = hub.links();
-    let Some(target) = links.peers.target(number) else { return false };
-    let name = links.peers.last_name_at(target);
-    // A service lists a pod before it listens, and after it has stopped. With few links, the shutdown of a former peer can be
-    // unknown here.
-    let is_unknown_pod = links.peers.is_in_service(number) && (name.is_none() || hub.few_links);
-    is_unknown_pod || members.iter().any(|member| member.has_stopped && Some(member.name.as_str()) == name)
+    let name = links.peers.target(number).and_then(|target| links.peers.last_name_at(target));
+    match name.and_then(|name| links.peers.known().get(name)?.last_end) {
+        Some(Disconnect::Lost) => false,
+        // With few links, the peer can have stopped after its link was closed.
+        Some(Disconnect::Shutdown | Disconnect::Closed) => true,
+        // A pod is listed before it listens, and after it has stopped. A node that has reached its cluster can wait for it.
+        None => links.peers.is_in_service(number) || !links.live.is_empty(),
+    }
 }
