@@ -278,7 +278,7 @@ fn play(seed: u64) -> u64 {
 /// The default seeds fail without the rules for shutdown, DNS outages and the member list, and include stores and hosts.
 fn seeds() -> Vec<u64> {
     let Ok(range) = std::env::var("DEPLOYMENT_SEEDS") else {
-        return vec![3, 6, 11, 32, 295, 407, 3_458_090, 28_080_082];
+        return vec![3, 6, 11, 32, 295, 407, 3_458_090, 28_080_082, 13_144_023];
     };
     let (first, end) = range.split_once("..").expect("DEPLOYMENT_SEEDS is a range, such as 0..1000");
     (first.parse().expect("a seed")..end.parse().expect("a seed")).collect()

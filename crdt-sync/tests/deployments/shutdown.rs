@@ -7,8 +7,8 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::disk::{Disk, Fault, try_open};
 use crate::model::App;
-use crate::network::simulate;
-use crate::pod::{address, builder, identity, pass, until_ready};
+use crate::network::{SERVICE, simulate};
+use crate::pod::{address, builder, identity, pass, unseeded, until_ready};
 
 const KEYS: usize = 5_000;
 
@@ -143,15 +143,22 @@ fn nodes_that_stop_together_return_false_only_if_a_connected_peer_stays_without_
     }
 }
 
-/// Starts ten nodes with few links. Returns the last one, which has no store, its neighbours, and the other nodes.
-async fn partial_mesh(has_stores: bool) -> (Node<App>, Vec<Node<App>>, Vec<Node<App>>) {
+/// Starts ten nodes with few links. Returns the last one, its neighbours, and the other nodes.
+async fn partial_mesh(
+    has_stores: bool,
+    last_disk: Option<Disk>,
+) -> (Node<App>, Vec<Node<App>>, Vec<Node<App>>) {
     let mut pods = Vec::new();
     for number in 0..9 {
         let pod = builder::<App>(number).few_links();
         let pod = if has_stores { pod.store(try_open(&Disk::default()).unwrap()) } else { pod };
         pods.push(pod.start().await.unwrap());
     }
-    let last = builder(9).few_links().start().await.unwrap();
+    let mut last = builder(9).few_links();
+    if let Some(disk) = last_disk {
+        last = last.store(try_open(&disk).unwrap());
+    }
+    let last = last.start().await.unwrap();
     pass(3).await;
     let is_neighbour = |pod: &Node<App>| pod.host().status().links.iter().any(|link| link.name == "pod-9");
     let (neighbours, others) = pods.into_iter().partition(is_neighbour);
@@ -162,7 +169,7 @@ async fn partial_mesh(has_stores: bool) -> (Node<App>, Vec<Node<App>>, Vec<Node<
 fn a_node_whose_neighbours_have_just_crashed_delivers_to_other_members() {
     for has_stores in [false, true] {
         simulate(1, async |network| {
-            let (writer, neighbours, others) = partial_mesh(has_stores).await;
+            let (writer, neighbours, others) = partial_mesh(has_stores, None).await;
             for pod in &neighbours {
                 network.simulation.unbind(pod.local_addr());
             }
@@ -175,9 +182,22 @@ fn a_node_whose_neighbours_have_just_crashed_delivers_to_other_members() {
 }
 
 #[test]
+fn a_node_with_a_store_whose_neighbours_have_just_crashed_delivers_to_other_members() {
+    simulate(1, async |network| {
+        let (writer, neighbours, others) = partial_mesh(true, Some(Disk::default())).await;
+        for pod in &neighbours {
+            network.simulation.unbind(pod.local_addr());
+        }
+        writer.update(|app| app.hits.add(1)).unwrap();
+        assert!(writer.shutdown().await);
+        assert_eq!(others[0].read(|app| app.hits.value()), Ok(1));
+    });
+}
+
+#[test]
 fn a_node_whose_neighbours_have_crashed_or_stop_too_delivers_to_other_members() {
     simulate(1, async |network| {
-        let (writer, neighbours, others) = partial_mesh(false).await;
+        let (writer, neighbours, others) = partial_mesh(false, None).await;
         let (stopping, crashed) = neighbours.split_first().unwrap();
         for pod in crashed {
             network.simulation.unbind(pod.local_addr());
@@ -190,6 +210,49 @@ fn a_node_whose_neighbours_have_crashed_or_stop_too_delivers_to_other_members() 
         let (is_delivered, _) = tokio::join!(writer.shutdown(), stopping.shutdown());
         assert_eq!(others[0].read(|app| app.hits.value()), Ok(1));
         assert!(is_delivered);
+    });
+}
+
+/// The restarted pods are ready before their first link, so a rolling deployment stops the next pod at once. Its only link then
+/// leads to a pod that has crashed.
+#[test]
+fn a_node_with_a_store_and_a_dead_link_delivers_to_peers_that_have_just_restarted() {
+    simulate(1, async |network| {
+        network.simulation.set_addresses(SERVICE, (0..4).map(address).collect());
+        let disks = [(); 4].map(|()| Disk::default());
+        let start = async |number: u8| {
+            let store = try_open(&disks[usize::from(number)]).unwrap();
+            unseeded::<App>(number).peers([SERVICE]).store(store).start().await.unwrap()
+        };
+        let (_crashed, writer) = (start(0).await, start(1).await);
+        let restarting = [start(2).await, start(3).await];
+        writer.update(|app| app.hits.add(1)).unwrap();
+        pass(6).await;
+        network.simulation.unbind(address(0));
+        for pod in restarting {
+            assert!(pod.shutdown().await);
+            network.simulation.unbind(pod.local_addr());
+        }
+        let restarted = [start(2).await, start(3).await];
+        sleep(Duration::from_millis(30)).await;
+        assert!(restarted.iter().all(|pod| pod.readiness().is_ready()));
+        network.simulation.set_addresses(SERVICE, vec![address(2), address(3)]);
+        writer.update(|app| app.hits.add(1)).unwrap();
+        assert!(writer.shutdown().await);
+        for pod in restarted {
+            assert_eq!(pod.read(|app| app.hits.value()), Ok(2));
+        }
+    });
+}
+
+#[test]
+fn an_offline_node_with_a_store_shuts_down_at_once() {
+    simulate(1, async |_| {
+        let laptop = builder::<App>(1).store(try_open(&Disk::default()).unwrap()).start().await.unwrap();
+        laptop.update(|app| app.hits.add(1)).unwrap();
+        let started = Instant::now();
+        assert!(laptop.shutdown().await);
+        assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
     });
 }
 

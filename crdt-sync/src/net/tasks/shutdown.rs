@@ -92,7 +92,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
     })
 }
 
-/// Waits until the store and the peers have all data. Without a store, the node also dials peers, if none has received it.
+/// Waits until the store and the peers have all data. Meanwhile the node makes further links, if no peer has received it.
 async fn flush(host: &mut Driver, drain: &mut Drain<Driver>) {
     let hub = host.0.clone();
     let flush_links = async {
@@ -101,7 +101,12 @@ async fn flush(host: &mut Driver, drain: &mut Drain<Driver>) {
         }
     };
     if hub.store_handle.is_configured {
-        return flush_links.await;
+        // The store has the data, so the search for a peer must not delay or fail the shutdown.
+        tokio::select! {
+            biased;
+            () = flush_links => return hub.set_wants_links(false),
+            never = survivors::seek_copy(&hub) => match never {},
+        }
     }
     let deliver = async { tokio::join!(flush_links, survivors::deliver(&hub, is_received)) };
     tokio::select! {

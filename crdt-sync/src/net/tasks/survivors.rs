@@ -4,8 +4,8 @@
 //! Nodes without a store announce their departure. Each one then stays until all its updates are on *survivors*: peers that
 //! have not departed. If such a peer departs later, it has the same duty. So the last holder of an update never just exits.
 //!
-//! Nodes with a store do not depart, and named documents have no common version vector. There, the shutdown only finishes the first
-//! dials, so that the flush includes each known member.
+//! Nodes with a store do not depart, and named documents have no common version vector. There, the shutdown finishes the first
+//! dials, so that the flush includes each known member. A node with a store makes [further links](seek_copy) only during its flush.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -18,6 +18,7 @@ use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE_TIMEOUT;
+use crate::proto::duties::drain::is_received;
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::keepers::join::Untried;
 use crate::proto::machine::Machine;
@@ -54,6 +55,19 @@ pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bo
     has_waited
 }
 
+/// Makes the same links for a node with a store as for one without, until the caller ends the search.
+///
+/// Makes none for named documents or escrow rights, because rights could move on a late link after their handover. Makes none for
+/// an offline node either, because closing an unanswered dial takes seconds.
+pub(super) async fn seek_copy(hub: &Arc<Hub>) -> Infallible {
+    let has_rights = hub.read(|engine| engine.escrow().moves_rights() || engine.escrow().may_have_stock());
+    let is_offline = hub.links().live.is_empty();
+    if has_rights || is_offline || !has_only_root(hub) {
+        return pending().await;
+    }
+    tokio::join!(deliver(hub, is_received), bypass_silent_peers(hub)).1
+}
+
 /// Dials further members once, if the flush waits only for silent peers. A link outlives a crashed peer by some seconds. The
 /// other peers may all stop too, and they announce that only after their own flush.
 pub(super) async fn bypass_silent_peers(hub: &Arc<Hub>) -> Infallible {
@@ -63,8 +77,7 @@ pub(super) async fn bypass_silent_peers(hub: &Arc<Hub>) -> Infallible {
         sleep(MAX_SILENCE).await;
     }
     // A new peer that stops too would count as a copy of a named document, but would not pass it on.
-    let has_only_root = hub.has_root && hub.documents.len() == 0;
-    if has_only_root && hub.input(Machine::seek_untried_survivors) {
+    if has_only_root(hub) && hub.input(Machine::seek_untried_survivors) {
         hub.set_wants_links(true);
     }
     pending().await
@@ -84,6 +97,10 @@ pub(super) async fn silent_peers(hub: &Arc<Hub>) -> Vec<String> {
     let mut margin = Duration::ZERO;
     hub.each_link(|link| margin = margin.max(link.activity.timeout_margin()));
     Driver(hub.clone()).unresponsive_peers(MAX_SILENCE + margin.min(PROBE_TIMEOUT)).await
+}
+
+fn has_only_root(hub: &Hub) -> bool {
+    hub.has_root && hub.documents.len() == 0
 }
 
 /// Returns whether the node is still making its first link.
