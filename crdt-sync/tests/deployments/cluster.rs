@@ -15,6 +15,7 @@ use crate::model::{App, Edit, Model, WriteIds, has_garbage, journal};
 use crate::network::{Network, SERVICE};
 use crate::pod::Spec;
 
+const KEYS: u8 = 4;
 /// The interval of readiness probes.
 const TICK: Duration = Duration::from_millis(20);
 /// A new pod must wait this long for its cluster.
@@ -227,7 +228,7 @@ impl Cluster {
             && let Some(pod) = self.pods.values().filter(|pod| pod.awaited.is_none()).choose(&mut self.rng)
         {
             // Garbage collection cannot wait for a pod that has never joined, so such a pod only counts.
-            let edit = if pod.has_data() { Edit::random(&mut self.rng) } else { Edit::Hit(0) };
+            let edit = if pod.has_data() { Edit::random(&mut self.rng, KEYS) } else { Edit::Hit(0) };
             self.write(&pod.spec.name.clone(), edit).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Random histories of deployments, scaling and faults.
+//! Random histories of deployments, scaling and faults, for pods without the settings of the production checklist.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::disk::Disk;
 use crate::model::{Edit, WriteIds, journal};
 use crate::network::{SERVICE, simulate};
 use crate::pod::{EVICT_AFTER, Program, Spec, address};
+use crate::seeds;
 
 const STEPS: usize = 4;
 
@@ -275,34 +276,18 @@ fn play(seed: u64) -> u64 {
     })
 }
 
-/// The default seeds fail without the rules for shutdown, DNS outages and the member list, and include stores and hosts.
-fn seeds() -> Vec<u64> {
-    let Ok(range) = std::env::var("DEPLOYMENT_SEEDS") else {
-        return vec![3, 6, 11, 32, 295, 407, 3_458_090, 28_080_082, 13_144_023];
-    };
-    let (first, end) = range.split_once("..").expect("DEPLOYMENT_SEEDS is a range, such as 0..1000");
-    (first.parse().expect("a seed")..end.parse().expect("a seed")).collect()
-}
+/// These seeds fail without the rules for shutdown, DNS outages and the member list, and include stores and hosts.
+const SEEDS: &[u64] = &[3, 6, 11, 32, 295, 407, 3_458_090, 28_080_082, 13_144_023];
 
 #[test]
 fn deployments_lose_no_write_serve_no_empty_pod_and_resume_garbage_collection() {
-    let fails = |seed: &u64| {
-        let seed = *seed;
-        std::thread::Builder::new()
-            .name(format!("seed {seed}"))
-            .spawn(move || play(seed))
-            .unwrap()
-            .join()
-            .is_err()
-    };
-    let failed: Vec<u64> = seeds().into_iter().filter(fails).collect();
-    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    seeds::play_all(SEEDS, play);
 }
 
 #[test]
 #[cfg(tokio_unstable)]
 fn a_seed_replays_its_packets() {
-    let seeds = || seeds().into_iter().step_by(4);
+    let seeds = || seeds::selected(SEEDS).into_iter().step_by(4);
     let traces: Vec<u64> = seeds().map(play).collect();
     assert_eq!(seeds().map(play).collect::<Vec<_>>(), traces);
     assert!(traces.windows(2).all(|pair| pair[0] != pair[1]));

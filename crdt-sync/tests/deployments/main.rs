@@ -20,5 +20,6 @@ mod network;
 mod pod;
 mod ready;
 mod rotation;
+mod seeds;
 mod shutdown;
 mod startup;

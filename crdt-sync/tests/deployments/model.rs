@@ -7,7 +7,8 @@ use crdt_sync::Node;
 use crdt_sync::sim::SimRng;
 use rand::RngExt;
 
-const KEYS: u8 = 4;
+/// The edits of a history use some of these keys. With few keys they conflict often, and with many an error stays visible.
+pub(crate) const MAX_KEYS: u8 = 24;
 
 /// Positions in the list of writes. All clocks are right, so a later position has a later timestamp.
 pub(crate) type WriteIds = BTreeSet<usize>;
@@ -39,8 +40,8 @@ pub(crate) enum Edit {
 }
 
 impl Edit {
-    pub(crate) fn random(rng: &mut SimRng) -> Self {
-        let key = rng.random_range(0..KEYS);
+    pub(crate) fn random(rng: &mut SimRng, keys: u8) -> Self {
+        let key = rng.random_range(0..keys);
         match rng.random_range(0..11) {
             0 => Self::Hit(0),
             1 | 2 => Self::Add(rng.random_range(1..1_000)),
@@ -112,12 +113,17 @@ impl Model {
             .filter(|id| !kept.contains(id) && !self.may_be_lost.contains(id))
             .collect();
         assert!(lost.is_empty(), "the writes {lost:?} are lost");
-        let survivors = Survivors { model: self, kept };
+        self.check_values(node);
+    }
+
+    /// Checks that the values of a pod follow from the writes that it has seen.
+    pub(crate) fn check_values(&self, node: &Node<App>) {
+        let survivors = Survivors { model: self, kept: journal(node) };
         node.read(|app| survivors.check(app)).unwrap();
     }
 }
 
-/// The writes that no crash has lost.
+/// The writes that one pod has. After convergence, these are all that no crash has lost.
 struct Survivors<'a> {
     model: &'a Model,
     kept: WriteIds,
@@ -129,7 +135,7 @@ impl Survivors<'_> {
         assert_eq!(app.hits.value(), hits as u128, "the GCounter");
         assert_eq!(app.last.get().copied(), self.all(Edit::Assign).max(), "the LwwRegister");
         assert!(self.balances().contains(&app.balance.value()), "the PnCounter is {}", app.balance.value());
-        for key in 0..KEYS {
+        for key in 0..MAX_KEYS {
             let is_tagged =
                 self.all(Edit::Tag(key)).any(|id| self.observers(id, Edit::Untag(key)).is_empty());
             assert_eq!(app.tags.contains(&key), is_tagged, "element {key} of the OrSet");

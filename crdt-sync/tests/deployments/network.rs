@@ -35,6 +35,8 @@ pub(crate) struct Routes {
     pub(crate) blocked: BTreeSet<(SocketAddr, SocketAddr)>,
     /// The slow downlinks, each with the time at which its queue is empty.
     pub(crate) slow: BTreeMap<SocketAddr, Instant>,
+    /// The share of all other packets that is lost.
+    pub(crate) loss_percent: u64,
     trace: DefaultHasher,
 }
 
@@ -84,7 +86,8 @@ impl Routes {
     }
 
     fn latency_of(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Option<Duration> {
-        if !self.connects(from, to) {
+        // The hash of the packets so far serves as a random number.
+        if !self.connects(from, to) || self.trace.finish() % 100 < self.loss_percent {
             return None;
         }
         let Some(free_at) = self.slow.get_mut(&to) else { return Some(self.latency) };
