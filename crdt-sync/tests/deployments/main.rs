@@ -21,5 +21,6 @@ mod pod;
 mod ready;
 mod rotation;
 mod seeds;
+mod service;
 mod shutdown;
 mod startup;
