@@ -64,7 +64,10 @@ impl History {
         self.roll_out().await;
         self.cluster.is_calm = false;
         self.cluster.run(Duration::from_secs(15)).await;
-        let warning = self.cluster.warnings.all.get(earlier).map(ToString::to_string);
+        // A resolver can cache that the service of a single pod is empty. The pod cannot tell that from a wrong name.
+        let may_lack_dns = self.cluster.pods.len() == 1 && !self.settings.dns_cache().is_zero();
+        let mut warnings = self.cluster.warnings.all[earlier..].iter().map(ToString::to_string);
+        let warning = warnings.find(|text| !(may_lack_dns && text.contains("has no address")));
         assert_eq!(warning, None, "a planned restart logs a warning");
     }
 
