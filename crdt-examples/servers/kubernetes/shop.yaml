@@ -3,8 +3,8 @@
 #   kubectl create secret generic shop --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f shop.yaml
 #
-# An empty pod is ready when it has the data of a member, or when all pods have responded. So the first start needs no
-# switch if all pods run. To start a new cluster without some of them, for example while one is Pending:
+# An empty pod is ready when it has the data of a member, or when all pods with an address have responded. So the
+# first start needs no switch if all pods run. To start a new cluster without some of them, or with only one:
 #
 #   kubectl set env statefulset/shop SHOP_FIRST_START="$(date +%s)"
 #   kubectl delete pods -l app.kubernetes.io/name=shop    # an update does not replace pods that are not ready
@@ -13,7 +13,7 @@
 # only to pods that start within 15 minutes of that time, so it is harmless if you forget it.
 #
 # A single pod has no peer to wait for. With `replicas: 1`, remove SHOP_PEERS and SHOP_SECRET. To scale out later, add
-# them again before you raise the number.
+# them again, and raise the number.
 
 # The pods find each other through this name. It has the address of each pod.
 apiVersion: v1
