@@ -323,13 +323,10 @@ impl PeerTable {
         }
     }
 
-    /// Requests one dial of each idle target of a peer. With few links, nothing else would report that its address is silent.
+    /// Requests one dial of each target of a peer. With few links, nothing else would report that its address is silent.
     pub(in crate::net) fn request_redial(&mut self, name: &str, address: SocketAddr) {
-        let idle = self.numbered().filter(|(_, target)| target.phase == DialPhase::Idle);
-        let numbers: Vec<u64> = idle
-            .filter(|(_, target)| target.is_reached_by(name, address))
-            .map(|(number, _)| number)
-            .collect();
+        let reached = self.numbered().filter(|(_, target)| target.is_reached_by(name, address));
+        let numbers: Vec<u64> = reached.map(|(number, _)| number).collect();
         for number in numbers {
             self.request_dial(number);
         }
