@@ -20,8 +20,6 @@ pub(in crate::net) struct AwaitedAddress {
     pub(in crate::net) target: u64,
     /// The IP address with its port, or the host name while that has none.
     pub(in crate::net) address: String,
-    /// The peer that is expected there, or was last found there.
-    pub(in crate::net) name: Option<String>,
     pub(in crate::net) has_rejected: bool,
 }
 
@@ -39,18 +37,18 @@ impl Hub {
             return Vec::new();
         }
 
-        let (settled, retired) = self.read(|engine| (self.settled_members(engine), engine.retired()));
+        let (relayed, retired) = self.read(|engine| (self.relayed_members(engine), engine.retired()));
         let links = self.links();
         let mut awaited = Vec::new();
         for (number, target) in links.peers.numbered() {
             let name = links.peers.last_name_at(target);
             let has_rejected = links.is_rejected_at(target);
-            let is_settled = name.is_some_and(|name| settled.contains(name) || retired.contains(name));
+            // A member that has stopped or is evicted does not settle its address, because it may run there behind a partition.
+            let is_settled = name.is_some_and(|name| relayed.contains(name) || retired.contains(name));
             if has_rejected || must_join && !is_settled && !self.has_responded(&links, target) {
                 awaited.push(AwaitedAddress {
                     target: number,
                     address: target.address.as_ref().map_or(target.host.clone(), SocketAddr::to_string),
-                    name: name.map(str::to_owned),
                     has_rejected,
                 });
             }
@@ -58,17 +56,13 @@ impl Hub {
         awaited
     }
 
-    /// Returns the members whose addresses need no link, once this node has met them there. An evicted member is not among them,
-    /// because it may run behind a partition.
-    fn settled_members(&self, engine: &Machine) -> BTreeSet<String> {
-        let mut members = engine.members();
-        let departed = engine.departed();
-        members.retain(|member| match member.state {
-            // With few links, a link ends soon after the peer has responded.
-            MemberState::Here => self.few_links,
-            _ => member.has_stopped && departed.contains(&member.name),
-        });
-        members.into_iter().map(|member| member.name).collect()
+    /// Returns the running members to which a node with few links needs no link, once they have responded.
+    fn relayed_members(&self, engine: &Machine) -> BTreeSet<String> {
+        if !self.few_links {
+            return BTreeSet::new();
+        }
+        let running = engine.members().into_iter().filter(|member| member.state == MemberState::Here);
+        running.map(|member| member.name).collect()
     }
 
     fn has_responded(&self, links: &Links, target: &DialTarget) -> bool {

@@ -128,7 +128,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             let completeness = self.placement.completeness.read();
             completeness.bootstrap.started_empty() && !completeness.is_complete()
         };
-        let awaited = self.awaited_addresses();
+        let awaits_addresses = !self.awaited_addresses().is_empty();
         let links = self.links();
         let unlinked = || {
             links
@@ -154,7 +154,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         DialStatus {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
-            awaited: awaited.into_iter().map(|awaited| awaited.name.unwrap_or(awaited.address)).collect(),
+            awaits_addresses,
             awaits_peers: has_untried_peer || has_untried_address || awaits_member,
             is_rejected: links.is_rejected(),
         }

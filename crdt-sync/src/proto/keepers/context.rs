@@ -70,9 +70,9 @@ pub(crate) struct DialStatus {
     pub(crate) unreached: Vec<String>,
     /// The names of the configured peers that had a link, but have none now.
     pub(crate) unlinked: Vec<String>,
-    /// The silent or rejecting addresses that keep a new member from assuming that its cluster is new. Unlike `unreached`, this has
-    /// each address of a host name, and nothing after the join.
-    pub(crate) awaited: Vec<String>,
+    /// Whether a silent or rejecting address keeps a new member from assuming that its cluster is new. Unlike `unreached`, this
+    /// covers each address of a host name, and ends with the join.
+    pub(crate) awaits_addresses: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(crate) awaits_peers: bool,
     /// Whether a configured peer runs, and one side does not accept the other.

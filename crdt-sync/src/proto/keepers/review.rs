@@ -193,7 +193,7 @@ fn update_early_donors(ours: &mut Completeness, view: &ClusterView, donors: &[Do
     for (name, member) in view.members.iter().filter(|(_, member)| member.link.is_some()) {
         if delivered_donor(view, donors, name, member).is_none() {
             ours.early_donors.remove(name);
-        } else if !view.dialling.awaited.is_empty() {
+        } else if view.dialling.awaits_addresses {
             ours.early_donors.insert(name.clone());
         }
     }
@@ -235,14 +235,14 @@ fn resolve(
     let is_outside =
         proof.certainty == Certainty::Unknown && expects_peers && view.members.is_empty() && !has_retired;
     let awaited_peers: &[String] = if ours.must_join || is_outside { &view.unreached } else { &[] };
-    // A complete member knows the cluster, so a further address cannot lead to an older one (J9).
-    let awaited_addresses: &[String] = if has_complete_donor { &[] } else { &view.dialling.awaited };
-    let awaited = Silent::check(awaited_hosts.chain(awaited_peers).chain(awaited_addresses)).err();
+    let awaited = Silent::check(awaited_hosts.chain(awaited_peers)).err();
     // A departed node has no data, and a fleet has many of them.
     let is_exempt = |name: &String| !view.keeps_all && view.departed.contains(name);
     let all_delivered =
         !view.members.iter().any(|(name, member)| is_awaited(name, member) && !is_exempt(name));
-    let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
+    // A complete member knows the cluster, so a further address cannot lead to an older one (J9).
+    let awaits_addresses = view.dialling.awaits_addresses && !has_complete_donor;
+    let knows_peers = !is_outside && !awaits_addresses && !ours.bootstrap.is_discovering(links);
     if awaited.is_none() && knows_peers && (view.keeps_all || all_delivered) {
         ours.incomplete.clear();
         if all_delivered {

@@ -110,7 +110,7 @@ impl<T: Wire> HostContext for Host<T> {
             unreached: unreached.copied().map(host_name).collect(),
             unlinked: self.disconnected.keys().copied().map(host_name).collect(),
             // Simulated hosts have no host names, so `unreached` is complete.
-            awaited: Vec::new(),
+            awaits_addresses: false,
             awaits_peers: self.now.mono < HANDSHAKE_TIMEOUT && self.links.len() < peers.len(),
             is_rejected: self.tasks.is_rejected,
         }
