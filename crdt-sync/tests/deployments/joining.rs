@@ -6,9 +6,10 @@ use std::time::Duration;
 use crdt_sync::{Host, Identity, Node, Reason};
 use tokio::time::{Instant, sleep};
 
+use crate::disk::{Disk, try_open};
 use crate::model::App;
 use crate::network::{Network, SERVICE, simulate};
-use crate::pod::{address, pass};
+use crate::pod::{address, pass, unseeded};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const MUST_JOIN: Settings =
@@ -258,6 +259,42 @@ fn a_new_cluster_is_ready_although_a_pod_is_replaced_before_the_last_one_starts(
                 let result = pod.host.wait_ready(MINUTE / 2).await;
                 assert_eq!(result, Ok(()), "{settings:?}, crashes: {crashes}");
             }
+        });
+    }
+}
+
+#[test]
+fn a_new_cluster_does_not_wait_for_stored_pods_that_shut_down_before_they_joined() {
+    simulate(1, async |network| {
+        let start = async |number| {
+            let store = try_open(&Disk::default()).unwrap();
+            unseeded::<App>(number).store(store).peers([SERVICE]).must_join().start().await.unwrap()
+        };
+        network.simulation.set_addresses(SERVICE, [0, 1, 2, 9].map(address).into());
+        let first = [start(0).await, start(1).await];
+        pass(10).await;
+        assert!(first[0].shutdown().await);
+        let second = start(2).await;
+        pass(10).await;
+        assert!(first[1].shutdown().await);
+        list(&network, 2..4);
+        for pod in [second, start(3).await] {
+            pod.wait_ready(MINUTE).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn the_listed_address_of_a_stopped_pod_can_hide_its_successor() {
+    for settings in Settings::all(true) {
+        simulate(1, async |network| {
+            list(&network, 0..3);
+            let pods = settings.start_all(0..2).await;
+            pass(12).await;
+            pods[1].host.shutdown().await;
+            let waiting = [settings.start(2).await];
+            assert_unready(&waiting, 20, settings).await;
+            assert_unready(&pods[..1], 1, settings).await;
         });
     }
 }

@@ -70,7 +70,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), wait_for_id_handoff(hub)).await;
         // Do not require `flushed`, which one crashed peer can prevent. One remote copy of the data is enough to
         // depart.
-        if !hub.store_handle.is_configured && report.only_here + report.stock_documents == 0 {
+        if keeps_no_data(hub) && report.only_here + report.stock_documents == 0 {
             let remaining = limit.saturating_sub(started_at.elapsed());
             if !depart(hub, remaining.max(MIN_SHUTDOWN_TIME), links_made).await {
                 // The copies that the report has counted are on peers that depart too.
@@ -118,13 +118,25 @@ async fn flush(host: &mut Driver, drain: &mut Drain<Driver>) {
     hub.root.wait_replicated(&hub).await;
 }
 
+/// Returns whether a restart can bring no data back. The members of a new cluster would otherwise wait for a node that never joined.
+fn keeps_no_data(hub: &Hub) -> bool {
+    if !hub.store_handle.is_configured {
+        return true;
+    }
+    let awaits_cluster = hub.placement.completeness.read().awaits_cluster();
+    awaits_cluster
+        && !hub.keeps_all
+        && hub.documents.len() == 0
+        && hub.read(|engine| engine.held().is_empty())
+}
+
 async fn wait_for_id_handoff(hub: &Hub) {
     while !hub.read(Machine::has_handed_off_ids) {
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Announces that peers need not wait for this host, which has no store and has delivered all data. Does nothing while
+/// Announces that peers need not wait for this host, which keeps no data and has delivered all that it had. Does nothing while
 /// the host holds or expects escrow rights.
 ///
 /// Returns `false` if the peers that stay still lack data after `limit`. `links_made` is the count before the shutdown.

@@ -1,5 +1,6 @@
 //! Departed members: those without a store that have shut down gracefully. They cannot bring data back, so stability
-//! rounds skip them. An [evicted](crate::proto::Config::evict_after) member has the same mark.
+//! rounds skip them. A node also departs if its store is empty, and its `must_join` has not ended.
+//! An [evicted](crate::proto::Config::evict_after) member has the same mark.
 //!
 //! One bit in the version of a row marks the departure, and a rejoin raises the version past it. So nodes of 0.1.3
 //! store and forward the mark, and compute the same hash.
