@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::DialPhase;
 use crate::net::status::report::NodeStatus;
 use crate::proto::machine::Machine;
 use crate::proto::{Member, MemberState};
@@ -44,11 +43,13 @@ impl MemberCounts {
     }
 }
 
-/// Returns the addresses without a link, among those of host names that list several nodes.
+/// Returns the addresses that do not respond, among those of host names that list several nodes.
 fn silent_service_addresses(hub: &Hub) -> BTreeSet<String> {
     let links = hub.links();
-    let silent = links.peers.numbered().filter(|(number, target)| {
-        target.phase != DialPhase::Local && !links.is_connected(target) && links.peers.is_in_service(*number)
-    });
+    // Only a failed dial shows silence. This node can itself have the address of an evicted member.
+    let silent = links
+        .peers
+        .numbered()
+        .filter(|(number, target)| target.outage.is_some() && links.peers.is_in_service(*number));
     silent.filter_map(|(_, target)| Some(target.address?.to_string())).collect()
 }
