@@ -83,7 +83,8 @@ impl Environment {
     pub(super) fn end_faults(&mut self) -> Vec<Fault> {
         let now = Instant::now();
         let ended: Vec<Fault> =
-            self.faults.extract_if(.., |_, end| *end <= now).map(|(fault, _)| fault).collect();
+            self.faults.iter().filter(|(_, end)| **end <= now).map(|(fault, _)| *fault).collect();
+        self.faults.retain(|_, end| *end > now);
         for fault in &ended {
             match fault {
                 Fault::Partition => {

@@ -1,5 +1,6 @@
 //! Single changes and lasting faults in a healthy cluster, whose warnings and alerts are therefore predictable.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use crdt_sync::Node;
@@ -61,13 +62,22 @@ impl History {
     async fn expect_smooth_rollout(&mut self) {
         let earlier = self.cluster.warnings.all.len();
         self.cluster.is_calm = true;
-        self.roll_out().await;
+        // A resolver's cache can list no running pod at all. A new pod cannot tell that from a wrong name or a blocked port.
+        let has_lost_dns = Cell::new(false);
+        let is_rolled_out = |cluster: &Cluster| {
+            let mut running = cluster.pods.values().filter(|pod| pod.is_running());
+            let is_listed = running.any(|pod| cluster.environment.listed.contains(&pod.address));
+            has_lost_dns.set(has_lost_dns.get() || !is_listed && !cluster.settings.dns_cache().is_zero());
+            cluster.is_rolled_out()
+        };
+        self.cluster.until("the rollout is complete", is_rolled_out).await;
         self.cluster.is_calm = false;
         self.cluster.run(Duration::from_secs(15)).await;
-        // A resolver can cache that the service of a single pod is empty. The pod cannot tell that from a wrong name.
-        let may_lack_dns = self.cluster.pods.len() == 1 && !self.settings.dns_cache().is_zero();
+        let is_about_dns = |text: &String| {
+            ["has no address", "reason=joining", "reason=isolated"].iter().any(|part| text.contains(part))
+        };
         let mut warnings = self.cluster.warnings.all[earlier..].iter().map(ToString::to_string);
-        let warning = warnings.find(|text| !(may_lack_dns && text.contains("has no address")));
+        let warning = warnings.find(|text| !(has_lost_dns.get() && is_about_dns(text)));
         assert_eq!(warning, None, "a planned restart logs a warning");
     }
 
