@@ -170,7 +170,7 @@ pub enum Event {
     ///
     /// If the node has written between the revert and this event, these writes share their ids with others. **The replicas
     /// then differ, and no state transfer repairs that.** Save the data that you need from this node, and restart it with
-    /// an empty store. There is at most one of these events per minute.
+    /// an empty store. There is one event for each id.
     ReplicaIdReused {
         /// The former id of this node.
         replica: ReplicaId,

@@ -75,7 +75,7 @@ fn a_reverted_node_that_gets_back_only_removals_loses_no_later_write() {
 }
 
 #[test]
-fn a_peer_that_claims_each_new_id_causes_one_event_per_minute() {
+fn a_peer_that_claims_each_new_id_causes_one_event_for_each() {
     let mut lab = SetLab::new(&["peer", "vm"], &config());
     sync(&mut lab);
     for element in 0..18 {
@@ -86,7 +86,7 @@ fn a_peer_that_claims_each_new_id_causes_one_event_per_minute() {
         lab.run_for(Duration::from_secs(5));
     }
     let (events, count) = reports(&mut lab, "vm");
-    assert_eq!((events.len(), count), (2, 18));
+    assert_eq!((events.len(), count), (18, 18));
 }
 
 #[test]

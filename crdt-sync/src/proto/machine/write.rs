@@ -10,7 +10,6 @@
 //! update ids get no gap. A write waits neither for a peer nor for the store (I18), which both read the log later.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use crdt_core::codec::Wire;
 use crdt_core::guest::Ledger;
@@ -33,9 +32,6 @@ use crate::proto::token::Written;
 
 /// The highest value of `max_update_bytes`.
 const MAX_RESTORED_BYTES: usize = 1 << 30;
-
-/// The shortest time between two events [`Event::ReplicaIdReused`]. A faulty peer can claim each new id of this node.
-const REUSE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The origin of the data in an edit, which decides its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -250,6 +246,7 @@ impl Machine {
 
     /// Ensures that this incarnation has a replica id.
     pub(super) fn ensure_writer(&mut self, now: Now) {
+        self.check_id_reuse();
         let earlier_id = self.state.replica();
         let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
         self.state.ensure_writer(new_id, now, &self.config);
@@ -260,17 +257,14 @@ impl Machine {
         }
         // The state has read the wall clock, and may have found a step back.
         self.emit_clock_step();
-        self.emit_id_reuse();
     }
 
-    /// Reports that another process has written under the id of this node, if the state has found that.
-    pub(super) fn emit_id_reuse(&mut self) {
-        if CAN_BE_MEMBER && let Some(replica) = self.state.take_shared_id() {
+    /// Reports if another process has written under the id of this node. The next write then takes a new id.
+    pub(super) fn check_id_reuse(&mut self) {
+        let shared_id = self.state.drop_shared_id();
+        if CAN_BE_MEMBER && let Some(replica) = shared_id {
             self.counters.diverged += 1;
-            if self.now >= self.next_reuse_report {
-                self.next_reuse_report = self.now.saturating_add(REUSE_REPORT_INTERVAL);
-                self.emit(Event::ReplicaIdReused { replica });
-            }
+            self.emit(Event::ReplicaIdReused { replica });
         }
     }
 

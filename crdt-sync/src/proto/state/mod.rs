@@ -77,8 +77,6 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     frozen: Option<Frozen>,
     /// `None` until this incarnation needs a replica id (I7).
     writer: Option<Writer>,
-    /// An id of this node under which another process has written, until this is reported.
-    unreported_shared_id: Option<ReplicaId>,
     wall: WallClock,
     clock_steps: ClockStepDetector,
     /// How far the wall clock has stepped back, until this is reported.
@@ -104,7 +102,6 @@ impl<D> State<D> {
             only_update: None,
             frozen: None,
             writer: None,
-            unreported_shared_id: None,
             wall: WallClock::default(),
             clock_steps: ClockStepDetector::default(),
             unreported_step: None,

@@ -24,8 +24,6 @@ pub(crate) struct Writer {
     /// The sequence number of the last dot that was issued before `replica` was created, as after a clock step or a
     /// handoff.
     last_issued_dot: u64,
-    /// Whether another process has written under this id too.
-    is_shared: bool,
 }
 
 /// The wall time of the last input.
@@ -39,9 +37,8 @@ impl Clock for WallClock {
 }
 
 impl State {
-    /// Makes sure that there is a replica id for writes. `id` is called before the first write. It is also
-    /// called if a member claims to know updates of the current id that this node has not written. New
-    /// updates under that id would count as known, and they would be lost.
+    /// Makes sure that there is a replica id for writes. `id` is called before the first write, and again after
+    /// [`drop_shared_id`](Self::drop_shared_id) has dropped the id.
     pub(in crate::proto) fn ensure_writer(
         &mut self,
         id: impl FnOnce() -> ReplicaId,
@@ -50,26 +47,17 @@ impl State {
     ) {
         self.read_clock(now, config);
         self.wall.0.store(now.wall_ms, Ordering::Relaxed);
-        self.check_writer();
-        self.writer.take_if(|writer| writer.is_shared);
         self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest_stamp));
     }
 
-    /// Checks whether the node has received dots or updates of its own id that it has not written. That happens after
-    /// its machine is reverted to a memory snapshot, which copies the writer in spite of I7.
-    pub(in crate::proto) fn check_writer(&mut self) {
-        if let Some(writer) = &mut self.writer
-            && !writer.is_shared
-            && (writer.has_foreign_dots(&self.doc) || writer.has_foreign_updates(self.applied.vector()))
-        {
-            writer.is_shared = true;
-            self.unreported_shared_id = Some(writer.replica.id());
-        }
-    }
-
-    /// Returns the id that [`check_writer`](Self::check_writer) has found shared since the last call.
-    pub(in crate::proto) fn take_shared_id(&mut self) -> Option<ReplicaId> {
-        self.unreported_shared_id.take()
+    /// Drops and returns the node's id, if the node has received dots or updates of that id that it has not written. New
+    /// updates under that id would count as known, and they would be lost. This happens after a machine is reverted to a
+    /// memory snapshot, which copies the writer in spite of I7.
+    pub(in crate::proto) fn drop_shared_id(&mut self) -> Option<ReplicaId> {
+        let is_shared = |writer: &mut Writer| {
+            writer.has_foreign_dots(&self.doc) || writer.has_foreign_updates(self.applied.vector())
+        };
+        self.writer.take_if(is_shared).map(|writer| writer.replica.id())
     }
 
     /// Takes the right to write out of the state, for example before its eviction.
@@ -174,7 +162,6 @@ impl From<SpareId> for Writer {
             replica: Replica::new(spare.id),
             next_seq: spare.last_update + 1,
             last_issued_dot: spare.last_dot,
-            is_shared: false,
         }
     }
 }
@@ -191,7 +178,7 @@ impl Writer {
     fn new(id: ReplicaId, wall: WallClock, highest: Stamp) -> Self {
         let mut replica = Replica::with_clock(id, wall);
         replica.observe(highest);
-        Self { replica, next_seq: 1, last_issued_dot: 0, is_shared: false }
+        Self { replica, next_seq: 1, last_issued_dot: 0 }
     }
 
     /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
