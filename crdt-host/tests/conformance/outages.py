@@ -1,6 +1,7 @@
 """Two hosts, or three with nginx in front, of which `tokyo` can be stopped, frozen or cut off."""
 
 import json
+import os
 import re
 import select
 import shutil
@@ -20,6 +21,7 @@ class Network:
 
     def __init__(self, ports):
         self.ports, self.blocked = ports, None
+        self.carrying = threading.Lock()
         self.sockets = {name: socket.socket(type=socket.SOCK_DGRAM) for name in ports}
         for public in self.sockets.values():
             public.bind((LOOPBACK, 0))
@@ -33,9 +35,16 @@ class Network:
         receivers = {public: name for name, public in self.sockets.items()}
         while True:
             for public in select.select(receivers, [], [])[0]:
-                packet, (_, port) = public.recvfrom(65536)
-                if port in senders and self.blocked not in (senders[port], receivers[public]):
-                    self.sockets[senders[port]].sendto(packet, (LOOPBACK, self.ports[receivers[public]]))
+                with self.carrying:
+                    packet, (_, port) = public.recvfrom(65536)
+                    if port in senders and self.blocked not in (senders[port], receivers[public]):
+                        self.sockets[senders[port]].sendto(packet, (LOOPBACK, self.ports[receivers[public]]))
+
+    def unblock(self):
+        """Drops the queued packets of the blocked host first. One of them could repeat all its lost writes."""
+        until(lambda: not select.select(self.sockets.values(), [], [], 0)[0])
+        with self.carrying:
+            self.blocked = None
 
 
 class Cluster:
@@ -106,7 +115,9 @@ class Cluster:
             until(lambda: self.ask_all(self.tokyo)[2] == sorted(self.names[1:]))
         else:
             self.tokyo.process.send_signal(signal.SIGSTOP if self.outage == "frozen" else signal.SIGKILL)
-            self.network.blocked = None
+            # The process can still send packets until the signal has stopped all its threads.
+            os.waitid(os.P_PID, self.tokyo.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            self.network.unblock()
         until(lambda: all(self.ask_all(host)[1] == "away" for host in self.others))
 
     def end_outage(self):
