@@ -128,6 +128,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             let completeness = self.placement.completeness.read();
             completeness.bootstrap.started_empty() && !completeness.is_complete()
         };
+        let lacks_member_list = lacks_donor && self.read(Machine::lacks_member_list);
         let awaits_addresses = !self.awaited_addresses().is_empty();
         let links = self.links();
         let unlinked = || {
@@ -151,11 +152,13 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let awaits_member = members
             .iter()
             .any(|member| member.state == MemberState::Here && !links.live.contains_key(&member.name));
+        // A seed that is joining itself can finish its comparison before it has named the members with the data.
+        let awaits_member_list = lacks_member_list && !links.live.is_empty();
         DialStatus {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
             awaits_addresses,
-            awaits_peers: has_untried_peer || has_untried_address || awaits_member,
+            awaits_peers: has_untried_peer || has_untried_address || awaits_member || awaits_member_list,
             is_rejected: links.is_rejected(),
         }
     }
