@@ -259,6 +259,11 @@ impl State {
         self.log.bytes() > limit && self.log.start() < self.applied_end() && self.log.len() > 1
     }
 
+    /// Returns the bytes of updates that the log keeps although all its readers have them.
+    pub(super) fn delivered_limit(&self, min_bytes: usize) -> usize {
+        self.doc.live_len().saturating_mul(2).max(min_bytes)
+    }
+
     /// Drops the oldest update or group, and returns how many updates that is. Ask [`may_trim`](Self::may_trim)
     /// first.
     pub(super) fn trim(&mut self, limit: usize) -> Option<u64> {

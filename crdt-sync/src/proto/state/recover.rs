@@ -20,6 +20,7 @@
 use std::borrow::Cow;
 
 use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
 
 use super::State;
 use super::applied::Applied;
@@ -41,6 +42,8 @@ pub(in crate::proto) struct Loaded<'a> {
     pub(in crate::proto) records: &'a mut dyn Iterator<Item = Record>,
     /// The number of leading records that exceed the capacity of the log.
     pub(in crate::proto) early: usize,
+    /// The argument of [`State::delivered_limit`].
+    pub(in crate::proto) min_delivered_bytes: usize,
     pub(in crate::proto) leading_gap: LeadingGap,
 }
 
@@ -62,7 +65,7 @@ impl State {
     /// After an error, the state has a part of the content and must be dropped.
     pub(in crate::proto) fn recover(
         &mut self,
-        Loaded { pieces, records, early, leading_gap }: Loaded<'_>,
+        Loaded { pieces, records, early, min_delivered_bytes, leading_gap }: Loaded<'_>,
         now: Now,
         config: &Config,
     ) -> Result<Option<Content>, RecoverError> {
@@ -103,7 +106,7 @@ impl State {
 
         // Pack before the replay: each new id would move half of a long unpacked vector.
         self.pack();
-        let record_bytes = self.replay_all(records, early, head.end, now, config)?;
+        let record_bytes = self.replay_all(records, (early, min_delivered_bytes), head.end, now, config)?;
 
         // Otherwise new updates would get indices before the snapshot's end, and the next start would not merge them.
         if self.log.end() < head.end {
@@ -114,17 +117,19 @@ impl State {
         Ok(Some(Content { state_bytes, record_bytes, uses_v6: head.uses_v6 }))
     }
 
-    /// Replays the records in their order, and keeps all except the first `early` ones in the log. Returns the size
-    /// in bytes of those that are newer than the snapshot.
+    /// Replays the records in their order, and keeps the last ones in the log. Returns the size in bytes of those
+    /// that are newer than the snapshot.
     fn replay_all(
         &mut self,
         records: impl Iterator<Item = Record>,
-        early: usize,
+        (early, min_delivered_bytes): (usize, usize),
         snapshot_end: Position,
         now: Now,
         config: &Config,
     ) -> Result<usize, RecoverError> {
         let mut record_bytes = 0;
+        // `finish_recovery` finds the updates that the log lacks, so nothing reads these.
+        let mut dropped = CausalContext::default();
         for (replayed, record) in (1..).zip(records) {
             self.replay(&record, snapshot_end, now, config)?;
             self.pack();
@@ -141,6 +146,10 @@ impl State {
             if is_last_early || ends_early_batch {
                 self.log = Log::starting_at(self.log.end());
             }
+
+            // No peer is linked yet, so the node would drop these updates right after the recovery.
+            let limit = self.delivered_limit(min_delivered_bytes);
+            while self.may_trim(limit) && self.log.trim(limit, &mut dropped).is_some() {}
         }
         Ok(record_bytes)
     }
