@@ -128,8 +128,6 @@ impl State {
         config: &Config,
     ) -> Result<usize, RecoverError> {
         let mut record_bytes = 0;
-        // `finish_recovery` finds the updates that the log lacks, so nothing reads these.
-        let mut dropped = CausalContext::default();
         for (replayed, record) in (1..).zip(records) {
             self.replay(&record, snapshot_end, now, config)?;
             self.pack();
@@ -148,8 +146,9 @@ impl State {
             }
 
             // No peer is linked yet, so the node would drop these updates right after the recovery.
+            // `finish_recovery` finds the ids that the log lacks.
             let limit = self.delivered_limit(min_delivered_bytes);
-            while self.may_trim(limit) && self.log.trim(limit, &mut dropped).is_some() {}
+            while self.may_trim(limit) && self.log.trim(limit, &mut CausalContext::default()).is_some() {}
         }
         Ok(record_bytes)
     }
