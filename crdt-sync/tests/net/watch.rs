@@ -79,6 +79,27 @@ async fn a_state_transfer_names_the_elements_that_were_removed_meanwhile() {
 }
 
 #[tokio::test]
+async fn each_of_many_watches_keeps_its_own_changes_while_others_come_and_go() {
+    let node = builder(&Ca::generate("test").unwrap(), "a").start().await.unwrap();
+    // Each watch with the report that it must give next.
+    let mut watches: Vec<(Watch<Set>, String)> = Vec::new();
+    let mut all = String::new();
+    for round in 0..40 {
+        watches.extend([(); 3].map(|()| (node.watch(), all.clone())));
+        watches.remove(round * 7 % watches.len());
+        let element = format!("{round:02}");
+        add(&node, &element);
+        all += &format!("+{element}");
+        for (index, (watch, expected)) in watches.iter_mut().enumerate() {
+            *expected += &format!("+{element}");
+            if (index + round) % 3 == 0 {
+                assert_eq!(watch.try_next(format_changes), Ok(Some(std::mem::take(expected))));
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_watch_ends_with_the_shutdown_of_its_named_document() {
     let host = crate::net::documents::host(&Ca::generate("test").unwrap(), "a", &[]).await;
     let parts = host.open::<Set>("parts").await.unwrap();
