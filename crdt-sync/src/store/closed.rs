@@ -4,8 +4,10 @@ use std::fmt;
 use std::fs::File;
 use std::path::Path;
 
+use redb::ReadableDatabase;
+
 use super::entry::Entry;
-use super::faults::{catch_panic, io_error, open_error};
+use super::faults::{catch_panic, db_error, io_error, open_error};
 use super::file::{FileKind, Lock, guard_database};
 use super::journal::{Journal, Recovered};
 use super::overlay::Overlay;
@@ -151,7 +153,8 @@ fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
             let mut journal = Journal::for_store(path);
             let lacks_writes =
                 matches!(journal.recover(&database)?, Recovered::Discarded | Recovered::Truncated);
-            Ok((Source::owning(database, journal.batches_by_name().clone())?, lacks_writes))
+            let read = database.begin_read().map_err(db_error)?;
+            Ok((Source::new(read, &journal, Some(database)), lacks_writes))
         }),
     }
 }

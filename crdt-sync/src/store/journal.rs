@@ -1,4 +1,4 @@
-//! A write-ahead log for the named documents of a [`RedbStore`](super::RedbStore), while commits are frequent.
+//! A write-ahead log for a [`RedbStore`](super::RedbStore), while commits are frequent.
 //!
 //! A database transaction writes several pages and syncs twice, whereas a journal entry needs one write and one sync.
 //! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of
@@ -17,7 +17,9 @@ use redb::Database;
 
 use super::file::{self, FileId, file_at};
 use super::named::JournalBatches;
-use super::{NamedBatch, StoreFault, root};
+use super::root::{self, JournalScope};
+use super::{NamedBatch, StoreFault};
+use crate::proto::Batch;
 
 /// The size of the file. It is fixed, so that truncation can be distinguished from a torn last entry. It also bounds
 /// the data that a checkpoint writes while commits wait.
@@ -38,8 +40,12 @@ pub(super) struct Journal {
     epoch: Option<u64>,
     /// The end of the last entry.
     end: usize,
+    /// The documents that the entries of the epoch may have.
+    scope: JournalScope,
     /// The acknowledged batches that the database lacks, by name.
     batches: JournalBatches,
+    /// The same for the unnamed document, whose entries have no snapshot.
+    unnamed: Batch,
 }
 
 /// The result of [`Journal::recover`].
@@ -64,7 +70,9 @@ impl Journal {
             id: random(),
             epoch: None,
             end: 0,
+            scope: JournalScope::Named,
             batches: JournalBatches::new(),
+            unnamed: Batch::default(),
         }
     }
 
@@ -119,9 +127,34 @@ impl Journal {
         self.batches.values().flatten()
     }
 
+    pub(super) fn unnamed(&self) -> &Batch {
+        &self.unnamed
+    }
+
+    /// Returns whether the database has all batches.
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.unnamed.records.is_empty()
+    }
+
+    pub(super) fn scope(&self) -> JournalScope {
+        self.scope
+    }
+
+    /// Admits the unnamed document. The database must record that before the first such entry, so the epoch ends.
+    pub(super) fn widen_scope(&mut self) {
+        if self.scope == JournalScope::Named {
+            self.scope = JournalScope::All;
+            self.epoch = None;
+        }
+    }
+
     /// Appends and syncs these batches. On `false`, the caller must write them in a transaction instead.
     pub(super) fn append(&mut self, batches: &[NamedBatch]) -> bool {
         let (Some(epoch), Some((file, id))) = (self.epoch, &mut self.file) else { return false };
+        debug_assert!(
+            self.scope == JournalScope::All || batches.iter().all(|batch| !batch.name.is_empty()),
+            "an older release would replay the unnamed document as a named one"
+        );
         let Some(entry) = encoding::entry(batches, epoch, self.end, FILE_BYTES - self.end) else {
             return false;
         };
@@ -140,6 +173,9 @@ impl Journal {
 
     /// Coalesces a batch with the pending ones of its document, so that a checkpoint writes less.
     fn coalesce(&mut self, new: &NamedBatch) {
+        if new.name.is_empty() {
+            return extend(&mut self.unnamed, &new.batch);
+        }
         let Some(pending) = self.batches.get_mut(&new.name) else {
             self.batches.insert(new.name.clone(), vec![new.clone()]);
             return;
@@ -152,8 +188,7 @@ impl Journal {
         match pending.last_mut() {
             Some(last) if new.batch.snapshot.is_none() => {
                 last.info = new.info;
-                last.batch.records.extend_from_slice(&new.batch.records);
-                last.batch.members = new.batch.members.clone().or(last.batch.members.take());
+                extend(&mut last.batch, &new.batch);
             }
             _ => pending.push(new.clone()),
         }
@@ -193,6 +228,7 @@ impl Journal {
     /// Discards the pending batches, once the database has them.
     pub(super) fn clear(&mut self) {
         self.batches.clear();
+        self.unnamed = Batch::default();
     }
 
     /// Continues after a transaction with this epoch.
@@ -205,11 +241,23 @@ impl Journal {
     /// Removes the file. The database must no longer refer to it.
     pub(super) fn remove(&mut self) {
         self.is_open = false;
+        self.scope = JournalScope::Named;
         self.file = None;
         self.id = random();
         // A file that cannot be removed is harmless.
         let _ = fs::remove_file(&self.path);
     }
+}
+
+/// Adds the records and the members of a later batch. A batch can be written twice (I20), so each index counts once.
+fn extend(pending: &mut Batch, new: &Batch) {
+    for record in &new.records {
+        match pending.records.binary_search_by_key(&record.index, |old| old.index) {
+            Ok(at) => pending.records[at] = record.clone(),
+            Err(at) => pending.records.insert(at, record.clone()),
+        }
+    }
+    pending.members = new.members.clone().or(pending.members.take());
 }
 
 /// Returns an unpredictable number. Users control document bytes, so they could forge an entry header if they could

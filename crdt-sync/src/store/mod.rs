@@ -438,8 +438,7 @@ pub trait Store: Send {
     }
 
     /// Checkpoints the [write-ahead log](RedbOptions::journal) into the main store. Returns whether the log is still
-    /// active. A host calls this a second after a commit of named documents, and then every second until it returns
-    /// `false`.
+    /// active. A node or host calls this a second after a commit, and then every second until it returns `false`.
     ///
     /// Default: there is no journal. A store that wraps another one forwards this call.
     ///

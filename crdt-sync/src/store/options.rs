@@ -97,17 +97,17 @@ impl RedbOptions {
         self
     }
 
-    /// Lets a [`Host`](crate::Host) commit named documents to a write-ahead log while commits are frequent. Default no.
+    /// Commits to a write-ahead log while commits are frequent. Default: `false`.
     ///
-    /// Such a commit is as durable as a transaction, at a fraction of the latency. The log is the file `NAME.journal`.
-    /// It is checkpointed into the store every second, and removed when commits become rare or the store closes.
-    ///
-    /// The journal does not cover the document of [`Node::builder`](crate::Node::builder). Each commit of that document is a
-    /// transaction, so use [`Host::open`](crate::Host::open) for data with frequent commits.
+    /// Enable it if callers often await [`durable`](crate::Node::durable) or [`replicated`](crate::Node::replicated). Such a
+    /// commit is as durable as a transaction, but takes one sync instead of two, and far fewer bytes. The log is the file
+    /// `NAME.journal`. It is checkpointed into the store every second, and removed when commits become rare or the store
+    /// closes.
     ///
     /// After a crash, keep the two files together. A store always replays its journal, regardless of this setting, and
-    /// fails to open if the journal is missing. Version 0.1.1 cannot open the file until a later version has recovered
-    /// it.
+    /// fails to open if the journal is missing. An older release that cannot replay it rejects the file, until this
+    /// version has opened and closed it: 0.1.1 always, and 0.1.2 to 0.1.8 if it has the document of
+    /// [`Node::builder`](crate::Node::builder).
     #[doc(alias = "wal")]
     pub fn journal(mut self, journal: bool) -> Self {
         self.has_journal = journal;

@@ -1,10 +1,10 @@
 //! A store in one file, on the embedded database redb.
 //!
-//! A commit is one transaction. While commits of named documents are frequent, they go to the [`Journal`] instead, which
-//! is faster. Two rules keep the two files consistent:
+//! A commit is one transaction. While commits are frequent, they go to the [`Journal`] instead, which is faster. Two
+//! rules keep the two files consistent:
 //!
 //! - Each transaction also stores all batches of the journal. So the journal has only batches that are newer than the database.
-//! - Each read of a named document also sees the batches of the journal.
+//! - Each read of a document also sees the batches of the journal.
 //!
 //! The store also lists the *incarnations* of each document, which are the replica ids that wrote it from this file. A
 //! later incarnation takes over their *escrow rights*, the units of a bounded counter that each may sell. A copy of the
@@ -28,7 +28,7 @@ use super::incarnations::{self, FileIdentity, PendingIds};
 use super::journal::{Journal, Recovered};
 use super::named::JournalBatches;
 use super::options::RedbOptions;
-use super::root::{encode, load, members, register_journal};
+use super::root::{self, encode, register_journal};
 use super::source::Source;
 use super::{
     Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
@@ -40,9 +40,12 @@ use crate::proto::{Batch, Stored};
 const MIN_SHRINK_GAIN: u64 = 1 << 20;
 /// The maximum number of used bytes for automatic compaction, because commits wait while these bytes move.
 const MAX_SHRINK_MOVED: u64 = 256 << 20;
-/// This many commits of named documents between two [checkpoints](Store::checkpoint) start the journal. The number is low,
-/// because a slow disk must reach it too.
+/// This many commits between two [checkpoints](Store::checkpoint) start the journal. The number is low, because a slow
+/// disk must reach it too.
 const FREQUENT_COMMITS: u32 = 8;
+/// The overhead of a transaction in bytes. A larger batch of the unnamed document gains nothing from the journal, because
+/// it would be written twice.
+const TRANSACTION_BYTES: usize = 32 << 10;
 
 /// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
@@ -65,7 +68,8 @@ const FREQUENT_COMMITS: u32 = 8;
 ///
 /// # Backups
 /// [`Node::back_up`](crate::Node::back_up) writes a [`Backup`] of a running node, and [`StoreFile`](super::StoreFile) one
-/// of a closed file. You can start a node from a copy of any age, because peers send the missing data.
+/// of a closed file. A plain copy must include the [journal](RedbOptions::journal), if there is one.
+/// You can start a node from a copy of any age, because peers send the missing data.
 /// Peers reject the copy only if it is older than [tombstones](crate::NetConfig::keep_tombstones) that they have
 /// garbage-collected.
 /// One copy is enough to restore a cluster that has lost all files. A copy does not undo later changes: they return
@@ -88,7 +92,7 @@ pub struct RedbStore {
     file: DatabaseFile,
     journal: Journal,
     options: RedbOptions,
-    /// The commits of named documents since the last call of [`Store::checkpoint`].
+    /// The commits that suit the journal, since the last call of [`Store::checkpoint`].
     recent_commits: u32,
     /// Whether this process has incremented the incarnation count of the file.
     is_registered: bool,
@@ -257,11 +261,10 @@ impl RedbStore {
         Ok(())
     }
 
-    /// Runs a transaction with a batch of the unnamed document, and with `extra_writes`. `events` lists the documents
-    /// that `extra_writes` changes, for the feed.
+    /// Runs a transaction with the batches of the journal, and with `extra_writes`. `events` lists the documents that
+    /// `extra_writes` changes, for the feed.
     fn transact<R>(
         &mut self,
-        batch: &Batch,
         events: &[(&str, FeedEvent)],
         journal_use: JournalUse,
         extra_writes: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
@@ -276,7 +279,7 @@ impl RedbStore {
         let store_path = (journal_use == JournalUse::Continue).then_some(self.file.path());
         let next_journal = self.journal.begin_checkpoint(store_path);
 
-        let written = self.file.commit(batch, |write| {
+        let written = self.file.commit(self.journal.unnamed(), |write| {
             incarnations::register(write, &self.pending_ids)?;
 
             // The feed changes in the transaction of its documents, so a crash cannot hide a change from its readers.
@@ -290,7 +293,7 @@ impl RedbStore {
                 named::write(write, self.journal.batches(), encode)?;
             }
             if let Some(journal) = next_journal {
-                register_journal(write, journal)?;
+                register_journal(write, journal, self.journal.scope())?;
             }
             Ok((extra_writes(write)?, last_change))
         });
@@ -300,22 +303,31 @@ impl RedbStore {
         self.pending_ids.clear();
         self.last_change = Some(last_change);
         self.journal.end_checkpoint(next_journal.map(|(_, epoch)| epoch));
-        debug_assert!(self.journal.batches_by_name().is_empty(), "the database has all batches");
+        debug_assert!(self.journal.is_empty(), "the database has all batches");
         Ok(result)
     }
 
-    /// Runs a transaction that has only the changes of `work`.
+    /// Runs a transaction with the changes of `work`.
     fn write<R>(
         &mut self,
         events: &[(&str, FeedEvent)],
         work: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
-        self.transact(&Batch::default(), events, self.journal_use(), work)
+        self.transact(events, self.journal_use(), work)
+    }
+
+    /// Appends batches to the journal. On `false`, the caller must write them in a transaction instead.
+    fn append(&mut self, batches: &[NamedBatch]) -> bool {
+        self.recent_commits = self.recent_commits.saturating_add(1);
+        // The journal format cannot hold incarnation ids, which must become durable with the first batch of their
+        // document. The journal is also useless without its database.
+        let may_append = self.journal.is_open() && self.pending_ids.is_empty() && self.file.is_in_place();
+        may_append && self.journal.append(batches)
     }
 
     /// Moves the batches of the journal into the database. The journal continues.
     fn flush_journal(&mut self) -> Result<(), StoreError> {
-        if self.journal.batches_by_name().is_empty() {
+        if self.journal.is_empty() {
             return Ok(());
         }
         self.commit(&Batch::default())
@@ -327,7 +339,7 @@ impl RedbStore {
         extra_writes: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), StoreError> {
         // Remove the file last, because the store cannot open while the database refers to a missing journal.
-        self.transact(&Batch::default(), &[], JournalUse::End, extra_writes)?;
+        self.transact(&[], JournalUse::End, extra_writes)?;
         self.journal.remove();
         Ok(())
     }
@@ -342,7 +354,7 @@ impl RedbStore {
 
     /// Reads tables that the journal does not cover.
     fn read<R>(&mut self, work: impl FnOnce(&ReadTransaction) -> Result<R, Error>) -> Result<R, StoreError> {
-        self.read_named(|read, _| work(read).map_err(redb_error))
+        self.read_with_journal(|read, _| work(&read).map_err(redb_error))
     }
 
     /// Reads named documents. `work` also gets their newer batches in the journal.
@@ -350,23 +362,22 @@ impl RedbStore {
         &mut self,
         work: impl FnOnce(&ReadTransaction, &JournalBatches) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
-        self.read_database(|database, logged| work(&database.begin_read().map_err(db_error)?, logged))
+        self.read_with_journal(|read, journal| work(&read, journal.batches_by_name()))
     }
 
-    fn read_database<R>(
+    fn read_with_journal<R>(
         &mut self,
-        work: impl FnOnce(&Database, &JournalBatches) -> Result<R, StoreFault>,
+        work: impl FnOnce(ReadTransaction, &Journal) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
         self.reopen()?;
         self.file
-            .read(|database| work(database, self.journal.batches_by_name()))
+            .read(|database| work(database.begin_read().map_err(db_error)?, &self.journal))
             .map_err(|fault| self.error(fault))
     }
 
     /// Begins a read transaction over all committed data.
     fn backup(&mut self) -> Result<Backup, StoreError> {
-        let source =
-            self.read_database(|database, logged| Source::from_database(database, logged.clone()))?;
+        let source = self.read_with_journal(|read, journal| Ok(Source::new(read, journal, None)))?;
         Ok(Backup::new(self.place(), source))
     }
 
@@ -406,11 +417,12 @@ impl Store for RedbStore {
     }
 
     fn load(&mut self) -> Result<Stored, StoreError> {
-        self.read_database(|database, _| load(database))
+        self.read_with_journal(|read, journal| root::load(&read, journal.unnamed()))
     }
 
     fn members(&mut self) -> Result<Vec<u8>, StoreError> {
-        self.read_database(|database, _| members(database))
+        self.read_with_journal(|read, journal| root::members(&read, journal.unnamed()))
+            .map(Option::unwrap_or_default)
     }
 
     fn is_moved(&self) -> bool {
@@ -486,7 +498,13 @@ impl Store for RedbStore {
     }
 
     fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        self.transact(batch, &[], self.journal_use(), |_| Ok(()))
+        if self.options.has_journal() && suits_journal(batch) {
+            self.journal.widen_scope();
+            if self.append(&[NamedBatch::new("", DocumentInfo::default(), batch.clone())]) {
+                return Ok(());
+            }
+        }
+        self.write(&[], |write| root::write_document(write, batch))
     }
 
     fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
@@ -502,11 +520,8 @@ impl Store for RedbStore {
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
-        self.recent_commits = self.recent_commits.saturating_add(1);
-        // The journal format cannot hold incarnation ids, which must become durable with the first batch of their
-        // document. The journal is also useless without its database.
-        let may_append = self.journal.is_open() && self.pending_ids.is_empty() && self.file.is_in_place();
-        if may_append && self.journal.append(documents) {
+        // In the journal, the empty name stands for the unnamed document.
+        if documents.iter().all(|document| !document.name.is_empty()) && self.append(documents) {
             return Ok(());
         }
         let events: Vec<_> = FeedEvent::from_batches(documents).collect();
@@ -599,6 +614,13 @@ impl Store for RedbStore {
     fn copy_to(&mut self, file: &Path) -> Result<(), StoreError> {
         self.backup()?.save(file, |_| {}).map(drop)
     }
+}
+
+/// Returns whether a batch of the unnamed document is a few updates. A host without that document commits only its list of
+/// members, so its journal stays readable for older releases.
+fn suits_journal(Batch { snapshot, records, .. }: &Batch) -> bool {
+    let bytes: usize = records.iter().map(|record| record.bytes.len()).sum();
+    snapshot.is_none() && !records.is_empty() && bytes <= TRANSACTION_BYTES
 }
 
 /// Removes a document with its summary and its incarnation list. Returns its size in bytes.

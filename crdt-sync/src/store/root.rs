@@ -1,9 +1,12 @@
 //! The document without a name in the file of a [`RedbStore`](super::RedbStore), and the version of the file.
 
+use std::collections::BTreeMap;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
 use crdt_core::{Dot, ReplicaId};
 use redb::{
-    Database, Error, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError,
-    TableHandle, WriteTransaction,
+    Database, Error, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
+    WriteTransaction,
 };
 
 use super::entry::{Entries, Entry, table};
@@ -29,10 +32,21 @@ const FORMAT: &str = "form";
 const JOURNAL: [&str; 3] = ["journal", "epoch", "journal of fixed length"];
 pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
-/// The format version while a journal may hold newer data.
-const WITH_JOURNAL: u64 = 3;
+/// The format version while a journal may hold newer data of named documents.
+const WITH_NAMED_JOURNAL: u64 = 3;
+/// The format version while it may also hold records of the unnamed document.
+const WITH_FULL_JOURNAL: u64 = 4;
 /// The size of a record header: replica id and sequence number.
 const HEADER_LEN: usize = 24;
+
+/// The documents that a journal may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JournalScope {
+    /// Versions 0.1.2 to 0.1.8 can replay it.
+    Named,
+    /// These versions would take the unnamed document for a named one, and lose its writes.
+    All,
+}
 
 /// Checks that the database is a store or new. Returns the number of batches written to it.
 pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
@@ -44,9 +58,9 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
     let meta = read.open_table(META).map_err(|error| foreign(error.to_string()))?;
     let number = |name| meta.get(name).map(|found| found.map(|value| value.value())).map_err(db_error);
     match number(FORMAT)? {
-        Some(VERSION | WITH_JOURNAL) => Ok(number(COMMITS)?.unwrap_or(0)),
+        Some(VERSION..=WITH_FULL_JOURNAL) => Ok(number(COMMITS)?.unwrap_or(0)),
         Some(version) => Err(foreign(format!(
-            "unsupported format version {version}; this program reads {VERSION} and {WITH_JOURNAL}"
+            "unsupported format version {version}; this program reads {VERSION} to {WITH_FULL_JOURNAL}"
         ))),
         None => Err(foreign("the database has no format version".to_owned())),
     }
@@ -61,64 +75,76 @@ pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64, bool)>, S
     Ok(id.map_err(db_error)?.zip(epoch.map_err(db_error)?).map(|(id, epoch)| (id, epoch, fixed == Some(id))))
 }
 
-/// Records the active journal. This raises the format version, so that releases without journal support reject the
-/// file.
-pub(super) fn register_journal(write: &WriteTransaction, (id, epoch): (u64, u64)) -> Result<(), Error> {
+/// Records the active journal. This raises the format version, so that releases that cannot replay it reject the file.
+pub(super) fn register_journal(
+    write: &WriteTransaction,
+    (id, epoch): (u64, u64),
+    scope: JournalScope,
+) -> Result<(), Error> {
+    let version = match scope {
+        JournalScope::Named => WITH_NAMED_JOURNAL,
+        JournalScope::All => WITH_FULL_JOURNAL,
+    };
     let mut meta = write.open_table(META)?;
-    for (key, value) in [(FORMAT, WITH_JOURNAL), (JOURNAL[0], id), (JOURNAL[1], epoch), (JOURNAL[2], id)] {
+    for (key, value) in [(FORMAT, version), (JOURNAL[0], id), (JOURNAL[1], epoch), (JOURNAL[2], id)] {
         meta.insert(key, value)?;
     }
     Ok(())
 }
 
-pub(super) fn load(database: &Database) -> Result<Stored, StoreFault> {
-    let read = database.begin_read().map_err(db_error)?;
-    if read.list_tables().map_err(db_error)?.next().is_none() {
-        return Ok(Stored::default());
-    }
-    let mut stored = Stored { state: pieces(&read)?, ..Stored::default() };
+/// Returns the content of the document. Here and below, `logged` has its newer data in the journal.
+pub(super) fn load(read: &ReadTransaction, logged: &Batch) -> Result<Stored, StoreFault> {
     // Loads the records even if there is no state. The engine then reports the error.
-    for record in read.open_table(LOG).map_err(db_error)?.iter().map_err(db_error)? {
-        let (index, bytes) = record.map_err(db_error)?;
-        stored.records.push(decode(index.value(), bytes.value())?);
-    }
-    Ok(stored)
+    let records = records(read, logged)?.collect::<Result<_, _>>()?;
+    Ok(Stored { state: pieces(read)?.collect::<Result<_, _>>()?, records, ..Stored::default() })
 }
 
-/// Returns the list of members. It is empty if none was written.
-pub(super) fn members(database: &Database) -> Result<Vec<u8>, StoreFault> {
-    let read = database.begin_read().map_err(db_error)?;
-    let members = match read.open_table(MEMBERS) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        opened => opened.map_err(db_error)?,
-    };
-    Ok(members.get(MEMBERS.name()).map_err(db_error)?.map_or_else(Vec::new, |bytes| bytes.value().to_vec()))
+/// Returns the list of members, if one was written.
+pub(super) fn members(read: &ReadTransaction, logged: &Batch) -> Result<Option<Vec<u8>>, StoreFault> {
+    if logged.members.is_some() {
+        return Ok(logged.members.clone());
+    }
+    let Some(members) = table(read, MEMBERS)? else { return Ok(None) };
+    Ok(members.get(MEMBERS.name()).map_err(db_error)?.map(|bytes| bytes.value().to_vec()))
 }
 
 /// Returns the pieces of the last complete state.
-fn pieces(read: &ReadTransaction) -> Result<Vec<Vec<u8>>, StoreFault> {
-    let state = match read.open_table(STATE) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-        opened => opened.map_err(db_error)?,
+fn pieces(
+    read: &ReadTransaction,
+) -> Result<impl Iterator<Item = Result<Vec<u8>, StoreFault>> + use<>, StoreFault> {
+    let rows = table(read, STATE)?.map(|state| state.range::<u64>(..)).transpose().map_err(db_error)?;
+    Ok(rows.into_iter().flatten().map(|row| Ok(row.map_err(db_error)?.1.value().to_vec())))
+}
+
+/// Returns the records in the order of their indices.
+fn records(
+    read: &ReadTransaction,
+    logged: &Batch,
+) -> Result<impl Iterator<Item = Result<Record, StoreFault>> + use<>, StoreFault> {
+    let log = table(read, LOG)?;
+    let rows = |indices: (Bound<u64>, Bound<u64>)| -> Result<_, StoreFault> {
+        let rows = log.as_ref().map(|log| log.range(indices)).transpose().map_err(db_error)?;
+        Ok(rows.into_iter().flatten().map(|row| {
+            let (index, bytes) = row.map_err(db_error)?;
+            decode(index.value(), bytes.value())
+        }))
     };
-    let pieces = state.iter().map_err(db_error)?;
-    pieces.map(|piece| Ok(piece.map_err(db_error)?.1.value().to_vec())).collect()
+    // The journal repeats records of the table if a transaction has reported a failure, but was written (I20).
+    let first_logged = logged.records.first().map_or(u64::MAX, |record| record.index);
+    let mut newest = BTreeMap::new();
+    for record in rows((Included(first_logged), Unbounded))?.chain(logged.records.iter().cloned().map(Ok)) {
+        let record = record?;
+        newest.insert(record.index, record);
+    }
+    Ok(rows((Unbounded, Excluded(first_logged)))?.chain(newest.into_values().map(Ok)))
 }
 
 /// Returns the live data. The pieces of an unfinished snapshot are omitted, because recovery ignores them.
-pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
-    let rows = |definition| -> Result<_, StoreFault> {
-        let rows =
-            table(read, definition)?.map(|table| table.range::<u64>(..)).transpose().map_err(db_error)?;
-        Ok(rows.into_iter().flatten().map(|row| row.map_err(db_error)))
-    };
-    let pieces = rows(STATE)?.map(|row| Ok(Entry::Piece(row?.1.value().to_vec())));
-    let records = rows(LOG)?.map(|row| row.and_then(|(index, bytes)| decode(index.value(), bytes.value())));
-    let members =
-        table(read, MEMBERS)?.map(|table| table.get(MEMBERS.name())).transpose().map_err(db_error)?;
-    let members = members.flatten().map(|members| Ok(Entry::Members(members.value().to_vec())));
+pub(super) fn entries(read: &ReadTransaction, logged: &Batch) -> Result<Entries<'static>, StoreFault> {
     let document = Ok(Entry::Document { name: String::new(), info: DocumentInfo::default() });
-    let records = records.map(|record| record.map(Entry::Record));
+    let pieces = pieces(read)?.map(|piece| piece.map(Entry::Piece));
+    let records = records(read, logged)?.map(|record| record.map(Entry::Record));
+    let members = members(read, logged)?.map(|members| Ok(Entry::Members(members)));
     Ok(Box::new(std::iter::once(document).chain(pieces).chain(records).chain(members)))
 }
 
@@ -147,6 +173,11 @@ pub(super) fn write_batch(write: &WriteTransaction, batch: &Batch, commits: u64)
         meta.remove(key)?;
     }
     meta.insert(COMMITS, commits)?;
+    write_document(write, batch)
+}
+
+/// Writes a batch, and leaves the version of the file unchanged.
+pub(super) fn write_document(write: &WriteTransaction, batch: &Batch) -> Result<(), Error> {
     let mut log = write.open_table(LOG)?;
     if let Some(snapshot) = &batch.snapshot {
         add_pieces(write, snapshot)?;

@@ -14,7 +14,7 @@ use crate::store::documents::{records, state};
 use crate::store::file::path;
 use crate::store::size;
 
-fn journal_path(path: &Path) -> PathBuf {
+pub(crate) fn journal_path(path: &Path) -> PathBuf {
     format!("{}.journal", path.display()).into()
 }
 
@@ -33,20 +33,20 @@ fn store_with_journal(path: &Path) -> RedbStore {
 /// Returns the database and the journal as a crash would leave them. Unix only, because Windows cannot read a locked
 /// file.
 #[cfg(unix)]
-fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
+pub(crate) fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
     let files = [path.to_owned(), journal_path(path)].map(|file| fs::read(file).unwrap());
     drop(store);
     files
 }
 
 #[cfg(unix)]
-fn write_files(path: &Path, database: &[u8], journal: &[u8]) {
+pub(crate) fn write_files(path: &Path, database: &[u8], journal: &[u8]) {
     fs::write(path, database).unwrap();
     fs::write(journal_path(path), journal).unwrap();
 }
 
 /// Opens a database on a simulated disk. Its journal is a real file.
-fn open(path: &Path, disk: &Disk) -> RedbStore {
+pub(crate) fn open(path: &Path, disk: &Disk) -> RedbStore {
     let disk = disk.clone();
     RedbStore::options().journal(true).open_with_backend(path, move || disk.clone()).unwrap()
 }
@@ -200,8 +200,8 @@ fn a_journal_that_is_removed_during_its_use_loses_nothing() {
 type Model = BTreeMap<String, (Stored, Vec<u8>, u64)>;
 
 /// Returns a random batch, and the model after it.
-fn next_batch(model: &Model, rng: &mut SimRng) -> (NamedBatch, Model) {
-    let (name, mut model) = (format!("d{}", rng.random_range(0..3)), model.clone());
+fn next_batch(model: &Model, names: [&str; 3], rng: &mut SimRng) -> (NamedBatch, Model) {
+    let (name, mut model) = (names[rng.random_range(0..3)].to_owned(), model.clone());
     let (stored, members, hash) = model.entry(name.clone()).or_default();
     let (next, piece) = (*hash, rng.random::<[u8; 8]>());
     let mut batch = match rng.random_range(0..12) {
@@ -221,17 +221,29 @@ fn next_batch(model: &Model, rng: &mut SimRng) -> (NamedBatch, Model) {
 
 fn matches_model(store: &mut RedbStore, model: &Model) -> bool {
     let documents = store.documents().unwrap().unwrap();
-    documents.keys().eq(model.keys())
+    documents.keys().eq(model.keys().filter(|name| !name.is_empty()))
         && model.iter().all(|(name, (stored, members, hash))| {
-            let found = store.load_document(name).unwrap();
-            (&found.state, &found.records) == (&stored.state, &stored.records)
-                && (store.document_members(name).unwrap(), documents[name].state) == (members.clone(), *hash)
+            let (found, found_members) = match name.as_str() {
+                "" => (store.load().unwrap(), store.members().unwrap()),
+                name => (store.load_document(name).unwrap(), store.document_members(name).unwrap()),
+            };
+            (&found.state, &found.records, &found_members) == (&stored.state, &stored.records, members)
+                && (name.is_empty() || documents[name].state == *hash)
         })
 }
 
-/// The database's disk fails syncs for a while, and then loses power at a random point.
 #[test]
 fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
+    fail_checkpoints(["d0", "d1", "d2"]);
+}
+
+#[test]
+fn no_failure_of_a_checkpoint_loses_a_batch_of_the_unnamed_document() {
+    fail_checkpoints(["", "", "d2"]);
+}
+
+/// The database's disk fails syncs for a while, and then loses power at a random point.
+fn fail_checkpoints(names: [&str; 3]) {
     let (path, mut replayed) = (path("checkpoints.redb"), 0);
     fs::write(&path, "").unwrap();
     let seeds: u64 = size(12, 100);
@@ -241,6 +253,10 @@ fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
         let mut attempted = model.clone();
         for step in 0..1_000 {
             if step == 60 {
+                // The last batch may have been a transaction, and a checkpoint of an empty journal does not sync.
+                let (batch, next) = next_batch(&model, [names[2]; 3], &mut rng);
+                store.commit_documents(&[batch]).unwrap();
+                model = next;
                 disk.fail(Fault::Sync);
                 assert!(store.checkpoint().is_err() && store.checkpoint().is_err());
                 disk.fail(Fault::Nothing);
@@ -248,8 +264,13 @@ fn no_failure_of_a_checkpoint_loses_an_acknowledged_batch() {
                 disk.fail_after(rng.random_range(0..30));
             }
             let batch;
-            (batch, attempted) = next_batch(&model, &mut rng);
-            if store.commit_documents(&[batch]).is_err() {
+            (batch, attempted) = next_batch(&model, names, &mut rng);
+            let committed = if batch.name.is_empty() {
+                store.commit(&batch.batch)
+            } else {
+                store.commit_documents(&[batch])
+            };
+            if committed.is_err() {
                 break;
             }
             model = attempted.clone();

@@ -10,16 +10,21 @@ pub(crate) mod file;
 mod full;
 mod gather;
 mod idle;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+mod injected;
 mod journal;
 mod kill;
 mod lost;
 #[cfg(unix)]
 mod making;
 mod memory;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
+mod preload;
 #[cfg(unix)]
 mod reads;
 mod relative;
 mod released;
+mod restart_log;
 mod restore;
 mod rights;
 mod stocks;
@@ -27,5 +32,7 @@ mod stocks;
 mod syncs;
 mod torn;
 mod types;
+#[cfg(unix)]
+mod unnamed_journal;
 
 use crate::size::size;

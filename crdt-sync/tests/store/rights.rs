@@ -378,10 +378,14 @@ async fn sell_singly(node: &Shop, units: u32) {
 
 /// The environment variable with the store path of the child process.
 const STORE_PATH_VAR: &str = "CRDT_SYNC_RIGHTS_CHILD";
+/// The child enables the journal for a store with this name.
+const KILLED_WITH_JOURNAL: &str = "killed-with-journal.redb";
 
 /// Sells forever, and prints the number of durable sales.
 async fn child(path: PathBuf) {
-    let node = start((&authority(), "a"), open(&path), &[]).await;
+    let has_journal = path.ends_with(KILLED_WITH_JOURNAL);
+    let store = RedbStore::options().journal(has_journal).open(&path).expect("a store");
+    let node = start((&authority(), "a"), store, &[]).await;
     if node.read(|stock| stock.is_empty()).unwrap() {
         add(&node, 200);
     }
@@ -398,7 +402,13 @@ fn a_killed_process_sells_the_rest_after_its_start() {
     if let Ok(path) = std::env::var(STORE_PATH_VAR) {
         return tokio::runtime::Runtime::new().unwrap().block_on(child(path.into()));
     }
-    let (path, mut sold) = (path("killed.redb"), 0);
+    assert_eq!(sell_between_kills(&path("killed.redb")), 0);
+    assert!(sell_between_kills(&path(KILLED_WITH_JOURNAL)) > 0);
+}
+
+/// Kills and restarts a child until it has sold all units. Returns the number of kills that left a journal.
+fn sell_between_kills(path: &Path) -> u32 {
+    let (mut sold, mut journals) = (0, 0);
     loop {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -406,7 +416,7 @@ fn a_killed_process_sells_the_rest_after_its_start() {
                 "store::rights::a_killed_process_sells_the_rest_after_its_start",
                 "--nocapture",
             ])
-            .env(STORE_PATH_VAR, &path)
+            .env(STORE_PATH_VAR, path)
             .stdout(Stdio::piped())
             .spawn()
             .expect("the test itself can be run");
@@ -417,11 +427,13 @@ fn a_killed_process_sells_the_rest_after_its_start() {
         // Sales between the last read line and the kill.
         sold += before + sales.filter(|is_sale| *is_sale).count();
         child.wait().expect("it is ours");
+        journals += u32::from(path.with_extension("redb.journal").exists());
         if before < 60 {
             break;
         }
     }
     // The process may have been killed after a sale became durable, but before it was printed.
     assert!((195..=200).contains(&sold), "{sold} of 200 sold");
-    remove(&path);
+    remove(path);
+    journals
 }

@@ -4,24 +4,21 @@
 //! trace of the system calls shows a missing sync.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::{env, fs, thread};
 
 use crdt_core::ReplicaId;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store};
-use tempfile::TempDir;
 
 use crate::store::documents::records;
-
-const CHILD: &str = "CRDT_SYNC_TEST_SYNCS";
+use crate::store::preload;
 
 #[test]
 fn each_call_syncs_its_files_and_their_names_before_it_returns() {
-    if env::var_os(CHILD).is_some() {
+    if preload::is_child() {
         return use_store();
     }
-    let trace = trace_child();
+    let trace = preload::run_child(include_str!("syncs.c"));
     let mut cache = PageCache::default();
     // The sidecar file only helps to detect a copy, so the store does not sync it.
     for line in trace.lines().filter(|line| !line.contains("/store.starts")) {
@@ -38,23 +35,6 @@ fn each_call_syncs_its_files_and_their_names_before_it_returns() {
     }
 }
 
-/// Runs the current test in a process with `syncs.c`, and returns its trace.
-fn trace_child() -> String {
-    // The system's temporary folder may forbid executable files.
-    let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    fs::write(dir.path().join("syncs.c"), include_str!("syncs.c")).unwrap();
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o", "syncs.so", "syncs.c"]).current_dir(&dir);
-    assert!(compiler.status().unwrap().success());
-
-    let mut child = Command::new(env::current_exe().unwrap());
-    child.args(["--nocapture", "--exact", thread::current().name().unwrap()]);
-    let output = child.env(CHILD, "1").env("LD_PRELOAD", "./syncs.so").current_dir(&dir).output().unwrap();
-    let trace = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{trace}");
-    trace
-}
-
 fn use_store() {
     let returned = |call: &str| eprintln!("return\t{call}");
     let mut store = RedbStore::options().journal(true).open("store").unwrap();
@@ -68,6 +48,11 @@ fn use_store() {
         let batch = NamedBatch::new("a", DocumentInfo::default(), records(index..index + 1));
         store.commit_documents(&[batch]).unwrap();
         returned("commit_documents");
+    }
+    // The first of these raises the format version in a transaction.
+    for index in 1..5 {
+        store.commit(&records(index..index + 1)).unwrap();
+        returned("commit");
     }
     store.checkpoint().unwrap();
     returned("checkpoint");

@@ -160,6 +160,10 @@ impl<'a> Reader<'a> {
             batch.snapshot = Some(Snapshot { first: has(BEGINS_STATE), pieces, keep_from });
         }
         batch.records = (0..self.count()?).map(|_| self.record()).collect::<Option<_>>()?;
+        // An entry of the unnamed document has records, and no snapshot.
+        if name.is_empty() && (batch.records.is_empty() || batch.snapshot.is_some()) {
+            return None;
+        }
         Some(NamedBatch::new(name, DocumentInfo::new(state, has(IS_STRUCT)), batch))
     }
 

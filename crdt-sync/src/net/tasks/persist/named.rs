@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::commit::{RETRY_BACKOFF, commit, next_batch, update_health};
-use super::{data_loss, deletions};
+use super::commit::{RETRY_BACKOFF, commit, next_batch};
+use super::{checkpoint, data_loss, deletions};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::jitter;
@@ -22,33 +22,13 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 /// The retry delay when all remaining dirty documents are locked.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// The interval of [`Store::checkpoint`].
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Runs the commit loop, checkpoints and data loss checks until the host stops.
-pub(in crate::net) async fn run(hub: &Arc<Hub>) {
-    let commits = Notify::new();
+/// Runs the commit loop, checkpoints and data loss checks until the host stops. The writers of all documents notify
+/// `commits`.
+pub(super) async fn run(hub: &Arc<Hub>, commits: &Notify) {
     tokio::select! {
-        () = write_until_end(hub, &commits) => {}
-        () = checkpoint(hub, &commits) => {}
+        () = write_until_end(hub, commits) => {}
+        () = checkpoint::run(hub, commits) => {}
         () = data_loss::watch(hub) => {}
-    }
-}
-
-/// Requests periodic checkpoints while there are commits. Never returns.
-async fn checkpoint(hub: &Hub, commits: &Notify) {
-    let mut has_more = false;
-    let mut has_failed = false;
-    loop {
-        if !has_more {
-            commits.notified().await;
-        }
-        sleep(CHECKPOINT_INTERVAL).await;
-        let result = hub.store_handle.with(|store| store.checkpoint()).await.unwrap_or(Ok(false));
-        has_more = result != Ok(false);
-        if std::mem::replace(&mut has_failed, result.is_err()) || result.is_err() {
-            update_health(hub, result.err());
-        }
     }
 }
 

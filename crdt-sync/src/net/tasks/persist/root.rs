@@ -16,6 +16,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -69,13 +70,14 @@ pub(in crate::net) fn run_store(hub: Arc<Hub>) -> impl Future<Output = ()> {
 
 /// Writes the root and the named documents until the node ends. Then it makes the last commits, and closes the store.
 async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
+    let commits = Notify::new();
     let root_writer = async {
         // If the program has set no store, a store in memory takes the evicted named documents. The root is never evicted.
         if hub.store_handle.is_configured {
-            write_root(hub).await;
+            write_root(hub, &commits).await;
         }
     };
-    tokio::join!(root_writer, named::run(hub));
+    tokio::join!(root_writer, named::run(hub, &commits));
 
     // These steps need the open store.
     count_conflicts::save_all(hub).await;
@@ -86,7 +88,7 @@ async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
 }
 
 /// Writes the updates and the roster of the root until the node ends. [`close`] writes the rest.
-async fn write_root(hub: &Arc<Hub>) {
+async fn write_root(hub: &Arc<Hub>, commits: &Notify) {
     let mut inputs = hub.root.progress();
     let mut ended = hub.ended();
     let mut backoff = RETRY_BACKOFF;
@@ -98,7 +100,7 @@ async fn write_root(hub: &Arc<Hub>) {
         // stay unwritten until the next input.
         inputs.mark_unchanged();
         let next_deadline = env::instant() + hub.store_handle.max_batch_delay;
-        let written = write_batches(hub).await;
+        let written = write_batches(hub, commits).await;
         let has_failed = written.is_err();
         // Many inputs bring nothing to write, and these start no new wait. So the first update after a quiet time is written at once.
         let was_idle = written == Ok(0);
@@ -142,12 +144,13 @@ async fn wait_for_batch(hub: &Hub, deadline: Instant) {
 }
 
 /// Writes batches until the remaining updates, if any, can be deferred. Returns the number of batches.
-async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
+async fn write_batches(hub: &Arc<Hub>, commits: &Notify) -> Result<usize, StoreError> {
     let mut batches = 0;
     // `next_batch` cannot fail here, because it waits for the lock of the root. Only named documents are stored with a hash.
     while let Ok(Some((batch, _state_hash))) = next_batch(hub, &hub.root).await {
         // `commit` passes the result to the engine. After a failure, the engine returns the same data again.
         let documents = vec![DocumentGuard::new(hub.root.clone())];
+        commits.notify_one();
         commit(hub, documents, move |store| store.commit(&batch)).await?;
         batches += 1;
         // A busy node has new updates after every commit. Without this exit, they would never be batched, and the disk
