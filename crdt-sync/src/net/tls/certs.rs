@@ -158,15 +158,25 @@ impl Ca {
     /// # Errors
     /// If the name does not fit into a URI.
     pub fn issue_for(&self, name: &str, from: SystemTime, life: Duration) -> Result<Identity, CertError> {
+        self.certify(&generate_key()?, name, from, life)
+    }
+
+    /// Returns the identity of a node with this key.
+    pub(super) fn certify(
+        &self,
+        key: &KeyPair,
+        name: &str,
+        from: SystemTime,
+        life: Duration,
+    ) -> Result<Identity, CertError> {
         check_name(name)?;
-        let key = generate_key()?;
         let mut params = params(name, from, life);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.subject_alt_names = vec![uri(&format!("crdt://{}/{name}", self.cluster))?];
         params.use_authority_key_identifier_extension = true;
-        let cert = params.signed_by(&key, &self.issuer).map_err(|error| signing_error(&error))?;
+        let cert = params.signed_by(key, &self.issuer).map_err(|error| signing_error(&error))?;
         Ok(Identity {
             cluster: self.cluster.clone(),
             name: name.to_owned(),
@@ -376,5 +386,13 @@ mod tests {
         let node_key = KeyPair::from_pem(&ca.issue("a").unwrap().key_pem).unwrap();
         assert_eq!(ca.issuer.key().algorithm(), default);
         assert_eq!(node_key.algorithm(), default);
+    }
+
+    #[test]
+    fn a_secret_gives_each_identity_a_new_ed25519_key() {
+        let secret = Identity::new_secret();
+        let [first, second] = [(); 2].map(|()| Identity::from_secret("test", "a", &secret).unwrap().key_pem);
+        assert_eq!(KeyPair::from_pem(&first).unwrap().algorithm(), &PKCS_ED25519);
+        assert_ne!(first, second);
     }
 }

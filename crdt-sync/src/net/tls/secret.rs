@@ -28,9 +28,11 @@ impl Identity {
     /// anyone who obtains a certificate could brute-force them offline. Whitespace around the digits is allowed.
     #[doc(alias("password", "psk", "pre-shared key"))]
     pub fn from_secret(cluster: &str, name: &str, secret: &str) -> Result<Self, CertError> {
+        // The authority has an Ed25519 key, so a stronger node key would only slow down each handshake.
+        let key = ed25519_key(env::random())?;
         // Expiry would protect nothing, because the secret can sign a new certificate. The dates ignore the clock,
         // because an embedded device may start before its clock is set.
-        authority(cluster, secret)?.issue_for(name, std::time::UNIX_EPOCH, std::time::Duration::MAX)
+        authority(cluster, secret)?.certify(&key, name, std::time::UNIX_EPOCH, std::time::Duration::MAX)
     }
 
     /// Returns this identity, which then also accepts peers that use `secret`. Its own certificate does not change.
