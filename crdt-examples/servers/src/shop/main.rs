@@ -88,7 +88,8 @@ async fn start_node() -> Result<Node<Shop>> {
         builder = builder.listen("127.0.0.1:0".parse()?);
     }
     if let Some(path) = var::<String>("SHOP_STORE")? {
-        builder = builder.store(RedbStore::open(path).context("cannot open SHOP_STORE")?);
+        let options = RedbStore::options().journal(true); // a durable write takes one fsync, not two
+        builder = builder.store(options.open(path).context("cannot open SHOP_STORE")?);
     }
     Ok(builder.start().await?)
 }
