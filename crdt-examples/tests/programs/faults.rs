@@ -18,7 +18,18 @@ fn count(report: &str, label: &str) -> u64 {
 
 #[test]
 fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
-    let Output { status, stdout, stderr } = crash_test(&["--kills", "12", "--restores", "4"]);
+    assert_eq!(journals_after_kills(&[]), 0);
+}
+
+#[test]
+fn nothing_is_lost_in_a_few_kills_with_a_journal() {
+    assert!(journals_after_kills(&["--journal"]) > 0);
+}
+
+/// Runs and checks a short crash test. Returns the number of kills that left a journal.
+fn journals_after_kills(options: &[&str]) -> u64 {
+    let Output { status, stdout, stderr } =
+        crash_test(&[&["--kills", "12", "--restores", "4"], options].concat());
     let (out, err) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
     assert!(status.success(), "{status}: {err}\n{out}");
     assert!(err.is_empty(), "{err}");
@@ -27,6 +38,7 @@ fn nothing_is_lost_in_a_few_kills_and_replaced_databases() {
     let (durable, shown) = (count("acknowledged as durable"), count("elements that all three show"));
     assert!(durable > 50 && shown > 30, "{out}");
     assert!(out.ends_with("no number was given twice.\n"));
+    count("kills that left a journal")
 }
 
 /// The internal option must not change the network of the machine if a user gives it.

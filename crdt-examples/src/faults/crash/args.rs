@@ -13,11 +13,12 @@ then puts an older copy of a node's database in its place, or a copy of another 
 node must show everything that was acknowledged, nothing that was removed, and the same as the others,
 and no update number may have been given twice. Exit status 0 means that all of this holds.
 
-usage: crash-test [--kills N] [--restores N] [--seed N]
+usage: crash-test [--kills N] [--restores N] [--seed N] [--journal]
 
   --kills N      how often a process is killed, 1 to 100000 [100]
   --restores N   after how many of these the database is replaced, half of them by another node's [10]
   --seed N       what decides who is killed, and what comes after it; moments are up to the machine [1]
+  --journal      the databases have a write-ahead log, and each copy includes it
   -h, --help     this text
   -V, --version  the version
 ";
@@ -38,13 +39,14 @@ pub(crate) struct Plan {
     pub(crate) kills: u64,
     pub(crate) restores: u64,
     pub(crate) seed: u64,
+    pub(crate) has_journal: bool,
 }
 
 /// Reads the arguments, without the program's name.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short};
     let mut args = Parser::from_args(args);
-    let mut plan = Plan { kills: 100, restores: 10, seed: 1 };
+    let mut plan = Plan { kills: 100, restores: 10, seed: 1, has_journal: false };
     while let Some(arg) = args.next()? {
         match arg {
             Long("as-member") => return Ok(Task::Member),
@@ -53,6 +55,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Er
             Long("kills") => plan.kills = args.value()?.parse()?,
             Long("restores") => plan.restores = args.value()?.parse()?,
             Long("seed") => plan.seed = args.value()?.parse()?,
+            Long("journal") => plan.has_journal = true,
             other => return Err(other.unexpected()),
         }
     }
@@ -75,9 +78,15 @@ mod tests {
 
     #[test]
     fn valid_arguments_are_parsed() {
-        assert_eq!(parsed(&[]), Ok(Task::Run(Plan { kills: 100, restores: 10, seed: 1 })));
-        let plan = Plan { kills: 7, restores: 0, seed: 9 };
-        assert_eq!(parsed(&["--kills=7", "--restores", "0", "--seed", "9"]), Ok(Task::Run(plan)));
+        assert_eq!(
+            parsed(&[]),
+            Ok(Task::Run(Plan { kills: 100, restores: 10, seed: 1, has_journal: false }))
+        );
+        let plan = Plan { kills: 7, restores: 0, seed: 9, has_journal: true };
+        assert_eq!(
+            parsed(&["--kills=7", "--restores", "0", "--seed", "9", "--journal"]),
+            Ok(Task::Run(plan))
+        );
         assert_eq!(parsed(&["-h", "--nonsense"]), Ok(Task::Help));
         assert_eq!(parsed(&[AS_MEMBER]), Ok(Task::Member));
     }

@@ -27,6 +27,7 @@ struct Run {
     addresses: [Option<SocketAddr>; 3],
     /// Whether each node has a backup of its store.
     has_backup: [bool; 3],
+    has_journal: bool,
     rng_state: u64,
 }
 
@@ -35,6 +36,8 @@ pub(crate) struct Report {
     kills: u64,
     restores: u64,
     clones: u64,
+    /// The kills that left a journal.
+    journals: u64,
     elements: usize,
     sums: Sums,
     duration: Duration,
@@ -44,7 +47,7 @@ pub(crate) struct Report {
 pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
     let dir = std::env::temp_dir().join(format!("crdt-crash-test-{}", std::process::id()));
     fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
-    let report = Run::new(&dir, plan.seed).and_then(|mut run| run.execute(plan));
+    let report = Run::new(&dir, plan).and_then(|mut run| run.execute(plan));
     match &report {
         Ok(_) => fs::remove_dir_all(&dir).map_err(error_text)?,
         Err(_) => eprintln!("crash-test: the databases are in {}", dir.display()),
@@ -53,11 +56,17 @@ pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
 }
 
 impl Run {
-    fn new(dir: &Path, seed: u64) -> Result<Self, String> {
+    fn new(dir: &Path, &Plan { seed, has_journal, .. }: &Plan) -> Result<Self, String> {
         let cluster = Cluster::new(&NAMES)?;
         let dir = dir.to_owned();
-        let mut run =
-            Self { cluster, dir, addresses: [None; 3], has_backup: [false; 3], rng_state: seed | 1 << 63 };
+        let mut run = Self {
+            cluster,
+            dir,
+            addresses: [None; 3],
+            has_backup: [false; 3],
+            has_journal,
+            rng_state: seed | 1 << 63,
+        };
         for node in 0..3 {
             run.start(node)?;
         }
@@ -82,12 +91,14 @@ impl Run {
         let started_at = Instant::now();
         let mut restores = 0;
         let mut clones = 0;
+        let mut journals = 0;
         for kill in 0..plan.kills {
             self.await_writes()?;
             sleep(Duration::from_millis(20 + self.random_below(180)));
             self.cluster.listen()?;
             let node = self.random_below(3) as usize;
             self.cluster.kill(node)?;
+            journals += u64::from(journal_path(&self.database(node)).exists());
             // The replacements are spread evenly over the kills.
             let due = (kill + 1) * plan.restores / plan.kills > restores + clones;
             let from = if restores <= clones { node } else { (node + 1) % 3 };
@@ -106,6 +117,7 @@ impl Run {
             kills: plan.kills,
             restores,
             clones,
+            journals,
             elements: shown,
             sums,
             duration: started_at.elapsed(),
@@ -122,7 +134,14 @@ impl Run {
             .filter(|address| Some(*address) != known_address)
             .collect();
         let listen = known_address.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));
-        let place = Place { listen, peers, data: self.database(node), pause: WRITE_INTERVAL, ballast: 0 };
+        let place = Place {
+            listen,
+            peers,
+            data: self.database(node),
+            has_journal: self.has_journal,
+            pause: WRITE_INTERVAL,
+            ballast: 0,
+        };
         self.cluster.start(node, place, &[])?;
         // Only the first start must be complete. Later starts keep the address, and a kill can hit them.
         if known_address.is_none()
@@ -136,7 +155,7 @@ impl Run {
     /// Replaces the store of `node`, which is down, by a copy of a node's store. Waits until the node has
     /// caught up. The other two nodes have all updates that both acknowledged.
     fn replace(&mut self, node: usize, from: usize) -> Result<(), String> {
-        fs::copy(self.backup_path(from), self.database(node)).map_err(error_text)?;
+        copy_store(&self.backup_path(from), &self.database(node))?;
         self.cluster.forget_own(node);
         self.start(node)?;
         let all = self.cluster.record().acknowledged();
@@ -147,7 +166,7 @@ impl Run {
     /// backups are stale.
     fn maybe_back_up(&mut self, node: usize) -> Result<(), String> {
         if (self.random_below(4) == 0 || !self.has_backup[node]) && self.database(node).exists() {
-            fs::copy(self.database(node), self.backup_path(node)).map_err(error_text)?;
+            copy_store(&self.database(node), &self.backup_path(node))?;
             self.has_backup[node] = true;
         }
         Ok(())
@@ -190,12 +209,28 @@ impl fmt::Display for Report {
         writeln!(f, "{} kills in {:.0} s", self.kills, self.duration.as_secs_f64())?;
         writeln!(f, "  databases put back from a copy   {}", self.restores)?;
         writeln!(f, "  databases of another node        {}", self.clones)?;
+        writeln!(f, "  kills that left a journal        {}", self.journals)?;
         writeln!(f, "  updates written                  {written}")?;
         writeln!(f, "  acknowledged as durable          {durable}")?;
         writeln!(f, "  acknowledged on all three        {replicated}")?;
         writeln!(f, "  elements that all three show     {}", self.elements)?;
         writeln!(f, "Nothing acknowledged is lost, nothing removed is back, no number was given twice.")
     }
+}
+
+fn journal_path(database: &Path) -> PathBuf {
+    let mut path = database.as_os_str().to_owned();
+    path.push(".journal");
+    path.into()
+}
+
+/// Copies a database with its journal. A database ignores a journal that it does not refer to, so an old one may stay.
+fn copy_store(from: &Path, to: &Path) -> Result<(), String> {
+    fs::copy(from, to).map_err(error_text)?;
+    if journal_path(from).exists() {
+        fs::copy(journal_path(from), journal_path(to)).map_err(error_text)?;
+    }
+    Ok(())
 }
 
 fn error_text(error: impl ToString) -> String {

@@ -57,7 +57,8 @@ impl Testbed {
         let others = ALL.iter().filter(|other| **other != node);
         let peers = others.map(|other| SocketAddr::from((address(*other), PORT))).collect();
         let data = self.dir.join(format!("{}.redb", NAMES[node]));
-        let place = Place { listen, peers, data, pause: WRITE_INTERVAL, ballast: self.ballast };
+        let place =
+            Place { listen, peers, data, has_journal: false, pause: WRITE_INTERVAL, ballast: self.ballast };
         self.cluster.start(node, place, &self.network.host(node).command_prefix())
     }
 

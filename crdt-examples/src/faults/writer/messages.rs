@@ -45,6 +45,8 @@ pub struct Place {
     pub peers: Vec<SocketAddr>,
     /// Its store file.
     pub data: PathBuf,
+    /// Whether its store has a write-ahead log.
+    pub has_journal: bool,
     /// The interval between two writes.
     pub pause: Duration,
     /// Additional bytes in each update.

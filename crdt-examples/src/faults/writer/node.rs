@@ -79,7 +79,7 @@ async fn run_commands(mut orders: mpsc::Receiver<Order>) -> Result<(), String> {
 async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(error_text)?;
     let place = &start.place;
-    let store = RedbStore::open(&place.data).map_err(error_text)?;
+    let store = RedbStore::options().journal(place.has_journal).open(&place.data).map_err(error_text)?;
     let mut config = Config::new(identity.cluster());
     // With such small limits, kills interrupt snapshots, and rejoining nodes need state transfers.
     config.max_update_bytes = 4_096;
