@@ -12,22 +12,24 @@ mod parameters;
 mod passfile;
 
 use std::fmt::Debug;
+use std::fs;
+use std::sync::LazyLock;
 
 use crdt_core::json::Kinds;
-use crdt_core::{Anchor, Dot, Json, UndoLog, UniqueId};
+use crdt_core::{Anchor, Dot, Json, ReplicaId, UndoLog, UniqueId};
 use crdt_host::access::Tokens;
 use crdt_host::http::{Quotas, UserLimits, parse_origin};
 use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_sync::Token;
-use crdt_sync::proto::{Config, Engine, Now};
-use crdt_sync::store::{StoreFile, fuzzing};
+use crdt_sync::proto::{Batch, Config, Engine, Now, Record};
+use crdt_sync::store::{RedbStore, Store, StoreFile, fuzzing};
 use crdt_web::Client;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use siphasher::sip::SipHasher13;
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 
 const CLUSTER: &str = "crdt-host";
 const EPOCH: u64 = 7;
@@ -36,6 +38,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let (kind, parts) = crdt_fuzz::bytes::parts(input);
     match (kind, &parts[..]) {
         (b"journal", [bodies @ .., tail]) => journal(bodies, tail),
+        (b"crash", [bodies @ .., tail]) => crashed_store(bodies, tail),
         (b"backup", entries) => backup(&blocks(entries)),
         (b"blocks", [bytes]) => backup(bytes),
         (b"page", entries) => page(entries),
@@ -49,13 +52,52 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
 });
 
 fn journal(bodies: &[&[u8]], tail: &[u8]) {
-    let mut file = Vec::new();
+    fuzzing::journal(&journal_file(Vec::new(), EPOCH, bodies, tail), EPOCH);
+}
+
+/// Appends an entry with a valid checksum for each body, and then the tail.
+fn journal_file(mut file: Vec<u8>, epoch: u64, bodies: &[&[u8]], tail: &[u8]) -> Vec<u8> {
     for body in bodies {
-        let checksum = SipHasher13::new_with_keys(EPOCH, file.len() as u64).hash(body);
-        file.extend([&EPOCH.to_le_bytes()[..], &checksum.to_le_bytes(), &with_length(body)].concat());
+        let checksum = SipHasher13::new_with_keys(epoch, file.len() as u64).hash(body);
+        file.extend([&epoch.to_le_bytes()[..], &checksum.to_le_bytes(), &with_length(body)].concat());
     }
     file.extend(tail);
-    fuzzing::journal(&file, EPOCH);
+    file
+}
+
+/// Opens the store of a crashed node, with these entries in its journal. A reader must see the unnamed document that the replay
+/// then stores.
+fn crashed_store(bodies: &[&[u8]], tail: &[u8]) {
+    static CRASHED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(crashed_files);
+    let [database, journal] = &*CRASHED;
+    // The first entry follows the id of the file, and begins with the epoch.
+    let epoch = u64::from_le_bytes(journal[8..16].try_into().expect("eight bytes"));
+    let folder = TempDir::new().expect("a folder");
+    let path = folder.path().join("store");
+    fs::write(&path, database).expect("a file");
+    let journal = journal_file(journal[..8].to_vec(), epoch, bodies, tail);
+    fs::write(path.with_extension("journal"), journal).expect("a file");
+
+    let read = StoreFile::open(&path).and_then(|mut file| file.load(""));
+    let replayed = RedbStore::options().journal(true).open(&path).and_then(|mut store| store.load());
+    assert_eq!(read.ok().flatten(), replayed.ok());
+}
+
+/// Returns a database with some records, and its active journal.
+fn crashed_files() -> [Vec<u8>; 2] {
+    let folder = TempDir::new().expect("a folder");
+    let path = folder.path().join("store");
+    let mut store = RedbStore::options().journal(true).open(&path).expect("a store");
+    for index in 0..10 {
+        let mut batch = Batch::default();
+        batch.records.push(Record {
+            index,
+            number: Dot::new(ReplicaId::from_u128(1), index + 1),
+            bytes: [7].into(),
+        });
+        store.commit(&batch).expect("a good disk");
+    }
+    [path.clone(), path.with_extension("journal")].map(|file| fs::read(file).expect("a file"))
 }
 
 /// Returns a block for each entry, and the empty one at the end. An entry is its kind and its body.
