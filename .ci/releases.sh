@@ -155,6 +155,47 @@ END
     cargo test --manifest-path "$folder/Cargo.toml" --test mixed -- --nocapture
 }
 
+# The library of a release opens stores of this commit, and links to its nodes. The package is generated, as in `protocol`.
+step_library() {
+    local version="$1" folder=target/releases/library features
+    case "$version" in
+        0.1.0 | 0.1.1) features='' ;;
+        0.1.2) features=journal ;;
+        *) features=journal,secrets ;;
+    esac
+    released_sources "$version"
+    mkdir -p "$folder"
+    cp Cargo.lock "$folder"
+    cat >"$folder/Cargo.toml" <<END
+[workspace]
+
+[package]
+name = "mixed-libraries"
+edition = "2024"
+
+[[test]]
+name = "library"
+path = "$ROOT/crdt-sync/tests/releases/library.rs"
+
+[features]
+journal = []
+secrets = []
+
+[dependencies]
+crdt-core = { path = "$ROOT/crdt-core" }
+crdt-sync = { path = "$ROOT/crdt-sync" }
+released-core = { package = "crdt-core", path = "$BUILT/$version/sources/crdt-core" }
+released-sync = { package = "crdt-sync", path = "$BUILT/$version/sources/crdt-sync" }
+tempfile = "3"
+tokio = { version = "1", features = ["macros", "rt", "time"] }
+
+[profile.dev]
+debug = false
+incremental = false
+END
+    cargo test --manifest-path "$folder/Cargo.toml" --features "$features" --test library -- --nocapture
+}
+
 # Hosts and pages of a release in one cluster with those of this commit.
 step_hosts() {
     local host="$BUILT/$1/crdt-host" variable=RELEASED_YJS_HOST
