@@ -123,7 +123,7 @@ fn six_hosts_in_three_regions_store_a_third_each() {
     for host in &hosts {
         wait_for_peers(host, 5);
     }
-    // `PLACED=1000` and `--nocapture` reproduce the result in the guide.
+    // `PLACED=1000` and `--nocapture` print the shares for a larger data set.
     let count: usize = std::env::var("PLACED").map_or(10, |count| count.parse().unwrap());
     for (at, region) in REGIONS.iter().enumerate() {
         let value = json!(format!("only-in-{region} ").repeat(100)).to_string();
