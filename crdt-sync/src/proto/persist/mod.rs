@@ -194,6 +194,18 @@ impl Disk {
         has_base && self.cursor >= log.unmerged_start()
     }
 
+    /// Returns the bytes of snapshot pieces for the current batch.
+    pub(super) fn snapshot_batch_bytes(&self, log: &Log, generation: u64, config: &Config) -> usize {
+        const SHORT_COMMIT_BYTES: usize = 1 << 20;
+        // Callers wait for the whole snapshot then, which takes least time in few commits.
+        if !self.can_append(log, generation) {
+            return config.store_batch_bytes;
+        }
+        // Otherwise they wait for the next commit. The snapshot still keeps pace with the records.
+        let record_bytes = self.in_flight.as_ref().map_or(0, |batch| batch.record_bytes);
+        record_bytes.max(SHORT_COMMIT_BYTES).min(config.store_batch_bytes)
+    }
+
     /// Completes the batch that has the last piece of a snapshot. Returns further records for it, and the index of
     /// the first record that stays in the store. Returns `None` if the snapshot is useless.
     pub(super) fn finish(
