@@ -115,6 +115,18 @@ impl Journal {
         })
     }
 
+    /// Makes the recovered entries durable. The last one may be only in the page cache, if its sync never succeeded.
+    pub(super) fn sync_again(&self) -> io::Result<()> {
+        let mut file = File::options().read(true).write(true).open(&self.path)?;
+        let mut bytes = Vec::new();
+        (&file).take(FILE_BYTES as u64).read_to_end(&mut bytes)?;
+        // A failed sync can mark its pages as clean, so they are written again. The unused end stays a hole, which needs
+        // no space. A full copy-on-write file system rejects even that write, and must not prevent startup.
+        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let _ = file.rewind().and_then(|()| file.write_all(&bytes[..used]));
+        file.sync_data()
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.is_open
     }

@@ -234,8 +234,12 @@ impl RedbStore {
     fn finish_recovery(&mut self, recovered: Recovered) -> Result<(), StoreError> {
         match recovered {
             Recovered::Nothing => {}
-            // A full disk must not prevent startup. The next transaction retries.
-            Recovered::Batches => _ = self.end_journal(|_| Ok(())),
+            // A full disk must not prevent startup. The next transaction retries, and reads see the batches until then.
+            Recovered::Batches => {
+                if self.end_journal(|_| Ok(())).is_err() {
+                    self.journal.sync_again().map_err(|error| self.error((&error).into()))?;
+                }
+            }
             // In the last two cases, acknowledged sales can be missing. The store must record that before the node starts,
             // or the node would take over rights that it has used already.
             Recovered::Discarded => {

@@ -4,14 +4,15 @@
 //! trace of the system calls shows a missing sync.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::File;
 use std::path::Path;
 
 use crdt_core::ReplicaId;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store};
 
+use crate::store::disk::{Disk, Fault};
 use crate::store::documents::records;
-use crate::store::preload;
+use crate::store::{journal, preload};
 
 #[test]
 fn each_call_syncs_its_files_and_their_names_before_it_returns() {
@@ -60,8 +61,24 @@ fn use_store() {
     returned("forget_document");
     store.begin_backup().unwrap().unwrap().save("backup", |_| {}).unwrap();
     returned("save");
-    RedbStore::restore(fs::File::open("backup").unwrap(), "restored", |_| {}).unwrap();
+    RedbStore::restore(File::open("backup").unwrap(), "restored", |_| {}).unwrap();
     returned("restore");
+
+    // The database cannot take the journal, whose last entry a killed process may not have synced.
+    let (path, disk) = (Path::new("full"), Disk::default());
+    File::create(path).unwrap();
+    let mut store = journal::open(path, &disk);
+    for index in 0..80 {
+        let mut batch = records(index..index + 1);
+        batch.records[0].bytes = vec![7; if index < 8 { 1 } else { 25_000 }].into();
+        store.commit(&batch).unwrap();
+    }
+    disk.fail(Fault::Full);
+    drop(store);
+    returned("drop");
+    let mut store = journal::open(path, &disk);
+    returned("open");
+    assert!(store.checkpoint().is_err());
 }
 
 /// Tracks the changes that a power failure can lose.
