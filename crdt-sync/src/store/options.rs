@@ -102,12 +102,13 @@ impl RedbOptions {
     /// Enable it if callers often await [`durable`](crate::Node::durable) or [`replicated`](crate::Node::replicated). Such a
     /// commit is as durable as a transaction, but takes one sync instead of two, and far fewer bytes. The log is the file
     /// `NAME.journal`. It is checkpointed into the store every second, and removed when commits become rare or the store
-    /// closes.
+    /// closes. Your own driver of an `Engine`, or a wrapper of the store, must call
+    /// [`checkpoint`](super::Store::checkpoint) for that.
     ///
     /// After a crash, keep the two files together. A store always replays its journal, regardless of this setting, and
     /// fails to open if the journal is missing. An older release that cannot replay it rejects the file, until this
-    /// version has opened and closed it: 0.1.1 always, and 0.1.2 to 0.1.8 if it has the document of
-    /// [`Node::builder`](crate::Node::builder).
+    /// version has opened and closed it: versions up to 0.1.1, and those up to 0.1.8 if the journal
+    /// covers the document of [`Node::builder`](crate::Node::builder).
     #[doc(alias = "wal")]
     pub fn journal(mut self, journal: bool) -> Self {
         self.has_journal = journal;

@@ -53,7 +53,9 @@ fn the_release_opens_the_store_of_a_node_only_without_a_journal() {
     for _ in 0..2 {
         let error = released_sync::store::RedbStore::open(&crashed).map(drop).unwrap_err().to_string();
         println!("{error}");
-        assert!(error.contains("crashed") && error.contains(" 4"), "{error}");
+        let names_version =
+            ["unsupported format version 4", "its form is 4"].iter().any(|text| error.contains(text));
+        assert!(error.contains("crashed") && names_version, "{error}");
     }
     assert!(fs::read(crashed.with_extension("journal")).unwrap() == journal);
 

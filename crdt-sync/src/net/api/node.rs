@@ -304,9 +304,8 @@ impl<T: Replicated> Node<T> {
     /// Waits until all updates of the token are in this node's store. They then survive a crash of the
     /// process or the machine, and the node starts with them again.
     ///
-    /// Each wait costs a commit of about 30 kB, which concurrent callers share. For many single writes, use a named document
-    /// from [`Host::open`](crate::Host::open), and a store with `RedbOptions::journal`. The journal does not cover the
-    /// document without a name.
+    /// Each wait costs a commit of about 30 kB, which concurrent callers share. For many single writes, open the store
+    /// with `RedbOptions::journal`.
     ///
     /// ```
     /// # #[cfg(feature = "redb")]
