@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::diff::{DotDiff, ReplicaDots};
 use super::digest::{Digest, ReplicaDigest};
+use super::dot_diff::{DotDiff, ReplicaDots};
 use super::index::ReplicaIndex;
 use super::unreadable::join_kept;
 use super::{Delta, Doc};

@@ -31,7 +31,7 @@
 use alloc::vec::Vec;
 use core::hint::black_box;
 
-use super::diff::DotDiff;
+use super::dot_diff::DotDiff;
 use super::index::ReplicaIndex;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext};

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
-use super::compare::Union;
+use super::reconciliation::Union;
 use super::{Delta, Doc, Past, Span};
 use crate::clock::CausalContext;
 use crate::few::Few;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::compare::{Comparison, Past};
 use super::digest::Digest;
 use super::index::Index;
+use super::reconciliation::{Comparison, Past};
 use super::walk::DeadCursor;
 use crate::clock::CausalContext;
 use crate::dot::{Dot, ReplicaId};
