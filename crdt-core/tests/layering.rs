@@ -11,9 +11,33 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 /// The rows, top first. Put a new module into the highest row that is below all the modules it uses.
 const ROWS: &[&str] = &[
-    "sort", "few", "tree", "dot", "clock", "replica", "id", "view", "doc", "fork", "undo", "counter",
-    "register", "flag", "map", "set", "plain", "shown", "sequence", "codec", "guest", "text", "list", "json",
-    "changes", "equal", "laws",
+    "sort",
+    "few",
+    "tree",
+    "dot",
+    "clock",
+    "replica",
+    "id",
+    "view",
+    "doc",
+    "fork",
+    "undo",
+    "counter",
+    "register",
+    "flag",
+    "map",
+    "set",
+    "serialize",
+    "editor_debug",
+    "sequence",
+    "codec",
+    "guest",
+    "text",
+    "list",
+    "json",
+    "changes",
+    "equal",
+    "laws",
 ];
 
 #[test]

@@ -7,9 +7,9 @@ mod flags;
 mod ids;
 mod inspection;
 mod observed;
-mod plain;
 mod printed;
 mod registers;
+mod serialize;
 mod sets;
 mod stamps;
 
