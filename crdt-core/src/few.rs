@@ -1,27 +1,14 @@
-//! A small vector that stores one item inline, and other memory-saving containers and growth policies.
+//! A small vector that stores one item inline.
 
-use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
 use core::convert::Infallible;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use core::mem::{self, ManuallyDrop};
+use core::mem;
 use core::ops::{Deref, DerefMut};
-
-/// Up to this many items, a linear scan is faster than a lookup. Longer lists become trees with O(log n) operations. A
-/// counter has one item per incarnation of a replica, and untrusted input can contain any number.
-pub(crate) const MANY: usize = 32;
 
 /// The capacity of a list when it gets its second item.
 const SPILL_CAPACITY: usize = 4;
-
-/// Appends an item. The capacity doubles from one, not from four, because an edit can have very many short lists.
-pub(crate) fn push_from_one<T>(list: &mut Vec<T>, item: T) {
-    if list.capacity() < 2 {
-        list.reserve_exact(1);
-    }
-    list.push(item);
-}
 
 /// A list that stores a single item inline. So a delta of one entry, a context of one replica and a scratch
 /// of one element allocate nothing.
@@ -298,52 +285,6 @@ impl<T: fmt::Debug, C: Carrier<T>> fmt::Debug for Few<T, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
     }
-}
-
-/// A box for rarely used data, whose destructor is never inlined. This reduces code size, because the compiler copies
-/// the drop glue of a plain `Box` into that of each owner, in each codegen unit.
-#[derive(Clone)]
-pub(crate) struct ColdBox<T>(ManuallyDrop<Option<Box<T>>>);
-
-const VALUE_PRESENT: &str = "a box has its value until it is dropped";
-
-impl<T> ColdBox<T> {
-    pub(crate) fn new(value: T) -> Self {
-        Self(ManuallyDrop::new(Some(Box::new(value))))
-    }
-
-    pub(crate) fn into_inner(mut self) -> T {
-        *self.0.take().expect(VALUE_PRESENT)
-    }
-}
-
-impl<T> Deref for ColdBox<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        self.0.as_ref().expect(VALUE_PRESENT)
-    }
-}
-
-impl<T> DerefMut for ColdBox<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        self.0.as_mut().expect(VALUE_PRESENT)
-    }
-}
-
-impl<T> Drop for ColdBox<T> {
-    #[inline(never)]
-    fn drop(&mut self) {
-        *self.0 = None;
-    }
-}
-
-/// Appends an item to a list that never shrinks. A full list grows by an eighth, so little of its memory is unused.
-pub(crate) fn push_tight<T>(list: &mut Vec<T>, item: T) {
-    if list.len() == list.capacity() {
-        list.reserve_exact(list.len() / 8 + 1);
-    }
-    list.push(item);
 }
 
 #[cfg(test)]

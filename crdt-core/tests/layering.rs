@@ -13,6 +13,8 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 const ROWS: &[&str] = &[
     "sort",
     "few",
+    "growth",
+    "cold_box",
     "tree",
     "dot",
     "clock",

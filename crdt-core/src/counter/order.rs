@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::few::push_tight;
+use crate::growth::push_tight;
 
 /// The length at which a leaf splits, which bounds the slots that an insertion or a removal moves. Unit tests use a
 /// small value, to get many leaves from few records.

@@ -20,8 +20,9 @@ use once_cell::race::OnceBox;
 
 use super::unreadable::{MixedEntries, join_kept};
 use crate::clock::{CausalContext, Intervals, Stamp};
+use crate::cold_box::ColdBox;
 use crate::dot::Dot;
-use crate::few::{ColdBox, Few};
+use crate::few::Few;
 use crate::sort;
 use crate::view::{Crdt, runs};
 

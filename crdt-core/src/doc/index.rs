@@ -13,7 +13,8 @@ use super::digest::Digest;
 use super::ended::EndedReplicas;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::ReplicaId;
-use crate::few::{Few, push_tight};
+use crate::few::Few;
+use crate::growth::push_tight;
 use crate::view::LocalDot;
 
 /// A document that never had more live entries than this is not repacked, because it would free little

@@ -8,8 +8,9 @@ use core::mem;
 use super::source::Source;
 use super::{Delta, Doc, ROOT};
 use crate::clock::{BLOCK, Bits, CausalContext, Stamp};
+use crate::cold_box::ColdBox;
 use crate::dot::Dot;
-use crate::few::{Carrier, ColdBox, Few};
+use crate::few::{Carrier, Few};
 use crate::sort;
 use crate::view::{At, Crdt, Ids, LocalDot, RawEntry};
 

@@ -10,7 +10,7 @@ use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
-use crate::few::push_from_one;
+use crate::growth::push_from_one;
 use crate::sequence::{Draft, EMPTY, Element, LocalPosition, Part, Restored, Sequence};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
 

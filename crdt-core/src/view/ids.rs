@@ -7,7 +7,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use crate::dot::{Dot, ReplicaId};
-use crate::few::push_tight;
+use crate::growth::push_tight;
 use crate::sort;
 
 /// A dot with a local number instead of a replica id. It takes 12 bytes instead of 24.

@@ -6,7 +6,9 @@ use core::iter::Rev;
 use core::{mem, slice};
 
 use super::{Keyed, LocalDot, Markers};
-use crate::few::{ColdBox, Few, MANY};
+use crate::cold_box::ColdBox;
+use crate::few::Few;
+use crate::growth::MANY;
 
 /// Entries in an order that the caller defines. This is normally a short list. It becomes a tree when untrusted input
 /// contains many siblings, or when an unreadable entry needs a marker, which only the tree can store.

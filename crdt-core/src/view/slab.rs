@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::pages::{Cell, NONE, PAGE, Pages};
-use crate::few::{Few, push_tight};
+use crate::few::Few;
+use crate::growth::push_tight;
 
 /// Up to this many slots, a linear scan is as fast as a hash lookup.
 pub(super) const MAX_SMALL_SLOTS: usize = 8;

@@ -12,7 +12,8 @@ use super::pages::NONE;
 use super::siblings::Siblings;
 use super::slab::Slab;
 use super::{Frozen, Keyed, LocalDot};
-use crate::few::{Few, MANY};
+use crate::few::Few;
+use crate::growth::MANY;
 
 /// One step: add a payload under a key, or remove the n-th payload.
 #[derive(Clone, Debug)]

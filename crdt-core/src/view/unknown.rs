@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::{Ids, LocalDot, Tx};
-use crate::few::push_tight;
+use crate::growth::push_tight;
 
 /// An entry of a field from a newer build: its tag and its original bytes.
 ///

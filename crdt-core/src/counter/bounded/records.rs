@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::RightsEntry;
 use crate::dot::ReplicaId;
-use crate::few::MANY;
+use crate::growth::MANY;
 use crate::view::LocalDot;
 
 /// The live entries, or the new entries of an edit.

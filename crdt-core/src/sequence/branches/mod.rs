@@ -20,7 +20,7 @@ use hashbrown::HashTable;
 use super::key_of;
 use super::path::{Path, SEGMENT};
 use crate::dot::ReplicaId;
-use crate::few::push_from_one;
+use crate::growth::push_from_one;
 use crate::view::LocalDot;
 
 /// The value of `Link::after` for a branch that sorts before all elements of its parent.

@@ -19,7 +19,7 @@ use super::{POSITIONS, STEP_BYTES, TEXT};
 use crate::clock::{CausalContext, Stamp};
 use crate::codec::{EncodeError, Wire, Writer};
 use crate::dot::{Dot, ReplicaId};
-use crate::few::push_from_one;
+use crate::growth::push_from_one;
 use crate::sequence::{Branches, Path, Piece, Writer as Author};
 use crate::view::Characters;
 
