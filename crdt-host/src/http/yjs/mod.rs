@@ -16,16 +16,16 @@
 // - `room`: one loaded document, with its acks and timers
 // - `rooms`: all rooms of a host
 // - `admission`: authorizes a socket for a document
-// - `lobby`: the documents of a socket that await admission
+// - `admission_queue`: the documents of a socket that await admission
 // - `session`: one admitted document on one socket
 // - `socket`: a WebSocket of either protocol
 // - `routes`: the handlers
 
 mod admission;
+mod admission_queue;
 mod audience;
 mod handshake;
 mod inbox;
-mod lobby;
 mod messages;
 mod outbox;
 mod parts;

@@ -14,8 +14,8 @@ use futures_util::{FutureExt, SinkExt};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 
 use super::admission::RoomAccess;
+use super::admission_queue::{AdmissionQueue, AdmissionResult};
 use super::inbox::Inbox;
-use super::lobby::{AdmissionQueue, AdmissionResult};
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Events, Outbox};
 use super::rooms::{Rooms, close_reason};
