@@ -10,7 +10,7 @@
 // - `file`: reads text files, and replaces a small file safely
 // - `prefix`: finds prefixes that are probably a mistake
 // - `signals`: operating system signals
-// - `figures`: Prometheus metrics
+// - `prometheus`: records and renders metrics; its public path is `figures`
 // - `health`: node status as text and JSON
 // - `certificates`: the certificates for connections between hosts
 // - `tls`: the certificate for HTTPS
@@ -31,7 +31,6 @@ pub mod certificates;
 pub mod client;
 pub mod documents;
 mod equality;
-pub mod figures;
 #[doc(hidden)]
 pub mod file;
 pub mod health;
@@ -43,10 +42,16 @@ pub mod jwt;
 pub mod pace;
 pub mod placement;
 mod prefix;
+mod prometheus;
 mod query;
 pub mod rules;
 pub mod signals;
 pub mod tls;
+
+/// Records metrics, and renders them in the Prometheus text format.
+pub mod figures {
+    pub use crate::prometheus::Figures;
+}
 
 #[doc(hidden)]
 pub use query::remove_query_copy;

@@ -24,9 +24,9 @@ use super::sketch::SketchCache;
 use super::users::Users;
 use crate::access::User;
 use crate::documents::Documents;
-use crate::figures::Figures;
 use crate::jwt::Verifier;
 use crate::placement::PlacementFile;
+use crate::prometheus::Figures;
 use crate::query::QueryService;
 use crate::rules::Rules;
 

@@ -11,7 +11,7 @@ use metrics::{
     with_local_recorder,
 };
 
-use crate::figures::Figures;
+use crate::prometheus::Figures;
 
 const REQUESTS: &str = "crdt_host_http_requests_total";
 const DURATION: &str = "crdt_host_http_request_duration_seconds";
