@@ -157,7 +157,7 @@ impl<T: Crdt> UndoStep<T> {
     /// container become creators.
     fn join_creators(&mut self, later: &Self) {
         let removed_dots = later.removed.live();
-        if self.creators.iter().any(|(_, dots)| !intersection(dots, &removed_dots).is_empty()) {
+        if self.creators.iter().any(|(_, dots)| !dots.intersection(&removed_dots).is_empty()) {
             let entries = || self.added.entries.iter().chain(later.added.entries.iter());
             let combined = view_of::<T>(entries().cloned().collect());
             let created = self.created_containers(&combined);
@@ -195,7 +195,7 @@ impl<T: Crdt> UndoStep<T> {
 
     /// Adjusts `later.firsts` to the entries that are first in their container when both changes count as one.
     fn correct_firsts(&self, later: &mut Self) {
-        let replaced = intersection(&later.removed.live(), &self.firsts);
+        let replaced = later.removed.live().intersection(&self.firsts);
         if !replaced.is_empty() {
             // An entry that replaces a first one takes its role.
             let combined = view_of::<T>(
@@ -210,7 +210,7 @@ impl<T: Crdt> UndoStep<T> {
         if !later.firsts.is_empty() && !self.removed.is_empty() {
             // A container that this change emptied had content before.
             let before = view_of::<T>(self.removed.entries.to_vec());
-            later.firsts = intersection(&later.firsts, &first_entry_dots(&later.added, Some(&before)));
+            later.firsts = later.firsts.intersection(&first_entry_dots(&later.added, Some(&before)));
         }
     }
 
@@ -399,10 +399,6 @@ fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, predicate: fn(Standin
 /// Returns the dots of the entries that would be the first of their container in `view`.
 fn first_entry_dots<T: Crdt>(delta: &Delta<T>, view: Option<&T>) -> CausalContext {
     dots_where(delta, view, |standing| standing.is_first)
-}
-
-fn intersection(one: &CausalContext, other: &CausalContext) -> CausalContext {
-    one.difference(&one.difference(other))
 }
 
 fn containers<T: Crdt>(view: &T, (dot, entry): &(Dot, T::Entry)) -> impl Iterator<Item = Container> {
