@@ -11,7 +11,7 @@ use super::items::Item;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::growth::push_from_one;
-use crate::sequence::{Draft, EMPTY, Element, LocalPosition, Part, Restored, Sequence};
+use crate::sequence::{Draft, EMPTY, Element, Inserted, LocalPosition, Part, Restored, Sequence};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
 
 /// The first this many new positions of an edit are found by a linear scan, so that a small edit needs no map.
@@ -111,7 +111,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     pub fn insert(&self, at: usize) -> V::Editor<'a> {
         self.check_index(at, 1);
         let item = self.with_pending(|pending| {
-            let (seq, _) = pending.draft.insert(self.sequence(), self.tx, (at, 1), &[]);
+            let seq = pending.draft.insert(self.sequence(), self.tx, (at, 1), &[]).seq;
             let item = Dot::new(self.tx.replica(), seq);
             pending.add(item, None);
             item
@@ -270,7 +270,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Inserts a new item at the former position `target`. Returns its id.
     pub(super) fn insert_at(&self, (target, old): (LocalPosition, &[LocalPosition])) -> Dot {
         self.with_pending(|pending| {
-            let (seq, _) = pending.draft.reinsert(self.sequence(), self.tx, (target, old), true);
+            let seq = pending.draft.reinsert(self.sequence(), self.tx, (target, old), true).seq;
             let item = Dot::new(self.tx.replica(), seq);
             pending.add(item, None);
             item
@@ -478,14 +478,14 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         &self,
         pending: &mut PendingOrder,
         item: Dot,
-        insert: impl FnOnce(&mut Draft) -> (u64, bool),
+        insert: impl FnOnce(&mut Draft) -> Inserted,
     ) -> u64 {
         // The new timestamp must exceed those of all known moves, so that this move wins.
         let stored = self.stored(item).and_then(|(_, item)| item.moves.keys().next_back());
         let pending_stamp = pending.last_of(item).and_then(|number| pending.new[number].stamp);
         let stamp = self.tx.stamp(stored.map(|(stamp, _)| *stamp).max(pending_stamp));
         self.supersede_moves(pending, item);
-        let (seq, _) = insert(&mut pending.draft);
+        let seq = insert(&mut pending.draft).seq;
         pending.add(item, Some(stamp));
         seq
     }

@@ -53,7 +53,7 @@ pub(crate) use branches::{Branches, END, LocalPosition, Nodes, Piece, Writer};
 pub(crate) use branches::{Link, ROOT, START};
 pub(crate) use copies::Restored;
 use cursor::Cursor;
-pub(crate) use draft::{Draft, Part};
+pub(crate) use draft::{Draft, Inserted, Part};
 #[cfg(feature = "codec")]
 pub(crate) use order::Builder;
 use order::Neighbours;

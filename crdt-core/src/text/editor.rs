@@ -8,7 +8,7 @@ use core::ops::RangeBounds;
 
 use super::{Anchor, IndexHint, Side, TextEntry, append, bounds, check_index};
 use crate::few::Few;
-use crate::sequence::{Draft, Part, Sequence};
+use crate::sequence::{Draft, Inserted, Part, Sequence};
 use crate::view::{Characters, Tx};
 
 /// The changes of an edit of a [`Text`](super::Text) so far.
@@ -28,12 +28,12 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Adds new characters. `insert` gets all characters of the edit and the index of the first new one, and chooses
-    /// their positions. Returns the number of the first dot, and whether the numbers descend.
+    /// their positions.
     pub(super) fn add(
         &mut self,
         text: &str,
-        insert: impl FnOnce(&mut Draft, &[char], usize) -> (u64, bool),
-    ) -> (u64, bool) {
+        insert: impl FnOnce(&mut Draft, &[char], usize) -> Inserted,
+    ) -> Inserted {
         let old = self.characters.len();
         self.characters.reserve(text.len());
         if text.len() > 4 {
@@ -42,11 +42,11 @@ impl Changes {
             self.characters.extend(text.chars());
         }
         self.has_wide |= !text.is_ascii() && text.bytes().any(|byte| byte >= 0xf0);
-        let (first, is_back) = insert(&mut self.draft, &self.characters, old);
-        if is_back {
+        let inserted = insert(&mut self.draft, &self.characters, old);
+        if inserted.is_back {
             self.characters[old..].reverse();
         }
-        (first, is_back)
+        inserted
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Text, TextEditor};
 use crate::dot::Dot;
-use crate::sequence::{EMPTY, Restored};
+use crate::sequence::{EMPTY, Inserted, Restored};
 use crate::view::{Change, DotMapping};
 
 impl TextEditor<'_> {
@@ -54,7 +54,7 @@ impl TextEditor<'_> {
         for span in
             self.with_changes(|changes| changes.draft.removed_spans(self.base, old, waiting, &restored))
         {
-            let (first, is_back) = self.with_changes(|changes| {
+            let Inserted { seq, is_back } = self.with_changes(|changes| {
                 let text = removed.slice(span.range.clone());
                 changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &span))
             });
@@ -64,7 +64,7 @@ impl TextEditor<'_> {
                 let offset = if is_back { span.range.len() as u64 - done - len } else { done };
                 change.remap_run(DotMapping {
                     old: Dot::new(old.global_dot(piece.at(0)).replica, piece.seqs().0),
-                    new: Dot::new(self.tx.replica(), first + offset),
+                    new: Dot::new(self.tx.replica(), seq + offset),
                     len,
                     is_reversed: is_back != (piece.key < 0),
                 });

@@ -61,6 +61,15 @@ struct Run {
     path: Path,
 }
 
+/// The dots of the elements of one insertion.
+#[derive(Clone, Copy)]
+pub(crate) struct Inserted {
+    /// The lowest of their consecutive sequence numbers.
+    pub(crate) seq: u64,
+    /// Whether the numbers descend in the order of the sequence, so that the last element has `seq`.
+    pub(crate) is_back: bool,
+}
+
 /// A part of a sequence as an edit sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
@@ -164,8 +173,8 @@ impl Draft {
         self.branches.nodes_on(&base.branches)
     }
 
-    /// Inserts new elements before the one at `at`. Returns the first sequence number, and whether the numbers descend.
-    /// The draft must be open, or [accept](Draft::can_splice) the range `at..at`.
+    /// Inserts new elements before the one at `at`. The draft must be open, or [accept](Draft::can_splice) the range
+    /// `at..at`.
     ///
     /// `characters` has all new characters of the edit, and ends with those of this insertion. It is empty for a list.
     pub(crate) fn insert(
@@ -174,10 +183,10 @@ impl Draft {
         tx: &Tx<'_>,
         (at, len): (usize, usize),
         characters: &[char],
-    ) -> (u64, bool) {
+    ) -> Inserted {
         let seq = tx.mint_run(len as u64);
         if self.try_continue_branch(base, tx.replica(), at, (seq, len)) {
-            return (seq, false);
+            return Inserted { seq, is_back: false };
         }
         let (gap, around) = match &self.view {
             View::Parts(order) => {
@@ -208,7 +217,7 @@ impl Draft {
             (View::Splice { new, .. }, _) => *new = Some(piece),
             (view, _) => *view = View::Splice { from: at, to: at, new: Some(piece) },
         }
-        (seq, piece.key < 0)
+        Inserted { seq, is_back: piece.key < 0 }
     }
 
     /// Returns for the left and the right neighbour whether it forms a word with the last `len` of the `characters`.

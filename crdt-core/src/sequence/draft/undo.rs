@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{BASE, Draft, View};
+use super::{BASE, Draft, Inserted, View};
 use crate::dot::Dot;
 use crate::sequence::between::{Insertion, NewElements, Target};
 use crate::sequence::branches::{Link, LocalPosition, Nodes, Piece, Side};
@@ -39,14 +39,14 @@ impl Draft {
         tx: &Tx<'_>,
         (last, old): (LocalPosition, &[LocalPosition]),
         is_copy: bool,
-    ) -> (u64, bool) {
+    ) -> Inserted {
         let nodes = self.nodes(base);
         let limit = old.get(old.partition_point(|pos| nodes.compare(*pos, last).is_le())).copied();
         self.insert_after(base, tx, (last, limit), 1, is_copy)
     }
 
     /// Inserts the [copy](crate::sequence::copies) of removed characters.
-    pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, span: &RemovedSpan) -> (u64, bool) {
+    pub(crate) fn insert_copy(&mut self, base: &Sequence, tx: &Tx<'_>, span: &RemovedSpan) -> Inserted {
         self.insert_after(base, tx, (span.last, span.limit), span.range.len(), true)
     }
 
@@ -57,7 +57,7 @@ impl Draft {
         (last, limit): (LocalPosition, Option<LocalPosition>),
         len: usize,
         is_copy: bool,
-    ) -> (u64, bool) {
+    ) -> Inserted {
         let seq = tx.mint_run(len as u64);
         let gap = self.order().gap(self.search(base, last).0);
         let right = self.resolve(base, self.order().neighbours(gap)).right;
@@ -74,7 +74,7 @@ impl Draft {
             order.insert(gap, piece, &[]);
         }
         self.cursor = None;
-        (seq, piece.key < 0)
+        Inserted { seq, is_back: piece.key < 0 }
     }
 
     /// Returns the branch for the copy of a piece that ends at `last`, if there is one before `right`.
