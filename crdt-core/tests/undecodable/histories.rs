@@ -8,73 +8,144 @@ use crdt_core::view::Reset;
 use crdt_core::{Delta, Fork, Observed, Replica, ReplicaId};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 
 use super::{New, Old, Record, RecordEditor, Root, RootEditor, WIDE};
 use crate::size::cases;
 use crate::support::{pass, replica};
 
-/// The fields of a record. The `LwwMap` counts twice: for its keys, and for the values of the key 0.
-pub(super) const FIELDS: u8 = 11;
-const MAP_KEYS: u8 = 9;
-const MAP_VALUES: u8 = 10;
-/// In place of a field, the whole record.
-const ALL: u8 = FIELDS;
+/// A field of a record. The `LwwMap` counts twice: for its keys, and for the values of the key 0.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Field {
+    Lww,
+    Mv,
+    Ranked,
+    Resolved,
+    Max,
+    Min,
+    Set,
+    Rw,
+    Counts,
+    MapKeys,
+    MapValues,
+}
 
-pub(super) fn write(record: &RecordEditor<'_, u16>, field: u8, value: u16) {
+pub(super) const FIELDS: [Field; 11] = [
+    Field::Lww,
+    Field::Mv,
+    Field::Ranked,
+    Field::Resolved,
+    Field::Max,
+    Field::Min,
+    Field::Set,
+    Field::Rw,
+    Field::Counts,
+    Field::MapKeys,
+    Field::MapValues,
+];
+
+/// The part of a record that a removal takes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Target {
+    Field(Field),
+    Record,
+}
+
+/// The path of a record in the document.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Nesting {
+    Top,
+    MapValue,
+    ListItem,
+}
+
+const NESTINGS: [Nesting; 3] = [Nesting::Top, Nesting::MapValue, Nesting::ListItem];
+
+/// The call that makes a removal.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mode {
+    UpdateObserved,
+    Update,
+    Fork,
+}
+
+const MODES: [Mode; 3] = [Mode::UpdateObserved, Mode::Update, Mode::Fork];
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Remove(Mode),
+    Deliver { by_file: bool },
+    Write { is_decodable: bool },
+}
+
+fn targets() -> Vec<Target> {
+    FIELDS.into_iter().map(Target::Field).chain([Target::Record]).collect()
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => select(&MODES).prop_map(Step::Remove),
+        2 => any::<bool>().prop_map(|by_file| Step::Deliver { by_file }),
+        1 => Just(Step::Write { is_decodable: true }),
+        3 => Just(Step::Write { is_decodable: false }),
+    ]
+}
+
+pub(super) fn write(record: &RecordEditor<'_, u16>, field: Field, value: u16) {
     match field {
-        0 => record.lww.set(value),
-        1 => record.mv.set(value),
-        2 => record.ranked.set((0, value)),
-        3 => record.resolved.set(value),
-        4 => _ = record.max.raise(value),
-        5 => _ = record.min.lower(value),
-        6 => record.set.insert(value),
-        7 => record.rw.insert(value),
-        8 => record.counts.entry(&value).add(1),
-        MAP_KEYS => record.map.insert(value, 0),
-        _ => record.map.insert(0, value),
+        Field::Lww => record.lww.set(value),
+        Field::Mv => record.mv.set(value),
+        Field::Ranked => record.ranked.set((0, value)),
+        Field::Resolved => record.resolved.set(value),
+        Field::Max => _ = record.max.raise(value),
+        Field::Min => _ = record.min.lower(value),
+        Field::Set => record.set.insert(value),
+        Field::Rw => record.rw.insert(value),
+        Field::Counts => record.counts.entry(&value).add(1),
+        Field::MapKeys => record.map.insert(value, 0),
+        Field::MapValues => record.map.insert(0, value),
     }
 }
 
-fn remove(root: &RootEditor<'_, u8>, nesting: u8, field: u8) {
+fn remove(root: &RootEditor<'_, u8>, nesting: Nesting, target: Target) {
     let record = match nesting {
-        0 => &root.top,
-        1 if field == ALL => {
+        Nesting::Top => &root.top,
+        Nesting::MapValue if target == Target::Record => {
             root.by_key.remove(&0);
             return;
         }
-        1 => &root.by_key.entry(&0),
-        _ => &root.items.entry(0),
+        Nesting::MapValue => &root.by_key.entry(&0),
+        Nesting::ListItem => &root.items.entry(0),
     };
+    let Target::Field(field) = target else { return Record::reset(record) };
     match field {
-        0 => record.lww.clear(),
-        1 => record.mv.clear(),
-        2 => record.ranked.clear(),
-        3 => record.resolved.clear(),
-        4 => record.max.reset(),
-        5 => record.min.reset(),
-        6 => record.set.clear(),
-        7 => record.rw.clear(),
-        8 => record.counts.clear(),
-        MAP_KEYS => record.map.clear(),
-        MAP_VALUES => _ = record.map.remove(&0),
-        _ => Record::reset(record),
+        Field::Lww => record.lww.clear(),
+        Field::Mv => record.mv.clear(),
+        Field::Ranked => record.ranked.clear(),
+        Field::Resolved => record.resolved.clear(),
+        Field::Max => record.max.reset(),
+        Field::Min => record.min.reset(),
+        Field::Set => record.set.clear(),
+        Field::Rw => record.rw.clear(),
+        Field::Counts => record.counts.clear(),
+        Field::MapKeys => record.map.clear(),
+        Field::MapValues => _ = record.map.remove(&0),
     }
 }
 
-fn values(record: &Record<u16>, field: u8) -> BTreeSet<&u16> {
+fn values(record: &Record<u16>, field: Field) -> BTreeSet<&u16> {
     match field {
-        0 => record.lww.siblings().collect(),
-        1 => record.mv.siblings().collect(),
-        2 => record.ranked.siblings().map(|(_, value)| value).collect(),
-        3 => record.resolved.siblings().collect(),
-        4 => record.max.get().into_iter().collect(),
-        5 => record.min.get().into_iter().collect(),
-        6 => record.set.iter().collect(),
-        7 => record.rw.iter().collect(),
-        8 => record.counts.keys().collect(),
-        MAP_KEYS => record.map.keys().filter(|key| **key != 0).collect(),
-        _ => record.map.siblings(&0).flatten().collect(),
+        Field::Lww => record.lww.siblings().collect(),
+        Field::Mv => record.mv.siblings().collect(),
+        Field::Ranked => record.ranked.siblings().map(|(_, value)| value).collect(),
+        Field::Resolved => record.resolved.siblings().collect(),
+        Field::Max => record.max.get().into_iter().collect(),
+        Field::Min => record.min.get().into_iter().collect(),
+        Field::Set => record.set.iter().collect(),
+        Field::Rw => record.rw.iter().collect(),
+        Field::Counts => record.counts.keys().collect(),
+        Field::MapKeys => record.map.keys().filter(|key| **key != 0).collect(),
+        Field::MapValues => record.map.siblings(&0).flatten().collect(),
     }
 }
 
@@ -88,8 +159,8 @@ impl Clock for FutureClock {
 }
 
 struct Write {
-    nesting: u8,
-    field: u8,
+    nesting: Nesting,
+    field: Field,
     value: u16,
     is_delivered: bool,
     is_observed: bool,
@@ -120,12 +191,12 @@ impl World {
         }
     }
 
-    fn write(&mut self, nesting: u8, field: u8, value: u16) {
+    fn write(&mut self, nesting: Nesting, field: Field, value: u16) {
         let mut writer =
             Replica::with_clock(ReplicaId::from_u128(value.into()), FutureClock((value % WIDE).into()));
         let staged = self.start.stage(&mut writer, |root| {
             let records = [root.top, root.by_key.entry(&0), root.items.entry(0)];
-            write(&records[usize::from(nesting)], field, value);
+            write(&records[nesting as usize], field, value);
             Ok::<_, ()>(())
         });
         self.new.merge(staged.unwrap().1);
@@ -145,16 +216,17 @@ impl World {
         }
     }
 
-    fn remove(&mut self, nesting: u8, field: u8, mode: u8) {
-        if [MAP_KEYS, MAP_VALUES].contains(&field) && mode == 0 {
+    fn remove(&mut self, nesting: Nesting, target: Target, mode: Mode) {
+        if matches!(target, Target::Field(Field::MapKeys | Field::MapValues)) && mode == Mode::UpdateObserved
+        {
             // The tombstone from a stale view hides later values by its timestamp, which the oracle does not model.
             self.deliver(true);
         }
-        let edit = |root: RootEditor<'_, u8>| remove(&root, nesting, field);
+        let edit = |root: RootEditor<'_, u8>| remove(&root, nesting, target);
         let delta: Delta<Root<u8>> = match mode {
-            0 => self.old.update_observed(&mut self.remover, &self.observed, edit),
-            1 => self.old.update(&mut self.remover, edit),
-            _ => {
+            Mode::UpdateObserved => self.old.update_observed(&mut self.remover, &self.observed, edit),
+            Mode::Update => self.old.update(&mut self.remover, edit),
+            Mode::Fork => {
                 let mut fork = Fork::of(&self.old);
                 fork.update(edit);
                 fork.into_delta()
@@ -163,28 +235,32 @@ impl World {
         self.new.merge(pass(&delta));
         self.old.merge(delta);
         self.oracle.retain(|write| {
-            let is_seen = if mode == 0 { write.is_observed } else { write.is_delivered };
-            let is_named =
-                [write.field, ALL].contains(&field) || (field, write.field) == (MAP_KEYS, MAP_VALUES);
+            let is_seen = if mode == Mode::UpdateObserved { write.is_observed } else { write.is_delivered };
+            let is_named = match target {
+                Target::Field(field) => {
+                    field == write.field || (field, write.field) == (Field::MapKeys, Field::MapValues)
+                }
+                Target::Record => true,
+            };
             !(is_seen && is_named && write.nesting == nesting)
         });
     }
 
     fn check(&self) {
         for (nesting, record) in
-            (0..).zip([Some(&self.new.top), self.new.by_key.get(&0), self.new.items.get(0)])
+            NESTINGS.into_iter().zip([Some(&self.new.top), self.new.by_key.get(&0), self.new.items.get(0)])
         {
-            for field in 0..FIELDS {
+            for field in FIELDS {
                 let writes =
                     self.oracle.iter().filter(|write| (write.nesting, write.field) == (nesting, field));
                 let written = writes.map(|write| &write.value);
                 let expected: BTreeSet<_> = match field {
-                    4 => written.max().into_iter().collect(),
-                    5 => written.min().into_iter().collect(),
+                    Field::Max => written.max().into_iter().collect(),
+                    Field::Min => written.min().into_iter().collect(),
                     _ => written.collect(),
                 };
                 let shown = record.map(|record| values(record, field)).unwrap_or_default();
-                assert_eq!(shown, expected, "field {field} in nesting {nesting}");
+                assert_eq!(shown, expected, "{field:?} in {nesting:?}");
             }
         }
     }
@@ -192,11 +268,11 @@ impl World {
 
 #[test]
 fn each_removal_takes_the_seen_values_and_no_others() {
-    for (nesting, mode) in (0..9).map(|case| (case / 3, case % 3)) {
-        for removed in 0..=ALL {
+    for (nesting, mode) in NESTINGS.into_iter().flat_map(|nesting| MODES.map(|mode| (nesting, mode))) {
+        for removed in targets() {
             let mut world = World::new();
-            for field in 0..FIELDS {
-                world.write(nesting, field, WIDE + u16::from(field));
+            for field in FIELDS {
+                world.write(nesting, field, WIDE + field as u16);
             }
             world.deliver(true);
             world.remove(nesting, removed, mode);
@@ -210,17 +286,19 @@ proptest! {
 
     #[test]
     fn a_removal_removes_whether_or_not_the_build_can_decode(
-        fields in [0..FIELDS, 0..ALL + 1],
-        steps in vec((0..9u8, 0..3u8, 0..2usize), 1..40),
+        first in select(&FIELDS),
+        second in select(targets()),
+        steps in vec((step(), select(&NESTINGS), any::<bool>()), 1..40),
     ) {
         let mut world = World::new();
-        for (number, (kind, nesting, field)) in (1..).zip(steps) {
-            let field = fields[field];
-            match kind {
-                0..=2 => world.remove(nesting, field, kind),
-                3 | 4 => world.deliver(kind == 3),
-                5 => world.write(nesting, field % FIELDS, number),
-                _ => world.write(nesting, field % FIELDS, WIDE + number),
+        for (number, (step, nesting, is_second)) in (1..).zip(steps) {
+            let target = if is_second { second } else { Target::Field(first) };
+            let field = if let Target::Field(field) = target { field } else { Field::Lww };
+            match step {
+                Step::Remove(mode) => world.remove(nesting, target, mode),
+                Step::Deliver { by_file } => world.deliver(by_file),
+                Step::Write { is_decodable: true } => world.write(nesting, field, number),
+                Step::Write { is_decodable: false } => world.write(nesting, field, WIDE + number),
             }
             world.check();
         }

@@ -62,7 +62,7 @@ fn written_by(writer: u128, write: impl FnOnce(RecordEditor<'_, u16>)) -> New {
 #[test]
 fn retain_and_an_untouched_form_keep_undecodable_data() {
     let mut old: Old = convert(&written_by(1, |top| {
-        for field in 0..histories::FIELDS {
+        for field in histories::FIELDS {
             histories::write(&top, field, WIDE);
         }
     }));
@@ -120,7 +120,7 @@ fn clear_keeps_the_tombstones_of_undecodable_keys() {
 fn only_the_tombstone_of_an_affected_key_waits() {
     let mut new = written_by(1, |top| top.map.insert(1, WIDE));
     let _ = new.update(&mut replica(3), |root| {
-        for field in 0..histories::FIELDS {
+        for field in histories::FIELDS {
             histories::write(&root.by_key.entry(&0), field, WIDE);
             histories::write(&root.items.push(), field, WIDE);
         }
@@ -162,7 +162,7 @@ fn only_the_newer_build_can_undo_the_removal() {
 
 #[test]
 fn the_removal_of_a_key_or_an_item_takes_its_undecodable_content() {
-    for field in 0..histories::FIELDS {
+    for field in histories::FIELDS {
         let mut new = New::new();
         let _ = new.update(&mut replica(1), |root| {
             for key in 0..2 {
@@ -177,6 +177,6 @@ fn the_removal_of_a_key_or_an_item_takes_its_undecodable_content() {
             root.by_key.retain(|key, _| *key == 0);
             root.by_key.clear();
         })));
-        assert_eq!(new.live_len(), 0, "field {field}");
+        assert_eq!(new.live_len(), 0, "{field:?}");
     }
 }
