@@ -40,6 +40,8 @@ pub(crate) struct History {
     has_groups: bool,
     /// Whether streams deliver all frames in order, as causal order requires.
     has_reliable_streams: bool,
+    /// The time limit for convergence after the last fault.
+    timeout: Duration,
     /// The time that a node can take to notice the end of a link.
     detection: Duration,
     /// Until then, a node can release a parked update of the last crashed node. No vector shows such a copy.
@@ -56,6 +58,9 @@ pub(crate) struct History {
 
 /// Elements below this are inserted repeatedly, and all others once.
 const SHARED: u64 = 6;
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// Each lost frame restarts a state transfer, which needs many round trips if `walk_ranges` is small.
+const LOSSY_TIMEOUT: Duration = TIMEOUT.saturating_mul(3);
 
 impl History {
     pub(crate) fn new(config: SimConfig, seed: u64) -> Self {
@@ -64,6 +69,7 @@ impl History {
             has_groups: GROUPED.contains(&config.engine.log_bytes),
             has_reliable_streams: config.frame_loss + config.frame_duplication + config.frame_reordering
                 == 0.0,
+            timeout: if config.frame_loss > 0.0 { LOSSY_TIMEOUT } else { TIMEOUT },
             detection: config.detection,
             parked_until: Duration::ZERO,
             config: config.engine.clone(),
@@ -317,9 +323,8 @@ impl History {
     }
 
     fn converge(&mut self) {
-        const TIMEOUT: Duration = Duration::from_secs(600);
         let begin = self.cluster.now();
-        while !self.cluster.is_converged() && self.cluster.now() < begin + TIMEOUT {
+        while !self.cluster.is_converged() && self.cluster.now() < begin + self.timeout {
             self.run_until(self.cluster.now() + Duration::from_millis(100));
         }
         let converged = self.cluster.converge(Duration::ZERO);

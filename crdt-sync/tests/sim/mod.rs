@@ -215,9 +215,6 @@ fn long_plan() -> Plan {
     Plan { writes: 250, freezes: 2, ..Plan::default() }
 }
 
-/// Known failure in the step `exhaustive` of `.ci/full`: seed 26 converges only after the limit of 600 simulated seconds.
-/// Its streams lose 30 % of their frames, and each loss restarts a state transfer. With the seed's `walk_ranges` of 2, a
-/// transfer needs many round trips. QUIC streams lose no frames.
 #[test]
 fn compacted_logs_neither_lose_nor_resurrect_data() {
     let tally = run_logs(30, &SimConfig::hostile(0), GROUPED, &long_plan());

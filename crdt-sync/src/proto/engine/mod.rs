@@ -60,8 +60,9 @@ use super::token::{Token, Written};
 /// peer, because it builds each frame only when the stream can take it.
 ///
 /// The stream of a connection must deliver frames whole, in order and once. Otherwise the nodes lose causal
-/// consistency, although they still converge, because anti-entropy finds the missing updates. Datagrams may be lost,
-/// duplicated or late.
+/// consistency, although they still converge, because anti-entropy finds the missing updates. A lost frame also
+/// interrupts a state transfer, which then restarts, so a lossy stream can delay convergence by minutes. Datagrams may
+/// be lost, duplicated or late.
 ///
 /// If an input returns an error, the driver closes that connection. When a connection ends for any reason, the driver
 /// calls `disconnected`. It never uses a [`PeerId`] twice.
