@@ -266,6 +266,17 @@ fn written_history_of_two_restarted_hosts_that_do_not_outvote_the_survivor() {
 }
 
 #[test]
+fn written_history_of_a_minority_whose_peer_stalls_with_a_known_change() {
+    with_ledger(2, 0, |ledger| {
+        Layout::full(2, 1).diverge(ledger);
+        ledger.client.partitioned.clear();
+        ledger.client.wait(2_000);
+        ledger.client.hosts.freeze(1);
+        assert!(!ledger.confirms(0, "changed-by-majority", 25));
+    });
+}
+
+#[test]
 fn written_history_of_a_new_link_at_the_end_of_a_lookup() {
     let layout = Layout::full(4, 1);
     let latencies = layout.play(210, |ledger| layout.latencies(ledger, Fault::Flapping));
