@@ -24,3 +24,4 @@ mod seeds;
 mod service;
 mod shutdown;
 mod startup;
+mod stranded;
