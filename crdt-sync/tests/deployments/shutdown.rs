@@ -285,3 +285,27 @@ fn a_node_that_keeps_its_rights_does_not_depart() {
         assert_eq!(seed.status().unwrap().engine.blockers, [Blocker::Away { name: "pod-1".to_owned() }]);
     });
 }
+
+/// The first announcement ends by its timeout, because a crashed peer never confirms it. A new pod learns of the
+/// departure from its seed, and revokes it at the hello. Some delays put that hello just before the timeout.
+#[test]
+fn a_node_departs_again_after_a_link_that_began_during_its_shutdown() {
+    for delay_ms in (100..=600).step_by(100) {
+        simulate(1, async |network| {
+            let seed = builder::<App>(0).start().await.unwrap();
+            let crashed = builder::<App>(2).start().await.unwrap();
+            let departing = builder::<App>(3).start().await.unwrap();
+            network.routes().latency = Duration::from_millis(50);
+            pass(3).await;
+            network.simulation.unbind(crashed.local_addr());
+            let (is_delivered, _new) = tokio::join!(departing.shutdown(), async {
+                sleep(Duration::from_millis(delay_ms)).await;
+                builder::<App>(1).start().await.unwrap()
+            });
+            assert!(is_delivered);
+            pass(3).await;
+            let blockers = seed.status().unwrap().engine.blockers;
+            assert!(!blockers.contains(&Blocker::Away { name: "pod-3".to_owned() }), "after {delay_ms} ms");
+        });
+    }
+}
