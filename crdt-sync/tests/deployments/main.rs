@@ -16,6 +16,7 @@ mod generator;
 mod handshakes;
 mod joining;
 mod model;
+mod moves;
 mod network;
 mod pod;
 mod ready;
@@ -23,5 +24,7 @@ mod rotation;
 mod seeds;
 mod service;
 mod shutdown;
+#[path = "../size.rs"]
+mod size;
 mod startup;
 mod stranded;
