@@ -259,14 +259,22 @@ step_peers() {
     cargo test --locked --manifest-path benches/peers/Cargo.toml
 }
 
-# A short run also compares the values of all three engines with a plain map. Its times mean nothing, because the
+# A short run also compares the values of all engines and stores with a plain map. Its times mean nothing, because the
 # build is not optimised.
 step_engines() {
     rust_component clippy clippy
     export CARGO_PROFILE_RELEASE_OPT_LEVEL=0
-    # Unlike `cargo clippy`, this shares the compiled dependencies with the run.
-    RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --release --manifest-path benches/engines/Cargo.toml -- -D warnings
-    python3 benches/evidence.py engines --quick
+    local package manifest=benches/engines/Cargo.toml
+    # Our side must have the default backend of flate2, as a user's program has.
+    cargo tree --locked --manifest-path $manifest -p crdt-engines-ours --prefix none >"$scratch/engines-ours"
+    if grep -E '^(zlib-rs|libz-)' "$scratch/engines-ours"; then
+        return 1
+    fi
+    for package in crdt-engines-scenes crdt-engines-ours crdt-engines; do
+        # Unlike `cargo clippy`, this shares the compiled dependencies with the run.
+        RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --release --manifest-path $manifest -p $package -- -D warnings
+    done
+    python3 benches/evidence.py engines durable --quick
 }
 
 # A short run compares the registries of all nodes with a plain map, also after replacements.

@@ -22,6 +22,9 @@ INSTALL_WEB = "npm install --prefix benches/web --no-audit --no-fund"
 BUILD_PAGES = ["bash crdt-web/build.sh", INSTALL_WEB]
 TOOLS = ROOT / "target/evidence"
 ENGINES = "benches/engines/target/release/crdt-engines"
+BUILD_RIVALS = "cargo build --release --locked --manifest-path benches/engines/Cargo.toml"
+# In one build with automerge, our side would get another compressor than a user's program.
+BUILD_ENGINES = [f"{BUILD_RIVALS} -p crdt-engines-ours", BUILD_RIVALS]
 # iroh looks for a default route at its start. With loopback alone, it cannot reach any other machine.
 LOOPBACK_ONLY = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
@@ -50,7 +53,8 @@ class Part:
 
 
 PARTS = {
-    "engines": Part(["cargo build --release --locked --manifest-path benches/engines/Cargo.toml"], ENGINES),
+    "engines": Part(BUILD_ENGINES, ENGINES),
+    "durable": Part(BUILD_ENGINES, f"{ENGINES} --durable"),
     "redis": Part([BUILD_HOST], f"cargo run --release --locked -p crdt-bench-servers -- --host {HOST}", REDIS),
     "pages": Part([BUILD_HOST, *BUILD_PAGES], f"node benches/web/servers.mjs --host {HOST}", NODE),
     "yjs": Part([BUILD_HOST, INSTALL_WEB], f"node benches/web/servers.mjs --yjs --host {HOST}", NODE),
@@ -73,6 +77,8 @@ class Row:
     aim: float | None
     # The rivals that did not finish.
     lower_bounds: list[str] = field(default_factory=list)
+    # The result of the simplest program that moves or stores the same data. It is no rival.
+    floor: float | None = None
 
     @property
     def advantage(self) -> float:
@@ -80,6 +86,14 @@ class Row:
         if self.better == "more":
             return self.ours / max(self.rivals.values())
         return min(self.rivals.values()) / self.ours
+
+    @property
+    def floor_cells(self) -> list[str]:
+        """The floor, and the factor by which our cost exceeds it."""
+        if self.floor is None:
+            return ["", ""]
+        ratio = self.floor / self.ours if self.better == "more" else self.ours / self.floor
+        return [number(self.floor), f"{number(ratio)} ×"]
 
 
 def number(value: float) -> str:
@@ -89,15 +103,20 @@ def number(value: float) -> str:
 
 
 def table(rows: list[Row], published: dict[str, str] | None) -> str:
-    """Returns Markdown. With `published`, two more columns have the aims and the advantages on the page."""
+    """Returns Markdown. With `published`, two more columns have the aims and the last column of the page."""
     rivals = list(rows[0].rivals)
-    head = ["", "unit", "ours", *rivals, "advantage", *(["aim", "on the page"] if published is not None else [])]
+    has_floor = any(row.floor is not None for row in rows)
+    head = ["", "unit", "ours", *rivals]
+    head += ["floor", "cost over the floor"] if has_floor else []
+    head += ["advantage"] if rivals else []
+    head += ["aim", "on the page"] if published is not None else []
     lines = [head, [":---", ":---", *["---:"] * (len(head) - 2)]]
     for row in rows:
         values = [("> " if name in row.lower_bounds else "") + number(row.rivals[name]) for name in rivals]
-        advantage = f"**{number(row.advantage)} ×**" if row.advantage < 1 else f"{number(row.advantage)} ×"
+        line = [row.row, row.unit, number(row.ours), *values, *(row.floor_cells if has_floor else [])]
+        if rivals:
+            line.append(f"**{number(row.advantage)} ×**" if row.advantage < 1 else f"{number(row.advantage)} ×")
         aim = "" if row.aim is None else f"{row.aim:.3g} ×, {'met' if row.advantage >= row.aim else '**missed**'}"
-        line = [row.row, row.unit, number(row.ours), *values, advantage]
         lines.append(line if published is None else [*line, aim, published.get(row.row, "")])
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
@@ -143,7 +162,7 @@ def page_of(name: str) -> Path:
 
 
 def published(name: str) -> dict[str, str]:
-    """Returns the advantages on the page, by row."""
+    """Returns the last column of the table on the page, by row."""
     lines = "".join(section(name).findall(page_of(name).read_text(encoding="utf-8"))).splitlines()
     cells = [[cell.strip(" *") for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
     return {row[0]: row[-1] for row in cells}
@@ -156,11 +175,12 @@ def publish(name: str, rows: list[Row]) -> None:
     machine = f"{os.cpu_count()} cores of an {model}"
     today = datetime.datetime.now(datetime.UTC).date()
     page = page_of(name)
-    image = ROOT / f"docs/images/{name}.svg"
-    text = f"\n![The column advantage as bars]({os.path.relpath(image, page.parent)})\n\n{table(rows, None)}\n"
-    text += f"Version {version}, {machine}, {today}.\n\n"
+    text = f"\n{table(rows, None)}\nVersion {version}, {machine}, {today}.\n\n"
+    if rows[0].rivals:
+        image = ROOT / f"docs/images/{name}.svg"
+        image.write_text(plot(rows), encoding="utf-8")
+        text = f"\n![The column advantage as bars]({os.path.relpath(image, page.parent)})\n{text}"
     page.write_text(section(name).sub(lambda _: text, page.read_text(encoding="utf-8")), encoding="utf-8")
-    image.write_text(plot(rows), encoding="utf-8")
 
 
 def run(words: list[str]) -> None:
@@ -195,7 +215,7 @@ def measure(part: Part, is_quick: bool, host: Path | None) -> list[Row]:
     words = [str(host.resolve()) if host and word == HOST else word for word in part.command.split()]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "rows.json"
-        prefix = LOOPBACK_ONLY if part.command == ENGINES and works([*LOOPBACK_ONLY, "true"]) else []
+        prefix = LOOPBACK_ONLY if words[0] == ENGINES and works([*LOOPBACK_ONLY, "true"]) else []
         size = ["--quick"] if is_quick and part.has_quick else []
         run([*prefix, *words, "--json", str(file), *size])
         return [Row(**row) for row in json.loads(file.read_text(encoding="utf-8"))]

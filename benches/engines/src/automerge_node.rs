@@ -17,10 +17,9 @@ use anyhow::{Context, Result};
 use automerge::sync::{Message, State, SyncDoc};
 use automerge::transaction::Transactable;
 use automerge::{Automerge, ChangeHash, ROOT, ReadDoc};
+use crdt_engines_scenes::engine::Engine;
+use crdt_engines_scenes::workload::{Content, Pair};
 use tokio::sync::watch;
-
-use crate::engine::Engine;
-use crate::workload::{Content, Pair};
 
 #[derive(Clone)]
 pub(crate) struct AutomergeNode(Arc<Shared>);

@@ -1,15 +1,16 @@
 //! Runs a job of one engine, in processes of its own.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use crdt_engines_scenes::job::{Figures, Job, Scene};
+use crdt_engines_scenes::plan::Step;
 
 use crate::automerge_node::AutomergeNode;
+use crate::floor::{AppendedFile, PlainNode};
 use crate::iroh_node::IrohNode;
-use crate::ours::Ours;
-use crate::plan::Step;
-use crate::scenes::{Figures, Job, Scene};
 
 /// A process that runs longer than this is stopped.
 const PATIENCE: Duration = Duration::from_secs(100);
@@ -17,21 +18,44 @@ const PATIENCE: Duration = Duration::from_secs(100);
 const REPETITIONS: usize = 5;
 const ENOUGH: Duration = Duration::from_secs(3);
 
+/// The settings of all processes of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Launch<'a> {
+    pub(crate) quick: bool,
+    /// The program that runs our engine.
+    pub(crate) ours: &'a Path,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Contender {
     Ours,
     IrohDocs,
     Automerge,
+    Floor,
 }
 
 impl Contender {
-    pub(crate) const ALL: [Self; 3] = [Self::Ours, Self::IrohDocs, Self::Automerge];
+    pub(crate) const ALL: [Self; 4] = [Self::Ours, Self::IrohDocs, Self::Automerge, Self::Floor];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
             Self::IrohDocs => "iroh-docs",
             Self::Automerge => "automerge",
+            Self::Floor => "floor",
+        }
+    }
+
+    pub(crate) fn is_rival(self) -> bool {
+        matches!(self, Self::IrohDocs | Self::Automerge)
+    }
+
+    /// Returns whether this engine can run the job.
+    pub(crate) fn takes_part(self, job: Job) -> bool {
+        match job.scene {
+            Scene::Difference { .. } => self != Self::Floor,
+            Scene::Durable { .. } => !self.is_rival(),
+            Scene::Writes { .. } | Scene::Latency | Scene::Join => true,
         }
     }
 
@@ -39,6 +63,9 @@ impl Contender {
     pub(crate) fn effective(self, mut job: Job) -> Job {
         if let Scene::Difference { short_log, .. } = &mut job.scene {
             *short_log &= self == Self::Ours;
+        }
+        if let Scene::Durable { has_journal, .. } = &mut job.scene {
+            *has_journal &= self == Self::Ours;
         }
         if let Scene::Writes { together } | Scene::Difference { together, .. } = &mut job.scene
             && self == Self::IrohDocs
@@ -48,24 +75,23 @@ impl Contender {
         job
     }
 
-    /// Runs the job in this process.
-    pub(crate) async fn run_here(self, job: Job) -> Result<Figures> {
+    /// Runs the job in this process, and prints its figures.
+    pub(crate) fn run_here(self, job: Job) -> Result<()> {
+        ensure!(self.takes_part(job), "{} cannot run this job", self.name());
         match self {
-            Self::Ours => job.run::<Ours>().await,
-            Self::IrohDocs => job.run::<IrohNode>().await,
-            Self::Automerge => job.run::<AutomergeNode>().await,
+            Self::Ours => bail!("our engine has its own program: run crdt-engines-ours --only JOB"),
+            Self::IrohDocs => job.run_in_memory::<IrohNode>(),
+            Self::Automerge => job.run_in_memory::<AutomergeNode>(),
+            Self::Floor => job.run::<PlainNode, AppendedFile>(),
         }
     }
 
     /// Returns the figures of the step with the best settings of this engine.
-    pub(crate) fn measure(self, step: &Step, quick: bool) -> Result<Figures> {
-        let figures = self.median(step.name, step.job, quick)?;
-        ensure!(
-            self != Self::Ours || !figures.contains_key("unfinished"),
-            "the nodes did not converge in time"
-        );
+    pub(crate) fn measure(self, step: &Step, launch: Launch) -> Result<Figures> {
+        let figures = self.median(step.name, step.job, launch)?;
+        ensure!(self.is_rival() || !figures.contains_key("unfinished"), "the nodes did not converge in time");
         if self == Self::Automerge && matches!(step.job.scene, Scene::Writes { .. }) {
-            let held = self.median(step.name, Job { held: true, ..step.job }, quick)?;
+            let held = self.median(step.name, Job { held: true, ..step.job }, launch)?;
             eprintln!("       {:.0} writes a second, or {:.0} with --held", figures["rate"], held["rate"]);
             if held["rate"] > figures["rate"] {
                 return Ok(held);
@@ -75,13 +101,13 @@ impl Contender {
     }
 
     /// Returns the median of each figure. If the process of a rival takes too long, the rival gets a tenth of the keys.
-    fn median(self, name: &str, job: Job, quick: bool) -> Result<Figures> {
+    fn median(self, name: &str, job: Job, launch: Launch) -> Result<Figures> {
         let begun = Instant::now();
         let mut runs = Vec::new();
-        while runs.is_empty() || !quick && runs.len() < REPETITIONS && begun.elapsed() < ENOUGH {
-            let Some(figures) = self.run_apart(name, job, quick)? else {
-                ensure!(self != Self::Ours, "no result within {PATIENCE:?}");
-                let smaller = self.run_apart(name, Job { keys: (job.keys / 10).max(100), ..job }, quick)?;
+        while runs.is_empty() || !launch.quick && runs.len() < REPETITIONS && begun.elapsed() < ENOUGH {
+            let Some(figures) = self.run_apart(name, job, launch)? else {
+                ensure!(self.is_rival(), "no result within {PATIENCE:?}");
+                let smaller = self.run_apart(name, Job { keys: (job.keys / 10).max(100), ..job }, launch)?;
                 return smaller.with_context(|| format!("no result within {PATIENCE:?}"));
             };
             runs.push(figures);
@@ -95,11 +121,18 @@ impl Contender {
     }
 
     /// Returns `None` if the process takes too long.
-    fn run_apart(self, name: &str, job: Job, quick: bool) -> Result<Option<Figures>> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--only", name, "--engine", self.name(), "--keys", &job.keys.to_string()]);
-        command.args(quick.then_some("--quick")).args(job.held.then_some("--held"));
-        let mut child = command.stdout(Stdio::piped()).spawn()?;
+    fn run_apart(self, name: &str, job: Job, launch: Launch) -> Result<Option<Figures>> {
+        let is_ours = self == Self::Ours;
+        let program = if is_ours { launch.ours.to_owned() } else { std::env::current_exe()? };
+        let mut command = Command::new(&program);
+        command.args(["--only", name, "--keys", &job.keys.to_string()]);
+        if !is_ours {
+            command.args(["--engine", self.name()]);
+        }
+        command.args(launch.quick.then_some("--quick")).args(job.held.then_some("--held"));
+        let child = command.stdout(Stdio::piped()).spawn();
+        let mut child = child
+            .with_context(|| format!("cannot start {}; README.md says how to build it", program.display()))?;
         let begun = Instant::now();
         while child.try_wait()?.is_none() {
             if begun.elapsed() > PATIENCE {

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Result;
+use crdt_engines_scenes::engine::Engine;
+use crdt_engines_scenes::workload::{Content, Pair};
 use iroh::endpoint::{PortmapperConfig, presets};
 use iroh::protocol::Router;
 use iroh::{Endpoint, EndpointAddr, NetReportConfig, RelayMode, SecretKey};
@@ -27,9 +29,6 @@ use iroh_gossip::net::Gossip;
 use n0_future::{Stream, StreamExt};
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::engine::Engine;
-use crate::workload::{Content, Pair};
 
 /// After this time without events, the node requests the values that it still lacks.
 const SILENCE: Duration = Duration::from_secs(1);

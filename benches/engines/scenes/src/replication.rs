@@ -1,12 +1,13 @@
-//! The measured work. Each scene ends with a comparison of all nodes with a plain map.
+//! The scenes in memory. Each scene ends with a comparison of all nodes with a plain map.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tokio::time::{sleep, timeout};
 
 use crate::engine::Engine;
+use crate::job::Measured;
+use crate::usage::{cpu_time, memory};
 use crate::workload::{self, Content, Pair};
 
 /// The most pairs in one transaction while a node gets its initial content.
@@ -16,54 +17,18 @@ const SETTLE: Duration = Duration::from_millis(300);
 /// The pause between two writes whose latency is measured.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Figures by name. `keys` is the size of the work, and `unfinished` marks the figures as lower bounds.
-pub(crate) type Figures = BTreeMap<String, f64>;
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Scene {
-    /// One node writes as fast as it can, with this many pairs in a transaction.
-    Writes { together: usize },
-    /// One node writes a pair, and waits until both peers have it.
-    Latency,
-    /// Two nodes change different keys while they have no link.
-    Difference { together: usize, short_log: bool },
-    /// An empty node links to a full one.
-    Join,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Job {
-    pub(crate) scene: Scene,
-    pub(crate) keys: usize,
-    /// A writer stops after this time. A difference or a join ends unfinished.
-    pub(crate) limit: Duration,
-    /// Whether a fast writer sends nothing before its last write. See [`Engine::hold`].
-    pub(crate) held: bool,
-}
-
-impl Job {
-    pub(crate) async fn run<E: Engine>(self) -> Result<Figures> {
-        let pairs = workload::pairs(self.keys);
-        let figures = match self.scene {
-            Scene::Writes { together } => writes::<E>(&pairs, together, self.held, self.limit).await?,
-            Scene::Latency => latency::<E>(&pairs, self.limit).await?,
-            Scene::Difference { together, short_log } => {
-                difference::<E>(&pairs, together, short_log, self.limit).await?
-            }
-            Scene::Join => join::<E>(&pairs, self.limit).await?,
-        };
-        Ok(figures.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
-    }
-}
-
-type Measured = Result<Vec<(&'static str, f64)>>;
-
-async fn writes<E: Engine>(pairs: &[Pair], together: usize, held: bool, limit: Duration) -> Measured {
+pub(crate) async fn writes<E: Engine>(
+    pairs: &[Pair],
+    together: usize,
+    held: bool,
+    limit: Duration,
+) -> Measured {
     let nodes = trio::<E>().await?;
     let writer = &nodes[0];
     let bytes = bytes_sent(&nodes)?;
     let resident = memory("VmRSS:")?;
     writer.hold(held);
+    let cpu = cpu_time()?;
     let begun = Instant::now();
     let mut count = 0;
     let mut earlier = (count, writer.mark()?);
@@ -81,6 +46,7 @@ async fn writes<E: Engine>(pairs: &[Pair], together: usize, held: bool, limit: D
     writer.hold(false);
     reach(&nodes[1..], &writer.mark()?).await?;
     let seconds = begun.elapsed().as_secs_f64();
+    let cpu = cpu_time()? - cpu;
     sleep(SETTLE).await;
     let bytes = bytes_sent(&nodes)? - bytes;
     let growth = memory("VmHWM:")? - resident;
@@ -90,11 +56,12 @@ async fn writes<E: Engine>(pairs: &[Pair], together: usize, held: bool, limit: D
         ("keys", keys),
         ("rate", keys / seconds),
         ("bytes", bytes / keys),
+        ("cpu", cpu.as_secs_f64() * 1e6 / keys),
         ("memory", growth / keys / nodes.len() as f64),
     ])
 }
 
-async fn latency<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
+pub(crate) async fn latency<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
     let nodes = trio::<E>().await?;
     let end = Instant::now() + limit;
     let mut times = Vec::new();
@@ -114,7 +81,7 @@ async fn latency<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
     Ok(vec![("keys", times.len() as f64), ("median", percentile(50)), ("p99", percentile(99))])
 }
 
-async fn difference<E: Engine>(
+pub(crate) async fn difference<E: Engine>(
     pairs: &[Pair],
     together: usize,
     short_log: bool,
@@ -143,7 +110,7 @@ async fn difference<E: Engine>(
     Ok(figures)
 }
 
-async fn join<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
+pub(crate) async fn join<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
     meet(&duo::<E>(pairs, FILL, false).await?, [pairs, &[]], limit).await
 }
 
@@ -151,6 +118,7 @@ async fn join<E: Engine>(pairs: &[Pair], limit: Duration) -> Measured {
 async fn meet<E: Engine>(nodes: &[E; 2], written: [&[Pair]; 2], limit: Duration) -> Measured {
     let marks = [nodes[0].mark()?, nodes[1].mark()?];
     let bytes = bytes_sent(nodes)?;
+    let cpu = cpu_time()?;
     let begun = Instant::now();
     let exchange = async {
         nodes[1].link(&nodes[0]).await?;
@@ -159,6 +127,7 @@ async fn meet<E: Engine>(nodes: &[E; 2], written: [&[Pair]; 2], limit: Duration)
     };
     let finished = timeout(limit, exchange).await.ok().transpose()?.is_some();
     let mut figures = vec![("keys", written[0].len() as f64), ("ms", begun.elapsed().as_secs_f64() * 1e3)];
+    figures.push(("cpu", (cpu_time()? - cpu).as_secs_f64() * 1e6 / written[0].len() as f64));
     sleep(SETTLE).await;
     figures.push(("kB", (bytes_sent(nodes)? - bytes) / 1e3));
     if finished {
@@ -215,11 +184,4 @@ async fn check<E: Engine>(nodes: &[E], written: [&[Pair]; 2]) -> Result<()> {
 
 fn bytes_sent<E: Engine>(nodes: &[E]) -> Result<f64> {
     nodes.iter().map(|node| Ok(node.bytes_sent()? as f64)).sum()
-}
-
-/// Returns a field of the memory of this process, in bytes.
-fn memory(field: &str) -> Result<f64> {
-    let status = std::fs::read_to_string("/proc/self/status").context("measuring memory needs Linux")?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).context("no memory in the status")?;
-    Ok(line.trim_end_matches("kB").trim().parse::<f64>()? * 1024.0)
 }

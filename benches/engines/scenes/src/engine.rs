@@ -1,11 +1,14 @@
 //! The operations that the scenes need from a node of any engine.
 
+use std::path::Path;
+
 use anyhow::Result;
 
 use crate::workload::{Content, Pair};
 
 /// One node with one map from strings to strings, in memory and on loopback.
-pub(crate) trait Engine: Sized {
+#[expect(async_fn_in_trait, reason = "the scenes await these calls in one task")]
+pub trait Engine: Sized {
     /// The number of writes after which a fast writer waits for its peers.
     const LEAD: usize = usize::MAX;
 
@@ -51,4 +54,19 @@ pub(crate) trait Engine: Sized {
     }
 
     async fn content(&self) -> Result<Content>;
+}
+
+/// One map from strings to strings in a folder, without peers.
+#[expect(async_fn_in_trait, reason = "only `write` is called from spawned tasks")]
+pub trait Durable: Sized + Send + Sync + 'static {
+    /// Opens or creates the map. `has_journal` turns on a write-ahead log, if the engine has such a setting.
+    async fn open(folder: &Path, has_journal: bool) -> Result<Self>;
+
+    /// Writes a pair, and waits until it would survive a power failure.
+    fn write(&self, pair: Pair) -> impl Future<Output = Result<()>> + Send;
+
+    /// Releases the files, so that the folder can be opened again.
+    async fn close(&self) -> Result<()>;
+
+    fn content(&self) -> Result<Content>;
 }

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-pub(crate) type Pair = (String, String);
-pub(crate) type Content = HashMap<String, String>;
+pub type Pair = (String, String);
+pub type Content = HashMap<String, String>;
 
 /// Returns keys like `user:000123` in a shuffled order, each with a value of its own.
-pub(crate) fn pairs(count: usize) -> Vec<Pair> {
+pub fn pairs(count: usize) -> Vec<Pair> {
     let mut random = Random(1);
     let mut pairs: Vec<Pair> = (0..count).map(|key| (format!("user:{key:06}"), random.value())).collect();
     random.shuffle(&mut pairs);
@@ -14,7 +14,7 @@ pub(crate) fn pairs(count: usize) -> Vec<Pair> {
 }
 
 /// Returns new values for a random hundredth of the keys.
-pub(crate) fn changes(pairs: &[Pair]) -> Vec<Pair> {
+pub fn changes(pairs: &[Pair]) -> Vec<Pair> {
     let mut random = Random(2);
     let mut keys: Vec<&String> = pairs.iter().map(|(key, _)| key).collect();
     random.shuffle(&mut keys);

@@ -2,32 +2,48 @@
 
 use std::time::Duration;
 
-use crate::scenes::{Job, Scene};
+use anyhow::{Context, Result};
+
+use crate::job::{Job, Scene};
 
 /// One job with its rows.
-pub(crate) struct Step {
+pub struct Step {
     /// The name for `--only`.
-    pub(crate) name: &'static str,
-    pub(crate) job: Job,
-    pub(crate) rows: Vec<Row>,
+    pub name: &'static str,
+    pub job: Job,
+    pub rows: Vec<Row>,
 }
 
-pub(crate) struct Row {
-    pub(crate) title: String,
+pub struct Row {
+    pub title: String,
     /// The name of the figure in the result of the job.
-    pub(crate) figure: &'static str,
-    pub(crate) unit: &'static str,
+    pub figure: &'static str,
+    pub unit: &'static str,
     /// The least wanted factor by which ours is better than the best rival.
-    pub(crate) aim: Option<u32>,
+    pub aim: Option<u32>,
 }
 
 impl Row {
-    pub(crate) fn more_is_better(&self) -> bool {
+    pub fn more_is_better(&self) -> bool {
         self.unit == "1/s"
     }
 }
 
-pub(crate) fn steps(quick: bool) -> Vec<Step> {
+/// Parses the value of `--keys`.
+pub fn parse_keys(text: &str) -> Result<usize> {
+    text.parse().ok().filter(|&keys| keys >= 100).context("--keys needs a number of at least 100")
+}
+
+/// Returns the step with this name.
+pub fn step(name: &str, quick: bool) -> Result<Step> {
+    let steps: Vec<Step> = replication(quick).into_iter().chain(durability(quick)).collect();
+    let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
+    let found = steps.into_iter().find(|step| step.name == name);
+    found.with_context(|| format!("unknown job {name}; use one of {}", names.join(", ")))
+}
+
+/// Returns the steps in memory.
+pub fn replication(quick: bool) -> Vec<Step> {
     let (keys, size) = if quick { (5_000, "5,000") } else { (100_000, "100,000") };
     let writing = Duration::from_secs(if quick { 1 } else { 10 });
     let meeting = Duration::from_secs(if quick { 10 } else { 40 });
@@ -67,5 +83,33 @@ pub(crate) fn steps(quick: bool) -> Vec<Step> {
         difference("difference-bulk", "two transactions", usize::MAX, false),
         difference("difference-bulk-no-log", "two transactions, our log has dropped them", usize::MAX, true),
         join("join", keys, size),
+    ]
+}
+
+/// Returns the steps on a disk.
+pub fn durability(quick: bool) -> Vec<Step> {
+    let step = |name, case: &str, writers: usize, has_journal| {
+        let row =
+            |title: &str, figure, unit| Row { title: format!("{case}: {title}"), figure, unit, aim: None };
+        let rows = vec![
+            row("durable writes", "rate", "1/s"),
+            row("CPU time of a write", "cpu", "µs"),
+            row("fsyncs of a write", "fsyncs", "calls"),
+            row("bytes of a write", "bytes", "B"),
+        ];
+        let keys = if writers == 1 { 5_000 } else { 50_000 };
+        let job = Job {
+            scene: Scene::Durable { writers, has_journal },
+            keys: if quick { keys / 20 } else { keys },
+            limit: Duration::from_secs(if quick { 1 } else { 10 }),
+            held: false,
+        };
+        Step { name, job, rows }
+    };
+    vec![
+        step("durable", "one writer", 1, false),
+        step("durable-journal", "one writer, journal", 1, true),
+        step("durable-50", "50 writers", 50, false),
+        step("durable-50-journal", "50 writers, journal", 50, true),
     ]
 }

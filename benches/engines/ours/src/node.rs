@@ -1,23 +1,28 @@
-//! A `crdt-sync` node with an `LwwMap`, over QUIC.
+//! A `crdt-sync` node with an `LwwMap`, over QUIC or with a store.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
 use crdt_core::LwwMap;
+use crdt_engines_scenes::engine::{Durable, Engine};
+use crdt_engines_scenes::workload::{Content, Pair};
 use crdt_sync::certs::Ca;
+use crdt_sync::store::RedbOptions;
 use crdt_sync::{Config, Node, Token};
 
-use crate::engine::Engine;
-use crate::workload::{Content, Pair};
+type MapNode = Node<LwwMap<String, String>>;
 
 const CLUSTER: &str = "engines";
+/// The scenes have their own time limits.
+const NO_LIMIT: Duration = Duration::from_secs(3600);
 /// The smallest log that a node accepts. It also limits the size of an update.
 const SHORT_LOG_BYTES: usize = 1024;
 /// This many pairs fit into an update of a node with a short log.
 const SHORT_LOG_PAIRS: usize = 10;
 
 pub(crate) struct Ours {
-    node: Node<LwwMap<String, String>>,
+    node: MapNode,
     pairs_per_update: usize,
 }
 
@@ -64,7 +69,7 @@ impl Engine for Ours {
     }
 
     async fn reach(&self, mark: &Token) -> Result<()> {
-        Ok(self.node.wait_for(mark, Duration::from_secs(3600)).await?)
+        Ok(self.node.wait_for(mark, NO_LIMIT).await?)
     }
 
     fn bytes_sent(&self) -> Result<u64> {
@@ -76,6 +81,36 @@ impl Engine for Ours {
     }
 
     async fn content(&self) -> Result<Content> {
-        Ok(self.node.read(|map| map.iter().map(|(key, value)| (key.clone(), value.clone())).collect())?)
+        content(&self.node)
     }
+}
+
+pub(crate) struct StoredNode(MapNode);
+
+impl Durable for StoredNode {
+    async fn open(folder: &Path, has_journal: bool) -> Result<Self> {
+        let store = RedbOptions::default().journal(has_journal).open(folder.join("node.redb"))?;
+        let identity = Ca::generate(CLUSTER)?.issue("a")?;
+        Ok(Self(
+            Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).store(store).start().await?,
+        ))
+    }
+
+    async fn write(&self, pair: Pair) -> Result<()> {
+        self.0.update(|map| map.extend([pair]))?;
+        Ok(self.0.durable(&self.0.token()?, NO_LIMIT).await?)
+    }
+
+    async fn close(&self) -> Result<()> {
+        self.0.shutdown().await;
+        Ok(())
+    }
+
+    fn content(&self) -> Result<Content> {
+        content(&self.0)
+    }
+}
+
+fn content(node: &MapNode) -> Result<Content> {
+    Ok(node.read(|map| map.iter().map(|(key, value)| (key.clone(), value.clone())).collect())?)
 }
