@@ -1,10 +1,10 @@
 //! Mutual TLS with the certificates of our nodes, so that the floor has the same handshake.
 
+use std::net::UdpSocket;
 use std::sync::Arc;
 
 use anyhow::Result;
 use crdt_sync::certs::Ca;
-use quinn::Endpoint;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use quinn::rustls::crypto::ring;
@@ -16,6 +16,11 @@ use quinn::rustls::version::TLS13;
 use quinn::rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
 };
+use quinn::udp::UdpSocketState;
+use quinn::{Endpoint, EndpointConfig, TokioRuntime};
+
+/// The socket buffer that our nodes request. With the system's default, a bulk transfer on loopback loses packets.
+const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// Returns an endpoint on loopback with the default settings of quinn.
 pub(super) fn endpoint(ca: &Ca, name: &str) -> Result<Endpoint> {
@@ -38,7 +43,10 @@ pub(super) fn endpoint(ca: &Ca, name: &str) -> Result<Endpoint> {
         .with_custom_certificate_verifier(Arc::new(AnyName(verifier)))
         .with_client_auth_cert(chain, key)?;
     let server = quinn::ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(server)?));
-    let mut endpoint = Endpoint::server(server, "127.0.0.1:0".parse()?)?;
+    let socket = UdpSocket::bind("127.0.0.1:0")?;
+    UdpSocketState::new((&socket).into())?.set_recv_buffer_size((&socket).into(), RECEIVE_BUFFER)?;
+    let mut endpoint =
+        Endpoint::new(EndpointConfig::default(), Some(server), socket, Arc::new(TokioRuntime))?;
     endpoint
         .set_default_client_config(quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(client)?)));
     Ok(endpoint)
