@@ -264,10 +264,10 @@ step_peers() {
 step_engines() {
     rust_component clippy clippy
     export CARGO_PROFILE_RELEASE_OPT_LEVEL=0
-    local package manifest=benches/engines/Cargo.toml
+    local package crates manifest=benches/engines/Cargo.toml
     # Our side must have the default backend of flate2, as a user's program has.
-    cargo tree --locked --manifest-path $manifest -p crdt-engines-ours --prefix none >"$scratch/engines-ours"
-    if grep -E '^(zlib-rs|libz-)' "$scratch/engines-ours"; then
+    crates="$(cargo tree --locked --manifest-path $manifest -p crdt-engines-ours --prefix none)"
+    if grep -E '^(zlib-rs|libz-)' <<<"$crates"; then
         return 1
     fi
     for package in crdt-engines-scenes crdt-engines-ours crdt-engines; do
