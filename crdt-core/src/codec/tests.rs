@@ -327,6 +327,28 @@ proptest! {
         }
     }
 
+    /// A `str 8` may be shorter than 32 bytes, truncated, or invalid at any position.
+    #[test]
+    fn a_str_8_reads_as_any_value_does(
+        len in prop_oneof![0u8..2, 31u8..34, 254u8.., any::<u8>()],
+        present in prop_oneof![Just(260usize), 0usize..260],
+        damage in prop::option::of((0usize..260, any::<u8>())),
+        letter in prop_oneof![Just("a"), Just("é")],
+    ) {
+        let mut bytes = [&[0xd9, len], letter.repeat(260).as_bytes()].concat();
+        if let Some((index, byte)) = damage {
+            bytes[2 + index] = byte;
+        }
+        bytes.truncate(1 + present);
+        let mut input = Reader::new(&bytes, &Limits::TRUSTED);
+        let read = input.checked_value::<String>();
+        let mut rest = &bytes[..];
+        prop_assert_eq!(read.clone().ok(), rmp_serde::from_read::<_, String>(&mut rest).ok());
+        if read.is_ok() {
+            prop_assert_eq!(input.rest(), rest);
+        }
+    }
+
     #[test]
     fn any_bytes_decode_to_their_only_form_or_not_at_all(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         if let Ok(delta) = Delta::<OrSet<bool>>::decode(&bytes, &Limits::default()) {
@@ -385,4 +407,21 @@ fn shared_bytes_count_for_each_entry_against_the_limit() {
     assert_eq!(decode(expanded_len), Ok(delta));
     let too_large = DecodeError::TooLarge { limit: "max_bytes" };
     assert_eq!(decode(expanded_len - 1), Err(too_large));
+}
+
+#[test]
+fn strings_of_each_length_have_the_bytes_of_rmp_serde_and_no_readable_prefix() {
+    for len in 0..=257 {
+        for text in ["a".repeat(len), "é".repeat(len / 2) + &"a".repeat(len % 2)] {
+            let mut out = Writer::default();
+            out.checked_value(&text).unwrap();
+            let bytes = out.into_bytes();
+            assert_eq!(bytes, rmp_serde::to_vec(&text).unwrap(), "{len} bytes");
+            let read = |bytes| Reader::new(bytes, &Limits::TRUSTED).checked_value::<String>();
+            assert_eq!(read(&bytes), Ok(text));
+            for end in 0..bytes.len() {
+                assert_eq!(read(&bytes[..end]), Err(DecodeError::Truncated), "{end} of {len} bytes");
+            }
+        }
+    }
 }
