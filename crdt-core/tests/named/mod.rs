@@ -18,4 +18,5 @@ mod registers;
 mod screens;
 mod sets;
 mod sites;
+mod transfer_blocks;
 mod transfers;
