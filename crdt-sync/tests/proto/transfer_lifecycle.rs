@@ -127,6 +127,28 @@ fn a_chunk_may_be_larger_than_a_frame_budget() {
     assert!(lab.engine("new").status().counters.frames_in > 20);
 }
 
+/// Lets an empty node join a donor with 9,192 elements and one entry per chunk. Returns the frames that it has received.
+fn frames_of_a_join(receiver: &Config) -> u64 {
+    let mut lab = SetLab::new(&["donor"], &short_log());
+    lab.start("new", receiver);
+    lab.insert_all("donor", 0..9_192);
+    lab.link("donor", "new");
+    lab.settle();
+    assert_eq!(lab.elements("new"), Vec::from_iter(0..9_192));
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete]);
+    lab.engine("new").status().counters.frames_in
+}
+
+#[test]
+fn a_long_transfer_has_longer_chunks_unless_the_receiver_could_reject_them() {
+    let mut low_limit = short_log();
+    low_limit.max_chunk_bytes = 4 * low_limit.batch_bytes - 1;
+    for (receiver, chunks) in [(short_log(), 8_192 + 1_000 / 4), (low_limit, 9_192)] {
+        let frames = frames_of_a_join(&receiver);
+        assert!((chunks..chunks + 16).contains(&frames), "{frames} frames for {chunks} chunks");
+    }
+}
+
 #[test]
 fn a_node_with_two_donors_receives_only_one_transfer() {
     let mut lab = SetLab::new(&["a", "b", "new"], &short_log());

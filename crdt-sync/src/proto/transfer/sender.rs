@@ -22,7 +22,7 @@ use crdt_core::Span;
 use crdt_core::clock::CausalContext;
 
 use super::receiver::MIN_PROGRESS_FRAMES;
-use crate::proto::config::Config;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, MaxChunk, TransferId};
 use crate::proto::frame::{Frame, max_spans};
 use crate::proto::log::Position;
@@ -32,6 +32,11 @@ const MAX_CHUNK_HEADER: usize = 2 + 10 + 10 + 1;
 
 /// A chunk with only removed dots may have this many times `walk_entries` items.
 const DOTS_PER_ENTRY: usize = 64;
+
+/// After this many entries, a transfer to a member is *long*, and its chunks may have [`LONG_FACTOR`] times
+/// `walk_entries` entries. Each frame is compressed on its own, at a fixed cost that larger chunks share.
+const LONG_TRANSFER_ENTRIES: usize = 8_192;
+const LONG_FACTOR: usize = 4;
 
 /// One state transfer to one peer.
 ///
@@ -62,6 +67,8 @@ pub(in crate::proto) struct OutgoingTransfer {
     too_large: Option<usize>,
     /// Whether the last chunk had no entries. The rest is then mostly dots of removed entries.
     had_no_entries: bool,
+    /// The number of entries in all chunks so far.
+    entries_read: usize,
     /// The size in bytes of the largest chunk so far.
     pub(in crate::proto) largest_chunk: usize,
     stage: Stage,
@@ -123,6 +130,7 @@ impl OutgoingTransfer {
             limits: start.limits,
             too_large: None,
             had_no_entries: false,
+            entries_read: 0,
             largest_chunk: 0,
             stage: Stage::Begin,
             chunk: Vec::new(),
@@ -277,6 +285,18 @@ impl OutgoingTransfer {
         index
     }
 
+    /// Returns whether the next chunk may have [`LONG_FACTOR`] times as many entries.
+    fn allows_long_chunks(&self, doc: &dyn Document, config: &Config) -> bool {
+        // A receiver with low limits could reject a longer chunk. The factor on bytes leaves room for the dots.
+        let is_accepted = self.limits.bytes / LONG_FACTOR >= config.batch_bytes
+            && self.limits.entries / LONG_FACTOR >= config.walk_entries;
+        // A client's link can end after a few kilobytes, and chunks in the compact format are long already.
+        self.entries_read >= LONG_TRANSFER_ENTRIES
+            && is_accepted
+            && !self.limits.is_for_client
+            && !doc.uses_v6()
+    }
+
     /// Reads the next chunk from the document. Returns false if the document has none at present.
     fn load_chunk(&mut self, doc: &mut dyn Document, first_chunk_bytes: usize, config: &Config) -> bool {
         debug_assert_eq!(self.sent_bytes, self.chunk.len(), "the previous chunk was sent completely");
@@ -285,6 +305,8 @@ impl OutgoingTransfer {
         // the compact format, the document raises the number itself.
         let max_entries = if self.had_no_entries && !self.limits.uses_v6 {
             config.walk_entries.saturating_mul(DOTS_PER_ENTRY)
+        } else if CAN_BE_MEMBER && self.allows_long_chunks(doc, config) {
+            config.walk_entries.saturating_mul(LONG_FACTOR)
         } else {
             config.walk_entries
         };
@@ -296,6 +318,7 @@ impl OutgoingTransfer {
         match encoded {
             Ok(chunk) => {
                 self.had_no_entries = chunk.entries == 0;
+                self.entries_read = self.entries_read.saturating_add(chunk.entries);
                 // `max_bytes` is only a target, because the document cannot divide an entry.
                 if !self.limits.fits(&chunk) {
                     self.too_large = Some(chunk.bytes.len());
