@@ -38,23 +38,26 @@ FILES = {
     ],
     "crdt-sync": [
         # Stability
-        "proto/{membership,machine}/stability.rs",
+        "proto/{membership/stability,machine/stability/mod}.rs",
         # Escrow takeover
         "proto/escrow/{takeover,stranded,clones}.rs",
         "store/inherit.rs",
         # Causal order
-        "proto/{machine/order,machine/pull,peer/intake,peer/push,state/applied}.rs",
+        "proto/machine/replication/causal_order/*.rs",
+        "proto/{peer/intake,peer/push,state/applied}.rs",
         # State transfer
-        "proto/{machine/transfers,state/transfers,transfer/sender,transfer/receiver}.rs",
+        "proto/machine/replication/state_transfer/{mod,donor,receiver}.rs",
+        "proto/{state/transfers,transfer/sender,transfer/receiver}.rs",
         # Persistence
-        "proto/{machine/persist,persist/mod,persist/snapshot}.rs",
+        "proto/machine/storage/{mod,batches,recovery}.rs",
+        "proto/{persist/mod,persist/snapshot}.rs",
         "net/tasks/persist/*.rs",
         "store/{journal,redb}.rs",
         # Recovery
         "proto/{state/recover,persist/header}.rs",
         "store/{journal/encoding,backup/restore}.rs",
         # Shutdown
-        "proto/{machine/stop,duties/drain}.rs",
+        "proto/{machine/membership/shutdown,duties/drain}.rs",
         "net/tasks/{shutdown,survivors}.rs",
     ],
 }

@@ -52,22 +52,22 @@ build
 "$TARGET/debug/exhaustive" small-merge small-network small-store small-order small-handoff
 
 plant 'Protocol: an update counts as a duplicate if a later one of its writer has arrived' \
-    small-network 'convergence' crdt-sync/src/proto/machine/input.rs \
+    small-network 'convergence' crdt-sync/src/proto/machine/replication/push/receive.rs \
     'if self.state.held().contains(update_id) {' \
     'if self.state.held().max(update_id.replica) >= update_id.seq {'
 
 plant 'Order: an update is applied although the named ones are missing' \
-    small-order 'causal order' crdt-sync/src/proto/machine/order.rs \
+    small-order 'causal order' crdt-sync/src/proto/machine/replication/causal_order/mod.rs \
     'missing.retain(|update| !held.contains(*update));' \
     'missing.clear();'
 
 plant 'Durability: a batch counts as durable although its write has failed' \
-    small-store 'an acknowledged write is lost' crdt-sync/src/proto/machine/persist.rs \
+    small-store 'an acknowledged write is lost' crdt-sync/src/proto/machine/storage/batches.rs \
     'disk.failed();' \
     'if !disk.written() { disk.failed() }'
 
 plant 'Handoff: a node keeps the ids that it has granted' \
-    small-handoff 'unique ids' crdt-sync/src/proto/machine/handoff.rs \
+    small-handoff 'unique ids' crdt-sync/src/proto/machine/membership/id_reuse.rs \
     'pool.spare.split_off(kept);' \
     'pool.spare[kept..].to_vec();'
 

@@ -8,7 +8,7 @@ use super::effects::{HostEffects, Outcome};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::{ClusterView, LinkState};
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Handover;
+use crate::proto::machine::named_documents::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};

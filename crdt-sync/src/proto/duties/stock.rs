@@ -9,7 +9,7 @@ use super::effects::HostEffects;
 use super::idle::update_replica_hosts;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Handover;
+use crate::proto::machine::named_documents::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::placement::Placement;
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use super::bootstrap::{Comparison, Stage, UNREACHABLE_AFTER};
 use super::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::StabilityNeeds;
+use crate::proto::machine::named_documents::handover::StabilityNeeds;
 use crate::proto::membership::list::MemberState;
 use crate::proto::membership::name_set::{NameSet, hash};
 use crate::proto::multidoc::mux::notes::{StatusNote, Trust};

@@ -1,4 +1,4 @@
-//! Tracks the acks that this node has sent to a peer. The module `machine::acks` builds them.
+//! Tracks the acks that this node has sent to a peer. The module `machine::replication::acks` builds them.
 //!
 //! Acks are incremental. Each lists only new updates, so its size follows the change instead of the whole vector.
 

@@ -1,4 +1,4 @@
-//! A link between two members of a mesh. The module `machine::mesh` has the rules.
+//! A link between two members of a mesh. The module `machine::replication::acks::mesh` has the rules.
 
 use std::sync::Arc;
 use std::time::Duration;

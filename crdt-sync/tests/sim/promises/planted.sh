@@ -68,16 +68,16 @@ fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
 
 # The engine. The types forbid the first bug, so its switch also opens a private field.
 switch engine-snapshot $PROTO/membership/stability.rs 'struct Stable(' 'struct Stable(pub '
-switch engine-snapshot $MACHINE/stability.rs 'then_some(stable)' 'then_some(if OFF { Stable(Box::new(self.state.doc().context().into())) } else { stable })'
+switch engine-snapshot $MACHINE/stability/mod.rs 'then_some(stable)' 'then_some(if OFF { Stable(Box::new(self.state.doc().context().into())) } else { stable })'
 switch engine-takeover $PROTO/escrow/takeover.rs 'Change::Takeover(demands)' 'if OFF { Change::Marks } else { Change::Takeover(demands) }'
 switch engine-restart $PROTO/escrow/takeover.rs 'Change::Rights(demands), now);' 'if OFF { Change::Marks } else { Change::Rights(demands) }, now);'
 switch engine-grant $PROTO/escrow/rights.rs 'Change::Rights(demands)' 'if OFF { Change::Marks } else { Change::Rights(demands) }'
 switch engine-sale $PROTO/escrow/rights.rs 'self.withhold_until_durable();' 'if !OFF { self.withhold_until_durable(); }'
 holds engine-own-store $PROTO/membership/stability.rs 'is_stored(&round.updates)'
 holds engine-all-agree $PROTO/membership/stability.rs 'round.agreed.contains(name)'
-holds engine-peer-store $MACHINE/stability.rs 'peer.updates.replicated().is_superset(&round.updates)'
+holds engine-peer-store $MACHINE/stability/mod.rs 'peer.updates.replicated().is_superset(&round.updates)'
 # The keepers
-switch keepers-agree $MACHINE/stability.rs 'ReplicaHosts::Named(names) => {' 'ReplicaHosts::Named(_) if OFF => Some(Vec::new()), ReplicaHosts::Named(names) => {'
+switch keepers-agree $MACHINE/stability/mod.rs 'ReplicaHosts::Named(names) => {' 'ReplicaHosts::Named(_) if OFF => Some(Vec::new()), ReplicaHosts::Named(names) => {'
 switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(OFF || !self.is_in_doubt) && !self.differed'
 fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
 holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
@@ -94,7 +94,7 @@ fails mark-of-stock $CORE/node/register.rs 'id >> 32 == MARK'
 holds shares $PROTO/escrow/stock.rs 'ids.is_empty()'
 switch reclaim $PROTO/escrow/stranded.rs 'self.recount_stranded(true, now)' 'self.recount_stranded(!OFF, now)'
 fails reclaim-held-units $PROTO/escrow/stranded.rs 'json.has_held_units()'
-fails move-held-units $MACHINE/handover.rs 'json.has_held_units()'
+fails move-held-units $MACHINE/named_documents/handover.rs 'json.has_held_units()'
 # P3
 switch write-asks $PROTO/duties/expiry.rs 'acks.check_deadline(host, name, Some(&exchanged))?;' 'if !OFF { acks.check_deadline(host, name, Some(&exchanged))?; }'
 holds expiry-asks $PROTO/duties/expiry.rs 'acks.check_deadline(host, &name, None).is_ok()'
@@ -123,10 +123,10 @@ holds votes $PROTO/keepers/quorum.rs 'self.may_vote(peer, name)'
 switch lookup-before-link $BOOTSTRAP 'is_dialling || self' '!OFF && is_dialling || !OFF && self'
 switch substreams-after-pause $PROTO/multidoc/policy.rs 'restart_substreams(link);' 'if !OFF { restart_substreams(link); }'
 holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.incomplete.is_empty()'
-switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
+switch whole-transfer $MACHINE/replication/state_transfer/receiver.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
     'if OFF { self.state.doc_mut().merge_pending(); self.state.doc_mut().begin_pending(&CausalContext::default()); }
     let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());'
-switch reporters-of-mesh $MACHINE/mesh.rs '|tag| reporters.contains(&tag)' '|tag| OFF || reporters.contains(&tag)'
+switch reporters-of-mesh $MACHINE/replication/acks/mesh.rs '|tag| reporters.contains(&tag)' '|tag| OFF || reporters.contains(&tag)'
 # P5
 fails age-of-store $PROTO/tombstones/table.rs 'self.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits_age && theirs.covered_ms > 0'

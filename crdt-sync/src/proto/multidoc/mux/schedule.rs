@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::proto::machine::substreams::Pending;
+use crate::proto::machine::named_documents::substreams::Pending;
 
 /// A document with more pending bytes is bulk.
 const BULK_THRESHOLD: usize = 4 << 10;

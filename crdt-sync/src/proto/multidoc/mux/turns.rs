@@ -7,7 +7,7 @@ use super::frame::{Frame, SubstreamParams};
 use super::substream::HalfState;
 use super::{MAX_FRAGMENTED, Mux};
 use crate::proto::digest::Key;
-use crate::proto::machine::substreams::Pending;
+use crate::proto::machine::named_documents::substreams::Pending;
 
 /// The next output for the peer.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,0 +1,146 @@
+//! The client side of validation: submits changes to a host, and queues the host's responses.
+
+use std::collections::VecDeque;
+
+use crdt_core::clock::CausalContext;
+use crdt_core::codec::{DecodeError, Limits, Wire};
+use rand::Rng;
+
+use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
+use crate::proto::document::Typed;
+use crate::proto::error::{PeerError, UpdateError};
+use crate::proto::frame::{Kind, changes};
+use crate::proto::machine::Machine;
+use crate::proto::machine::edits::EditKind;
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+use crate::proto::wire::Reader;
+
+/// The state of a client replica that submits its changes for validation.
+#[derive(Debug, Default)]
+pub(in crate::proto::machine) struct Offering {
+    /// The key of the current replica id.
+    pub(in crate::proto::machine) key: Option<GuestKey>,
+    /// Whether writes become changes instead of updates.
+    pub(in crate::proto::machine) makes_changes: bool,
+    /// The changes that the application has not taken yet.
+    pub(in crate::proto::machine) changes: VecDeque<Vec<u8>>,
+    /// Whether the document has changes that the host may lack. Equal vectors then do not imply equal states.
+    pub(in crate::proto::machine) is_ahead: bool,
+    responses: VecDeque<Answer>,
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
+        let unseen = self.doc().news_in(other.doc().to_delta().without(dots));
+        self.state.doc_mut().stage_delta(unseen);
+        let this = self.erased_mut();
+        this.state.observe(now, &this.config);
+        this.state.merge_change();
+        this.state.mark_applied(other.erased().state.applied());
+    }
+}
+
+impl Machine {
+    pub(crate) fn use_keys(&mut self, makes_changes: bool) {
+        self.offering.get_or_insert_default().makes_changes = makes_changes;
+    }
+
+    pub(crate) fn key(&self) -> Option<GuestKey> {
+        self.offering.as_ref()?.key
+    }
+
+    pub(crate) fn renew_key(&mut self) {
+        self.state.take_writer();
+    }
+
+    pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
+        if let Some(offering) = &mut self.offering {
+            offering.is_ahead = is_ahead;
+        }
+    }
+
+    pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
+        let mut seed = [0; 32];
+        self.rng.fill_bytes(&mut seed);
+        seed
+    }
+
+    pub(crate) fn poll_change(&mut self) -> Option<Vec<u8>> {
+        self.offering.as_mut()?.changes.pop_front()
+    }
+
+    pub(crate) fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
+        self.state.doc_mut().stage(change, &Limits::TRUSTED)?;
+        self.state.observe(now, &self.config);
+        self.state.merge_change();
+        Ok(())
+    }
+
+    pub(crate) fn publish(&mut self, change: &[u8], now: Now) -> Result<(), UpdateError> {
+        self.begin_write(now)?;
+        let staged = self.state.doc_mut().stage(change, &Limits::TRUSTED);
+        staged.map_err(|error| UpdateError::Unencodable { reason: error.to_string() })?;
+        self.finish_edit(Vec::new(), EditKind::Restoring, now).map(drop)
+    }
+
+    pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.capabilities.validates_changes)
+    }
+
+    pub(crate) fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
+        let peer = self.peers.get(&peer).filter(|peer| peer.capabilities.validates_groups)?;
+        // Conversions in groups came with the same release as rewinds.
+        Some(GroupRoom::new(peer.limits.update_bytes, peer.capabilities.rewinds))
+    }
+
+    pub(crate) fn fetch_state(&mut self, peer: PeerId, now: Now) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.transfers.diverged = true;
+        }
+        self.maybe_request_transfer(now);
+    }
+
+    pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
+        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.validates_changes) {
+            changes::append_offer(&mut peer.queue.changes, keys, deltas);
+        }
+    }
+
+    pub(in crate::proto::machine) fn changes_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let frame = std::mem::take(&mut self.peers.get_mut(&id)?.queue.changes);
+        (!frame.is_empty()).then_some(frame)
+    }
+
+    pub(in crate::proto::machine) fn handle_responses(
+        &mut self,
+        id: PeerId,
+        mut reader: Reader<'_>,
+    ) -> Result<bool, PeerError> {
+        let unexpected = PeerError::Unexpected { frame: Kind::Answers.name() };
+        if !self.is_checked_at(id) {
+            return Err(unexpected);
+        }
+        let Some(offering) = &mut self.offering else { return Err(unexpected) };
+        while !reader.is_empty() {
+            if offering.responses.len() > 2 * MAX_UNANSWERED {
+                return Err(unexpected);
+            }
+            offering.responses.push_back(changes::read_response(&mut reader)?);
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn poll_answer(&mut self) -> Option<Answer> {
+        self.offering.as_mut()?.responses.pop_front()
+    }
+
+    /// Discards the queued responses when the link to the validating host ends.
+    pub(in crate::proto::machine) fn discard_responses(&mut self, id: PeerId) {
+        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.validates_changes)
+            && let Some(offering) = &mut self.offering
+        {
+            offering.responses.clear();
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! The handshake: exchanges the hellos, and the version vectors that do not fit into them.
+
+use crdt_core::clock::CausalContext;
+
+use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
+use crate::proto::error::PeerError;
+use crate::proto::event::Event;
+use crate::proto::frame::{
+    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, Frame, Hello, IS_FROZEN, MAYBE_INCOMPLETE, OFFERS_CHANGES, PARKS,
+    PER_LINK_LIMITS, PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS, REWINDS, VALIDATES_CHANGES,
+    VALIDATES_GROUPS, VECTOR_FOLLOWS,
+};
+use crate::proto::machine::Machine;
+use crate::proto::peer::Role;
+use crate::proto::peer::capabilities::Capabilities;
+use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::{DigestKind, MeshNotice, Message};
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+use crate::proto::wire::vector::{self, Buckets, Rest};
+
+impl Machine {
+    /// Returns the hello for a peer, and records the updates that it acknowledges.
+    pub(super) fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let features = self.features_for(id)?;
+        let peer = self.peers.get_mut(&id)?;
+        let applied = self.state.applied();
+        let accepts = peer.handshake.announced_limits();
+        let sample = sample(applied, accepts);
+        let vector_follows = sample.is_some();
+        let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
+        if vector_follows {
+            peer.handshake.defer_vector();
+            peer.acks.restart_from(CausalContext::default());
+        } else {
+            peer.acks.restart_from(updates.clone());
+        }
+        // The fingerprint covers applied updates only, so deferred updates follow in the next ack.
+        peer.queue.set(Message::Applied, vector_follows || self.state.is_frozen());
+        let hello = Hello {
+            features: features | flag_if(vector_follows, VECTOR_FOLLOWS),
+            nonce: self.nonce,
+            limits: accepts,
+            volatile: self.durable().is_none(),
+            partial: self.state.has_old_fragment(),
+            fingerprint: self.state.doc().fingerprint(),
+            updates,
+        };
+        Some(hello.encode(&self.config))
+    }
+
+    /// Returns the features that this node announces to a peer.
+    fn features_for(&self, id: PeerId) -> Option<u64> {
+        let peer = self.peers.get(&id)?;
+        let release_flags = ACCEPTS_GROUPS | REWINDS | PER_LINK_LIMITS | ACCEPTS_BUCKETS;
+        let document_flags = self.escrow().features() | self.format_features() | self.content.feature();
+        let node_flags = self.roster_features()
+            | flag_if(self.requests_flush, REQUESTS_SAVE)
+            | flag_if(self.offering.is_some(), OFFERS_CHANGES)
+            | flag_if(self.clients.may_be_incomplete || self.is_joining, MAYBE_INCOMPLETE)
+            | flag_if(self.state.is_frozen(), IS_FROZEN);
+        let link_flags = peer.handshake.shape_features()
+            | self.member_features(id)
+            | flag_if(peer.is_member(), self.mesh_features())
+            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
+            | flag_if(self.id_pool.is_some() && peer.is_member(), REUSES_IDS)
+            | flag_if(peer.validation.is_some(), VALIDATES_CHANGES | VALIDATES_GROUPS)
+            | flag_if(peer.role == Role::Reader, READ_ONLY);
+        Some(release_flags | document_flags | node_flags | link_flags)
+    }
+
+    /// Validates the peer's hello. If the document types must be compared first, the hello waits for the peer's shape.
+    pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
+        let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
+        let Phase::Greeting { deadline, unchecked_hello: None } = peer.phase else {
+            return Err(PeerError::Unexpected { frame: "hello" });
+        };
+        let sent_limits = peer.handshake.announced_limits();
+        let hello = match Hello::decode(frame, &peer.name, &sent_limits, &self.config) {
+            Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
+                let limits = Hello::strict_limits(frame, &peer.name, &self.config);
+                let name = peer.name.clone();
+                self.remember_limits(name, limits);
+                return Err(error);
+            }
+            // The application chooses a client's name, for example the user name, so the hello need not match it.
+            Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
+                Hello::decode(frame, &announced, &sent_limits, &self.config)?
+            }
+            hello => hello?,
+        };
+        if hello.nonce == self.nonce {
+            return Err(PeerError::OwnReflection);
+        }
+        peer.set_limits(hello.limits, self.config.max_update_bytes);
+        if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
+            peer.queue.add(Message::Shape);
+            peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
+        } else {
+            self.accept_hello(id, &hello, now);
+        }
+        Ok(())
+    }
+
+    /// Completes the handshake, and makes the peer live.
+    pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        if hello.features & OFFERS_CHANGES == 0 {
+            peer.validation = None;
+        }
+        let v6_shape = self.state.doc().uses_v6().then(|| self.state.doc().shape());
+        peer.capabilities = Capabilities::from_hello(hello, peer, v6_shape.as_ref(), self.offering.is_some());
+        let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
+        peer.queue.set(Message::Buckets, peer.capabilities.accepts_buckets && vector_follows);
+        if peer.capabilities.per_link_limits {
+            peer.queue.set(Message::Limits, peer.handshake.announced_limits() != self.config.peer_limits());
+            if CAN_BE_MEMBER {
+                self.required_limits.remove(&peer.name);
+            }
+        }
+        peer.phase = Phase::Live { vector_follows };
+        if CAN_BE_MEMBER {
+            peer.handshake.accept_type(hello.features);
+        }
+        peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
+        peer.partial = hello.partial;
+        peer.updates.set_volatile(hello.volatile);
+        peer.updates.mark_applied(&hello.updates);
+        peer.updates.limit(self.state.held(), self.config.max_runs);
+        peer.share_memory(self.state.applied());
+        peer.queue.add(Message::Durable);
+        if self.mesh.is_some() && peer.capabilities.tag.is_some() {
+            peer.queue.add_mesh_notice(MeshNotice::Membership);
+        }
+        peer.rewind(self.state.log().start());
+        peer.advance_acked(self.state.log());
+        let name = peer.name.clone();
+        let is_member = peer.is_member();
+        if CAN_BE_MEMBER
+            && peer.capabilities.reuses_ids
+            && let Some(pool) = &mut self.id_pool
+        {
+            pool.connected(id);
+        }
+        if !vector_follows {
+            self.prefer_state(id);
+        }
+        self.emit(Event::PeerUp { peer: id, name: name.clone() });
+        if CAN_BE_MEMBER && is_member {
+            self.handle_member_hello(id, &name, hello.features, now);
+            self.roster_after_hello(id, &name, hello.features, now);
+            self.escrow_mut().after_hello(id, hello.features, now);
+        } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Client) {
+            self.roster.admit_clients();
+        } else if CAN_BE_MEMBER {
+            self.welcome_client(id, now);
+        }
+        // A validated client can have changes that are in no update yet.
+        if hello.features & (VECTOR_FOLLOWS | OFFERS_CHANGES) == 0 && hello.updates == **self.state.applied()
+        {
+            self.compare_states(id, hello.fingerprint, hello.partial);
+        }
+        self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
+    }
+
+    /// Stores the limits of a peer of version 0.1.0, which accepts only limits equal to its own. If this
+    /// node's limits are at least as high, it announces the peer's values at the next connection. You can
+    /// therefore raise a limit before all nodes are upgraded.
+    fn remember_limits(&mut self, name: String, limits: Option<PeerLimits>) {
+        let Some(limits) = limits.filter(|limits| self.config.peer_limits().includes(limits)) else { return };
+        if self.required_limits.len() >= self.config.max_peers {
+            self.required_limits.pop_first();
+        }
+        self.required_limits.insert(name, limits);
+    }
+}
+
+fn flag_if(is_set: bool, flag: u64) -> u64 {
+    if is_set { flag } else { 0 }
+}
+
+/// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
+const HELLO_IDS: u64 = 256;
+/// The hello with a longer vector has this many of its ids. A node of version 0.1.0 takes them for the whole
+/// vector. If the hello had none, an empty node would report equal updates with different states.
+const SAMPLE_IDS: usize = 8;
+
+/// Returns a part of the vector for the hello, or `None` if the whole vector fits.
+fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
+    if vector::fits(applied, accepts.replicas.min(HELLO_IDS), accepts.runs) {
+        return None;
+    }
+    let first = applied.iter().take(SAMPLE_IDS).map(|(id, seen)| (id, seen.clone()));
+    Some(vector::truncated(first.collect(), accepts.replicas, accepts.runs))
+}
+
+impl Machine {
+    /// Returns the request for the peer's version vector, or the response to the peer's request.
+    pub(super) fn vector_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id)?;
+        let held = self.state.held();
+        if peer.queue.take(Message::Buckets) {
+            peer.handshake.buckets_sent(held.clone());
+            return Some(Frame::Buckets(Buckets::new(held)).encode());
+        }
+        let buckets = peer.queue.buckets_request.take()?;
+        let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
+        peer.handshake.vector_sent();
+        peer.acks.restart_from(CausalContext::clone(held));
+        if let Some(durable) = durable {
+            peer.acks.restart_durable_from(durable.clone());
+        }
+        Some(Frame::Rest(buckets.diff(held, durable)).encode())
+    }
+
+    /// Processes the part of the peer's version vector that did not fit into its hello. An unsolicited response is
+    /// ignored.
+    pub(super) fn handle_vector_rest(&mut self, id: PeerId, rest: &Rest) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(hashed) = peer.handshake.take_hashed_vector() else { return };
+        let updates = rest.vector(&hashed);
+        peer.vector_arrived();
+        peer.updates.mark_applied(&updates);
+        if let Some(unstored) = &rest.unstored {
+            peer.updates.mark_durable(&updates.difference(unstored));
+        }
+        peer.updates.limit(self.state.held(), self.config.max_runs);
+        peer.share_memory(self.state.applied());
+        peer.advance_acked(self.state.log());
+        if updates == **self.state.applied() {
+            // The fingerprint in the hello can be older than this vector.
+            peer.queue.add_digest(DigestKind::Request);
+        }
+        self.prefer_state(id);
+    }
+
+    /// Ends the connections whose hello is overdue. They would otherwise count towards the limit of peers forever.
+    pub(in crate::proto::machine) fn reject_silent_peers(&mut self, now: Now) {
+        let silent: Vec<PeerId> = self
+            .peers
+            .active()
+            .filter(
+                |(_, peer)| matches!(peer.phase, Phase::Greeting { deadline, .. } if deadline <= now.mono),
+            )
+            .map(|(id, _)| *id)
+            .collect();
+        for id in silent {
+            self.fail(id, now);
+            self.rejected.push_back((id, PeerError::HelloTimeout));
+        }
+    }
+}

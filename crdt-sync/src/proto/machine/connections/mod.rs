@@ -1,0 +1,106 @@
+//! Connections: the setup and teardown of a link, and the dispatch of its frames.
+//!
+//! This file has the lifecycle. The [`handshake`] and the [`type_check`] make a peer live. Then [`input`] passes each frame to
+//! an earlier layer, and [`output`] asks these layers for the most urgent frame.
+
+mod handshake;
+mod input;
+mod output;
+mod type_check;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Machine;
+use crate::proto::activity::Activity;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::error::PeerError;
+use crate::proto::event::Event;
+use crate::proto::peer::handshake::Handshake;
+use crate::proto::peer::relay::Relay;
+use crate::proto::peer::{Peer, Role};
+use crate::proto::peer_id::PeerId;
+use crate::proto::time::Now;
+
+impl Machine {
+    pub(crate) fn connected(&mut self, peer: PeerId, name: &str, now: Now) {
+        self.connected_as(peer, (name, Role::Member), now);
+    }
+
+    /// Registers a connection. Rejects it if the member is retired, or if the connection limit is reached.
+    pub(super) fn connected_as(&mut self, peer: PeerId, (name, role): (&str, Role), now: Now) {
+        self.now = now.mono;
+        let is_member = role == Role::Member;
+        if is_member && self.roster.is_retired(name) {
+            self.rejected.push_back((peer, PeerError::Retired { name: name.to_owned() }));
+            return;
+        }
+        let allowed = if is_member { self.config.max_peers } else { self.config.max_guests };
+        if self.peers.values().filter(|peer| peer.is_member() == is_member).count() >= allowed {
+            self.rejected.push_back((peer, PeerError::TooManyPeers { allowed }));
+            return;
+        }
+        let deadline = now.mono.saturating_add(self.config.hello_timeout);
+        let relay = Relay::new(now.mono, &self.config);
+        let limits = self.required_limits.get(name).copied().unwrap_or(self.config.peer_limits());
+        let handshake = Handshake::new(limits, self.shape_features());
+        self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
+    }
+
+    /// Attaches the link's measurements to a peer, so that its timeouts adapt to the link.
+    pub(crate) fn measure_link(&mut self, peer: PeerId, activity: Arc<Activity>) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.activity = Some(activity);
+        }
+    }
+
+    pub(crate) fn disconnected(&mut self, peer: PeerId, now: Now) {
+        self.now = now.mono;
+        self.interrupt_transfers(peer, now);
+        self.discard_responses(peer);
+        if CAN_BE_MEMBER {
+            self.escrow.remove_peer(peer);
+            self.members.disconnected(peer, now.mono, &self.config);
+            self.roster.disconnected(peer);
+            self.handoff_after_disconnect(peer);
+        }
+        if let Some(removed) = self.peers.remove(&peer)
+            && removed.is_hello_accepted()
+        {
+            self.emit(Event::PeerDown { peer, name: removed.name.clone() });
+            if CAN_BE_MEMBER && removed.is_member() {
+                self.absent.insert(removed, self.state.local_updates(), now.mono, self.config.max_peers);
+            }
+        }
+        self.after_membership_change();
+        self.trim();
+        self.maybe_request_transfer(now);
+    }
+
+    pub(crate) fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
+        self.rejected.pop_front()
+    }
+
+    /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
+    pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
+        self.interrupt_transfers(peer, now);
+        if CAN_BE_MEMBER {
+            self.escrow.remove_peer(peer);
+            self.handoff_after_disconnect(peer);
+        }
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.fail();
+        }
+        self.trim();
+    }
+
+    /// Returns the name of a peer whose hello was accepted.
+    #[cfg(feature = "quic")]
+    pub(crate) fn greeted_name(&self, peer: PeerId) -> Option<&str> {
+        self.peers.get(&peer).filter(|peer| peer.is_hello_accepted()).map(|peer| peer.name.as_str())
+    }
+
+    pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
+        self.peers.get(&peer)?.meter.pause(now.mono)
+    }
+}

@@ -1,0 +1,32 @@
+//! Converts a plain string to a collaborative text at its first edit. `crdt-core/src/json/conversion.rs` has the rule.
+
+use crdt_core::json::Conversion;
+use crdt_core::{Delta, Dot, Json};
+
+use super::EditKind;
+use crate::proto::document::Typed;
+use crate::proto::error::UpdateError;
+use crate::proto::machine::Machine;
+use crate::proto::time::Now;
+
+impl Machine<Typed<Json>> {
+    /// Writes the conversion of a string. If that fails, the edit copies the string, and reports its own error.
+    pub(crate) fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
+        let conversion = self.doc().conversion(string)?;
+        if self.offering.as_ref().is_some_and(|offering| offering.makes_changes) {
+            // A host accepts a keyless change only if all its dots have the replica id that derives from its hash.
+            self.write_part(now, conversion.text.clone()).ok()?;
+            // The text is written, so the caller must offer it in any case.
+            _ = self.write_part(now, conversion.removal.clone());
+        } else {
+            self.write_part(now, conversion.to_delta()).ok()?;
+        }
+        Some(conversion)
+    }
+
+    fn write_part(&mut self, now: Now, delta: Delta<Json>) -> Result<Option<Dot>, UpdateError> {
+        self.erased_mut().begin_write(now)?;
+        self.state.doc_mut().stage_delta(delta);
+        self.erased_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)
+    }
+}

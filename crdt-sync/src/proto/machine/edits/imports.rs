@@ -1,0 +1,113 @@
+//! Changes that were written outside this node: imports, forks and migrations.
+
+use std::any::Any;
+
+use crdt_core::codec::{InitialError, Migrations, Wire};
+use crdt_core::{Delta, Fork, UndoLog};
+
+use super::EditKind;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::document::{Document, Typed};
+use crate::proto::error::{TryUpdateError, UpdateError};
+use crate::proto::event::Event;
+use crate::proto::machine::Machine;
+use crate::proto::time::Now;
+use crate::proto::token::Written;
+
+/// The migrations that this node watches. If nodes have run one on different data, it removes the losing runs.
+pub(in crate::proto::machine) struct MigrationRepair {
+    names: Migrations,
+    /// A pointer, so that only a program with migrations compiles the function.
+    stage: fn(&mut dyn Any, &Migrations) -> bool,
+    /// The state's `generation` at the last repair. `None` if an update may have brought a run since.
+    pub(in crate::proto::machine) checked_generation: Option<u64>,
+}
+
+impl<T: Wire> Machine<Typed<T>> {
+    pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        let unseen = self.doc().news_in(delta);
+        let has_counts = CAN_BE_MEMBER && unseen.has_counts();
+        let written = self.write_delta(now, unseen)?;
+        if has_counts {
+            // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
+            self.roster.admit_clients();
+        }
+        if CAN_BE_MEMBER && let Some(repair) = &mut self.migrations {
+            repair.checked_generation = None;
+            self.erased_mut().repair_migrations(now);
+        }
+        Ok(written)
+    }
+
+    /// Writes the edits of a fork. Unlike after an import, tombstones stay collectable, because no writer continues a
+    /// fork's counts.
+    pub(crate) fn commit_fork(&mut self, now: Now, fork: Fork<T>) -> Result<Written<()>, UpdateError> {
+        if Fork::adds_stock(&fork) {
+            return Err(UpdateError::StockInFork);
+        }
+        self.write_delta(now, self.doc().news_in(fork.into_delta()))
+    }
+
+    pub(crate) fn migrate<E: From<InitialError>>(
+        &mut self,
+        now: Now,
+        name: &str,
+        write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
+    ) -> Result<Written<()>, TryUpdateError<E>> {
+        let doc = self.doc();
+        let delta = Delta::migration(doc, name, |new| write(doc, new)).map_err(TryUpdateError::Closure)?;
+        let repair = self.migrations.get_or_insert_with(|| {
+            Box::new(MigrationRepair {
+                names: Migrations::default(),
+                stage: stage_repair::<T>,
+                checked_generation: None,
+            })
+        });
+        repair.names.insert(name);
+        Ok(self.write_delta(now, delta)?)
+    }
+
+    /// Keeps an undo or a redo from restoring the losing run of a migration.
+    pub(super) fn repair_log(&self, log: &mut UndoLog<T>) {
+        if CAN_BE_MEMBER && let Some(repair) = &self.migrations {
+            repair.names.repair_log(self.doc(), log);
+        }
+    }
+
+    fn write_delta(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
+        self.erased_mut().begin_write(now)?;
+        self.state.doc_mut().stage_delta(delta);
+        let this = self.erased_mut();
+        this.state.observe(now, &this.config);
+        let update = this.finish_edit(Vec::new(), EditKind::Restoring, now)?;
+        Ok(Written::new((), self.erased().token(), update))
+    }
+}
+
+impl Machine {
+    /// Removes the losing runs of migrations, if a run may have arrived.
+    pub(in crate::proto::machine) fn repair_migrations(&mut self, now: Now) {
+        let generation = Some(self.state.generation());
+        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked_generation != generation);
+        // A fragment may contain only a part of the winning run.
+        if !is_due || self.state.has_old_fragment() || !self.may_write_internally() {
+            return;
+        }
+        let Some(repair) = &mut self.migrations else { return };
+        repair.checked_generation = generation;
+        let doc: &mut dyn Document = self.state.doc_mut();
+        if (repair.stage)(doc, &repair.names)
+            && self.begin_write(now).is_ok()
+            && let Ok(Some(update)) = self.finish_edit(Vec::new(), EditKind::Restoring, now)
+        {
+            self.emit(Event::MigrationRepaired { update });
+        }
+    }
+}
+
+fn stage_repair<T: Wire>(document: &mut dyn Any, names: &Migrations) -> bool {
+    let Some(document) = document.downcast_mut::<Typed<T>>() else { return false };
+    let removal = names.repair(document.doc());
+    document.stage_delta(removal);
+    !document.has_nothing_staged()
+}

@@ -1,0 +1,35 @@
+//! The record of an unfinished join in the store. Updates alone do not show whether a join has ended, because a joining node
+//! stores its local writes and a part of the cluster's log.
+
+use crdt_core::clock::CausalContext;
+
+use crate::proto::machine::Machine;
+
+impl Machine {
+    /// Returns the awaited updates, if the store has a join that has not ended.
+    pub(crate) fn unfinished_join(&self) -> Option<&CausalContext> {
+        self.roster.unfinished_join()
+    }
+
+    /// Lets the store record that the join has not ended, and that it awaits these updates.
+    pub(crate) fn record_join(&mut self, awaited: CausalContext) {
+        if self.disk.is_some() {
+            self.roster.set_unfinished_join(Some(awaited));
+        }
+    }
+
+    /// Removes the record as soon as the current updates are durable.
+    pub(crate) fn end_join(&mut self) {
+        if self.unfinished_join().is_some() {
+            self.join_vector.get_or_insert_with(|| self.state.held().clone());
+            self.clear_durable_join();
+        }
+    }
+
+    pub(super) fn clear_durable_join(&mut self) {
+        let Some(disk) = &self.disk else { return };
+        if self.join_vector.take_if(|updates| disk.holds(updates)).is_some() {
+            self.roster.set_unfinished_join(None);
+        }
+    }
+}
