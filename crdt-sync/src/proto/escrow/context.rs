@@ -15,7 +15,6 @@ use crate::proto::membership::list::Members;
 use crate::proto::membership::roster::Roster;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::ByPeer;
-use crate::proto::persist::Disk;
 use crate::proto::state::State;
 use crate::proto::status::Counters;
 use crate::proto::time::Now;
@@ -58,6 +57,8 @@ pub(crate) trait Context {
     fn store_before_sending(&mut self);
     /// Returns the durable updates, if the node has a store.
     fn durable(&self) -> Option<&CausalContext>;
+    /// Returns whether the store, if there is one, has these updates.
+    fn stores(&self, updates: &CausalContext) -> bool;
     /// Returns whether the store, if there is one, has all updates.
     fn is_stored(&self) -> bool;
 
@@ -74,7 +75,7 @@ pub(crate) struct View<'a> {
     pub(in crate::proto) state: &'a State,
     pub(in crate::proto) peers: &'a ByPeer<Peer>,
     pub(in crate::proto) roster: &'a Roster,
-    pub(in crate::proto) disk: Option<&'a Disk>,
+    pub(in crate::proto) has_store: bool,
     /// Whether the node knows the type of its document.
     pub(in crate::proto) is_readable: bool,
 }

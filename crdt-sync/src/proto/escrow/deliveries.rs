@@ -20,7 +20,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     pub(crate) fn take_shares(&mut self, name: &str, hosts: Option<&[String]>, now: Now) {
         self.state_mut().is_device = hosts.is_none();
         // A clone, or the next incarnation without a store, would take the share again.
-        let may_take = self.view().disk.is_some() && !self.is_contested();
+        let may_take = self.view().has_store && !self.is_contested();
         let hosts = if may_take { hosts.unwrap_or_default() } else { &[] };
         let Some(taker) = self.prepare_taker(hosts, now) else { return };
         while self.has_share_for(&taker) {

@@ -106,7 +106,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             return;
         }
         // Otherwise a crash could keep the transfer, but lose the roster entry of its transfer id.
-        if self.view().disk.is_some() && !self.view().roster.is_saved() {
+        if self.view().has_store && !self.view().roster.is_saved() {
             return;
         }
         if std::mem::take(&mut self.state_mut().stranded.ends_clones) {

@@ -207,7 +207,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
     /// sees a transfer of that id counts it for the retired member, and no later successor takes the rights again.
     pub(super) fn take_over_all_retired(&mut self, now: Now) {
         // Otherwise a crash could keep the transfer, but lose the roster entry of its transfer id.
-        if self.view().disk.is_some() && !self.view().roster.is_saved() {
+        if self.view().has_store && !self.view().roster.is_saved() {
             return;
         }
         for (name, ids) in self.view().roster.retirements() {
@@ -287,7 +287,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
 impl<N: Deref<Target: Context>> Escrow<N> {
     /// Returns whether the store has the updates that moved rights. A node without a store has nothing to wait for.
     fn has_stored_takeover(&self, moved: &CausalContext) -> bool {
-        self.view().disk.is_none_or(|disk| disk.holds(moved))
+        self.node.stores(moved)
     }
 }
 

@@ -29,7 +29,7 @@ impl Context for Machine {
             state: &self.state,
             peers: &self.peers,
             roster: &self.roster,
-            disk: self.disk.as_ref(),
+            has_store: self.storage.has_store(),
             is_readable: self.content == Content::Readable,
         }
     }
@@ -74,13 +74,15 @@ impl Context for Machine {
     }
 
     fn store_before_sending(&mut self) {
-        if let Some(disk) = &mut self.disk {
-            disk.hold_back(self.state.log().end());
-        }
+        self.storage.hold_back(self.state.log().end());
     }
 
     fn durable(&self) -> Option<&CausalContext> {
         self.durable()
+    }
+
+    fn stores(&self, updates: &CausalContext) -> bool {
+        self.storage.holds(updates)
     }
 
     fn is_stored(&self) -> bool {

@@ -154,7 +154,7 @@ switch newcomer $PROTO/keepers/view.rs 'member.is_newcomer = ' 'member.is_newcom
 switch weak-creation $CORE/edit/mod.rs 'Some((weak, _)) => weak,' 'Some((weak, _)) => if OFF { self.value.inner.stamp() } else { weak },'
 switch key-alone $CORE/idempotency.rs 'if is_upgraded { 0 }' 'if !OFF && is_upgraded { 0 }'
 switch equal-creations $CORE/stock.rs '.map(|_| CREATION_REQUEST)' '.filter(|_| !OFF).map(|_| CREATION_REQUEST)'
-fails shares-of-deliveries $PROTO/escrow/deliveries.rs 'self.view().disk.is_some()'
+fails shares-of-deliveries $PROTO/escrow/deliveries.rs 'self.view().has_store'
 switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: start' 'is_stored: !OFF && start'
 holds admission $PROTO/keepers/shares.rs 'hosts().all(has_delivered)'
 switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_complete() || ours.admission.epoch == Some(epoch))'

@@ -3,13 +3,28 @@
 //! A client either writes updates like a member, or submits changes that its host validates. [`validation`] is the host's
 //! side of that, and [`submission`] is the client's side. A cluster without clients uses nothing in this folder.
 
-pub(super) mod submission;
-pub(super) mod validation;
+mod submission;
+mod validation;
 
+use std::collections::BTreeMap;
+
+use self::submission::Offering;
 use super::Machine;
 use crate::proto::peer::Role;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::token_bucket::TokenBucket;
+
+/// The state for client replicas, on their host or on the client itself.
+#[derive(Debug, Default)]
+pub(super) struct ClientReplicas {
+    /// Whether a validated client has connected since the document was loaded.
+    had_clients: bool,
+    /// Each user's debt for the validation of rejected changes.
+    debts: BTreeMap<String, TokenBucket>,
+    /// Set for a client replica that can submit changes for validation.
+    offering: Option<Box<Offering>>,
+}
 
 impl Machine {
     pub(crate) fn connected_guest(&mut self, peer: PeerId, name: &str, may_write: bool, now: Now) {

@@ -2,10 +2,13 @@
 
 use std::collections::VecDeque;
 
+use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::{DecodeError, Limits, Wire};
 use rand::Rng;
+use rand::rngs::ChaCha12Rng;
 
+use super::ClientReplicas;
 use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
 use crate::proto::document::Typed;
 use crate::proto::error::{PeerError, UpdateError};
@@ -18,16 +21,41 @@ use crate::proto::wire::Reader;
 
 /// The state of a client replica that submits its changes for validation.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Offering {
+pub(super) struct Offering {
     /// The key of the current replica id.
-    pub(in crate::proto::machine) key: Option<GuestKey>,
+    key: Option<GuestKey>,
     /// Whether writes become changes instead of updates.
-    pub(in crate::proto::machine) makes_changes: bool,
+    makes_changes: bool,
     /// The changes that the application has not taken yet.
-    pub(in crate::proto::machine) changes: VecDeque<Vec<u8>>,
+    changes: VecDeque<Vec<u8>>,
     /// Whether the document has changes that the host may lack. Equal vectors then do not imply equal states.
-    pub(in crate::proto::machine) is_ahead: bool,
+    is_ahead: bool,
     responses: VecDeque<Answer>,
+}
+
+impl ClientReplicas {
+    /// Returns a new replica id for a browser client. It derives from a secret key, so the host can check that the client
+    /// writes only its own dots.
+    pub(in crate::proto::machine) fn draw_keyed_id(&mut self, rng: &mut ChaCha12Rng) -> Option<ReplicaId> {
+        let key = self.offering.as_mut()?.key.insert(GuestKey([0; 32]));
+        rng.fill_bytes(&mut key.0);
+        Some(key.id())
+    }
+
+    /// Returns whether this node is a client replica that can submit changes.
+    pub(in crate::proto::machine) fn is_browser(&self) -> bool {
+        self.offering.is_some()
+    }
+
+    /// Returns whether this node is a browser client whose writes become changes instead of updates.
+    pub(in crate::proto::machine) fn makes_changes(&self) -> bool {
+        self.offering.as_ref().is_some_and(|offering| offering.makes_changes)
+    }
+
+    /// Returns whether this node is a browser client with changes that its host may lack.
+    pub(in crate::proto::machine) fn is_ahead(&self) -> bool {
+        self.offering.as_ref().is_some_and(|offering| offering.is_ahead)
+    }
 }
 
 impl<T: Wire> Machine<Typed<T>> {
@@ -43,11 +71,11 @@ impl<T: Wire> Machine<Typed<T>> {
 
 impl Machine {
     pub(crate) fn use_keys(&mut self, makes_changes: bool) {
-        self.offering.get_or_insert_default().makes_changes = makes_changes;
+        self.clients.offering.get_or_insert_default().makes_changes = makes_changes;
     }
 
     pub(crate) fn key(&self) -> Option<GuestKey> {
-        self.offering.as_ref()?.key
+        self.clients.offering.as_ref()?.key
     }
 
     pub(crate) fn renew_key(&mut self) {
@@ -55,7 +83,7 @@ impl Machine {
     }
 
     pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
-        if let Some(offering) = &mut self.offering {
+        if let Some(offering) = &mut self.clients.offering {
             offering.is_ahead = is_ahead;
         }
     }
@@ -67,7 +95,7 @@ impl Machine {
     }
 
     pub(crate) fn poll_change(&mut self) -> Option<Vec<u8>> {
-        self.offering.as_mut()?.changes.pop_front()
+        self.clients.offering.as_mut()?.changes.pop_front()
     }
 
     pub(crate) fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
@@ -121,7 +149,7 @@ impl Machine {
         if !self.is_checked_at(id) {
             return Err(unexpected);
         }
-        let Some(offering) = &mut self.offering else { return Err(unexpected) };
+        let Some(offering) = &mut self.clients.offering else { return Err(unexpected) };
         while !reader.is_empty() {
             if offering.responses.len() > 2 * MAX_UNANSWERED {
                 return Err(unexpected);
@@ -132,15 +160,25 @@ impl Machine {
     }
 
     pub(crate) fn poll_answer(&mut self) -> Option<Answer> {
-        self.offering.as_mut()?.responses.pop_front()
+        self.clients.offering.as_mut()?.responses.pop_front()
     }
 
     /// Discards the queued responses when the link to the validating host ends.
     pub(in crate::proto::machine) fn discard_responses(&mut self, id: PeerId) {
         if self.peers.get(&id).is_some_and(|peer| peer.capabilities.validates_changes)
-            && let Some(offering) = &mut self.offering
+            && let Some(offering) = &mut self.clients.offering
         {
             offering.responses.clear();
         }
+    }
+
+    /// Merges the staged delta as a change, which the application then submits.
+    pub(in crate::proto::machine) fn commit_change(&mut self, max_bytes: usize) -> Result<(), UpdateError> {
+        if let Some(change) = self.state.commit_change(max_bytes, &self.config)?
+            && let Some(offering) = &mut self.clients.offering
+        {
+            offering.changes.push_back(change);
+        }
+        Ok(())
     }
 }

@@ -5,7 +5,6 @@
 //! A rejection therefore leaves no gap (I13). The entries keep the client's dots, so a change that reaches two hosts
 //! counts once.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crdt_core::Objection;
@@ -17,16 +16,13 @@ use crate::proto::document::client_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
-use crate::proto::log::Position;
 use crate::proto::machine::Machine;
 use crate::proto::machine::edits::MAX_RUN_BYTES;
 use crate::proto::peer::checked::ValidatedLink;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
-use crate::proto::persist::Disk;
 use crate::proto::time::Now;
-use crate::proto::token_bucket::TokenBucket;
 use crate::proto::wire::Reader;
 
 /// How long later changes are deferred after the rule has deferred one. The client's following changes arrive within
@@ -44,17 +40,6 @@ const LARGE_RETRY_BYTES: usize = 4 << 10;
 
 const INCOMPLETE_REASON: &str =
     "this server is new or was restored, and waits for the data of the other servers";
-
-/// The host's state for all validated clients of a document.
-#[derive(Debug, Default)]
-pub(in crate::proto::machine) struct ValidatedClients {
-    /// Whether the node may have lost data. It could then accept different content under a dot whose receipt is gone.
-    pub(in crate::proto::machine) may_be_incomplete: bool,
-    /// Whether a validated client has connected since the document was loaded.
-    had_clients: bool,
-    /// Each user's debt for the validation of rejected changes.
-    debts: BTreeMap<String, TokenBucket>,
-}
 
 impl Machine {
     pub(crate) fn connected_checked(&mut self, id: PeerId, user: &str, policy: ValidationPolicy, now: Now) {
@@ -106,7 +91,7 @@ impl Machine {
         deltas: &[&[u8]],
         now: Now,
     ) -> Result<bool, Rejection> {
-        if self.clients.may_be_incomplete {
+        if !self.membership.is_complete() {
             return Err(retry_later(INCOMPLETE_REASON));
         }
         self.begin_write(now).map_err(|error| retry_later(&error.to_string()))?;
@@ -180,9 +165,7 @@ impl Machine {
                 (Answer::Refused(changes::truncate_reason(&objection.to_string())), 0)
             }
         };
-        if let Some(disk) = &mut self.disk {
-            disk.request_flush(response.1);
-        }
+        self.storage.request_flush(response.1);
         link.changes += 1;
         link.responses.push_back(response);
         peer.queue.add(Message::Responses);
@@ -190,7 +173,7 @@ impl Machine {
 
     /// Returns a frame with the responses that no longer wait for the store.
     pub(in crate::proto::machine) fn responses_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let stored = self.storage.stored_end();
         let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Responses))?;
         peer.queue.cancel(Message::Responses);
         let responses = &mut peer.validation.as_mut()?.responses;
@@ -283,6 +266,22 @@ impl Machine {
         let may_collect = self.collects_receipts();
         let Some(doc) = self.state.doc_mut().client_changes() else { return false };
         may_collect && doc.stage_receipt_collection(stable, limit)
+    }
+
+    /// Queues the responses that may have waited for the last commit of the store.
+    pub(in crate::proto::machine) fn queue_stored_responses(&mut self) {
+        for peer in self.peers.values_mut() {
+            if peer.validation.as_ref().is_some_and(|link| !link.responses.is_empty()) {
+                peer.queue.add(Message::Responses);
+            }
+        }
+    }
+
+    /// Returns whether a validated client may have written to the document. A browser client cannot know that.
+    pub(in crate::proto::machine) fn may_have_validated_clients(&self) -> bool {
+        self.clients.is_browser()
+            || self.has_client_receipts()
+            || self.state.doc().ledger().is_some_and(|ledger| !ledger.is_blank())
     }
 }
 

@@ -1,14 +1,15 @@
 //! The handshake: exchanges the hellos, and the version vectors that do not fit into them.
 
+use std::collections::BTreeMap;
+
 use crdt_core::clock::CausalContext;
 
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, Frame, Hello, IS_FROZEN, MAYBE_INCOMPLETE, OFFERS_CHANGES, PARKS,
-    PER_LINK_LIMITS, PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS, REWINDS, VALIDATES_CHANGES,
-    VALIDATES_GROUPS, VECTOR_FOLLOWS,
+    ACCEPTS_BUCKETS, ACCEPTS_GROUPS, Frame, Hello, IS_FROZEN, OFFERS_CHANGES, PARKS, PER_LINK_LIMITS, PULLS,
+    READ_ONLY, REWINDS, VALIDATES_CHANGES, VALIDATES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::machine::Machine;
 use crate::proto::peer::Role;
@@ -54,16 +55,13 @@ impl Machine {
         let peer = self.peers.get(&id)?;
         let release_flags = ACCEPTS_GROUPS | REWINDS | PER_LINK_LIMITS | ACCEPTS_BUCKETS;
         let document_flags = self.escrow().features() | self.format_features() | self.content.feature();
-        let node_flags = self.roster_features()
-            | flag_if(self.requests_flush, REQUESTS_SAVE)
-            | flag_if(self.offering.is_some(), OFFERS_CHANGES)
-            | flag_if(self.clients.may_be_incomplete || self.is_joining, MAYBE_INCOMPLETE)
+        let node_flags = self.storage.features()
+            | flag_if(self.clients.is_browser(), OFFERS_CHANGES)
             | flag_if(self.state.is_frozen(), IS_FROZEN);
         let link_flags = peer.handshake.shape_features()
-            | self.member_features(id)
+            | self.membership_features(id, peer)
             | flag_if(peer.is_member(), self.mesh_features())
             | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
-            | flag_if(self.id_pool.is_some() && peer.is_member(), REUSES_IDS)
             | flag_if(peer.validation.is_some(), VALIDATES_CHANGES | VALIDATES_GROUPS)
             | flag_if(peer.role == Role::Reader, READ_ONLY);
         Some(release_flags | document_flags | node_flags | link_flags)
@@ -109,13 +107,14 @@ impl Machine {
             peer.validation = None;
         }
         let v6_shape = self.state.doc().uses_v6().then(|| self.state.doc().shape());
-        peer.capabilities = Capabilities::from_hello(hello, peer, v6_shape.as_ref(), self.offering.is_some());
+        peer.capabilities =
+            Capabilities::from_hello(hello, peer, v6_shape.as_ref(), self.clients.is_browser());
         let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
         peer.queue.set(Message::Buckets, peer.capabilities.accepts_buckets && vector_follows);
         if peer.capabilities.per_link_limits {
             peer.queue.set(Message::Limits, peer.handshake.announced_limits() != self.config.peer_limits());
-            if CAN_BE_MEMBER {
-                self.required_limits.remove(&peer.name);
+            if let Some(required) = self.connections.required_limits.get_mut() {
+                required.remove(&peer.name);
             }
         }
         peer.phase = Phase::Live { vector_follows };
@@ -129,18 +128,15 @@ impl Machine {
         peer.updates.limit(self.state.held(), self.config.max_runs);
         peer.share_memory(self.state.applied());
         peer.queue.add(Message::Durable);
-        if self.mesh.is_some() && peer.capabilities.tag.is_some() {
+        if self.replication.is_in_mesh() && peer.capabilities.tag.is_some() {
             peer.queue.add_mesh_notice(MeshNotice::Membership);
         }
         peer.rewind(self.state.log().start());
         peer.advance_acked(self.state.log());
         let name = peer.name.clone();
         let is_member = peer.is_member();
-        if CAN_BE_MEMBER
-            && peer.capabilities.reuses_ids
-            && let Some(pool) = &mut self.id_pool
-        {
-            pool.connected(id);
+        if peer.capabilities.reuses_ids {
+            self.handoff_after_hello(id);
         }
         if !vector_follows {
             self.prefer_state(id);
@@ -160,7 +156,7 @@ impl Machine {
         {
             self.compare_states(id, hello.fingerprint, hello.partial);
         }
-        self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
+        self.exchange_soon(now);
     }
 
     /// Stores the limits of a peer of version 0.1.0, which accepts only limits equal to its own. If this
@@ -168,10 +164,13 @@ impl Machine {
     /// therefore raise a limit before all nodes are upgraded.
     fn remember_limits(&mut self, name: String, limits: Option<PeerLimits>) {
         let Some(limits) = limits.filter(|limits| self.config.peer_limits().includes(limits)) else { return };
-        if self.required_limits.len() >= self.config.max_peers {
-            self.required_limits.pop_first();
+        let Some(required) = self.connections.required_limits.get_or_insert_with(BTreeMap::new) else {
+            return;
+        };
+        if required.len() >= self.config.max_peers {
+            required.pop_first();
         }
-        self.required_limits.insert(name, limits);
+        required.insert(name, limits);
     }
 }
 
@@ -204,7 +203,7 @@ impl Machine {
             return Some(Frame::Buckets(Buckets::new(held)).encode());
         }
         let buckets = peer.queue.buckets_request.take()?;
-        let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
+        let durable = self.storage.durable();
         peer.handshake.vector_sent();
         peer.acks.restart_from(CausalContext::clone(held));
         if let Some(durable) = durable {
@@ -245,8 +244,7 @@ impl Machine {
             .map(|(id, _)| *id)
             .collect();
         for id in silent {
-            self.fail(id, now);
-            self.rejected.push_back((id, PeerError::HelloTimeout));
+            self.reject(id, PeerError::HelloTimeout, now);
         }
     }
 }

@@ -8,12 +8,13 @@ mod input;
 mod output;
 mod type_check;
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Machine;
+use super::{Machine, MemberOnly};
 use crate::proto::activity::Activity;
-use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::peer::handshake::Handshake;
@@ -21,6 +22,15 @@ use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+
+/// The state of connections that have ended, or must end.
+#[derive(Default)]
+pub(super) struct Connections {
+    /// The limits of peers that rejected this node's limits, by peer name.
+    required_limits: MemberOnly<BTreeMap<String, PeerLimits>>,
+    /// The connections that the driver must close, although no frame of theirs has failed.
+    rejected: VecDeque<(PeerId, PeerError)>,
+}
 
 impl Machine {
     pub(crate) fn connected(&mut self, peer: PeerId, name: &str, now: Now) {
@@ -32,17 +42,18 @@ impl Machine {
         self.now = now.mono;
         let is_member = role == Role::Member;
         if is_member && self.roster.is_retired(name) {
-            self.rejected.push_back((peer, PeerError::Retired { name: name.to_owned() }));
+            self.connections.rejected.push_back((peer, PeerError::Retired { name: name.to_owned() }));
             return;
         }
         let allowed = if is_member { self.config.max_peers } else { self.config.max_guests };
         if self.peers.values().filter(|peer| peer.is_member() == is_member).count() >= allowed {
-            self.rejected.push_back((peer, PeerError::TooManyPeers { allowed }));
+            self.connections.rejected.push_back((peer, PeerError::TooManyPeers { allowed }));
             return;
         }
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
         let relay = Relay::new(now.mono, &self.config);
-        let limits = self.required_limits.get(name).copied().unwrap_or(self.config.peer_limits());
+        let required = self.connections.required_limits.get().and_then(|limits| limits.get(name));
+        let limits = required.copied().unwrap_or(self.config.peer_limits());
         let handshake = Handshake::new(limits, self.shape_features());
         self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
     }
@@ -69,7 +80,7 @@ impl Machine {
         {
             self.emit(Event::PeerDown { peer, name: removed.name.clone() });
             if CAN_BE_MEMBER && removed.is_member() {
-                self.absent.insert(removed, self.state.local_updates(), now.mono, self.config.max_peers);
+                self.record_lag(removed);
             }
         }
         self.after_membership_change();
@@ -78,11 +89,17 @@ impl Machine {
     }
 
     pub(crate) fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
-        self.rejected.pop_front()
+        self.connections.rejected.pop_front()
+    }
+
+    /// Ends a connection although none of its frames has failed. The driver learns the reason from `poll_refused`.
+    pub(super) fn reject(&mut self, peer: PeerId, reason: PeerError, now: Now) {
+        self.fail(peer, now);
+        self.connections.rejected.push_back((peer, reason));
     }
 
     /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
-    pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
+    fn fail(&mut self, peer: PeerId, now: Now) {
         self.interrupt_transfers(peer, now);
         if CAN_BE_MEMBER {
             self.escrow.remove_peer(peer);

@@ -16,8 +16,6 @@ use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::frame::Frame;
 use crate::proto::machine::Machine;
 use crate::proto::machine::replication::anti_entropy::vector_response_frame;
-use crate::proto::machine::replication::push::PushInputs;
-use crate::proto::machine::replication::state_transfer::receiver::context_for_request;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::queue::{Abort, Compared, Message};
 use crate::proto::peer_id::PeerId;
@@ -53,25 +51,10 @@ impl Machine {
         self.now = now.mono;
         let undurable_from = self.undurable_from();
         let is_stopping = self.is_stopping();
+        self.wake_idle_peers(undurable_from, is_stopping);
+        let mut ready = if CAN_BE_MEMBER { self.peers_with_member_changes() } else { Vec::new() };
         let log = self.state.log();
         let generation = self.state.generation();
-        if let Some(mesh) = &mut self.mesh {
-            let inputs = PushInputs { log_end: log.end(), generation, undurable_from, is_stopping };
-            if mesh.push_inputs.replace(inputs).is_none_or(|before| inputs.affects_idle_peers(before, log)) {
-                self.peers.wake_all();
-            }
-        }
-        let mut ready = Vec::new();
-        if CAN_BE_MEMBER {
-            self.members.list_waiting(&mut ready);
-            self.roster.list_waiting(&mut ready);
-            ready.retain(|id| {
-                self.peers.get(id).is_some_and(|peer| peer.is_live() && peer.batch_until.is_none())
-            });
-            if let Some(pool) = &mut self.id_pool {
-                pool.list_waiting(self.shutdown_vector.is_some(), &mut ready);
-            }
-        }
         let has_member_changes = !ready.is_empty();
         self.peers.settle(|id, peer| {
             // A commit of the store can have released local updates since the last poll.
@@ -80,7 +63,7 @@ impl Machine {
                 ready.push(id);
                 return false;
             }
-            peer.is_idle(self.state.applied()) && self.receiver.donor() != Some(id)
+            peer.is_idle(self.state.applied()) && !self.replication.is_donor(id)
         });
         if has_member_changes {
             ready.sort_unstable();
@@ -100,7 +83,7 @@ impl Machine {
             Phase::Greeting { .. } if peer.has_early_ack() => return self.ack_frame(id),
             Phase::Greeting { .. } => return None,
             // Otherwise the peer could transfer rights to a replica id that the next incarnation does not know.
-            Phase::Live { .. } if self.awaits_id_registration => return None,
+            Phase::Live { .. } if !self.storage.permits_frames() => return None,
             Phase::Live { .. } => {}
         }
 
@@ -166,9 +149,7 @@ impl Machine {
         } else if !queue.rights_requests.is_empty() {
             return Some(want_frame(&mut queue.rights_requests, &self.config));
         } else if let Some(transfer) = queue.transfer_request.take() {
-            let context = context_for_request(peer, self.state.doc());
-            self.receiver.request_sent(transfer, &context);
-            Frame::Request { id: transfer, context }
+            self.replication.request_frame(transfer, peer, self.state.doc())
         } else if let Some(Compared { transfer, index, spans }) = queue.compared.take() {
             Frame::Compared { id: transfer, index, spans }
         } else if queue.take(Message::RequestFullVector) {

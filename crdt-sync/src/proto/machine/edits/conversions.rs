@@ -13,7 +13,7 @@ impl Machine<Typed<Json>> {
     /// Writes the conversion of a string. If that fails, the edit copies the string, and reports its own error.
     pub(crate) fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
         let conversion = self.doc().conversion(string)?;
-        if self.offering.as_ref().is_some_and(|offering| offering.makes_changes) {
+        if self.clients.makes_changes() {
             // A host accepts a keyless change only if all its dots have the replica id that derives from its hash.
             self.write_part(now, conversion.text.clone()).ok()?;
             // The text is written, so the caller must offer it in any case.

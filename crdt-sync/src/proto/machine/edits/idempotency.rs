@@ -3,6 +3,8 @@
 //! A member removes the writes of duplicate executions, and releases delivered units once they are causally stable.
 //! Both steps only remove entries, so any member may perform them.
 
+use std::num::NonZeroU64;
+
 use crdt_core::clock::CausalContext;
 
 use super::MAX_RUN_BYTES;
@@ -12,17 +14,16 @@ use crate::proto::time::Now;
 impl Machine {
     /// Removes the writes of duplicate executions, if there is a new duplicate or conflict since the last call.
     pub(in crate::proto::machine) fn deduplicate_requests(&mut self, now: Now) {
-        let Some(repeats) = self.state.doc().json().map(|json| json.repeats()).filter(|repeats| *repeats > 0)
-        else {
+        let Some(repeats) = self.state.doc().json().and_then(|json| NonZeroU64::new(json.repeats())) else {
             return;
         };
         // A fragment can have a value without the change that replaced it.
         if self.state.has_old_fragment() || !self.may_write_internally() {
-            self.last_dedup_counts = None;
+            self.edits.last_dedup_counts = None;
             return;
         }
         let counts = Some((repeats, self.counters.conflicts));
-        if std::mem::replace(&mut self.last_dedup_counts, counts) == counts {
+        if std::mem::replace(&mut self.edits.last_dedup_counts, counts) == counts {
             return;
         }
         // The units of a duplicate sale return to its writer, which can be an earlier incarnation.

@@ -3,9 +3,9 @@
 use std::any::Any;
 
 use crdt_core::codec::{InitialError, Migrations, Wire};
-use crdt_core::{Delta, Fork, UndoLog};
+use crdt_core::{Delta, Dot, Fork, UndoLog};
 
-use super::EditKind;
+use super::{EditKind, Edits};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Document, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
@@ -15,12 +15,28 @@ use crate::proto::time::Now;
 use crate::proto::token::Written;
 
 /// The migrations that this node watches. If nodes have run one on different data, it removes the losing runs.
-pub(in crate::proto::machine) struct MigrationRepair {
+pub(super) struct MigrationRepair {
     names: Migrations,
     /// A pointer, so that only a program with migrations compiles the function.
     stage: fn(&mut dyn Any, &Migrations) -> bool,
     /// The state's `generation` at the last repair. `None` if an update may have brought a run since.
-    pub(in crate::proto::machine) checked_generation: Option<u64>,
+    pub(super) checked_generation: Option<u64>,
+}
+
+impl Edits {
+    /// Schedules a repair if a staged update with these dots may have a run of a migration, which has a new writer.
+    pub(in crate::proto::machine) fn watch_migrations(
+        &mut self,
+        is_group: bool,
+        dots: &[Dot],
+        doc: &dyn Document,
+    ) {
+        if let Some(repair) = self.migrations.get_mut()
+            && (is_group || dots.iter().any(|dot| doc.last_seen(dot.replica) == 0))
+        {
+            repair.checked_generation = None;
+        }
+    }
 }
 
 impl<T: Wire> Machine<Typed<T>> {
@@ -32,7 +48,7 @@ impl<T: Wire> Machine<Typed<T>> {
             // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
             self.roster.admit_clients();
         }
-        if CAN_BE_MEMBER && let Some(repair) = &mut self.migrations {
+        if CAN_BE_MEMBER && let Some(repair) = self.edits.migrations.get_mut() {
             repair.checked_generation = None;
             self.erased_mut().repair_migrations(now);
         }
@@ -56,20 +72,20 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<Written<()>, TryUpdateError<E>> {
         let doc = self.doc();
         let delta = Delta::migration(doc, name, |new| write(doc, new)).map_err(TryUpdateError::Closure)?;
-        let repair = self.migrations.get_or_insert_with(|| {
-            Box::new(MigrationRepair {
-                names: Migrations::default(),
-                stage: stage_repair::<T>,
-                checked_generation: None,
-            })
-        });
-        repair.names.insert(name);
+        let new = || MigrationRepair {
+            names: Migrations::default(),
+            stage: stage_repair::<T>,
+            checked_generation: None,
+        };
+        if let Some(repair) = self.edits.migrations.get_or_insert_with(new) {
+            repair.names.insert(name);
+        }
         Ok(self.write_delta(now, delta)?)
     }
 
     /// Keeps an undo or a redo from restoring the losing run of a migration.
     pub(super) fn repair_log(&self, log: &mut UndoLog<T>) {
-        if CAN_BE_MEMBER && let Some(repair) = &self.migrations {
+        if CAN_BE_MEMBER && let Some(repair) = self.edits.migrations.get() {
             repair.names.repair_log(self.doc(), log);
         }
     }
@@ -88,12 +104,13 @@ impl Machine {
     /// Removes the losing runs of migrations, if a run may have arrived.
     pub(in crate::proto::machine) fn repair_migrations(&mut self, now: Now) {
         let generation = Some(self.state.generation());
-        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked_generation != generation);
+        let is_due =
+            self.edits.migrations.get().is_some_and(|repair| repair.checked_generation != generation);
         // A fragment may contain only a part of the winning run.
         if !is_due || self.state.has_old_fragment() || !self.may_write_internally() {
             return;
         }
-        let Some(repair) = &mut self.migrations else { return };
+        let Some(repair) = self.edits.migrations.get_mut() else { return };
         repair.checked_generation = generation;
         let doc: &mut dyn Document = self.state.doc_mut();
         if (repair.stage)(doc, &repair.names)

@@ -14,21 +14,20 @@
 
 mod conversions;
 mod idempotency;
-pub(super) mod imports;
+mod imports;
 mod saved;
 mod undo;
 
 use std::convert::Infallible;
+use std::num::NonZeroU64;
 
 use crdt_core::codec::Wire;
-use crdt_core::guest::Ledger;
 use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId};
 use rand::Rng;
 use rand::rngs::ChaCha12Rng;
 
-use super::client_replicas::submission::Offering;
-use super::{Content, Machine};
-use crate::proto::checked::GuestKey;
+use self::imports::MigrationRepair;
+use super::{Content, Machine, MemberOnly};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{RightsDemand, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
@@ -42,6 +41,15 @@ const MAX_RESTORED_BYTES: usize = 1 << 30;
 
 /// An upper bound on the encoded size of a run of removed dots, including its replica id.
 pub(super) const MAX_RUN_BYTES: usize = 64;
+
+/// The state of the repairs that this node writes by itself.
+#[derive(Default)]
+pub(super) struct Edits {
+    /// The counts of retried requests and of conflicts when such requests were last deduplicated.
+    last_dedup_counts: Option<(NonZeroU64, u64)>,
+    /// Set if the application has run a migration.
+    migrations: MemberOnly<MigrationRepair>,
+}
 
 /// The origin of the data in an edit, which decides its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,9 +144,7 @@ impl<T: Wire> Machine<Typed<T>> {
     /// whether such clients exist.
     pub(crate) fn assume_order(&mut self, is_wanted: bool) {
         let machine = self.erased();
-        let has_no_clients = machine.offering.is_none()
-            && !machine.has_client_receipts()
-            && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
+        let has_no_clients = !machine.may_have_validated_clients();
         // A fragment has entries of an update without all that precede it, so it lacks the order too.
         let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_clients && !machine.has_old_fragment();
         self.state.doc_mut().assume_order(is_ordered);
@@ -233,14 +239,10 @@ impl Machine {
         // This reads the staged delta, which the commit consumes.
         let needs_store = self.must_store_before_sending();
         let Some(update) = self.commit(demands, max_bytes, now)? else { return Ok(None) };
-        if needs_store && let Some(disk) = &mut self.disk {
-            disk.hold_back(self.state.log().end());
+        if needs_store {
+            self.storage.hold_back(self.state.log().end());
         }
-        // The first edit shows that the application uses the right type, so the store may record that type (I23).
-        if !self.has_edited {
-            self.has_edited = true;
-            self.record_shape();
-        }
+        self.record_edited_shape();
         Ok(Some(update))
     }
 
@@ -258,7 +260,8 @@ impl Machine {
     pub(super) fn ensure_writer(&mut self, now: Now) {
         self.check_id_reuse();
         let earlier_id = self.state.replica();
-        let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
+        let new_id =
+            || self.clients.draw_keyed_id(&mut self.rng).unwrap_or_else(|| draw_replica_id(&mut self.rng));
         self.state.ensure_writer(new_id, now, &self.config);
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
         // If this member is retired, its successor takes over the rights of only those ids that the roster lists.
@@ -286,12 +289,8 @@ impl Machine {
         now: Now,
     ) -> Result<Option<Dot>, UpdateError> {
         // The host can reject a validated client's change. With an update id, that would leave a permanent gap (I13).
-        if let Some(offering) = &mut self.offering
-            && offering.makes_changes
-        {
-            if let Some(change) = self.state.commit_change(max_bytes, &self.config)? {
-                offering.changes.push_back(change);
-            }
+        if self.clients.makes_changes() {
+            self.commit_change(max_bytes)?;
             return Ok(None);
         }
         let written = self.state.commit_edit(now, max_bytes, &self.config);
@@ -322,25 +321,29 @@ impl Machine {
 }
 
 impl Machine {
+    /// Searches for duplicate requests and losing migrations, even if no update has hinted at them.
+    pub(super) fn repeat_repairs(&mut self, now: Now) {
+        self.edits.last_dedup_counts = None;
+        self.deduplicate_requests(now);
+        if let Some(repair) = self.edits.migrations.get_mut() {
+            repair.checked_generation = None;
+        }
+        self.repair_migrations(now);
+    }
+
     /// Returns whether this node is a member whose updates reach the others.
     pub(super) fn may_write_internally(&self) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
         let can_replicate = members.peek().is_none() || members.any(|peer| peer.capabilities.accepts_updates);
         self.content == Content::Readable
-            && self.offering.is_none()
+            && !self.clients.is_browser()
             && !self.state.is_frozen()
             && can_replicate
     }
 }
 
 /// Returns a new random replica id (I7).
-fn draw_replica_id(rng: &mut ChaCha12Rng, offering: Option<&mut Offering>) -> ReplicaId {
-    // A client derives its id from a secret key. Its host can then check that the client writes only its own dots.
-    if let Some(offering) = offering {
-        let key = offering.key.insert(GuestKey([0; 32]));
-        rng.fill_bytes(&mut key.0);
-        return key.id();
-    }
+fn draw_replica_id(rng: &mut ChaCha12Rng) -> ReplicaId {
     let mut id = [0; 16];
     rng.fill_bytes(&mut id);
     ReplicaId::from_bytes(id)

@@ -35,26 +35,26 @@ pub(crate) struct Source<'a> {
 
 impl Machine {
     pub(crate) fn set_complete(&mut self, is_complete: bool) {
-        self.clients.may_be_incomplete = !is_complete;
+        self.membership.may_be_incomplete = !is_complete;
     }
 
     /// Makes later hellos announce this node as possibly incomplete, even if it has caught up with all members that it
     /// knows.
     pub(crate) fn set_joining(&mut self, is_joining: bool) {
-        self.is_joining = is_joining;
+        self.membership.is_joining = is_joining;
     }
 
     /// Returns whether a node without named documents is known to be complete. It becomes so by catching up with one
     /// complete member, or with all members.
     pub(crate) fn check_sure(&mut self) -> bool {
-        if self.clients.may_be_incomplete {
+        if self.membership.may_be_incomplete {
             let donors = self.donors();
             let has_all_members = self.roster.others().all(|name| Donor::find(&donors, name).is_some());
             let is_complete =
                 donors.iter().any(|donor| has_all_members || donor.is_complete && donor.has_root);
-            self.clients.may_be_incomplete = !is_complete;
+            self.membership.may_be_incomplete = !is_complete;
         }
-        !self.clients.may_be_incomplete
+        !self.membership.may_be_incomplete
     }
 
     /// Returns the linked members whose updates this node has, sorted by name.

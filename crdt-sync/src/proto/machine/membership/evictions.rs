@@ -16,13 +16,13 @@ const MAX_STEP: Duration = Duration::from_secs(5);
 
 /// The eviction timers of one node.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Evictions {
+pub(super) struct Evictions {
     unreachable_for: BTreeMap<String, Duration>,
     checked_at: Duration,
 }
 
 impl Evictions {
-    pub(in crate::proto::machine) fn due(&self) -> Duration {
+    pub(super) fn due(&self) -> Duration {
         self.checked_at.saturating_add(CHECK_INTERVAL)
     }
 
@@ -41,7 +41,8 @@ impl Evictions {
 impl Machine {
     pub(in crate::proto::machine) fn evict_unreachable(&mut self, now: Now) {
         let Some(timeout) = self.config.evict_after else { return };
-        let Some(mut evictions) = self.evictions.take_if(|evictions| evictions.due() <= now.mono) else {
+        let Some(mut evictions) = self.membership.evictions.take_if(|evictions| evictions.due() <= now.mono)
+        else {
             return;
         };
         evictions.advance(self.evictable_members(), now.mono);
@@ -52,13 +53,13 @@ impl Machine {
                 self.check_stability_soon(now);
             }
         }
-        self.evictions = Some(evictions);
+        self.membership.evictions = Some(evictions);
     }
 
     /// Evicts no further member. Returns whether eviction was enabled.
     #[cfg(feature = "quic")]
     pub(crate) fn disable_eviction(&mut self) -> bool {
-        self.evictions.take().is_some()
+        self.membership.evictions.take().is_some()
     }
 
     /// Returns whether the peer has only named documents.

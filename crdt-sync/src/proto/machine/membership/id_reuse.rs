@@ -29,7 +29,7 @@ const MAX_WAITING: usize = 16;
 
 /// The replica ids that this node owns, except the one under which it writes.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct IdPool {
+pub(super) struct IdPool {
     /// Sorted by rank.
     spare: Vec<SpareId>,
     waiting: Vec<WaitingGrant>,
@@ -76,12 +76,8 @@ enum GrantState {
 }
 
 impl IdPool {
-    pub(in crate::proto::machine) fn connected(&mut self, peer: PeerId) {
-        self.links.insert(peer, Link::default());
-    }
-
     /// Adds the peers for which [`Machine::handoff_frame`] has a frame.
-    pub(in crate::proto::machine) fn list_waiting(&mut self, is_stopping: bool, peers: &mut Vec<PeerId>) {
+    pub(super) fn list_waiting(&mut self, is_stopping: bool, peers: &mut Vec<PeerId>) {
         let offer = Some(self.offer(is_stopping));
         self.links.settle(|_, link| {
             let has_message =
@@ -132,7 +128,7 @@ impl IdPool {
 impl Machine {
     /// Processes a message of a peer. Returns `false` if one of the two nodes has not announced the feature.
     pub(in crate::proto::machine) fn handle_handoff(&mut self, peer: PeerId, message: Handoff) -> bool {
-        let Some(pool) = &mut self.id_pool else { return false };
+        let Some(pool) = self.membership.id_pool.get_mut() else { return false };
         let Some(link) = pool.links.get_mut(&peer) else { return false };
         match message {
             Handoff::Offer(offer) => link.received_offer = Some(offer),
@@ -159,22 +155,30 @@ impl Machine {
         true
     }
 
+    pub(in crate::proto::machine) fn handoff_after_hello(&mut self, peer: PeerId) {
+        if let Some(pool) = self.membership.id_pool.get_mut() {
+            pool.links.insert(peer, Link::default());
+        }
+    }
+
     pub(in crate::proto::machine) fn handoff_after_disconnect(&mut self, peer: PeerId) {
-        if self.id_pool.as_mut().and_then(|pool| pool.links.remove(&peer)).is_some() {
+        if self.membership.id_pool.get_mut().and_then(|pool| pool.links.remove(&peer)).is_some() {
             self.review_ids();
         }
     }
 
     pub(in crate::proto::machine) fn handoff_after_change(&mut self) {
         let has_arrived = |grant: &WaitingGrant| self.state.applied().is_superset(&grant.after);
-        if CAN_BE_MEMBER && self.id_pool.as_ref().is_some_and(|pool| pool.waiting.iter().any(has_arrived)) {
+        if CAN_BE_MEMBER
+            && self.membership.id_pool.get().is_some_and(|pool| pool.waiting.iter().any(has_arrived))
+        {
             self.review_ids();
         }
     }
 
     /// Gives up the id of this node. A later write draws a new one.
     pub(super) fn handoff_leave(&mut self) {
-        if CAN_BE_MEMBER && let Some(pool) = &mut self.id_pool {
+        if CAN_BE_MEMBER && let Some(pool) = self.membership.id_pool.get_mut() {
             pool.add(self.state.release_id());
             pool.has_inherited = false;
             self.review_ids();
@@ -183,12 +187,12 @@ impl Machine {
 
     /// Accepts the ids whose updates have arrived, takes the best one for this node, and plans requests.
     fn review_ids(&mut self) {
-        let Some(pool) = &mut self.id_pool else { return };
+        let Some(pool) = self.membership.id_pool.get_mut() else { return };
         let arrived = pool.waiting.extract_if(.., |grant| self.state.applied().is_superset(&grant.after));
         let ids = self.state.filter_reusable(arrived.flat_map(|grant| grant.ids).collect());
         pool.add(ids);
         pool.links.wake_all();
-        if self.shutdown_vector.is_some() {
+        if self.membership.shutdown_vector.is_some() {
             return;
         }
         if !pool.has_inherited
@@ -205,8 +209,8 @@ impl Machine {
     }
 
     pub(in crate::proto::machine) fn handoff_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
-        let pool = self.id_pool.as_mut()?;
-        let offer = pool.offer(self.shutdown_vector.is_some());
+        let pool = self.membership.id_pool.get_mut()?;
+        let offer = pool.offer(self.membership.shutdown_vector.is_some());
         let link = pool.links.get_mut(&peer)?;
         let message = match (link.request_state, link.grant_state) {
             (RequestState::AckQueued, _) => {
@@ -257,7 +261,7 @@ impl Machine {
 
     /// Returns whether this node can exit without losing an id that a peer could take.
     pub(crate) fn has_handed_off_ids(&self) -> bool {
-        let Some(pool) = &self.id_pool else { return true };
+        let Some(pool) = self.membership.id_pool.get() else { return true };
         let has_taker =
             pool.links.values().any(|link| link.received_offer.is_none_or(|offer| !offer.is_stopping));
         let is_acknowledged = pool.links.values().all(|link| link.grant_state == GrantState::Idle);
@@ -268,7 +272,7 @@ impl Machine {
     /// and those that it is dialling.
     #[cfg(feature = "quic")]
     pub(crate) fn awaits_id(&self, links: usize) -> bool {
-        let Some(pool) = &self.id_pool else { return false };
+        let Some(pool) = self.membership.id_pool.get() else { return false };
         let members = || self.peers.values().filter(|peer| peer.is_member() && peer.is_live());
         // A linked member is on the list once its own list has arrived.
         let lacks_list = members().filter(|peer| self.members.has(&peer.name)).count() < links;
@@ -279,5 +283,11 @@ impl Machine {
         let lacks_link = lacks_link || !self.config.few_links && !self.is_linked_to_all();
         let lacks_offer = pool.links.values().any(|link| link.received_offer.is_none());
         !pool.has_inherited && (lacks_list || lacks_link || lacks_offer || pool.expects_ids())
+    }
+
+    /// Returns whether this node or one of its peers reuses replica ids.
+    pub(in crate::proto::machine) fn are_ids_reused(&self) -> bool {
+        self.membership.id_pool.get().is_some()
+            || self.peers.values().any(|peer| peer.capabilities.reuses_ids)
     }
 }

@@ -53,7 +53,9 @@ impl Machine {
     /// Returns the links that neither side needs. No state transfer uses them.
     pub(crate) fn spare_links(&self, min_reachable: usize) -> Vec<PeerId> {
         let mut spare = self.members.spare(min_reachable, &self.config);
-        spare.retain(|peer| self.receiver.running() != Some(*peer) && self.state.outgoing(*peer).is_none());
+        spare.retain(|peer| {
+            self.replication.running_donor() != Some(*peer) && self.state.outgoing(*peer).is_none()
+        });
         spare
     }
 
@@ -89,7 +91,7 @@ impl Machine {
     }
 
     /// Returns the hello's feature flags for the member list.
-    pub(in crate::proto::machine) fn member_features(&self, id: PeerId) -> u64 {
+    pub(super) fn member_features(&self, id: PeerId) -> u64 {
         // The other side of a temporary link cannot know that the link is needed. Omitting the flag keeps it from
         // closing the link.
         let is_temporary = self.peers.get(&id).is_some_and(|peer| self.members.is_link_requested(&peer.name));
@@ -140,7 +142,7 @@ impl Machine {
     /// Starts batching the next changes, if the cluster is large and the peer has been sent the table and all changes.
     pub(super) fn start_batching_members(&mut self, id: PeerId) {
         let should_batch = self.members.len() > MANY_MEMBERS
-            && self.shutdown_vector.is_none()
+            && self.membership.shutdown_vector.is_none()
             && !self.members.awaits_first_table(id)
             && !self.members.has_pending(id)
             && !self.roster.has_pending(id);
@@ -153,7 +155,7 @@ impl Machine {
         if self.members.due().is_some_and(|due| due <= now.mono) {
             self.members.check(now.mono, &self.config);
             self.members.relay(now.mono, &mut self.rng);
-        } else if self.mesh.is_some() {
+        } else if self.replication.is_in_mesh() {
             // Each received update causes a timeout. Updates can start a mesh, but do not end one, so the links need no review.
             return self.publish_members();
         }
@@ -163,7 +165,8 @@ impl Machine {
     /// Handles a change of the member list or of the links.
     pub(in crate::proto::machine) fn after_membership_change(&mut self) {
         self.review_mesh();
-        let in_mesh = self.mesh.is_some() && self.members.is_enabled() || self.members.are_all_linked();
+        let in_mesh =
+            self.replication.is_in_mesh() && self.members.is_enabled() || self.members.are_all_linked();
         for peer in self.peers.values_mut() {
             peer.relay.in_mesh = in_mesh && peer.is_member();
         }

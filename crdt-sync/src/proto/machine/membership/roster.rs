@@ -40,11 +40,13 @@ impl Machine {
 
     /// Retires the members that are absent for longer than [`retire_after`](crate::proto::Config::retire_after).
     pub(in crate::proto::machine) fn retire_absent(&mut self, now: Now) {
-        if self.absences.as_ref().is_none_or(|absences| absences.due() > now.mono) {
+        if self.membership.absences.as_ref().is_none_or(|absences| absences.due() > now.mono) {
             return;
         }
         self.observe_members(now);
-        let Some((absences, limit)) = self.absences.as_mut().zip(self.config.retire_after) else { return };
+        let Some((absences, limit)) = self.membership.absences.as_mut().zip(self.config.retire_after) else {
+            return;
+        };
         let mut verdict =
             absences.decide(limit, self.roster.has_returned(self.roster.local_name()), now.mono);
         // With few links, one node probes the others, a few at a time.
@@ -62,7 +64,7 @@ impl Machine {
 
     /// Notes the state of each member for [`retire_absent`](Self::retire_absent), and marks the replaced ones.
     pub(super) fn observe_members(&mut self, now: Now) {
-        let Some(absences) = &mut self.absences else { return };
+        let Some(absences) = &mut self.membership.absences else { return };
         let mut linked = BTreeMap::<&str, (PeerId, bool)>::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_live() && peer.is_member()) {
             let is_heard = std::mem::take(&mut peer.has_recent_input);
@@ -92,7 +94,7 @@ impl Machine {
     /// Returns the absent members that [`retire_after`](crate::proto::Config::retire_after) cannot retire, for lack of a majority.
     #[cfg(feature = "quic")]
     pub(crate) fn unretirable(&self) -> Vec<String> {
-        self.absences.as_ref().map(|absences| absences.blocked.clone()).unwrap_or_default()
+        self.membership.absences.as_ref().map(|absences| absences.blocked.clone()).unwrap_or_default()
     }
 
     /// Retires each member in `retired` that is on the roster.
@@ -179,11 +181,6 @@ impl Machine {
         self.check_shape()
     }
 
-    /// Returns the hello's feature flags for the roster.
-    pub(in crate::proto::machine) fn roster_features(&self) -> u64 {
-        if self.roster.is_enabled() { KEEPS_ROSTER } else { 0 }
-    }
-
     pub(in crate::proto::machine) fn roster_after_hello(
         &mut self,
         peer: PeerId,
@@ -209,7 +206,7 @@ impl Machine {
         self.escrow_mut().after_roster(peer, now);
         self.reject_retired(now);
         // A deployment can stop the next pod before the next regular check.
-        if self.absences.as_ref().is_some_and(|absences| {
+        if self.membership.absences.as_ref().is_some_and(|absences| {
             absences.other_count() < self.roster.others().count() || is_ack && absences.awaits_acks()
         }) {
             self.observe_members(now);
@@ -248,8 +245,7 @@ impl Machine {
             let connections = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.name == name);
             let linked: Vec<PeerId> = connections.map(|(id, _)| *id).collect();
             for id in linked {
-                self.fail(id, now);
-                self.rejected.push_back((id, PeerError::Retired { name: name.clone() }));
+                self.reject(id, PeerError::Retired { name: name.clone() }, now);
             }
             if should_emit {
                 let member =

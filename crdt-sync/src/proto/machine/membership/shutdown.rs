@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::Machine;
+use crate::proto::peer::Peer;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 use crate::proto::wire::vector;
@@ -12,8 +13,8 @@ use crate::proto::wire::vector;
 impl Machine {
     pub(crate) fn leave(&mut self, now: Now) {
         self.now = now.mono;
-        if self.shutdown_vector.is_none() {
-            self.shutdown_vector = Some(self.state.held().clone());
+        if self.membership.shutdown_vector.is_none() {
+            self.membership.shutdown_vector = Some(self.state.held().clone());
             self.handoff_leave();
             // New members may know each other only through this node.
             for peer in self.peers.values_mut() {
@@ -26,14 +27,14 @@ impl Machine {
     /// Cancels [`leave`](Self::leave).
     pub(crate) fn cancel_leave(&mut self, now: Now) {
         self.now = now.mono;
-        self.shutdown_vector = None;
+        self.membership.shutdown_vector = None;
         self.escrow_mut().cancel_leave();
     }
 
     /// Returns whether a shutdown has begun. A host hands over its escrow rights before it calls
     /// [`leave`](Self::leave).
     pub(in crate::proto::machine) fn is_stopping(&self) -> bool {
-        self.shutdown_vector.is_some() || self.escrow.is_leaving()
+        self.membership.shutdown_vector.is_some() || self.escrow.is_leaving()
     }
 
     /// Returns the updates that this node must deliver before it exits. Until a shutdown begins, these are all its
@@ -44,7 +45,7 @@ impl Machine {
     /// disconnected.
     pub(crate) fn updates_to_drain(&self) -> Token {
         let held = self.state.held();
-        let Some(at_shutdown) = &self.shutdown_vector else { return Token::new(Arc::clone(held)) };
+        let Some(at_shutdown) = &self.membership.shutdown_vector else { return Token::new(Arc::clone(held)) };
         let mut later = held.difference(at_shutdown);
         for peer in self.peers.values().filter(|peer| peer.is_live() && peer.is_member()) {
             later = later.difference(peer.updates.applied());
@@ -60,6 +61,12 @@ impl Machine {
         Token::new(self.updates_to_drain().updates().intersection(self.vector()))
     }
 
+    /// Returns how many of the updates to drain a peer lacks, or `None` before a shutdown.
+    pub(in crate::proto::machine) fn drain_lag(&self, peer: &Peer) -> Option<u64> {
+        self.membership.shutdown_vector.as_ref()?;
+        Some(self.updates_to_drain().updates().difference(peer.updates.applied()).len())
+    }
+
     /// Returns whether each connected member has applied these updates.
     pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed());
@@ -69,7 +76,7 @@ impl Machine {
     /// Returns whether the store, if there is one, has the [updates to drain](Self::updates_to_drain).
     pub(crate) fn is_drained_to_store(&self) -> bool {
         !self.is_converting()
-            && self.disk.as_ref().is_none_or(|disk| disk.holds(self.updates_to_drain().updates()))
+            && (!self.storage.has_store() || self.storage.holds(self.updates_to_drain().updates()))
     }
 }
 
@@ -116,7 +123,7 @@ impl Machine {
             .is_empty()
     }
 
-    fn linked_survivors(&self) -> impl Iterator<Item = &crate::proto::peer::Peer> {
+    fn linked_survivors(&self) -> impl Iterator<Item = &Peer> {
         let departed = self.departed();
         // A hello revokes the departure of an earlier incarnation.
         let members = self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed());

@@ -38,8 +38,8 @@ impl Machine {
         let mut lineage = Lineage::default();
         lineage.add(self.state.held(), self.state.has_old_fragment());
         // A deletion during a first transfer would otherwise name no writer, and the donor would send the document again.
-        if let Some(unfinished) = &self.receiver.unfinished {
-            lineage.add(&unfinished.updates, false);
+        if let Some(updates) = self.replication.pending_updates() {
+            lineage.add(updates, false);
         }
         lineage
     }

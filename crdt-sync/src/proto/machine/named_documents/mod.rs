@@ -20,7 +20,6 @@ use crate::proto::error::{ConfigError, RecoverError};
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
-use crate::proto::membership::stability::{CHECK_INTERVAL, ReplicaHosts};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
@@ -83,8 +82,7 @@ impl Machine {
         now: Now,
     ) -> Result<(), RecoverError> {
         self.roster = Roster::named(host, &self.config);
-        self.stability.replica_hosts = ReplicaHosts::Unknown;
-        self.stability.due = Some(now.mono.saturating_add(CHECK_INTERVAL));
+        self.stability.start_with_partial_roster(now);
         if is_untyped {
             self.content = Content::Untyped;
         }

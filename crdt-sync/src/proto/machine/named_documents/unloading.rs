@@ -19,7 +19,7 @@ impl Machine {
     /// Escrow rights depend on it if the store does not list the incarnations that hold them.
     pub(crate) fn can_evict(&self) -> bool {
         let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow().blocks_eviction();
-        let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.generation()));
+        let has_state = self.storage.has_state(self.state.generation());
         let is_stored = has_state && self.is_stored() && self.roster.is_saved();
         !is_busy && self.peers.is_empty() && is_stored
     }
@@ -32,8 +32,7 @@ impl Machine {
     /// Returns the part of [`memory`](Self::memory) that is known without reading entries. A document does not count the
     /// content of its strings, so its size in the store stands for that.
     pub(crate) fn rough_memory(&self) -> usize {
-        let stored = self.disk.as_ref().map_or(0, |disk| disk.bytes());
-        self.state.log().bytes() + self.state.doc().pending_bytes() + stored
+        self.state.log().bytes() + self.state.doc().pending_bytes() + self.storage.stored_bytes()
     }
 
     /// Takes the replica id out of a machine that is being evicted.

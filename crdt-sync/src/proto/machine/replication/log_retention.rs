@@ -5,7 +5,6 @@ use crate::proto::frame::AbortReason;
 use crate::proto::log::Position;
 use crate::proto::machine::{Kind, Machine};
 use crate::proto::peer_id::PeerId;
-use crate::proto::persist::Disk;
 
 /// The document without a name keeps this many bytes of delivered updates. They serve peers whose links change, or who
 /// restart, at up to a thousand writes a second. Named documents are too many for that.
@@ -14,7 +13,7 @@ const DELIVERED_BYTES: usize = 4 << 20;
 impl Machine {
     /// Retains the updates of the last `unread_events` polled events in the log, for [`delta_of`](Machine::delta_of).
     pub(crate) fn keep_deltas(&mut self, unread_events: usize) {
-        self.unread_events = unread_events;
+        self.replication.unread_events = unread_events;
     }
 
     /// Trims the log to its limits. State transfers, and peers that have just completed one, may keep it
@@ -25,7 +24,7 @@ impl Machine {
             self.compact();
         }
         // A browser client is often offline, so having no peer does not mean that its updates are delivered.
-        if CAN_BE_MEMBER && self.offering.is_none() {
+        if CAN_BE_MEMBER && !self.clients.is_browser() {
             self.trim_delivered();
         }
         while self.state.may_trim(limit) {
@@ -55,8 +54,11 @@ impl Machine {
         if !self.state.may_trim(limit) {
             return;
         }
-        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        let read = self.state.applied_end().saturating_sub((self.events.len() + self.unread_events) as u64);
+        let stored = self.storage.stored_end();
+        let read = self
+            .state
+            .applied_end()
+            .saturating_sub((self.events.len() + self.replication.unread_events) as u64);
         let readers = self.peers.values().filter(|peer| peer.reads_log());
         let delivered = readers.map(|peer| peer.acked).fold(stored.min(read), Position::min);
         while self.state.may_trim(limit) && !self.is_start_pinned() {
@@ -78,7 +80,7 @@ impl Machine {
         if members.any(|peer| !peer.capabilities.accepts_groups) {
             return;
         }
-        let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let before = self.storage.stored_end();
         self.counters.compacted += self.state.compact(before, &self.config);
     }
 

@@ -3,7 +3,6 @@
 use crdt_core::Dot;
 use crdt_core::clock::{CausalContext, Intervals};
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::event::Event;
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
@@ -22,17 +21,12 @@ impl Machine {
     ) -> Option<CausalContext> {
         let single_update = if group.is_none() { update_id } else { None };
         self.observe(single_update, now);
-        self.dot_buffer.clear();
+        self.replication.dot_buffer.clear();
         let doc = self.state.doc();
-        doc.staged_dots(&mut self.dot_buffer);
-        if CAN_BE_MEMBER
-            && let Some(repair) = &mut self.migrations
-            && (group.is_some() || self.dot_buffer.iter().any(|dot| doc.last_seen(dot.replica) == 0))
-        {
-            repair.checked_generation = None;
-        }
+        doc.staged_dots(&mut self.replication.dot_buffer);
+        self.edits.watch_migrations(group.is_some(), &self.replication.dot_buffer, doc);
         let ids = group?;
-        self.dot_buffer.retain(|dot| !doc.is_live(*dot));
+        self.replication.dot_buffer.retain(|dot| !doc.is_live(*dot));
         Some(ids.difference(self.state.applied()))
     }
 
@@ -54,7 +48,7 @@ impl Machine {
             }
         }
         self.emit_conflicts(update_id, new_ids);
-        self.dot_buffer.shrink_to(KEPT_DOTS);
+        self.replication.dot_buffer.shrink_to(KEPT_DOTS);
     }
 
     fn emit_applied(&mut self, update: Dot, from: PeerId) {
@@ -66,8 +60,8 @@ impl Machine {
     /// the last update id of the entry's writer.
     fn emit_conflicts(&mut self, update_id: Dot, new_ids: Option<&CausalContext>) {
         let doc = self.state.doc();
-        self.dot_buffer.retain(|dot| doc.is_contested(*dot));
-        while let Some(dot) = self.dot_buffer.pop() {
+        self.replication.dot_buffer.retain(|dot| doc.is_contested(*dot));
+        while let Some(dot) = self.replication.dot_buffer.pop() {
             let last = new_ids.and_then(|ids| ids.get(dot.replica)).map(Intervals::max);
             let update = last.map_or(update_id, |seq| Dot::new(dot.replica, seq));
             self.counters.conflicts += 1;

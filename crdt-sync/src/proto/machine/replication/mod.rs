@@ -13,18 +13,70 @@
 //! Every code path that adds updates must end with [`Machine::after_new_updates`]. Otherwise peers get no ack, and the
 //! log is not trimmed.
 
-pub(super) mod acks;
+mod acks;
 pub(super) mod anti_entropy;
-pub(super) mod causal_order;
+mod causal_order;
 mod freeze;
 mod log_retention;
 mod merge;
-pub(super) mod push;
-pub(super) mod state_transfer;
+mod push;
+mod state_transfer;
 
-use super::Machine;
-use crate::proto::config::CAN_BE_MEMBER;
+use std::time::Duration;
+
+use crdt_core::Dot;
+use rand::rngs::ChaCha12Rng;
+
+use self::acks::mesh::Mesh;
+use self::causal_order::pull::Pulls;
+use super::{Machine, MemberOnly};
+use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::peer::anti_entropy::Exchange;
+use crate::proto::peer::disconnected::DisconnectedPeers;
 use crate::proto::time::Now;
+use crate::proto::transfer::receiver::Receiver;
+
+/// The state of the gossip. The state for one peer is in [`Peer`](crate::proto::peer::Peer).
+pub(super) struct Replication {
+    /// A buffer for the bytes of one received update.
+    update_buffer: Vec<u8>,
+    /// A buffer for the dots of its entries.
+    dot_buffer: Vec<Dot>,
+    /// The time for the next ack of applied updates.
+    ack_at: Option<Duration>,
+    /// Set while this node has links to most members of a large cluster.
+    mesh: MemberOnly<Mesh>,
+    /// The lag of the members whose connections have ended.
+    absent: DisconnectedPeers,
+    /// Set from the first pull or prune on. Most documents of a host have neither.
+    pulls: MemberOnly<Pulls>,
+    /// The timer of anti-entropy.
+    exchange: Exchange,
+    /// The state transfer to this node. Those to peers belong to `state`.
+    receiver: Receiver,
+    /// The number of events that the driver has taken, and whose deltas a subscriber can still ask for.
+    unread_events: usize,
+}
+
+impl Replication {
+    pub(super) fn new(config: &Config, now: Now, rng: &mut ChaCha12Rng) -> Self {
+        Self {
+            update_buffer: Vec::new(),
+            dot_buffer: Vec::new(),
+            ack_at: None,
+            mesh: MemberOnly::default(),
+            absent: DisconnectedPeers::default(),
+            pulls: MemberOnly::default(),
+            exchange: Exchange::new(config, now.mono, rng),
+            receiver: Receiver::default(),
+            unread_events: 0,
+        }
+    }
+
+    pub(super) fn is_in_mesh(&self) -> bool {
+        self.mesh.get().is_some()
+    }
+}
 
 impl Machine {
     /// Schedules acks to peers after new updates, and trims the log if necessary.
@@ -34,11 +86,11 @@ impl Machine {
         // A push of these updates can be lost, so the next exchange must come soon. Only a large mesh needs none, because
         // a missing confirmation shows the loss sooner.
         if self.needs_exchange() {
-            self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
+            self.exchange_soon(now);
         }
         self.schedule_ack();
         if CAN_BE_MEMBER {
-            self.absent.after_new_updates(self.state.held(), now.mono);
+            self.replication.absent.after_new_updates(self.state.held(), now.mono);
         }
         self.mesh_after_change();
         self.escrow_mut().after_change(now);
@@ -60,8 +112,6 @@ impl Machine {
         for peer in self.peers.values_mut() {
             peer.share_memory(applied);
         }
-        if let Some(disk) = &mut self.disk {
-            disk.share(applied);
-        }
+        self.storage.share_memory(applied);
     }
 }

@@ -17,7 +17,7 @@ const SLOW_ROUND: Duration = Duration::from_secs(60);
 
 /// The estimates from the last check. Each is 0 unless it exceeds half of the entries.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Bloat {
+pub(super) struct Bloat {
     counter_entries: usize,
     blocked_tombstones: usize,
     was_blocked: bool,
@@ -31,15 +31,16 @@ impl Machine {
     pub(super) fn measure_bloat(&mut self, now: Now) {
         let doc = self.state.doc();
         if doc.live_len() < MIN_ENTRIES {
-            self.bloat = None;
+            self.stability.bloat = None;
             return;
         }
-        if self.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_check) {
+        if self.stability.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_check) {
             return;
         }
         let if_dominant = |entries: usize| if entries > doc.live_len() / 2 { entries } else { 0 };
         // Crashed pods stay on the roster until their retirement, and a partition hides running ones.
         let peak_running = self
+            .stability
             .bloat
             .as_ref()
             .map_or(MIN_RUNNING, |bloat| bloat.peak_running)
@@ -49,10 +50,10 @@ impl Machine {
         let is_blocked = !self.describe_gc_blockers().is_empty();
         // A named document opens its substreams only after a check has found tombstones, so one blocked check proves
         // nothing.
-        let is_lasting =
-            self.kind == Kind::Unnamed || self.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
+        let is_lasting = self.kind == Kind::Unnamed
+            || self.stability.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
         let tombstones = if is_blocked { if_dominant(doc.estimate_tombstones()) } else { 0 };
-        self.bloat = Some(Box::new(Bloat {
+        self.stability.bloat = Some(Box::new(Bloat {
             counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
             blocked_tombstones: if is_lasting { tombstones } else { 0 },
             peak_running,
@@ -63,13 +64,13 @@ impl Machine {
 
     /// Returns about how many entries belong to counters with far more writers than members, if these dominate.
     pub(crate) fn bloated_counter_entries(&self) -> Option<usize> {
-        self.bloat.as_ref().map(|bloat| bloat.counter_entries).filter(|entries| *entries > 0)
+        self.stability.bloat.as_ref().map(|bloat| bloat.counter_entries).filter(|entries| *entries > 0)
     }
 
     /// Returns about how many tombstones wait for garbage collection, and why, if they dominate.
     pub(crate) fn blocked_tombstones(&self) -> Option<(usize, Vec<String>)> {
         let tombstones =
-            self.bloat.as_ref().map(|bloat| bloat.blocked_tombstones).filter(|count| *count > 0)?;
+            self.stability.bloat.as_ref().map(|bloat| bloat.blocked_tombstones).filter(|count| *count > 0)?;
         let obstacles = self.describe_gc_blockers();
         (!obstacles.is_empty()).then_some((tombstones, obstacles))
     }

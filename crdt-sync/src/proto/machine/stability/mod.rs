@@ -9,7 +9,7 @@
 //!
 //! A round is not persisted. Abandoning one is safe, because the garbage then stays until the next round.
 
-pub(super) mod bloat;
+mod bloat;
 mod blockers;
 
 use std::cell::OnceCell;
@@ -19,8 +19,10 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::guest::Ledger;
 
+use self::bloat::Bloat;
 use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::membership::roster::Roster;
 use crate::proto::membership::stability::{
     BATCH_INTERVAL, CHECK_INTERVAL, Failover, POLL_INTERVAL, ReplicaHosts, Round, Stable,
 };
@@ -37,6 +39,43 @@ const INTERVAL_PER_ENTRY: Duration = Duration::from_micros(20);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(250);
 /// One update removes about this many dots, so that it takes a small part of [`BATCH_INTERVAL`].
 const MAX_BATCH_DOTS: usize = 2_048;
+
+/// The garbage collection state of one document. Most engines are idle, so the large parts are boxed.
+#[derive(Debug, Default)]
+pub(super) struct Stability {
+    round: Option<Box<Round>>,
+    /// The causally stable dots of the last round, until their tombstones are collected.
+    stable: Option<Stable>,
+    /// The time of the next check.
+    due: Option<Duration>,
+    /// The end of the log and the generation at the last check. Set if only a change or a peer can create work for the
+    /// next check.
+    idle_at: Option<(u64, u64)>,
+    /// The unconnected members that blocked the last check. Empty if there was also another kind of blocker.
+    missing: Box<[String]>,
+    replica_hosts: ReplicaHosts,
+    failover: Failover,
+    /// Set while the document is large.
+    bloat: Option<Box<Bloat>>,
+}
+
+impl Stability {
+    pub(super) fn new(roster: &Roster, now: Now) -> Self {
+        // Without a roster, a node cannot establish causal stability, so it starts no timer for that.
+        Self { due: roster.is_enabled().then(|| now.mono.saturating_add(CHECK_INTERVAL)), ..Self::default() }
+    }
+
+    /// Starts the timer for a roster that may lack replica hosts. Each round then asks the host for them.
+    pub(super) fn start_with_partial_roster(&mut self, now: Now) {
+        self.replica_hosts = ReplicaHosts::Unknown;
+        self.due = Some(now.mono.saturating_add(CHECK_INTERVAL));
+    }
+
+    /// Returns whether a round, or the garbage collection after it, is in progress.
+    pub(super) fn is_running(&self) -> bool {
+        self.round.is_some() || self.stable.is_some()
+    }
+}
 
 impl Machine {
     /// Schedules an early check, because the last blocker may be gone.
@@ -96,12 +135,7 @@ impl Machine {
         if self.content == Content::Readable {
             self.escrow_mut().before_stability_round(now);
             self.remove_conflicting_dots(now);
-            self.last_dedup_counts = None;
-            self.deduplicate_requests(now);
-            if let Some(repair) = &mut self.migrations {
-                repair.checked_generation = None;
-            }
-            self.repair_migrations(now);
+            self.repeat_repairs(now);
         }
         if let Some(mut stable) = self.stability.stable.take() {
             if !self.collect(&mut stable, now) {
@@ -182,8 +216,8 @@ impl Machine {
         }
         self.ask_undecided_members();
         self.dial_pending_members(now);
-        let is_stored = |updates: &_| self.disk.as_ref().is_none_or(|disk| disk.holds(updates));
-        let Some(stable) = self.stability.complete_round(&self.roster, is_stored) else {
+        let is_stored = |updates: &_| self.storage.holds(updates);
+        let Some(stable) = Round::complete(&mut self.stability.round, &self.roster, is_stored) else {
             return POLL_INTERVAL;
         };
         self.escrow_mut().after_stability_round(now);
@@ -330,9 +364,7 @@ impl Machine {
         round.stored_by.extend(holders.iter().map(|(_, name)| name.clone()));
         // Rule 5. A member could agree, restart empty, and reuse the replica id of a member that lacks the
         // snapshot. Its next write would then be concurrent with the snapshot.
-        let ids_are_reused =
-            self.id_pool.is_some() || self.peers.values().any(|peer| peer.capabilities.reuses_ids);
-        let may_ask = !ids_are_reused || self.is_held_by_all(&round);
+        let may_ask = !self.are_ids_reused() || self.is_held_by_all(&round);
         for (id, name) in holders {
             if !may_ask {
                 // With few links, a second visit asks this member.

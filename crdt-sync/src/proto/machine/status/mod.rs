@@ -2,7 +2,7 @@
 //!
 //! This file only reads. [`warnings`] emits events about limits and unreadable values.
 
-pub(super) mod warnings;
+mod warnings;
 
 use std::time::Duration;
 
@@ -15,16 +15,28 @@ use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::{PeerState, PeerStatus, Status};
 
+/// The state behind the warnings, which keeps their events from repeating.
+#[derive(Debug, Default)]
+pub(super) struct Warnings {
+    /// One bit for each limit with an active warning, by its index in the status.
+    near_limits: u16,
+    /// Size in bytes of the largest update written here.
+    largest_update: usize,
+    /// The number of records that a new required field hid when the document was loaded.
+    hidden_records: usize,
+    /// The number of unreadable entries that no event has reported yet.
+    unreported: u64,
+    /// When the next event about unreadable entries may come.
+    next_event_at: Duration,
+}
+
 impl Machine {
     /// Returns the status of a peer, and whether this node has all of the peer's updates. Returns `None` until the
     /// peer's version vector has arrived.
     pub(crate) fn sync_status(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
         let peer = self.peers.get(&id).filter(|peer| peer.is_live_with_vector())?;
         let mut status = self.peer_status(id, peer, now);
-        if self.shutdown_vector.is_some() {
-            status.lag_updates =
-                Some(self.updates_to_drain().updates().difference(peer.updates.applied()).len());
-        }
+        status.lag_updates = self.drain_lag(peer).or(status.lag_updates);
         let has_all =
             peer.role == Role::Reader || !self.state.has_old_fragment() && status.missing_updates == Some(0);
         Some((status, has_all))
@@ -34,7 +46,7 @@ impl Machine {
     pub(crate) fn is_settled(&self) -> bool {
         let is_busy = self.state.is_frozen()
             || self.state.has_old_fragment()
-            || self.receiver.running().is_some()
+            || self.replication.running_donor().is_some()
             || self.escrow.needs_rebalance() && !self.peers.is_empty()
             || self.stability.is_running();
         !is_busy
@@ -65,14 +77,14 @@ impl Machine {
             log_len: self.state.log().len(),
             log_bytes: self.state.log().bytes(),
             unreadable: self.state.doc().unreadable_len(),
-            hidden_records: self.hidden_records,
+            hidden_records: self.warnings.hidden_records,
             partial: self.awaits_state(),
             store_cloned: self.escrow().is_store_cloned(),
             stranded_rights: self.escrow.stranded_rights(),
             frozen: self.state.is_frozen(),
             held,
             held_bytes,
-            receiving_walk: self.receiver.running(),
+            receiving_walk: self.replication.running_donor(),
             donor_walks: self.state.outgoing_transfers().len(),
             limits: self.limits_in_use(),
             peers: self.peer_statuses(|peer| peer.is_member(), now),

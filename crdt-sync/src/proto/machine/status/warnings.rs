@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crdt_core::Dot;
-use crdt_core::codec::Unreadable;
+use crdt_core::codec::{HiddenRecords, Unreadable};
 
 use crate::proto::event::Event;
 use crate::proto::machine::{Kind, Machine};
@@ -20,7 +20,7 @@ impl Machine {
         let uses = [
             ("max_replicas", held.replicas(), config.max_replicas),
             ("max_runs", held.runs(), config.max_runs),
-            ("max_update_bytes", self.largest_update, config.max_update_bytes),
+            ("max_update_bytes", self.warnings.largest_update, config.max_update_bytes),
             ("max_chunk_bytes", self.state.largest_chunk(), config.max_chunk_bytes),
             ("max_peers", self.peers.len() - clients, config.max_peers),
             ("max_guests", clients, config.max_guests),
@@ -36,20 +36,20 @@ impl Machine {
     pub(in crate::proto::machine) fn watch_limits(&mut self) {
         for (index, usage) in self.limits_in_use().into_iter().enumerate() {
             let bit = 1 << index;
-            if usage.is_near() && self.near_limits & bit == 0 {
-                self.near_limits |= bit;
+            if usage.is_near() && self.warnings.near_limits & bit == 0 {
+                self.warnings.near_limits |= bit;
                 let LimitUse { limit, used, allowed } = usage;
                 self.emit(Event::NearLimit { limit, used, allowed });
             } else if usage.has_headroom() {
-                self.near_limits &= !bit;
+                self.warnings.near_limits &= !bit;
             }
         }
     }
 
     /// Records the size of an update that was written here.
     pub(in crate::proto::machine) fn note_size(&mut self, size: usize) {
-        if size > self.largest_update {
-            self.largest_update = size;
+        if size > self.warnings.largest_update {
+            self.warnings.largest_update = size;
             if size > self.config.max_update_bytes / 2 {
                 self.watch_limits();
             }
@@ -60,14 +60,6 @@ impl Machine {
 /// Rate-limits the events about unreadable entries. A release that writes a new kind of value would otherwise cause one
 /// for every update.
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Unreadable entries that no event has reported yet.
-#[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Unreported {
-    entries: u64,
-    /// When the next event may come.
-    next_event_at: Duration,
-}
 
 impl Machine {
     /// Returns the first entry that this build cannot read.
@@ -94,12 +86,18 @@ impl Machine {
     pub(in crate::proto::machine) fn emit_unreadable(&mut self, update: Option<Dot>, now: Now) {
         let Some((count, first)) = self.state.doc().staged_unreadable() else { return };
         self.counters.unreadable += count as u64;
-        self.unreported.entries += count as u64;
-        if now.mono < self.unreported.next_event_at {
+        self.warnings.unreported += count as u64;
+        if now.mono < self.warnings.next_event_at {
             return;
         }
-        let entries = std::mem::take(&mut self.unreported.entries);
-        self.unreported.next_event_at = now.mono.saturating_add(EVENT_INTERVAL);
+        let entries = std::mem::take(&mut self.warnings.unreported);
+        self.warnings.next_event_at = now.mono.saturating_add(EVENT_INTERVAL);
         self.emit(Event::Unreadable { update, path: first.path_text(), reason: first.reason, entries });
+    }
+
+    /// Reports the records that a new required field hides.
+    pub(in crate::proto::machine) fn emit_hidden(&mut self, hidden: HiddenRecords) {
+        self.warnings.hidden_records = hidden.records;
+        self.emit(Event::HiddenRecords(hidden));
     }
 }

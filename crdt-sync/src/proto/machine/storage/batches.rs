@@ -2,7 +2,6 @@
 
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::machine::{Kind, Machine};
-use crate::proto::peer::queue::Message;
 use crate::proto::persist::snapshot::SnapshotStep;
 use crate::proto::persist::{Batch, Disk, Snapshot};
 use crate::proto::time::Now;
@@ -16,7 +15,7 @@ impl Machine {
 
     /// Returns whether a caller waits for updates that are not durable yet.
     pub(crate) fn must_flush(&self) -> bool {
-        let Some(disk) = &self.disk else { return false };
+        let Some(disk) = &self.storage.disk else { return false };
         let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
         is_awaited || self.may_peers_wait() && disk.lacks_remote_updates(self.state.log())
     }
@@ -26,7 +25,7 @@ impl Machine {
     pub(crate) fn may_delay_batch(&self) -> bool {
         let log = self.state.log();
         let generation = self.state.generation();
-        self.disk.as_ref().is_some_and(|disk| {
+        self.storage.disk.as_ref().is_some_and(|disk| {
             let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
             let may_delay = disk.may_delay_batch(log, self.may_peers_wait(), &self.config);
             !is_awaited
@@ -39,7 +38,7 @@ impl Machine {
     /// Returns whether there is something to write for the store, and whether it is urgent. Returns `None` if the
     /// store is up to date or busy with this document.
     pub(crate) fn wants_store(&self) -> Option<bool> {
-        let disk = self.disk.as_ref().filter(|disk| !disk.is_writing())?;
+        let disk = self.storage.disk.as_ref().filter(|disk| !disk.is_writing())?;
         let log = self.state.log();
         let generation = self.state.generation();
         let is_dirty = disk.cursor() < log.end()
@@ -51,7 +50,7 @@ impl Machine {
 
     /// Returns whether a caller, a peer or a conversion waits for the next batch.
     fn is_batch_urgent(&self, disk: &Disk) -> bool {
-        let blocks_peers = self.awaits_id_registration && !self.peers.is_empty();
+        let blocks_peers = self.storage.awaits_id_registration && !self.peers.is_empty();
         if blocks_peers || self.is_converting() {
             return true;
         }
@@ -64,17 +63,17 @@ impl Machine {
 
     /// Returns the state hash if the current batch brings the store up to date.
     pub(crate) fn hash_in_flight(&self) -> Option<u64> {
-        let disk = self.disk.as_ref()?;
+        let disk = self.storage.disk.as_ref()?;
         let completes = !self.state.is_saving() && disk.will_hold(self.state.held());
         completes.then(|| self.state_hash())
     }
 
     pub(crate) fn poll_persist(&mut self) -> Option<Batch> {
-        if self.disk.as_ref().is_none_or(Disk::is_writing) {
+        if self.storage.disk.as_ref().is_none_or(Disk::is_writing) {
             return None;
         }
         let state = &mut self.state;
-        let disk = self.disk.as_mut()?;
+        let disk = self.storage.disk.as_mut()?;
         if state.doc().uses_v6() && disk.cursor() < state.log().end() {
             disk.require_format(true);
             if !state.is_saving() {
@@ -87,7 +86,7 @@ impl Machine {
             // Only named documents are so many that the size of a small one in the store matters.
             let is_named = self.kind == Kind::Named;
             // A validated client also has changes without an update.
-            let has_history = self.offering.is_none() && state.is_all_in_log();
+            let has_history = !self.clients.is_browser() && state.is_all_in_log();
             if is_named && has_history && disk.can_begin_empty(state.log(), &self.config) {
                 state.start_empty_snapshot(&self.config);
             } else {
@@ -107,7 +106,7 @@ impl Machine {
     }
 
     pub(crate) fn extend_persist(&mut self, batch: &mut Batch) -> bool {
-        let in_one_pass = self.disk.as_ref().is_some_and(Disk::saves_in_one_pass);
+        let in_one_pass = self.storage.disk.as_ref().is_some_and(Disk::saves_in_one_pass);
         let capacity = self.config.store_batch_bytes;
         let before = snapshot_bytes(batch);
         let mut entries = 0usize;
@@ -127,7 +126,9 @@ impl Machine {
 
     /// Adds a piece of the snapshot. Returns whether there may be more.
     fn add_piece(&mut self, batch: &mut Batch) -> bool {
-        let Some((disk, snapshot)) = self.disk.as_mut().zip(batch.snapshot.as_mut()) else { return false };
+        let Some((disk, snapshot)) = self.storage.disk.as_mut().zip(batch.snapshot.as_mut()) else {
+            return false;
+        };
         if snapshot.keep_from.is_some() || !self.state.is_saving() {
             return false;
         }
@@ -153,10 +154,10 @@ impl Machine {
 
     pub(crate) fn persisted(&mut self, now: Now) {
         self.now = now.mono;
-        self.awaits_id_registration = false;
+        self.storage.awaits_id_registration = false;
         self.roster.finish_save(true);
         // A browser client's store does not count as a replica, so its commits need no ack.
-        if self.disk.as_mut().is_some_and(Disk::written) && self.offering.is_none() {
+        if self.storage.disk.as_mut().is_some_and(Disk::written) && !self.clients.is_browser() {
             self.ack_commit(now);
             self.advance_rounds();
         }
@@ -164,18 +165,14 @@ impl Machine {
             return;
         }
         self.clear_durable_join();
-        for peer in self.peers.values_mut() {
-            if peer.validation.as_ref().is_some_and(|link| !link.responses.is_empty()) {
-                peer.queue.add(Message::Responses);
-            }
-        }
+        self.queue_stored_responses();
     }
 
     pub(crate) fn persist_failed(&mut self, now: Now) {
         self.now = now.mono;
         self.state.stop_saving();
         self.roster.finish_save(false);
-        if let Some(disk) = &mut self.disk {
+        if let Some(disk) = &mut self.storage.disk {
             disk.failed();
         }
     }

@@ -13,7 +13,7 @@ impl Machine {
 
     /// Lets the store record that the join has not ended, and that it awaits these updates.
     pub(crate) fn record_join(&mut self, awaited: CausalContext) {
-        if self.disk.is_some() {
+        if self.storage.disk.is_some() {
             self.roster.set_unfinished_join(Some(awaited));
         }
     }
@@ -21,14 +21,14 @@ impl Machine {
     /// Removes the record as soon as the current updates are durable.
     pub(crate) fn end_join(&mut self) {
         if self.unfinished_join().is_some() {
-            self.join_vector.get_or_insert_with(|| self.state.held().clone());
+            self.storage.join_vector.get_or_insert_with(|| self.state.held().clone());
             self.clear_durable_join();
         }
     }
 
     pub(super) fn clear_durable_join(&mut self) {
-        let Some(disk) = &self.disk else { return };
-        if self.join_vector.take_if(|updates| disk.holds(updates)).is_some() {
+        let Some(disk) = &self.storage.disk else { return };
+        if self.storage.join_vector.take_if(|updates| disk.holds(updates)).is_some() {
             self.roster.set_unfinished_join(None);
         }
     }

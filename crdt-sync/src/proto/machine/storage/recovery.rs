@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use crate::proto::config::StoreFormat;
 use crate::proto::error::RecoverError;
-use crate::proto::event::Event;
 use crate::proto::machine::{Content, Machine};
 use crate::proto::persist::{Disk, Stored};
 use crate::proto::state::{LeadingGap, Loaded};
@@ -41,7 +40,7 @@ impl Machine {
 
     fn load(&mut self, content: Loaded<'_>, now: Now) -> Result<(), RecoverError> {
         let stored = self.state.recover(content, now, &self.config)?;
-        let disk = self.disk.insert(Disk::new(
+        let disk = self.storage.disk.insert(Disk::new(
             self.state.applied().as_ref().clone(),
             self.state.log().end(),
             stored,
@@ -76,8 +75,7 @@ impl Machine {
         }
         doc.shape().check(stored).map_err(|error| RecoverError::OtherType { reason: error.to_string() })?;
         if let Some(hidden) = self.state.doc_mut().protect_hidden(stored) {
-            self.hidden_records = hidden.records;
-            self.emit(Event::HiddenRecords(hidden));
+            self.emit_hidden(hidden);
         }
         Ok(())
     }
@@ -86,8 +84,16 @@ impl Machine {
     /// A program that opens a document with a wrong type, and only reads it, therefore records nothing.
     #[cold]
     pub(in crate::proto::machine) fn record_shape(&mut self) {
-        if self.disk.is_some() && self.roster.is_enabled() {
+        if self.storage.disk.is_some() && self.roster.is_enabled() {
             self.roster.set_shape(&self.state.doc().shape_to_store().to_bytes());
+        }
+    }
+
+    /// Records the type at the first edit, which shows that the application uses the right one (I23).
+    pub(in crate::proto::machine) fn record_edited_shape(&mut self) {
+        if !self.storage.has_edited {
+            self.storage.has_edited = true;
+            self.record_shape();
         }
     }
 }

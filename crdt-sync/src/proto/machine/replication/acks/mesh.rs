@@ -74,10 +74,10 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state of a node that is in a mesh.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Mesh {
+pub(in crate::proto::machine::replication) struct Mesh {
     rounds: [Rounds; 2],
     /// The inputs of push at the last search for ready peers.
-    pub(in crate::proto::machine) push_inputs: Option<PushInputs>,
+    pub(in crate::proto::machine::replication) push_inputs: Option<PushInputs>,
     /// Whether this node has new updates that nobody confirms.
     acks_to_all: bool,
     /// The time of the next search for overdue confirmations.
@@ -109,13 +109,6 @@ struct Round {
     awaited: Option<PeerId>,
 }
 
-impl Mesh {
-    pub(in crate::proto::machine) fn due(&self) -> Option<Duration> {
-        let deadlines = self.rounds.iter().filter_map(|rounds| Some(rounds.open.as_ref()?.deadline));
-        deadlines.chain(self.check_at).min()
-    }
-}
-
 /// Entering and leaving a mesh.
 impl Machine {
     /// Returns the feature flag for the hello to a member.
@@ -127,10 +120,10 @@ impl Machine {
     /// Enters or leaves the mesh after a change of the links or the members.
     pub(in crate::proto::machine) fn review_mesh(&mut self) {
         let is_inside = self.has_mesh();
-        if is_inside == self.mesh.is_some() {
+        if is_inside == self.replication.is_in_mesh() {
             return;
         }
-        self.mesh = is_inside.then(Box::default);
+        self.replication.mesh.replace(is_inside.then(Box::default));
         for peer in self.peers.values_mut().filter(|peer| peer.capabilities.tag.is_some()) {
             peer.queue.add_mesh_notice(MeshNotice::Membership);
             update_mesh_link(peer, is_inside, self.now);
@@ -163,7 +156,7 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_in_mesh = is_inside;
         self.members.set_in_mesh(id, is_inside);
-        update_mesh_link(peer, self.mesh.is_some(), self.now);
+        update_mesh_link(peer, self.replication.is_in_mesh(), self.now);
         if needs_reporters && let Some(link) = &mut peer.mesh {
             link.sent_reporters = Some(Arc::default());
             peer.queue.confirmations = [true; 2];
@@ -174,7 +167,7 @@ impl Machine {
     /// Returns whether a change must shorten the anti-entropy interval. In a mesh, a missing confirmation shows a loss
     /// sooner.
     pub(in crate::proto::machine) fn needs_exchange(&self) -> bool {
-        self.mesh.is_none() || self.peers.active().any(|(_, peer)| peer.mesh.is_none())
+        !self.replication.is_in_mesh() || self.peers.active().any(|(_, peer)| peer.mesh.is_none())
     }
 
     fn mesh_peers(&self) -> impl Iterator<Item = &Peer> {
@@ -201,7 +194,7 @@ fn update_mesh_link(peer: &mut Peer, is_inside: bool, now: Duration) {
 impl Machine {
     /// Decides which peers get the ack for updates that `from` has sent.
     pub(in crate::proto::machine) fn route_ack(&mut self, from: PeerId, run: Run) {
-        if !CAN_BE_MEMBER || self.mesh.is_none() {
+        if !CAN_BE_MEMBER || !self.replication.is_in_mesh() {
             return;
         }
         if let Some(link) = self.peers.get_mut(&from).and_then(|peer| peer.mesh.as_mut()) {
@@ -222,13 +215,13 @@ impl Machine {
 
     /// Makes the next ack a full one that goes to every peer.
     pub(in crate::proto::machine) fn ack_to_all(&mut self) {
-        if let Some(mesh) = &mut self.mesh {
+        if let Some(mesh) = self.replication.mesh.get_mut() {
             mesh.acks_to_all = true;
         }
     }
 
     pub(super) fn take_ack_to_all(&mut self) -> bool {
-        self.mesh.as_mut().is_some_and(|mesh| std::mem::take(&mut mesh.acks_to_all))
+        self.replication.mesh.get_mut().is_some_and(|mesh| std::mem::take(&mut mesh.acks_to_all))
     }
 
     /// Records the confirmed updates as acknowledged by each reporter.
@@ -289,14 +282,14 @@ impl Machine {
 
     /// Makes sure that a search for overdue confirmations follows.
     fn watch_confirmations(&mut self) {
-        if CAN_BE_MEMBER && let Some(check_at) = self.mesh.as_ref().map(|mesh| mesh.check_at) {
+        if CAN_BE_MEMBER && let Some(check_at) = self.replication.mesh.get().map(|mesh| mesh.check_at) {
             let at = self.now.saturating_add(self.confirmation_time());
             self.check_confirmations_at(Some(check_at.map_or(at, |earlier| earlier.min(at))));
         }
     }
 
     fn check_confirmations_at(&mut self, at: Option<Duration>) {
-        if let Some(mesh) = &mut self.mesh {
+        if let Some(mesh) = self.replication.mesh.get_mut() {
             mesh.check_at = at;
         }
     }
@@ -322,9 +315,15 @@ impl Machine {
         }
     }
 
+    pub(in crate::proto::machine) fn mesh_due(&self) -> Option<Duration> {
+        let mesh = self.replication.mesh.get()?;
+        let deadlines = mesh.rounds.iter().filter_map(|rounds| Some(rounds.open.as_ref()?.deadline));
+        deadlines.chain(mesh.check_at).min()
+    }
+
     pub(in crate::proto::machine) fn mesh_after_timeout(&mut self) {
         self.advance_rounds();
-        if self.mesh.as_ref().and_then(|mesh| mesh.check_at).is_some_and(|at| at <= self.now) {
+        if self.replication.mesh.get().and_then(|mesh| mesh.check_at).is_some_and(|at| at <= self.now) {
             self.query_overdue(1);
         }
     }
@@ -357,7 +356,7 @@ impl Machine {
     pub(in crate::proto::machine) fn is_overdue_in_overload(&self, id: PeerId) -> bool {
         let is_overdue =
             |peer: &Peer| peer.mesh_link().is_some() && !peer.gap && peer.acked < self.state.log().end();
-        self.mesh.as_ref().is_some_and(|mesh| mesh.check_at.is_some())
+        self.replication.mesh.get().is_some_and(|mesh| mesh.check_at.is_some())
             && self.peers.get(&id).is_some_and(is_overdue)
             && self.mesh_peers().filter(|peer| lags(peer, self.now)).count() > FAN_OUT
     }
@@ -369,7 +368,7 @@ impl Machine {
         if lagging <= FAN_OUT {
             return limit;
         }
-        let Some(mesh) = &mut self.mesh else { return limit };
+        let Some(mesh) = self.replication.mesh.get_mut() else { return limit };
         if self.now < mesh.last_query_at + QUERY_INTERVAL * lagging as u32 {
             return 0;
         }
@@ -382,7 +381,7 @@ impl Machine {
 impl Machine {
     /// Handles new updates, and schedules a confirmation for local ones.
     pub(in crate::proto::machine) fn mesh_after_change(&mut self) {
-        if !CAN_BE_MEMBER || self.mesh.is_none() {
+        if !CAN_BE_MEMBER || !self.replication.is_in_mesh() {
             return;
         }
         self.watch_confirmations();
@@ -400,7 +399,7 @@ impl Machine {
             return;
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some((link, mesh)) = peer.mesh.as_mut().zip(self.mesh.as_mut()) else { return };
+        let Some((link, mesh)) = peer.mesh.as_mut().zip(self.replication.mesh.get_mut()) else { return };
         link.is_silent = false;
         let Rounds {
             next,
@@ -430,7 +429,7 @@ impl Machine {
     fn confirm_soon(&mut self, writer: ReplicaId) {
         let has_stores =
             self.durable().is_some() || self.mesh_peers().any(|peer| !peer.updates.is_volatile());
-        let Some(Mesh { rounds: [applied, stored], .. }) = self.mesh.as_deref_mut() else { return };
+        let Some(Mesh { rounds: [applied, stored], .. }) = self.replication.mesh.get_mut() else { return };
         applied.next.insert(writer);
         if has_stores {
             stored.next.insert(writer);
@@ -442,7 +441,7 @@ impl Machine {
         if !CAN_BE_MEMBER {
             return;
         }
-        let Some(mut mesh) = self.mesh.take() else { return };
+        let Some(mut mesh) = self.replication.mesh.replace(None) else { return };
         for level in LEVELS {
             let rounds = &mut mesh.rounds[level as usize];
             self.end_round(rounds, level);
@@ -459,7 +458,7 @@ impl Machine {
                 self.end_round(rounds, level);
             }
         }
-        self.mesh = Some(mesh);
+        self.replication.mesh.replace(Some(mesh));
     }
 
     /// Ends the open round if it is complete or has timed out, and queues its confirmation.
@@ -514,13 +513,13 @@ impl Machine {
         let peer = self.peers.get_mut(&id)?;
         if let Some(notice) = peer.queue.take_mesh_notice() {
             let needs_reporters = notice == MeshNotice::NeedsReporters;
-            return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_reporters }.encode());
+            return Some(Frame::Mesh { is_inside: self.replication.is_in_mesh(), needs_reporters }.encode());
         }
         LEVELS.into_iter().find_map(|level| {
             if !std::mem::take(&mut peer.queue.confirmations[level as usize]) {
                 return None;
             }
-            let (updates, reporters) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
+            let (updates, reporters) = self.replication.mesh.get()?.rounds[level as usize].last.as_ref()?;
             let earlier = peer.mesh.as_mut()?.sent_reporters.replace(reporters.clone());
             let changes = earlier.map(|earlier| &*earlier ^ &**reporters).unwrap_or_default();
             let confirmation =

@@ -2,7 +2,7 @@
 //!
 //! In a large [`mesh`], the writer collects the acks. [`replicas`] counts the peers that have acknowledged an update.
 
-pub(in crate::proto::machine) mod mesh;
+pub(super) mod mesh;
 mod replicas;
 
 use std::time::Duration;
@@ -25,12 +25,12 @@ const MAX_ACK_DELAY: Duration = Duration::from_secs(20);
 impl Machine {
     /// Starts the delayed-ack timer, unless it is running. The delay lets one ack cover many updates.
     pub(super) fn schedule_ack(&mut self) {
-        self.ack_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
+        self.replication.ack_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
     }
 
     /// Queues the acks of applied updates, if the timer has expired.
     pub(in crate::proto::machine) fn ack_if_due(&mut self) {
-        if self.ack_at.take_if(|at| *at <= self.now).is_none() {
+        if self.replication.ack_at.take_if(|at| *at <= self.now).is_none() {
             return;
         }
         let has_store = self.durable().is_some();
@@ -93,7 +93,7 @@ impl Machine {
         if !peer.queue.take(Message::Durable) {
             return None;
         }
-        let durable = self.disk.as_ref()?.durable()?;
+        let durable = self.storage.durable()?;
         let unacked = durable.difference(peer.acks.durable());
         if unacked.is_empty() {
             return None;
@@ -122,7 +122,7 @@ impl Machine {
             peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }
-        let durable = self.disk.as_ref().and_then(|disk| disk.durable());
+        let durable = self.storage.durable();
         let stored = durable.map(|durable| awaited_in(durable).difference(peer.acks.durable()));
         link.awaited = link.awaited.difference(durable.unwrap_or(self.state.held()));
         let stored = stored.filter(|stored| !stored.is_empty())?;
@@ -137,8 +137,7 @@ impl Machine {
     /// from another tab.
     pub(in crate::proto::machine) fn ack_commit(&mut self, now: Now) {
         let may_delay = CAN_BE_MEMBER && self.durable().is_some();
-        let is_done =
-            may_delay && self.disk.as_ref().is_some_and(|disk| disk.has_caught_up(self.state.held()));
+        let is_done = may_delay && self.storage.has_caught_up(self.state.held());
         for peer in self.peers.values_mut() {
             if may_delay && peer.is_batching_client() && !peer.acks.awaits_store() {
                 // All documents share a commit, so jitter keeps their acks from being sent in one burst.
@@ -167,7 +166,7 @@ impl Machine {
 
     /// Returns the time of the next ack of applied updates, if a peer needs it.
     pub(in crate::proto::machine) fn ack_due(&self) -> Option<Duration> {
-        let due = self.ack_at?;
+        let due = self.replication.ack_at?;
         // A client that requests its flushes lets the store batch its updates, and gets its ack only after their
         // commit.
         let has_store = self.durable().is_some();

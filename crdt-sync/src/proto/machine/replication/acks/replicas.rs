@@ -1,4 +1,4 @@
-//! Read-only queries about the updates that peers have acknowledged.
+//! The updates that other replicas have acknowledged, including members whose connections have ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::Machine;
+use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::AbsentPeer;
 use crate::proto::token::Token;
@@ -52,10 +53,15 @@ impl Machine {
             .collect();
         // With few links, links to running members end all the time. These members get everything from others.
         let is_unreachable = |name: &str| !self.config.few_links || !self.members.is_reachable(name);
-        self.absent.lags(
+        self.replication.absent.lags(
             |name| !connected.contains(name) && is_unreachable(name),
             self.state.local_updates(),
             now,
         )
+    }
+
+    /// Keeps the lag of a member whose connection has ended.
+    pub(in crate::proto::machine) fn record_lag(&mut self, peer: Peer) {
+        self.replication.absent.insert(peer, self.state.local_updates(), self.now, self.config.max_peers);
     }
 }

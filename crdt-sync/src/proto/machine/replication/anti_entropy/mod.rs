@@ -68,7 +68,7 @@ impl Machine {
             && let Some(peer) = self.peers.get_mut(&id)
         {
             peer.queue.add(Message::RequestVector);
-            self.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
+            self.exchange_soon(now);
         }
     }
 
@@ -103,13 +103,13 @@ impl Machine {
         let has_fragment = self.state.has_old_fragment() || peer_has_fragment;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // The changes of a validated client are in its state, but in no version vector.
-        if peer.validation.is_some() || self.offering.as_ref().is_some_and(|offering| offering.is_ahead) {
+        if peer.validation.is_some() || self.clients.is_ahead() {
             return;
         }
         if local_fingerprint == peer_fingerprint {
             peer.transfers.diverged = false;
             peer.transfers.diverged_reported = false;
-            self.exchange.back_off(&self.config);
+            self.replication.exchange.back_off(&self.config);
             return;
         }
         // The log cannot repair this, because neither node lacks an update id.
@@ -124,13 +124,28 @@ impl Machine {
 
     /// Returns the time of the next exchange. A timer without a partner would only wake the document.
     pub(in crate::proto::machine) fn exchange_due(&self) -> Option<Duration> {
-        let due = self.exchange.due();
+        let due = self.replication.exchange.due();
         let firsts = self.peers.values().filter(|peer| peer.is_live()).map(first_exchange);
         if firsts.clone().any(|first| first <= due) { Some(due) } else { firsts.min() }
     }
 
+    /// Returns to the short interval, because the nodes may differ.
+    pub(in crate::proto::machine) fn exchange_soon(&mut self, now: Now) {
+        self.replication.exchange.reset_interval(&self.config, now.mono, &mut self.rng);
+    }
+
+    /// Starts an exchange and the next interval, if the timer has expired. Returns whether it had.
+    pub(in crate::proto::machine) fn exchange_if_due(&mut self, now: Now) -> bool {
+        let is_due = self.replication.exchange.due() <= now.mono;
+        if is_due {
+            self.replication.exchange.restart(now.mono, &mut self.rng);
+            self.choose_partner();
+        }
+        is_due
+    }
+
     /// Starts an exchange with a random peer. The choice is uniform, so each link gets its turn, which convergence needs.
-    pub(in crate::proto::machine) fn choose_partner(&mut self) {
+    fn choose_partner(&mut self) {
         let now = self.now;
         let partners = self.peers.values().filter(|peer| is_partner(peer, now)).count() as u64;
         if partners == 0 {

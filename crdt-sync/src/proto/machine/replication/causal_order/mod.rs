@@ -9,7 +9,7 @@
 //! A parked update is not in the vector, the log or the store of this node, and is discarded with its link. It is not
 //! acknowledged, so its sender counts it as in transit.
 
-pub(in crate::proto::machine) mod pull;
+pub(super) mod pull;
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;

@@ -39,7 +39,7 @@ const GROWTH: u32 = 4;
 
 /// The state of a receiver, for all its links.
 #[derive(Debug, Default)]
-pub(in crate::proto::machine) struct Pulls {
+pub(in crate::proto::machine::replication) struct Pulls {
     /// The earliest time of the next pull for a parked update.
     next_at: Duration,
     /// The number of consecutive pulls that were prompt, but too short to release the parked updates.
@@ -47,7 +47,7 @@ pub(in crate::proto::machine) struct Pulls {
     /// The number of pulls since the last prompt response.
     unanswered: u32,
     /// The last peer to send a new update without missing dependencies.
-    pub(in crate::proto::machine) source: Option<PeerId>,
+    pub(in crate::proto::machine::replication) source: Option<PeerId>,
     /// Set from a prune until the node lacks nothing.
     watch: Option<Watch>,
 }
@@ -63,7 +63,7 @@ struct Watch {
 /// The receiver's side.
 impl Machine {
     pub(in crate::proto::machine) fn watch_due(&self) -> Option<Duration> {
-        self.pulls.as_ref()?.watch.as_ref().map(|watch| watch.at)
+        self.replication.pulls.get()?.watch.as_ref().map(|watch| watch.at)
     }
 
     /// Returns when to pull the updates that the parked ones of this link wait for.
@@ -74,7 +74,7 @@ impl Machine {
         // Usually the update of the writer is only a little later, and would arrive before the response.
         let grace = (unit(&self.config) / 4).max(peer.round_trip());
         let overdue_at = peer.intake.parked_since()?.saturating_add(grace);
-        let next_at = self.pulls.as_ref().map_or(Duration::ZERO, |pulls| pulls.next_at);
+        let next_at = self.replication.pulls.get().map_or(Duration::ZERO, |pulls| pulls.next_at);
         Some(overdue_at.max(next_at).max(next_pull_at(peer)))
     }
 
@@ -83,7 +83,7 @@ impl Machine {
         let due =
             self.peers.active().filter(|(_, peer)| self.pull_due(peer).is_some_and(|due| due <= self.now));
         if let Some((id, _)) = due.min_by_key(|(_, peer)| (lateness(peer), peer.intake.parked_since())) {
-            let too_short = self.pulls.as_ref().map_or(0, |pulls| pulls.too_short);
+            let too_short = self.replication.pulls.get().map_or(0, |pulls| pulls.too_short);
             self.pull(*id, unit(&self.config).saturating_mul(GROWTH.saturating_pow(too_short)));
         }
     }
@@ -94,18 +94,21 @@ impl Machine {
         // In a mesh, each writer is a source that never pauses.
         let is_sparse =
             self.peers.get(&pruned).is_some_and(|peer| !peer.relay.in_mesh && peer.mesh.is_none());
-        if CAN_BE_MEMBER && is_sparse && !self.config.relay_delay.is_zero() {
-            self.pulls.get_or_insert_default().watch.get_or_insert(Watch { at, arrivals: None });
+        if is_sparse
+            && !self.config.relay_delay.is_zero()
+            && let Some(pulls) = self.replication.pulls.get_or_insert_with(Pulls::default)
+        {
+            pulls.watch.get_or_insert(Watch { at, arrivals: None });
         }
     }
 
     /// Pulls all missing updates from one peer, if nothing has arrived between two checks.
     fn pull_if_starved(&mut self) {
         let arrivals = Some(self.arrivals());
-        let Some(pulls) = &mut self.pulls else { return };
+        let Some(pulls) = self.replication.pulls.get_mut() else { return };
         let Some(watch) = pulls.watch.take_if(|watch| watch.at <= self.now) else { return };
         // A state transfer delivers the missing updates, and a frozen node with a full buffer would drop them.
-        if self.receiver.donor().is_some() || self.state.is_full() {
+        if self.replication.receiver.donor().is_some() || self.state.is_full() {
             return;
         }
         let sources = self.peers.iter().filter(|(_, peer)| peer.capabilities.pulls && peer.is_live());
@@ -138,7 +141,7 @@ impl Machine {
         peer.pull = PullState::Open { since: self.now };
         // This peer can be the bad member, so another one gets its turn even without a response.
         let interval = (unit(&self.config) / 2) + peer.round_trip().min(unit(&self.config));
-        let pulls = self.pulls.get_or_insert_default();
+        let Some(pulls) = self.replication.pulls.get_or_insert_with(Pulls::default) else { return };
         let factor = GROWTH.saturating_pow(pulls.unanswered.min(slow_links as u32));
         pulls.unanswered = pulls.unanswered.saturating_add(1);
         pulls.next_at = self.now + interval.saturating_mul(factor).min(MAX_BACKOFF);
@@ -146,7 +149,7 @@ impl Machine {
 
     pub(in crate::proto::machine) fn handle_pulled(&mut self, id: PeerId) {
         let arrivals = Some(self.arrivals());
-        let Some(pulls) = &mut self.pulls else { return };
+        let Some(pulls) = self.replication.pulls.get_mut() else { return };
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let PullState::Open { since } = peer.pull else { return };
         // A pull covers the writes of this much time, so a faster one gains on the writers.

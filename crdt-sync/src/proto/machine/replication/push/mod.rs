@@ -23,17 +23,17 @@ use crate::proto::wire::vector::Run;
 
 /// The state that push depends on, besides that of the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proto::machine) struct PushInputs {
-    pub(in crate::proto::machine) log_end: Position,
-    pub(in crate::proto::machine) generation: u64,
-    pub(in crate::proto::machine) undurable_from: Position,
-    pub(in crate::proto::machine) is_stopping: bool,
+pub(super) struct PushInputs {
+    log_end: Position,
+    generation: u64,
+    undurable_from: Position,
+    is_stopping: bool,
 }
 
 impl PushInputs {
     /// Returns whether the change since `before` can produce output for an idle peer. Updates of other writers cannot,
     /// because they are forwarded only after a vector response.
-    pub(in crate::proto::machine) fn affects_idle_peers(self, before: Self, log: &Log) -> bool {
+    fn affects_idle_peers(self, before: Self, log: &Log) -> bool {
         self != Self { log_end: self.log_end, ..before }
             || before.log_end < log.unmerged_start()
             || log.since(before.log_end).any(|update| update.is_local)
@@ -95,6 +95,21 @@ impl Machine {
         peer.transfers.check_caught_up(peer.cursor);
         self.counters.sent += frame.writer.count();
         frame.finish(peer)
+    }
+
+    /// Wakes the idle peers of a mesh, if a change since the last call can produce output for them.
+    pub(in crate::proto::machine) fn wake_idle_peers(&mut self, undurable_from: Position, is_stopping: bool) {
+        let Some(mesh) = self.replication.mesh.get_mut() else { return };
+        let log = self.state.log();
+        let inputs = PushInputs {
+            log_end: log.end(),
+            generation: self.state.generation(),
+            undurable_from,
+            is_stopping,
+        };
+        if mesh.push_inputs.replace(inputs).is_none_or(|before| inputs.affects_idle_peers(before, log)) {
+            self.peers.wake_all();
+        }
     }
 }
 

@@ -56,7 +56,7 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         let mut updates = Updates::new(body, &self.config);
-        let mut buffer = std::mem::take(&mut self.update_buffer);
+        let mut buffer = std::mem::take(&mut self.replication.update_buffer);
         // Consecutive updates of one writer are noted in one step, which is cheaper than one by one.
         let mut run = None;
         let mut result = Ok(false);
@@ -76,7 +76,7 @@ impl Machine {
         }
         // Otherwise one large update would keep its memory for the life of the document.
         buffer.shrink_to(self.config.batch_bytes);
-        self.update_buffer = buffer;
+        self.replication.update_buffer = buffer;
         result
     }
 
@@ -99,7 +99,7 @@ impl Machine {
         }
         packed.unpack(bytes);
         if missing.is_empty()
-            && let Some(pulls) = &mut self.pulls
+            && let Some(pulls) = self.replication.pulls.get_mut()
         {
             pulls.source = Some(from);
         }

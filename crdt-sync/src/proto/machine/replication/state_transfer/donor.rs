@@ -8,12 +8,10 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::MaxChunk;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::AbortReason;
-use crate::proto::log::Position;
 use crate::proto::machine::Machine;
 use crate::proto::peer::queue::{Abort, Message};
 use crate::proto::peer::{Peer, TooLarge};
 use crate::proto::peer_id::PeerId;
-use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 use crate::proto::transfer::admission::Admission;
 
@@ -74,7 +72,7 @@ impl Machine {
         let may_start = !is_early && self.acquire_transfer_slot(id, now);
         // The state can include a local update that moved rights. It must not be sent before that update is durable
         // (I18).
-        let undurable_until = self.disk.as_mut().map_or(0, |disk| disk.hold_state(self.state.applied_end()));
+        let undurable_until = self.storage.hold_state(self.state.applied_end());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // The peer has given up the previous transfer, so it needs neither the updates after it nor its abort.
         peer.transfers.last_request = transfer;
@@ -110,7 +108,8 @@ impl Machine {
             return true;
         }
         let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
-        let admission = self.receiver.client_slots.admit(id, &served, name_of, now.mono, &self.config);
+        let admission =
+            self.replication.receiver.client_slots.admit(id, &served, name_of, now.mono, &self.config);
         if let Admission::Preempt(displaced) = admission {
             self.abort_transfer(displaced, AbortReason::Busy);
         }
@@ -125,12 +124,12 @@ impl Machine {
         budget: usize,
         now: Now,
     ) -> Option<Vec<u8>> {
-        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let stored = self.storage.stored_end();
         if self.peers.get(&id)?.transfers.undurable_until > stored {
             return None;
         }
         // Only a browser client submits changes to a host.
-        let first_chunk = if self.offering.is_some() { BROWSER_FIRST_CHUNK } else { usize::MAX };
+        let first_chunk = if self.clients.is_browser() { BROWSER_FIRST_CHUNK } else { usize::MAX };
         let piece = self.state.next_piece(id, budget, first_chunk, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
         if piece.is_some() {

@@ -19,14 +19,12 @@ use std::time::Duration;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::AbortReason;
-use crate::proto::log::Position;
 use crate::proto::machine::Machine;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer_id::PeerId;
-use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 
-pub(in crate::proto::machine) mod receiver;
+mod receiver;
 
 /// On a busy link, a donor extends its wait for a response by at most this many times `walk_timeout`.
 const MAX_TIMEOUT_EXTENSIONS: u32 = 5;
@@ -37,13 +35,15 @@ impl Machine {
         let applied = self.state.applied();
         // A frozen node requests no transfer, so its timer would fire forever.
         let is_frozen = self.state.is_frozen();
-        self.receiver.due(|| !is_frozen && self.peers.active().any(|(_, peer)| peer.wants_transfer(applied)))
+        self.replication
+            .receiver
+            .due(|| !is_frozen && self.peers.active().any(|(_, peer)| peer.wants_transfer(applied)))
     }
 
     /// Extends the deadlines of hellos and state transfers whose frames may only be queued behind other data.
     pub(in crate::proto::machine) fn extend_deadlines(&mut self, now: Now) {
         // Without a store, no transfer waits for one.
-        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let stored = self.storage.stored_end();
         let timeout = self.config.walk_timeout;
         for (id, peer) in self.peers.active_mut() {
             let Some(link) = &peer.activity else { continue };
@@ -55,9 +55,9 @@ impl Machine {
             }
 
             // This node as the receiver. While its own message waits in the queue, the donor cannot continue.
-            if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
+            if self.replication.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
                 let progressed_at = if peer.queue.has_receiver_message() { sent_at } else { received_at };
-                self.receiver.extend(*id, progressed_at + timeout);
+                self.replication.receiver.extend(*id, progressed_at + timeout);
             }
 
             // This node as the donor.
@@ -85,7 +85,7 @@ impl Machine {
     /// Stops state transfers in both directions that make no progress.
     pub(in crate::proto::machine) fn drop_stalled_transfers(&mut self, now: Now) {
         // A node receives one transfer at a time, so a stalled donor would block all others.
-        if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
+        if self.replication.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
         let stalled: Vec<PeerId> = self
@@ -105,19 +105,19 @@ impl Machine {
     /// Restarts the timeouts of the state transfers with a peer.
     pub(crate) fn extend_transfers(&mut self, peer: PeerId, now: Now) {
         let deadline = now.mono + self.config.walk_timeout;
-        self.receiver.extend(peer, deadline);
+        self.replication.receiver.extend(peer, deadline);
         self.state.extend_outgoing(peer, deadline);
     }
 
     /// Ends the state transfers of this connection in both directions.
     pub(in crate::proto::machine) fn interrupt_transfers(&mut self, id: PeerId, now: Now) {
         if CAN_BE_MEMBER {
-            self.receiver.client_slots.forget(id);
+            self.replication.receiver.client_slots.forget(id);
         }
         if self.state.stop_outgoing(id).is_some() {
             self.emit_transfer_end(id, WalkRole::Donor, WalkOutcome::Cut);
         }
-        if self.receiver.donor() == Some(id) {
+        if self.replication.receiver.donor() == Some(id) {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
         if let Some(peer) = self.peers.get_mut(&id) {

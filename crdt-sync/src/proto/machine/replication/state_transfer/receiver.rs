@@ -9,8 +9,9 @@ use rand::RngExt;
 use crate::proto::document::Document;
 use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
-use crate::proto::frame::{AbortReason, max_spans};
+use crate::proto::frame::{AbortReason, Frame, max_spans};
 use crate::proto::machine::Machine;
+use crate::proto::machine::replication::Replication;
 use crate::proto::peer::Peer;
 use crate::proto::peer::anti_entropy::jittered;
 use crate::proto::peer::queue::Compared;
@@ -22,20 +23,49 @@ use crate::proto::wire::vector;
 /// A client may fill `max_pending_bytes` divided by this, which reserves capacity for members.
 const CLIENT_SHARE: u64 = 4;
 
+impl Replication {
+    /// Returns the request for a transfer, and records the dots that it names.
+    pub(in crate::proto::machine) fn request_frame(
+        &mut self,
+        transfer: u64,
+        donor: &Peer,
+        doc: &dyn Document,
+    ) -> Frame<'static> {
+        let context = context_for_request(donor, doc);
+        self.receiver.request_sent(transfer, &context);
+        Frame::Request { id: transfer, context }
+    }
+
+    /// Returns whether this node has requested a transfer from the peer, which has not ended.
+    pub(in crate::proto::machine) fn is_donor(&self, id: PeerId) -> bool {
+        self.receiver.donor() == Some(id)
+    }
+
+    /// Returns the donor of the transfer to this node, if it has begun.
+    pub(in crate::proto::machine) fn running_donor(&self) -> Option<PeerId> {
+        self.receiver.running()
+    }
+
+    /// Returns the updates that the pending chunks belong to.
+    pub(in crate::proto::machine) fn pending_updates(&self) -> Option<&CausalContext> {
+        self.receiver.unfinished.as_ref().map(|unfinished| &unfinished.updates)
+    }
+}
+
 impl Machine {
     /// Requests a state transfer from a random suitable peer, if none is in progress.
     pub(in crate::proto::machine) fn maybe_request_transfer(&mut self, now: Now) {
         self.drop_useless_chunks(now);
         // A frozen node could not merge the state.
-        if self.state.is_frozen() || !self.receiver.may_request(now.mono) {
+        if self.state.is_frozen() || !self.replication.receiver.may_request(now.mono) {
             return;
         }
         let Some(donor) = self.choose_donor() else { return };
-        let transfer = self.receiver.prepare_request(donor, now.mono, &self.config);
+        let transfer = self.replication.receiver.prepare_request(donor, now.mono, &self.config);
         if let Some(peer) = self.peers.get_mut(&donor) {
             peer.queue.transfer_request = Some(transfer);
             if let Some(timeout) = &mut peer.transfers.short_timeout {
-                self.receiver.shorten_timeout(*timeout, now.mono);
+                self.replication.receiver.shorten_timeout(*timeout, now.mono);
                 // The next attempt gets more time, because the donor may only be slow.
                 *timeout = timeout.saturating_mul(2);
             }
@@ -53,7 +83,7 @@ impl Machine {
             self.peers.active().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
         // The last transfer from this donor was interrupted. It gets another try only if there is no other donor.
         if donors.len() > 1 {
-            donors.retain(|id| Some(*id) != self.receiver.stalled_donor);
+            donors.retain(|id| Some(*id) != self.replication.receiver.stalled_donor);
         }
         // A donor with a fragment of version 0.1.4 would pass it on.
         let is_whole = |id: &PeerId| self.peers.get(id).is_some_and(|peer| !peer.partial);
@@ -78,13 +108,14 @@ impl Machine {
     ) {
         let mut expected = state.updates.clone();
         expected.union_with(&state.parts);
-        let Some(common) = self.receiver.begin((donor, transfer), (state, unseen), now.mono, &self.config)
+        let Some(common) =
+            self.replication.receiver.begin((donor, transfer), (state, unseen), now.mono, &self.config)
         else {
             return;
         };
         // The pending chunks can be from several donors. They are useful until this node has the updates of all of them.
         let new_ids = expected.difference(self.state.applied());
-        self.receiver.unfinished.get_or_insert_default().updates.union_with(&new_ids);
+        self.replication.receiver.unfinished.get_or_insert_default().updates.union_with(&new_ids);
         self.state.doc_mut().begin_pending(&common);
         self.counters.walks_in += 1;
         self.emit(Event::WalkStarted { peer: donor, role: WalkRole::Receiver });
@@ -98,7 +129,7 @@ impl Machine {
         piece: Piece<'_>,
         now: Now,
     ) -> Result<bool, PeerError> {
-        match self.receiver.chunk((donor, transfer), piece, now.mono, &self.config)? {
+        match self.replication.receiver.chunk((donor, transfer), piece, now.mono, &self.config)? {
             Step::Chunk(bytes) => return self.keep_chunk(donor, &bytes, now),
             Step::Interrupted => self.stop_at_gap(now),
             Step::Part => return Ok(true),
@@ -118,7 +149,7 @@ impl Machine {
             return Ok(false);
         }
         let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());
-        let unfinished = self.receiver.unfinished.get_or_insert_default();
+        let unfinished = self.replication.receiver.unfinished.get_or_insert_default();
         unfinished.has_member_donor |= is_member;
 
         // A donor could send chunks forever, so their memory has a limit (I16).
@@ -148,7 +179,7 @@ impl Machine {
     ) {
         let pieces = self.config.transfer_fanout();
         let max_spans = max_spans(&self.config);
-        match self.receiver.compare((donor, transfer), index, now.mono, &self.config) {
+        match self.replication.receiver.compare((donor, transfer), index, now.mono, &self.config) {
             Ok(past) => {
                 let response = self.state.doc().compare_spans(past, spans, pieces, max_spans);
                 self.counters.walk_questions_in += 1;
@@ -170,7 +201,7 @@ impl Machine {
         chunks: u64,
         now: Now,
     ) {
-        match self.receiver.end((donor, transfer), chunks) {
+        match self.replication.receiver.end((donor, transfer), chunks) {
             Step::Complete(state) => return self.complete_incoming(donor, &state, now),
             Step::Interrupted => self.stop_at_gap(now),
             Step::Ignored | Step::ShortPart | Step::Part | Step::Chunk(_) => {}
@@ -195,7 +226,7 @@ impl Machine {
             // Otherwise this node would request the same repair again. If the states still differ, anti-entropy finds that.
             peer.transfers.diverged = false;
         }
-        self.receiver.stop(now.mono, Duration::ZERO);
+        self.replication.receiver.stop(now.mono, Duration::ZERO);
         self.emit_transfer_end(donor, WalkRole::Receiver, WalkOutcome::Complete);
         // The state can include updates that parked ones wait for.
         self.release_all(now);
@@ -212,14 +243,14 @@ impl Machine {
         now: Now,
     ) {
         // A late abort of an earlier transfer must not end the current one.
-        if self.receiver.is_current((donor, transfer)) {
+        if self.replication.receiver.is_current((donor, transfer)) {
             self.stop_receiving(reason.into(), now);
         }
     }
 
     /// Ends a transfer that has lost a frame. On such a stream, silence usually means another loss, so a long wait is useless.
     fn stop_at_gap(&mut self, now: Now) {
-        if let Some(donor) = self.receiver.donor().and_then(|id| self.peers.get_mut(&id)) {
+        if let Some(donor) = self.replication.receiver.donor().and_then(|id| self.peers.get_mut(&id)) {
             donor.transfers.short_timeout = Some(self.config.walk_retry);
         }
         self.stop_receiving(WalkOutcome::Cut, now);
@@ -227,17 +258,17 @@ impl Machine {
 
     /// Ends the incoming transfer. The next request follows after a backoff.
     pub(in crate::proto::machine) fn stop_receiving(&mut self, outcome: WalkOutcome, now: Now) {
-        let donor = self.receiver.donor();
-        let has_begun = self.receiver.running().is_some();
+        let donor = self.replication.receiver.donor();
+        let has_begun = self.replication.receiver.running().is_some();
         // The backoff has jitter, so that many nodes that one donor has rejected do not all retry at once.
         let mut backoff = jittered(self.config.walk_retry, &mut self.rng);
         // After progress, the next transfer starts at once. It has less to do the sooner it begins, because
         // other nodes keep writing.
-        if outcome == WalkOutcome::Overflow && self.receiver.made_progress() {
+        if outcome == WalkOutcome::Overflow && self.replication.receiver.made_progress() {
             backoff = Duration::ZERO;
         }
-        self.receiver.stop(now.mono, backoff);
-        self.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
+        self.replication.receiver.stop(now.mono, backoff);
+        self.replication.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
         // A transfer without *begin* had no start event, so it gets no end event either, except for a busy donor's
         // rejection.
         if let Some(donor) = donor
@@ -255,23 +286,23 @@ impl Machine {
     }
 
     pub(crate) fn last_chunk_at(&self) -> Option<Duration> {
-        self.receiver.unfinished.as_ref().map(|unfinished| unfinished.last_chunk_at)
+        self.replication.receiver.unfinished.as_ref().map(|unfinished| unfinished.last_chunk_at)
     }
 
     /// Returns whether a state transfer with new updates is running, or is about to continue with a linked donor.
     fn is_receiving(&self) -> bool {
-        let Some(unfinished) = &self.receiver.unfinished else { return false };
+        let Some(unfinished) = &self.replication.receiver.unfinished else { return false };
         let applied = self.state.applied();
-        let has_donor =
-            self.receiver.running().is_some() || self.peers.values().any(|peer| peer.wants_transfer(applied));
+        let has_donor = self.replication.receiver.running().is_some()
+            || self.peers.values().any(|peer| peer.wants_transfer(applied));
         has_donor && !applied.is_superset(&unfinished.updates)
     }
 
     /// Frees the pending chunks if their updates have arrived in another way, or no donor has continued in time.
     fn drop_useless_chunks(&mut self, now: Now) {
-        let Some(unfinished) = &self.receiver.unfinished else { return };
+        let Some(unfinished) = &self.replication.receiver.unfinished else { return };
         // The request has named the pending entries, so the donor leaves them out.
-        if self.receiver.donor().is_some() {
+        if self.replication.receiver.donor().is_some() {
             return;
         }
         // The repair of a divergence brings no update id, but its chunks must survive an interruption too.
@@ -283,8 +314,8 @@ impl Machine {
     }
 
     fn drop_chunks(&mut self) {
-        debug_assert!(self.receiver.donor().is_none(), "a transfer builds on the pending chunks");
-        self.receiver.unfinished = None;
+        debug_assert!(self.replication.receiver.donor().is_none(), "a transfer builds on the pending chunks");
+        self.replication.receiver.unfinished = None;
         self.state.doc_mut().drop_pending();
     }
 
@@ -295,7 +326,7 @@ impl Machine {
 }
 
 /// Returns the dots that a donor may leave out of its state transfer.
-pub(in crate::proto::machine) fn context_for_request(donor: &Peer, doc: &dyn Document) -> CausalContext {
+fn context_for_request(donor: &Peer, doc: &dyn Document) -> CausalContext {
     let mut context = doc.context();
     // The entries of an interrupted transfer need not travel again.
     context.union_with(&doc.pending_dots());
