@@ -233,7 +233,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
         wants: Vec<(Levels, &[u8])>,
         now: Now,
     ) -> Result<(), PeerError> {
-        if !CAN_BE_MEMBER || self.view().peers.get(&id).is_none_or(|peer| !peer.escrow.is_enabled) {
+        if !self.view().peers.get(&id).is_some_and(|peer| peer.is_cluster_link() && peer.escrow.is_enabled) {
             return Err(PeerError::Unexpected { frame: "want" });
         }
         let allowed = self.max_path_len();

@@ -3,7 +3,6 @@
 use crdt_core::codec::Shape;
 
 use super::Peer;
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
     ACCEPTS_BUCKETS, ACCEPTS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNTYPED, IncarnationTag,
     KEEPS_ROSTER, MAYBE_INCOMPLETE, PARKS, PER_LINK_LIMITS, PULLS, READ_ONLY, REQUESTS_SAVE, REUSES_IDS,
@@ -76,7 +75,7 @@ impl Capabilities {
             accepts_updates: !has(READ_ONLY),
             validates_changes: has(VALIDATES_CHANGES) && offers_changes,
             validates_groups: has(VALIDATES_GROUPS),
-            is_attached_node: CAN_BE_MEMBER && !peer.is_member() && has(KEEPS_ROSTER),
+            is_attached_node: peer.is_client_link() && has(KEEPS_ROSTER),
             may_be_incomplete: has(MAYBE_INCOMPLETE),
             // A validated client waits for each response, and a response waits for the store.
             requests_flush: has(REQUESTS_SAVE) && peer.validation.is_none(),
@@ -86,14 +85,13 @@ impl Capabilities {
             has_no_document: has(HAS_NO_DOCUMENT),
             per_link_limits: has(PER_LINK_LIMITS),
             accepts_buckets: has(ACCEPTS_BUCKETS),
-            parks: CAN_BE_MEMBER && peer.is_member() && has(PARKS),
-            pulls: CAN_BE_MEMBER && peer.is_member() && has(PULLS),
-            accepts_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
+            parks: peer.is_cluster_link() && has(PARKS),
+            pulls: peer.is_cluster_link() && has(PULLS),
+            accepts_states: peer.is_cluster_link() && has(PARKS) && !has(IS_FROZEN),
             rewinds: has(REWINDS),
             reuses_ids: peer.is_member() && has(REUSES_IDS),
             incarnation: std::array::from_fn(|at| hello.nonce[at]),
-            tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS))
-                .then(|| IncarnationTag::from_nonce(hello.nonce)),
+            tag: (peer.is_cluster_link() && has(CONFIRMS)).then(|| IncarnationTag::from_nonce(hello.nonce)),
         }
     }
 }

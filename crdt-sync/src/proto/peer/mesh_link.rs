@@ -6,7 +6,6 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use super::Peer;
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::Reporters;
 use crate::proto::log::Log;
 
@@ -41,7 +40,7 @@ pub(in crate::proto) struct MeshLink {
 impl Peer {
     /// Returns the state of the link, if both sides are in a mesh.
     pub(in crate::proto) fn mesh_link(&self) -> Option<&MeshLink> {
-        if CAN_BE_MEMBER && self.is_live() { self.mesh.as_deref() } else { None }
+        if self.is_cluster_link() && self.is_live() { self.mesh.as_deref() } else { None }
     }
 
     /// Returns whether this is a mesh peer without a route, a timer, a parked update, an awaited ack or a state to

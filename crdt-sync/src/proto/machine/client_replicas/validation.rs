@@ -174,7 +174,10 @@ impl Machine {
     /// Returns a frame with the responses that no longer wait for the store.
     pub(in crate::proto::machine) fn responses_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let stored = self.storage.stored_end();
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Responses))?;
+        let peer = self
+            .peers
+            .get_mut(&id)
+            .filter(|peer| peer.is_client_link() && peer.queue.has(Message::Responses))?;
         peer.queue.cancel(Message::Responses);
         let responses = &mut peer.validation.as_mut()?.responses;
         let ready = responses.iter().take_while(|(_, until)| *until <= stored).count();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crdt_core::clock::CausalContext;
 
-use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
+use crate::proto::config::PeerLimits;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
@@ -61,7 +61,7 @@ impl Machine {
         let link_flags = peer.handshake.shape_features()
             | self.membership_features(id, peer)
             | flag_if(peer.is_member(), self.mesh_features())
-            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
+            | flag_if(peer.is_cluster_link(), PARKS | PULLS)
             | flag_if(peer.validation.is_some(), VALIDATES_CHANGES | VALIDATES_GROUPS)
             | flag_if(peer.role == Role::Reader, READ_ONLY);
         Some(release_flags | document_flags | node_flags | link_flags)
@@ -75,14 +75,14 @@ impl Machine {
         };
         let sent_limits = peer.handshake.announced_limits();
         let hello = match Hello::decode(frame, &peer.name, &sent_limits, &self.config) {
-            Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
+            Err(error @ PeerError::LimitMismatch { .. }) => {
                 let limits = Hello::strict_limits(frame, &peer.name, &self.config);
                 let name = peer.name.clone();
                 self.remember_limits(name, limits);
                 return Err(error);
             }
             // The application chooses a client's name, for example the user name, so the hello need not match it.
-            Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
+            Err(PeerError::Name { announced, .. }) if peer.is_client_link() => {
                 Hello::decode(frame, &announced, &sent_limits, &self.config)?
             }
             hello => hello?,
@@ -91,7 +91,7 @@ impl Machine {
             return Err(PeerError::OwnReflection);
         }
         peer.set_limits(hello.limits, self.config.max_update_bytes);
-        if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
+        if peer.handshake.needs_shapes(hello.features) {
             peer.queue.add(Message::Shape);
             peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
         } else {
@@ -118,9 +118,7 @@ impl Machine {
             }
         }
         peer.phase = Phase::Live { vector_follows };
-        if CAN_BE_MEMBER {
-            peer.handshake.accept_type(hello.features);
-        }
+        peer.handshake.accept_type(hello.features);
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
         peer.partial = hello.partial;
         peer.updates.set_volatile(hello.volatile);
@@ -134,7 +132,8 @@ impl Machine {
         peer.rewind(self.state.log().start());
         peer.advance_acked(self.state.log());
         let name = peer.name.clone();
-        let is_member = peer.is_member();
+        let is_member = peer.is_cluster_link();
+        let is_client = peer.is_client_link();
         if peer.capabilities.reuses_ids {
             self.handoff_after_hello(id);
         }
@@ -142,13 +141,13 @@ impl Machine {
             self.prefer_state(id);
         }
         self.emit(Event::PeerUp { peer: id, name: name.clone() });
-        if CAN_BE_MEMBER && is_member {
+        if is_member {
             self.handle_member_hello(id, &name, hello.features, now);
             self.roster_after_hello(id, &name, hello.features, now);
             self.escrow_mut().after_hello(id, hello.features, now);
         } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Client) {
             self.roster.admit_clients();
-        } else if CAN_BE_MEMBER {
+        } else if is_client {
             self.welcome_client(id, now);
         }
         // A validated client can have changes that are in no update yet.

@@ -171,9 +171,7 @@ impl Machine {
         peer.awaits_response = false;
         peer.has_recent_input = true;
         if has_new_data {
-            if CAN_BE_MEMBER {
-                self.record_confirmed_shape(id);
-            }
+            self.record_confirmed_shape(id);
             return Ok(());
         }
         self.counters.chatter_in += 1;
@@ -194,14 +192,16 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
             // A client must not add or retire members.
-            Frame::Members(_) | Frame::Roster(_) if !CAN_BE_MEMBER || !peer.is_member() => {
+            Frame::Members(_) | Frame::Roster(_) if !peer.is_cluster_link() => {
                 return Err(PeerError::Unexpected { frame: "members" });
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
             // A confirmation relays the acks of other members, so only a member that has announced the feature may send
             // one.
-            Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
+            Frame::Mesh { .. } | Frame::Confirm(_)
+                if !peer.is_cluster_link() || peer.capabilities.tag.is_none() =>
+            {
                 return Err(PeerError::Unexpected { frame: "mesh" });
             }
             Frame::Mesh { is_inside, needs_reporters } => self.handle_mesh(id, is_inside, needs_reporters),
@@ -211,13 +211,13 @@ impl Machine {
             }
             Frame::Rewind { id: request, updates } => self.handle_rewind(id, request, &updates),
             Frame::Rewound { id: request } => self.handle_rewound(id, request),
-            Frame::Pull { .. } | Frame::Pulled if !CAN_BE_MEMBER || !peer.capabilities.pulls => {
+            Frame::Pull { .. } | Frame::Pulled if !peer.is_cluster_link() || !peer.capabilities.pulls => {
                 return Err(PeerError::Unexpected { frame: Kind::Pull.name() });
             }
             Frame::Pull { span_ms, updates } => self.handle_pull(id, span_ms, &updates),
             Frame::Pulled => self.handle_pulled(id),
             Frame::Handoff(message) => {
-                if !CAN_BE_MEMBER || !self.handle_handoff(id, message) {
+                if !self.handle_handoff(id, message) {
                     return Err(PeerError::Unexpected { frame: Kind::Handoff.name() });
                 }
             }

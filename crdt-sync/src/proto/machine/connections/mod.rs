@@ -79,7 +79,7 @@ impl Machine {
             && removed.is_hello_accepted()
         {
             self.emit(Event::PeerDown { peer, name: removed.name.clone() });
-            if CAN_BE_MEMBER && removed.is_member() {
+            if removed.is_cluster_link() {
                 self.record_lag(removed);
             }
         }
@@ -101,10 +101,8 @@ impl Machine {
     /// Marks a connection as failed. The engine neither reads from the peer nor sends to it any more.
     fn fail(&mut self, peer: PeerId, now: Now) {
         self.interrupt_transfers(peer, now);
-        if CAN_BE_MEMBER {
-            self.escrow.remove_peer(peer);
-            self.handoff_after_disconnect(peer);
-        }
+        self.escrow.remove_peer(peer);
+        self.handoff_after_disconnect(peer);
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.fail();
         }

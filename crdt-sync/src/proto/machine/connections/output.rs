@@ -79,7 +79,7 @@ impl Machine {
             Phase::Failed { .. } => return None,
             // The peer rejects any other frame before these two, even if its own hello has already made it live here.
             _ if peer.queue.take(Message::Hello) => return self.hello(id),
-            _ if CAN_BE_MEMBER && peer.queue.take(Message::Shape) => return self.shape_frame(id),
+            _ if peer.queue.take(Message::Shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.has_early_ack() => return self.ack_frame(id),
             Phase::Greeting { .. } => return None,
             // Otherwise the peer could transfer rights to a replica id that the next incarnation does not know.
@@ -115,11 +115,11 @@ impl Machine {
             // Control frames precede the data. Otherwise a long backlog would delay them beyond the peer's timeouts.
             .or_else(|| self.control_frame(id))
             .or_else(|| self.pull_frame(id))
-            .or_else(|| if CAN_BE_MEMBER { self.handoff_frame(id) } else { None })
+            .or_else(|| self.handoff_frame(id))
             .or_else(|| self.mesh_frame(id))
             .or_else(|| self.members_frame(id))
             .or_else(|| self.changes_frame(id))
-            .or_else(|| if CAN_BE_MEMBER { self.responses_frame(id) } else { None })
+            .or_else(|| self.responses_frame(id))
             .or_else(|| self.pulled_frame(id))
             .or_else(|| self.updates_frame(id, budget))
             // The search for updates can find that the peer has all that it has pulled.

@@ -6,7 +6,6 @@ use crdt_core::codec::{InitialError, Migrations, Wire};
 use crdt_core::{Delta, Dot, Fork, UndoLog};
 
 use super::{EditKind, Edits};
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Document, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
@@ -42,13 +41,13 @@ impl Edits {
 impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
         let unseen = self.doc().news_in(delta);
-        let has_counts = CAN_BE_MEMBER && unseen.has_counts();
+        let has_counts = self.roster.is_enabled() && unseen.has_counts();
         let written = self.write_delta(now, unseen)?;
         if has_counts {
             // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
             self.roster.admit_clients();
         }
-        if CAN_BE_MEMBER && let Some(repair) = self.edits.migrations.get_mut() {
+        if let Some(repair) = self.edits.migrations.get_mut() {
             repair.checked_generation = None;
             self.erased_mut().repair_migrations(now);
         }
@@ -85,7 +84,7 @@ impl<T: Wire> Machine<Typed<T>> {
 
     /// Keeps an undo or a redo from restoring the losing run of a migration.
     pub(super) fn repair_log(&self, log: &mut UndoLog<T>) {
-        if CAN_BE_MEMBER && let Some(repair) = self.edits.migrations.get() {
+        if let Some(repair) = self.edits.migrations.get() {
             repair.names.repair_log(self.doc(), log);
         }
     }

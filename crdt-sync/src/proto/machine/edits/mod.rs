@@ -314,8 +314,9 @@ impl Machine {
     /// client replica could send the lost edit back after the retry's receipt is gone, and the request would count
     /// twice.
     fn must_store_before_sending(&self) -> bool {
-        CAN_BE_MEMBER
-            && self.peers.values().any(|peer| peer.role == Role::Client && peer.validation.is_none())
+        self.peers
+            .values()
+            .any(|peer| peer.is_client_link() && peer.role == Role::Client && peer.validation.is_none())
             && self.state.doc().has_staged_receipt()
     }
 }

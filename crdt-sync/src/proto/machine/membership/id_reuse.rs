@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use crdt_core::clock::CausalContext;
 use rand::Rng;
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{Frame, Handoff, IdOffer, MAX_SPARE_IDS, SpareId};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::{ByPeer, PeerId};
@@ -169,16 +168,14 @@ impl Machine {
 
     pub(in crate::proto::machine) fn handoff_after_change(&mut self) {
         let has_arrived = |grant: &WaitingGrant| self.state.applied().is_superset(&grant.after);
-        if CAN_BE_MEMBER
-            && self.membership.id_pool.get().is_some_and(|pool| pool.waiting.iter().any(has_arrived))
-        {
+        if self.membership.id_pool.get().is_some_and(|pool| pool.waiting.iter().any(has_arrived)) {
             self.review_ids();
         }
     }
 
     /// Gives up the id of this node. A later write draws a new one.
     pub(super) fn handoff_leave(&mut self) {
-        if CAN_BE_MEMBER && let Some(pool) = self.membership.id_pool.get_mut() {
+        if let Some(pool) = self.membership.id_pool.get_mut() {
             pool.add(self.state.release_id());
             pool.has_inherited = false;
             self.review_ids();

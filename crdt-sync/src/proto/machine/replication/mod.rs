@@ -30,7 +30,7 @@ use rand::rngs::ChaCha12Rng;
 use self::acks::mesh::Mesh;
 use self::causal_order::pull::Pulls;
 use super::{Machine, MemberOnly};
-use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::config::Config;
 use crate::proto::peer::anti_entropy::Exchange;
 use crate::proto::peer::disconnected::DisconnectedPeers;
 use crate::proto::time::Now;
@@ -89,9 +89,7 @@ impl Machine {
             self.exchange_soon(now);
         }
         self.schedule_ack();
-        if CAN_BE_MEMBER {
-            self.replication.absent.after_new_updates(self.state.held(), now.mono);
-        }
+        self.replication.absent.after_new_updates(self.state.held(), now.mono);
         self.mesh_after_change();
         self.escrow_mut().after_change(now);
         self.handoff_after_change();

@@ -21,7 +21,6 @@ use crdt_core::guest::Ledger;
 
 use self::bloat::Bloat;
 use super::{Content, Machine};
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::stability::{
     BATCH_INTERVAL, CHECK_INTERVAL, Failover, POLL_INTERVAL, ReplicaHosts, Round, Stable,
@@ -86,9 +85,7 @@ impl Machine {
     pub(super) fn check_stability_within(&mut self, delay: Duration, now: Now) {
         let soon = now.mono.saturating_add(delay);
         self.stability.due = self.stability.due.map(|due| due.min(soon));
-        if CAN_BE_MEMBER {
-            self.stability.idle_at = None;
-        }
+        self.stability.idle_at = None;
     }
 
     /// Returns whether the host must supply the [replica hosts](Self::set_replica_hosts) of this document.
@@ -119,9 +116,7 @@ impl Machine {
     pub(super) fn check_stability(&mut self, now: Now) {
         if self.stability.due.is_some_and(|due| due <= now.mono) {
             self.stability.idle_at = None;
-            if CAN_BE_MEMBER {
-                self.roster.check_pull(now.mono);
-            }
+            self.roster.check_pull(now.mono);
             let delay = self.step_stability(now);
             self.stability.due = Some(now.mono.saturating_add(delay));
         }
@@ -148,9 +143,7 @@ impl Machine {
             self.stability.stable = Some(stable);
             return BATCH_INTERVAL;
         }
-        if CAN_BE_MEMBER {
-            self.measure_bloat(now);
-        }
+        self.measure_bloat(now);
         // This searches the whole document, so one check does it at most once.
         let found = OnceCell::new();
         let has_garbage = |this: &Self| *found.get_or_init(|| this.has_garbage(&this.state.doc().context()));
@@ -229,8 +222,7 @@ impl Machine {
 
     /// Returns the time of the next check. An unchanged named document without peers needs none.
     pub(super) fn stability_due(&self) -> Option<Duration> {
-        let is_idle = CAN_BE_MEMBER
-            && self.stability.idle_at == Some(self.doc_version())
+        let is_idle = self.stability.idle_at == Some(self.doc_version())
             && self.peers.is_empty()
             && self.roster.retirements().is_empty()
             && !self.has_client_receipts();
@@ -268,10 +260,8 @@ impl Machine {
         if !self.waits_for_clients() {
             return doc.has_tombstones(among);
         }
-        CAN_BE_MEMBER
-            && doc
-                .json()
-                .is_some_and(|json| doc.unreadable_len() == 0 && !json.collect_receipts(among, 1).is_empty())
+        doc.json()
+            .is_some_and(|json| doc.unreadable_len() == 0 && !json.collect_receipts(among, 1).is_empty())
     }
 
     /// Stages the removal of tombstones. If a client replica may still send older writes, only idempotency
@@ -282,9 +272,7 @@ impl Machine {
         if !waits_for_clients {
             return stable.stage_collection(doc, max_dots);
         }
-        CAN_BE_MEMBER
-            && doc.unreadable_len() == 0
-            && doc.stage_json(&|json| json.collect_receipts(stable.dots(), max_dots))
+        doc.unreadable_len() == 0 && doc.stage_json(&|json| json.collect_receipts(stable.dots(), max_dots))
     }
 
     /// Makes a node with few links dial the members that have not agreed yet, a few at a time.

@@ -1,6 +1,5 @@
 //! Builds the batches for the store, decides which of them are urgent, and handles the result of a write.
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::machine::{Kind, Machine};
 use crate::proto::persist::snapshot::SnapshotStep;
 use crate::proto::persist::{Batch, Disk, Snapshot};
@@ -161,9 +160,7 @@ impl Machine {
             self.ack_commit(now);
             self.advance_rounds();
         }
-        if !CAN_BE_MEMBER {
-            return;
-        }
+
         self.clear_durable_join();
         self.queue_stored_responses();
     }

@@ -163,7 +163,8 @@ impl Members {
     /// Creates the table of a node. `incarnation` is random for each run of the process.
     pub(in crate::proto) fn new(config: &Config, incarnation: [u8; 4]) -> Self {
         let mut rows = BTreeMap::new();
-        if CAN_BE_MEMBER && !config.name.is_empty() {
+        let is_enabled = CAN_BE_MEMBER && !config.name.is_empty();
+        if is_enabled {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
             let row = Row { version: 1, mark: Mark::Here, incarnation, addresses };
             rows.insert(
@@ -184,7 +185,7 @@ impl Members {
             gossiped_version: 0,
             next_version_at: Duration::ZERO,
             recall_deadline: None,
-            due: (CAN_BE_MEMBER && config.few_links && !config.name.is_empty()).then_some(Duration::ZERO),
+            due: (is_enabled && config.few_links).then_some(Duration::ZERO),
             changes: Vec::new(),
             #[cfg(any(feature = "quic", feature = "sim"))]
             dial_schedule: None,

@@ -194,7 +194,7 @@ fn update_mesh_link(peer: &mut Peer, is_inside: bool, now: Duration) {
 impl Machine {
     /// Decides which peers get the ack for updates that `from` has sent.
     pub(in crate::proto::machine) fn route_ack(&mut self, from: PeerId, run: Run) {
-        if !CAN_BE_MEMBER || !self.replication.is_in_mesh() {
+        if !self.replication.is_in_mesh() {
             return;
         }
         if let Some(link) = self.peers.get_mut(&from).and_then(|peer| peer.mesh.as_mut()) {
@@ -282,7 +282,7 @@ impl Machine {
 
     /// Makes sure that a search for overdue confirmations follows.
     fn watch_confirmations(&mut self) {
-        if CAN_BE_MEMBER && let Some(check_at) = self.replication.mesh.get().map(|mesh| mesh.check_at) {
+        if let Some(check_at) = self.replication.mesh.get().map(|mesh| mesh.check_at) {
             let at = self.now.saturating_add(self.confirmation_time());
             self.check_confirmations_at(Some(check_at.map_or(at, |earlier| earlier.min(at))));
         }
@@ -296,10 +296,7 @@ impl Machine {
 
     /// Handles a peer's vector response. If the peer lacks an overdue update of another writer, queries more peers.
     pub(in crate::proto::machine) fn mesh_after_response(&mut self, id: PeerId) {
-        if !CAN_BE_MEMBER {
-            return;
-        }
-        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.is_cluster_link()) else { return };
         let Some(link) = &mut peer.mesh else { return };
         link.responded_at = self.now;
         // From now on, the peer sends its durable acks unprompted.
@@ -381,7 +378,7 @@ impl Machine {
 impl Machine {
     /// Handles new updates, and schedules a confirmation for local ones.
     pub(in crate::proto::machine) fn mesh_after_change(&mut self) {
-        if !CAN_BE_MEMBER || !self.replication.is_in_mesh() {
+        if !self.replication.is_in_mesh() {
             return;
         }
         self.watch_confirmations();
@@ -395,9 +392,7 @@ impl Machine {
     /// Repeats the last round, once enough of the acks that missed it have arrived.
     pub(in crate::proto::machine) fn mesh_after_ack(&mut self, id: PeerId, level: AckLevel) {
         self.watch_confirmations();
-        if !CAN_BE_MEMBER {
-            return;
-        }
+
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some((link, mesh)) = peer.mesh.as_mut().zip(self.replication.mesh.get_mut()) else { return };
         link.is_silent = false;
@@ -438,9 +433,6 @@ impl Machine {
 
     /// Ends each round that is complete or too old, and begins the next one.
     pub(in crate::proto::machine) fn advance_rounds(&mut self) {
-        if !CAN_BE_MEMBER {
-            return;
-        }
         let Some(mut mesh) = self.replication.mesh.replace(None) else { return };
         for level in LEVELS {
             let rounds = &mut mesh.rounds[level as usize];
@@ -507,10 +499,7 @@ impl Machine {
 
     /// Returns the next frame *mesh* or *confirm* for a peer.
     pub(in crate::proto::machine) fn mesh_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        if !CAN_BE_MEMBER {
-            return None;
-        }
-        let peer = self.peers.get_mut(&id)?;
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.is_cluster_link())?;
         if let Some(notice) = peer.queue.take_mesh_notice() {
             let needs_reporters = notice == MeshNotice::NeedsReporters;
             return Some(Frame::Mesh { is_inside: self.replication.is_in_mesh(), needs_reporters }.encode());

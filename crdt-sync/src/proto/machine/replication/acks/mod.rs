@@ -46,8 +46,8 @@ impl Machine {
 
     /// Acknowledges these updates directly to a mesh peer, which would otherwise wait for their writer's confirmation.
     pub(in crate::proto::machine) fn ack_directly(&mut self, id: PeerId, updates: &CausalContext) {
-        if CAN_BE_MEMBER
-            && let Some(peer) = self.peers.get_mut(&id)
+        if let Some(peer) = self.peers.get_mut(&id)
+            && peer.is_cluster_link()
             && let Some(link) = &mut peer.mesh
         {
             link.awaited.union_with(updates);
@@ -105,11 +105,8 @@ impl Machine {
     /// Returns the ack that a mesh peer awaits. It lists all updates of the awaited writers, so that no vector gets
     /// gaps.
     fn awaited_ack_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        if !CAN_BE_MEMBER {
-            return None;
-        }
         let peer = self.peers.get_mut(&id)?;
-        if !peer.queue.take(Message::Awaited) {
+        if !peer.is_cluster_link() || !peer.queue.take(Message::Awaited) {
             return None;
         }
         let link = peer.mesh.as_mut()?;
@@ -159,9 +156,7 @@ impl Machine {
         peer.updates.limit(self.state.held(), self.config.max_runs);
         peer.after_ack(self.state.log(), self.now);
         self.mesh_after_ack(id, AckLevel::Applied);
-        if CAN_BE_MEMBER {
-            self.skip_backlog(id);
-        }
+        self.skip_backlog(id);
     }
 
     /// Returns the time of the next ack of applied updates, if a peer needs it.

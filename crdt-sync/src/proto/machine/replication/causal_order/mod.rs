@@ -14,7 +14,6 @@ pub(super) mod pull;
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::frame::{self, Frame, Kind, after};
 use crate::proto::log::Update;
@@ -68,7 +67,7 @@ impl Machine {
     pub(super) fn release_all(&mut self, now: Now) {
         // A released update can unblock one on a link that was already visited, so each search starts again. The loop
         // ends, because each iteration takes at least one parked update.
-        while CAN_BE_MEMBER && let Some(id) = self.ready_link() {
+        while let Some(id) = self.ready_link() {
             self.release(id, now);
         }
     }
@@ -76,15 +75,18 @@ impl Machine {
     /// Returns a link whose oldest parked update has all its dependencies.
     fn ready_link(&self) -> Option<PeerId> {
         let held = self.state.held();
-        self.peers.active().find(|(_, peer)| peer.intake.is_ready(held)).map(|(id, _)| *id)
+        self.peers
+            .active()
+            .find(|(_, peer)| peer.is_cluster_link() && peer.intake.is_ready(held))
+            .map(|(id, _)| *id)
     }
 
     /// Accepts the parked updates of one link whose dependencies have arrived. It stops at the first blocked update,
     /// because later ones can depend on that update without naming it.
     pub(super) fn release(&mut self, from: PeerId, now: Now) {
         let mut run = None;
-        while CAN_BE_MEMBER
-            && let Some(peer) = self.peers.get_mut(&from)
+        while let Some(peer) = self.peers.get_mut(&from)
+            && peer.is_cluster_link()
             && let Some(ParkedUpdate { id: number, bytes, .. }) = peer.intake.take_ready(self.state.held())
         {
             // Another link can have brought the same update while it was parked here.

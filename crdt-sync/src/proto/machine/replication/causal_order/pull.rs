@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
-use crate::proto::config::{CAN_BE_MEMBER, Config};
+use crate::proto::config::Config;
 use crate::proto::frame::Frame;
 use crate::proto::machine::Machine;
 use crate::proto::peer::Peer;
@@ -68,7 +68,7 @@ impl Machine {
 
     /// Returns when to pull the updates that the parked ones of this link wait for.
     pub(in crate::proto::machine) fn pull_due(&self, peer: &Peer) -> Option<Duration> {
-        if !CAN_BE_MEMBER || !peer.capabilities.pulls || !peer.is_live() {
+        if !peer.is_cluster_link() || !peer.capabilities.pulls || !peer.is_live() {
             return None;
         }
         // Usually the update of the writer is only a little later, and would arrive before the response.

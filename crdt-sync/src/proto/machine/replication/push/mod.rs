@@ -11,7 +11,6 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::stem_of;
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Document, is_v6};
 use crate::proto::frame::{UpdatesWriter, after, can_use_short_id, group};
 use crate::proto::log::{Log, Position, Update};
@@ -150,7 +149,8 @@ impl UpdatesFrame {
         // A frame has at most one stem and one dependency list. An update with a stem or other dependencies starts a
         // new frame.
         let stem_ranges = stem_of(update.bytes);
-        let has_other_deps = CAN_BE_MEMBER && peer.dependencies(positions.start) != self.dependencies;
+        let has_other_deps =
+            peer.is_cluster_link() && peer.dependencies(positions.start) != self.dependencies;
         if !self.is_empty() && (stem_ranges.is_some() || has_other_deps) {
             return false;
         }

@@ -135,7 +135,7 @@ impl Machine {
         self.state
             .stage(update.bytes, &self.config.update_limits())
             .map_err(|error| PeerError::undecodable(Some(update.id), &error))?;
-        if CAN_BE_MEMBER && has_capacity && !missing.is_empty() {
+        if has_capacity && !missing.is_empty() {
             self.park(&update, missing, from);
             return Ok(true);
         }
@@ -219,7 +219,7 @@ impl Machine {
         // A peer does not acknowledge the updates that it has sent.
         peer.advance_acked(self.state.log());
         peer.require_durable_ack();
-        if CAN_BE_MEMBER && peer.role == Role::Client {
+        if peer.is_client_link() && peer.role == Role::Client {
             // No other member has a link to this client, so its updates are forwarded without waiting for acks.
             for member in self.peers.values_mut().filter(|peer| peer.is_member()) {
                 member.relay.forward_eagerly(run.id);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::MaxChunk;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::AbortReason;
@@ -38,9 +37,7 @@ impl Machine {
             peer.transfers.offer_at = self.now.saturating_add(self.config.walk_retry);
             peer.queue.add(Message::Offer);
         }
-        if CAN_BE_MEMBER {
-            self.resume_backlog(id);
-        }
+        self.resume_backlog(id);
     }
 
     /// Returns whether the peer needs a state transfer and has not started one.
@@ -99,8 +96,7 @@ impl Machine {
             .map(|(receiver, _)| *receiver)
             .filter(|receiver| is_member(receiver) == is_member(&id))
             .collect();
-        // A client serves no clients of its own.
-        if !CAN_BE_MEMBER || is_member(&id) {
+        if !self.peers.get(&id).is_some_and(Peer::is_client_link) {
             return served.len() < self.config.max_donor_walks;
         }
         // Small states skip the limit, because new clients arrive in bursts and such a transfer ends quickly.

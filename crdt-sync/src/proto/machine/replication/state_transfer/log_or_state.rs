@@ -5,7 +5,6 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use super::donor::max_chunk;
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::Document;
 use crate::proto::machine::{Kind, Machine};
 use crate::proto::peer::Peer;
@@ -51,7 +50,7 @@ impl Machine {
     /// The whole state counts, and not only the difference, because the receiver writes all of it to its store.
     pub(in crate::proto::machine) fn skip_backlog(&mut self, id: PeerId) {
         let log = self.state.log();
-        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.is_cluster_link()) else { return };
         let Some((oldest, _)) = log.get(peer.cursor) else { return };
         let due = (oldest.applied_at.max(peer.relay.connected_at) + LONG_LAG).max(peer.transfers.compare_at);
         if self.now < due || peer.gap || !peer.capabilities.accepts_states {
@@ -109,7 +108,7 @@ impl Machine {
             return peer.transfers.has_other_donors;
         }
         let Some((oldest, _)) = self.state.log().get(peer.acked) else { return false };
-        if !CAN_BE_MEMBER || !peer.capabilities.accepts_states {
+        if !peer.is_cluster_link() || !peer.capabilities.accepts_states {
             return false;
         }
         self.peers

@@ -16,10 +16,10 @@ mod log_or_state;
 
 use std::time::Duration;
 
-use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::AbortReason;
 use crate::proto::machine::Machine;
+use crate::proto::peer::Peer;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -111,7 +111,7 @@ impl Machine {
 
     /// Ends the state transfers of this connection in both directions.
     pub(in crate::proto::machine) fn interrupt_transfers(&mut self, id: PeerId, now: Now) {
-        if CAN_BE_MEMBER {
+        if self.peers.get(&id).is_some_and(Peer::is_client_link) {
             self.replication.receiver.client_slots.forget(id);
         }
         if self.state.stop_outgoing(id).is_some() {
