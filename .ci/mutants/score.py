@@ -57,7 +57,7 @@ FILES = {
         "proto/{state/recover,persist/header}.rs",
         "store/{journal/encoding,backup/restore}.rs",
         # Shutdown
-        "proto/{machine/membership/shutdown,duties/drain}.rs",
+        "proto/{machine/membership/shutdown,host_tasks/drain}.rs",
         "net/tasks/{shutdown,survivors}.rs",
     ],
 }

@@ -40,7 +40,7 @@ fn source_dir() -> PathBuf {
 fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
     let src = source_dir();
     let checked = &check_layers(&src, &src.join("net")) | &check_layers(&src, &src.join("proto"));
-    let protocol = ["proto", "proto/tombstones", "proto/multidoc", "proto/keepers", "proto/duties"];
+    let protocol = ["proto", "proto/tombstones", "proto/multidoc", "proto/replica_hosts", "proto/host_tasks"];
     for folder in ["net", "net/api", "net/tasks", "net/document"].into_iter().chain(protocol) {
         assert!(checked.contains(folder), "{folder}/mod.rs lists no layers");
     }

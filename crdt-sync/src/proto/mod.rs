@@ -63,7 +63,7 @@
 // - `error`: all errors
 // - `rights`: the policy for distributing escrow rights
 // - `config`: limits and intervals
-// - `checked`: keys, rules and responses for validated clients
+// - `validation`: keys, rules and responses for validated clients
 // - `document`: type-erased access to a document
 // - `wire`: numbers, ids and version vectors as bytes
 // - `log`: recent updates
@@ -82,19 +82,17 @@
 // - `placement`: which hosts hold which names
 // - `tombstones`: deletion and expiry of named documents
 // - `multidoc`: many documents on one link
-// - `keepers`: the replica hosts that must respond about a name
-// - `duties`: the background work of a host
+// - `replica_hosts`: the replica hosts that must respond about a name
+// - `host_tasks`: the background work of a host
 // - `fuzzing`: fuzz targets for private decoders
 
 #![cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 
 pub(crate) mod activity;
 pub(crate) mod backoff;
-mod checked;
 pub(crate) mod config;
 pub(crate) mod digest;
 pub(crate) mod document;
-pub(crate) mod duties;
 mod engine;
 mod error;
 mod escrow;
@@ -102,7 +100,7 @@ mod event;
 mod frame;
 #[cfg(all(fuzzing, feature = "quic", feature = "redb"))]
 pub mod fuzzing;
-pub(crate) mod keepers;
+pub(crate) mod host_tasks;
 mod log;
 pub(crate) mod machine;
 pub(crate) mod membership;
@@ -112,6 +110,7 @@ mod peer;
 mod peer_id;
 mod persist;
 pub(crate) mod placement;
+pub(crate) mod replica_hosts;
 mod rights;
 mod state;
 mod status;
@@ -120,31 +119,32 @@ mod token;
 mod token_bucket;
 pub(crate) mod tombstones;
 mod transfer;
+mod validation;
 pub(crate) mod wire;
 
-pub use checked::{Answer, Checks, GroupRoom, GuestKey, MAX_UNANSWERED};
 pub use config::{Config, StoreFormat};
 pub use engine::{Engine, GoneForGood};
 pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
 };
 pub use event::{Event, WalkOutcome, WalkRole};
-#[doc(hidden)]
-pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
-pub use keepers::bootstrap::HostState;
-#[doc(hidden)]
-pub use keepers::coverage::Coverage;
-#[doc(hidden)]
-pub use keepers::lookup::{Dependence, Lookup};
-pub use keepers::view::Silent;
 pub use membership::list::{Member, MemberState};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use placement::{Placement, PlacementError};
+#[doc(hidden)]
+pub use replica_hosts::absence::{AbsenceCheck, Need, Obstacle};
+pub use replica_hosts::bootstrap::HostState;
+#[doc(hidden)]
+pub use replica_hosts::coverage::Coverage;
+#[doc(hidden)]
+pub use replica_hosts::lookup::{Dependence, Lookup};
+pub use replica_hosts::view::Silent;
 pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus, Status};
 pub use time::Now;
 pub use token::{ParseTokenError, Token, Written};
 pub use tombstones::DeletionMark;
+pub use validation::{Answer, Checks, GroupRoom, GuestKey, MAX_UNANSWERED};
 
 #[cfg(test)]
 pub(crate) use engine::tests::TestNode;

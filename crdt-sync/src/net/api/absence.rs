@@ -1,10 +1,10 @@
-//! Availability checks while members are unreachable. The rules are in `proto::keepers::absence`.
+//! Availability checks while members are unreachable. The rules are in `proto::replica_hosts::absence`.
 
 use super::host::Host;
 use crate::proto::Silent;
-use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
-use crate::proto::keepers::coverage::{Coverage, coverage};
-use crate::proto::keepers::lookup::Lookup;
+use crate::proto::replica_hosts::absence::{self, AbsenceCheck, Obstacle};
+use crate::proto::replica_hosts::coverage::{Coverage, coverage};
+use crate::proto::replica_hosts::lookup::Lookup;
 
 impl Host {
     /// Checks that a wait can still succeed without the unreachable members.

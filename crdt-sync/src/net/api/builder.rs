@@ -40,10 +40,10 @@ use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::document::Typed;
-use crate::proto::keepers::bootstrap::StoreOrigin;
-use crate::proto::keepers::completeness::{Completeness, Startup};
-use crate::proto::keepers::join::Join;
 use crate::proto::machine::Machine;
+use crate::proto::replica_hosts::bootstrap::StoreOrigin;
+use crate::proto::replica_hosts::completeness::{Completeness, Startup};
+use crate::proto::replica_hosts::join::Join;
 use crate::proto::{Config, Now, Placement, PlacementError};
 use crate::store::Store;
 

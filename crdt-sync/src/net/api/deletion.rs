@@ -15,9 +15,9 @@ use crate::net::replicated::Replicated;
 use crate::net::tasks::documents::find_or_load;
 use crate::net::tasks::wait::within;
 use crate::net::tasks::{deletions, keepers, persist};
-use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::SubstreamParams;
+use crate::proto::replica_hosts::barrier::SyncBarrier;
 use crate::proto::{DeletionMark, Silent, Token};
 
 /// How often `wait_for_deletions` checks whether a deletion has arrived.

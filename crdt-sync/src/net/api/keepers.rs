@@ -7,8 +7,8 @@ use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::poll_until;
 use crate::proto::Silent;
-use crate::proto::keepers::absence::are_unreachable;
-use crate::proto::keepers::barrier::SyncBarrier;
+use crate::proto::replica_hosts::absence::are_unreachable;
+use crate::proto::replica_hosts::barrier::SyncBarrier;
 
 /// # Waiting for other members
 impl Host {

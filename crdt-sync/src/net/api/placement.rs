@@ -1,7 +1,7 @@
 //! Placement of named documents on some of the hosts.
 
 use super::host::Host;
-use crate::proto::duties::moves;
+use crate::proto::host_tasks::moves;
 use crate::proto::{Placement, PlacementError};
 
 /// # Placement

@@ -8,8 +8,8 @@ use crate::net::error::WaitError;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::poll_until;
 use crate::proto::Silent;
-use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::machine::Machine;
+use crate::proto::replica_hosts::barrier::SyncBarrier;
 
 /// # Waiting for a prefix
 impl Host {

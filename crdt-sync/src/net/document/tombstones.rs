@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::store::{StoreHandle, panic_error};
 use crate::proto::digest::Key;
-use crate::proto::keepers::completeness::HISTORY_KEY;
+use crate::proto::replica_hosts::completeness::HISTORY_KEY;
 use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 

@@ -11,8 +11,8 @@ use super::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::MemberState;
-use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::machine::Machine;
+use crate::proto::replica_hosts::bootstrap::HostState;
 
 /// A configured address that a join waits for.
 pub(in crate::net) struct AwaitedAddress {

@@ -9,12 +9,12 @@ use crate::net::document::access::Access;
 use crate::net::link::peer_table::DialPhase;
 use crate::net::link::substreams::Substream;
 use crate::proto::digest::Key;
-use crate::proto::keepers::completeness::Completeness;
-use crate::proto::keepers::context::{DialStatus, HostContext, LinkParts};
-use crate::proto::keepers::review::{Review, review};
-use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::replica_hosts::completeness::Completeness;
+use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
+use crate::proto::replica_hosts::review::{Review, review};
+use crate::proto::replica_hosts::view::ClusterView;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{MemberState, Now};
 

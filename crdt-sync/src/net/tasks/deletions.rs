@@ -11,9 +11,9 @@ use crate::net::env::BoxFuture;
 use crate::net::error::{DeleteError, NodeError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
-use crate::proto::duties::deletions;
-use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::expiry;
+use crate::proto::host_tasks::deletions;
+use crate::proto::host_tasks::effects::HostEffects;
+use crate::proto::host_tasks::expiry;
 use crate::proto::machine::Machine;
 use crate::proto::tombstones::MemberFlags;
 

@@ -18,10 +18,10 @@ use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::proto::RecoverError;
 use crate::proto::digest::Key;
-use crate::proto::keepers::lookup::is_awaited;
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
 use crate::proto::multidoc::mux::{CloseReason, MAX_NAME, SubstreamParams};
+use crate::proto::replica_hosts::lookup::is_awaited;
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
 /// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.

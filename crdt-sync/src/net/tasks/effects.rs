@@ -20,16 +20,16 @@ use crate::net::link::connection::Link;
 use crate::net::status::store_health::Health;
 use crate::net::status::warnings::Warning;
 use crate::proto::digest::Key;
-use crate::proto::duties::drain::is_flushed;
-use crate::proto::duties::effects::{HostEffects, Outcome};
-use crate::proto::duties::links::TICK;
-use crate::proto::keepers::completeness::HISTORY_KEY;
+use crate::proto::host_tasks::drain::is_flushed;
+use crate::proto::host_tasks::effects::{HostEffects, Outcome};
+use crate::proto::host_tasks::links::TICK;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::named_config;
 use crate::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::proto::multidoc::policy::LinkContext;
+use crate::proto::replica_hosts::completeness::HISTORY_KEY;
 use crate::proto::{Now, Placement, Token};
 
 /// The polling interval of a duty that is waiting for peers.

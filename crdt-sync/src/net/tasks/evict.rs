@@ -15,7 +15,7 @@ use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::status::totals::IdleStats;
 use crate::proto::digest::Key;
-use crate::proto::duties::idle;
+use crate::proto::host_tasks::idle;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::{Overflow, SWEEP_INTERVAL, Usage};
 

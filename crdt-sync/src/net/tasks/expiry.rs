@@ -11,8 +11,8 @@ use super::persist;
 use crate::net::env::{self, BoxFuture};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::proto::duties::expiry::{ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
-use crate::proto::keepers::barrier::POLL_INTERVAL;
+use crate::proto::host_tasks::expiry::{ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
+use crate::proto::replica_hosts::barrier::POLL_INTERVAL;
 
 /// Shrink the store after this many ticks with deletions, even if deletions are still ongoing.
 const MAX_BUSY_TICKS: u32 = 600;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use crate::net::hub::Hub;
-use crate::proto::duties::moves::{MoveTask, NextPoll};
+use crate::proto::host_tasks::moves::{MoveTask, NextPoll};
 
 /// The initial backoff between rounds. Any change resets the backoff to this value.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! Feeds the dial state into the root document's [join](crate::proto::keepers::join), its initial sync.
+//! Feeds the dial state into the root document's [join](crate::proto::replica_hosts::join), its initial sync.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
-use crate::proto::keepers::join::{Dials, Untried};
 use crate::proto::machine::Machine;
+use crate::proto::replica_hosts::join::{Dials, Untried};
 
 /// How long startup waits for a replica id handoff. The node still accepts an id that arrives later.
 const MAX_ID_WAIT: Duration = Duration::from_secs(2);

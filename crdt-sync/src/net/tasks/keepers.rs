@@ -1,5 +1,5 @@
 //! Periodically re-evaluates the host's completeness, and waits for responses from replica hosts. The rules are in
-//! `proto::keepers`.
+//! `proto::replica_hosts`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use super::wait::within;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::Silent;
-use crate::proto::duties::links::{FEW_PEERS, ReviewTask, TICK};
-use crate::proto::keepers::barrier::POLL_INTERVAL;
+use crate::proto::host_tasks::links::{FEW_PEERS, ReviewTask, TICK};
+use crate::proto::replica_hosts::barrier::POLL_INTERVAL;
 
 /// Reviews the links until the host stops. While completeness is unknown, it polls quickly after each change and then
 /// backs off. Otherwise it runs once a second.

@@ -17,8 +17,8 @@ use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::warnings::Warning;
 use crate::net::transport::socket::Rebinder;
-use crate::proto::keepers::review;
 use crate::proto::multidoc::policy;
+use crate::proto::replica_hosts::review;
 
 /// The interval between full health checks.
 const CHECK_INTERVAL_SECS: u32 = 5;

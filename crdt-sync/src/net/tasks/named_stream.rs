@@ -22,7 +22,7 @@ use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{Batch, Sender};
 use crate::net::transport::link_error::{LinkError, sanitize};
 use crate::proto::DeletionMark;
-use crate::proto::duties::links::apply_metadata;
+use crate::proto::host_tasks::links::apply_metadata;
 use crate::proto::multidoc::deletion;
 use crate::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::proto::multidoc::output::{FRAME_BYTES, take_turn};

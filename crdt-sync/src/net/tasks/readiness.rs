@@ -19,9 +19,9 @@ use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
-use crate::proto::keepers::bootstrap::HostState;
-use crate::proto::keepers::review::Review;
 use crate::proto::machine::Machine;
+use crate::proto::replica_hosts::bootstrap::HostState;
+use crate::proto::replica_hosts::review::Review;
 
 /// The time limit for reading the document during a readiness check.
 const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -16,10 +16,10 @@ use crate::net::hub::Hub;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
 use crate::proto::digest::Key;
-use crate::proto::duties::drain::{
+use crate::proto::host_tasks::drain::{
     CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
 };
-use crate::proto::duties::links::record_end_of_join;
+use crate::proto::host_tasks::links::record_end_of_join;
 use crate::proto::machine::Machine;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.

@@ -12,7 +12,7 @@ use crate::net::env::BoxFuture;
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::status::report::ReclaimReport;
-use crate::proto::duties::stock::{EscrowReview, Reclaim};
+use crate::proto::host_tasks::stock::{EscrowReview, Reclaim};
 
 /// How often an idle review checks the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);

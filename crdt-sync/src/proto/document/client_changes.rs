@@ -9,7 +9,7 @@ use crdt_core::guest::{Ledger, Screened};
 use crdt_core::{Delta, Doc, Json, Objection, Replica, ReplicaId};
 
 use super::typed::{Parts, join_all};
-use crate::proto::checked::{GuestKey, Rule, ValidationPolicy, sha256};
+use crate::proto::validation::{GuestKey, Rule, ValidationPolicy, sha256};
 
 /// The maximum number of keys in an offer. A browser client has one for each page load with an edit.
 const MAX_KEYS: usize = 1024;

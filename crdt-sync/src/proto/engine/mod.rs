@@ -1,10 +1,10 @@
 //! The public engine, typed by its document.
 
-mod checked;
 mod clients;
 mod retire;
 mod saved;
 mod undo;
+mod validation;
 
 use std::fmt;
 use std::time::Duration;

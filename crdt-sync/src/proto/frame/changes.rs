@@ -16,8 +16,8 @@
 //! | 5 | agreed | number of changes, whether the client has lost updates |
 
 use super::{Kind, start};
-use crate::proto::checked::{Answer, GroupRoom, GuestKey};
 use crate::proto::error::FrameError;
+use crate::proto::validation::{Answer, GroupRoom, GuestKey};
 use crate::proto::wire::{Reader, Writer};
 
 /// Longer rejection reasons are truncated.

@@ -82,9 +82,9 @@ pub(crate) enum Action<'a, P> {
     Resume,
     /// Report the peer's error, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`apply_metadata`](crate::proto::duties::links::apply_metadata) before the next frame.
+    /// Call [`apply_metadata`](crate::proto::host_tasks::links::apply_metadata) before the next frame.
     Apply(Metadata),
-    /// Call [`ack_sync`](crate::proto::duties::expiry::ack_sync).
+    /// Call [`ack_sync`](crate::proto::host_tasks::expiry::ack_sync).
     Sync(u64),
 }
 

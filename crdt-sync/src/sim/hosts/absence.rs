@@ -4,10 +4,10 @@ use crdt_core::codec::Wire;
 
 use super::Hosts;
 use crate::proto::Silent;
-use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
-use crate::proto::keepers::coverage::{Coverage, coverage};
-use crate::proto::keepers::lookup::Lookup;
-use crate::proto::keepers::view::ClusterView;
+use crate::proto::replica_hosts::absence::{self, AbsenceCheck, Obstacle};
+use crate::proto::replica_hosts::coverage::{Coverage, coverage};
+use crate::proto::replica_hosts::lookup::Lookup;
+use crate::proto::replica_hosts::view::ClusterView;
 
 #[doc(hidden)]
 impl<T: Wire> Hosts<T> {

@@ -10,8 +10,8 @@ use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
 use super::{Hosts, InFlightFrame};
 use crate::proto::digest::key_of;
-use crate::proto::duties::{deletions, expiry};
-use crate::proto::keepers::view::ClusterView;
+use crate::proto::host_tasks::{deletions, expiry};
+use crate::proto::replica_hosts::view::ClusterView;
 use crate::proto::{Config, HostState, Placement, TryUpdateError};
 use crate::sim::error::SimError;
 

@@ -7,12 +7,12 @@ use crdt_core::codec::Wire;
 use super::disk::{CLUSTER, NO_DISK_FAULTS};
 use super::host::{Host, host_name};
 use crate::proto::digest::{Key, key_of};
-use crate::proto::duties::moves::MoveTask;
-use crate::proto::keepers::bootstrap::StoreOrigin;
-use crate::proto::keepers::completeness::{Completeness, HISTORY_KEY, Startup};
-use crate::proto::keepers::context::{DialStatus, HostContext, LinkParts};
+use crate::proto::host_tasks::moves::MoveTask;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::replica_hosts::bootstrap::StoreOrigin;
+use crate::proto::replica_hosts::completeness::{Completeness, HISTORY_KEY, Startup};
+use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::proto::{Now, PeerId};
 

@@ -1,4 +1,4 @@
-//! Schedules the background tasks of a cluster host. Their logic is in `proto::duties`.
+//! Schedules the background tasks of a cluster host. Their logic is in `proto::host_tasks`.
 //!
 //! The real driver polls each one in its own async task. The simulator polls them after link activity, and a few times
 //! a second while one is in progress, so idle virtual time is cheap.
@@ -12,17 +12,17 @@ use super::context::HANDSHAKE_TIMEOUT;
 use super::disk::{HostDisk, NO_DISK_FAULTS};
 use super::effects::run;
 use super::host::Host;
-use crate::proto::duties::drain::{self, CopyStatus, Drain, TombstoneStatus};
-use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::expiry::{self, ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
-use crate::proto::duties::idle::update_replica_hosts;
-use crate::proto::duties::links::{FEW_PEERS, ReviewTask};
-use crate::proto::duties::moves::NextPoll;
-use crate::proto::duties::stock::{EscrowReview, Reclaim};
-use crate::proto::keepers::barrier::{POLL_INTERVAL, SyncBarrier};
-use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::review::{self, Review};
+use crate::proto::host_tasks::drain::{self, CopyStatus, Drain, TombstoneStatus};
+use crate::proto::host_tasks::effects::HostEffects;
+use crate::proto::host_tasks::expiry::{self, ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
+use crate::proto::host_tasks::idle::update_replica_hosts;
+use crate::proto::host_tasks::links::{FEW_PEERS, ReviewTask};
+use crate::proto::host_tasks::moves::NextPoll;
+use crate::proto::host_tasks::stock::{EscrowReview, Reclaim};
 use crate::proto::multidoc::policy;
+use crate::proto::replica_hosts::barrier::{POLL_INTERVAL, SyncBarrier};
+use crate::proto::replica_hosts::context::HostContext;
+use crate::proto::replica_hosts::review::{self, Review};
 
 /// The poll interval while a task is in progress and no input arrives.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -17,13 +17,12 @@ use super::effects::{IN_MEMORY, is_shared, run};
 use super::link::{HostLink, Link};
 use crate::proto::digest::{Key, key_of};
 use crate::proto::document::{EmptyDocument, Typed};
-use crate::proto::duties::drain::Drain;
-use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::expiry::ExpiredNameWait;
-use crate::proto::duties::moves::MoveTask;
-use crate::proto::duties::stock::Reclaim;
-use crate::proto::duties::{deletions, idle};
-use crate::proto::keepers::completeness::Completeness;
+use crate::proto::host_tasks::drain::Drain;
+use crate::proto::host_tasks::effects::HostEffects;
+use crate::proto::host_tasks::expiry::ExpiredNameWait;
+use crate::proto::host_tasks::moves::MoveTask;
+use crate::proto::host_tasks::stock::Reclaim;
+use crate::proto::host_tasks::{deletions, idle};
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
@@ -31,6 +30,7 @@ use crate::proto::multidoc::eviction::{
     OfferScope, SWEEP_INTERVAL, Usage, named_config, needs_peers_at_once,
 };
 use crate::proto::multidoc::policy;
+use crate::proto::replica_hosts::completeness::Completeness;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Config, Event, Now, PeerId, Placement, UpdateError};
 use crate::sim::error::SimError;

@@ -10,15 +10,15 @@ use super::disk::CLUSTER;
 use super::effects::run;
 use super::host::{Host, host_name};
 use crate::proto::digest::{Digest, Key, key_of};
-use crate::proto::duties::effects::HostEffects;
-use crate::proto::duties::links::apply_metadata;
-use crate::proto::keepers::context::HostContext;
+use crate::proto::host_tasks::effects::HostEffects;
+use crate::proto::host_tasks::links::apply_metadata;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::deletion;
 use crate::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
 use crate::proto::multidoc::output::take_turn;
 use crate::proto::multidoc::policy::{self, Action, LinkContext, Metadata, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::replica_hosts::context::HostContext;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Now, PeerError, PeerId};
 

@@ -9,7 +9,6 @@ use rand::Rng;
 use rand::rngs::ChaCha12Rng;
 
 use super::ClientReplicas;
-use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
 use crate::proto::document::Typed;
 use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::{Kind, changes};
@@ -17,6 +16,7 @@ use crate::proto::machine::Machine;
 use crate::proto::machine::edits::EditKind;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::validation::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
 use crate::proto::wire::Reader;
 
 /// The state of a client replica that submits its changes for validation.

@@ -11,18 +11,18 @@ use crdt_core::Objection;
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::guest::Ledger;
 
-use crate::proto::checked::{Answer, GuestKey, MAX_UNANSWERED, ValidationPolicy};
 use crate::proto::document::client_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
 use crate::proto::machine::Machine;
 use crate::proto::machine::edits::MAX_RUN_BYTES;
-use crate::proto::peer::checked::ValidatedLink;
 use crate::proto::peer::queue::Message;
+use crate::proto::peer::validation::ValidatedLink;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::validation::{Answer, GuestKey, MAX_UNANSWERED, ValidationPolicy};
 use crate::proto::wire::Reader;
 
 /// How long later changes are deferred after the rule has deferred one. The client's following changes arrive within

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use super::effects::HostEffects;
 use super::idle::update_replica_hosts;
-use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::machine::named_documents::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::placement::Placement;
+use crate::proto::replica_hosts::view::ClusterView;
 
 /// The maximum number of documents that a scan keeps loaded while they wait for peers.
 const MAX_OPEN_DOCUMENTS: usize = 512;

@@ -6,10 +6,10 @@ use crdt_core::json::Conversion;
 use crdt_core::{Dot, Json};
 
 use super::Engine;
-use crate::proto::checked::{Answer, Checks, GroupRoom, GuestKey};
 use crate::proto::error::UpdateError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::validation::{Answer, Checks, GroupRoom, GuestKey};
 
 /// The host side.
 impl<T: Wire> Engine<T> {

@@ -9,10 +9,10 @@ use super::effects::HostEffects;
 use super::links::publish_members;
 use super::stock::{EscrowHandover, documents_with_rights};
 use crate::proto::digest::{Key, Range};
-use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
+use crate::proto::replica_hosts::view::ClusterView;
 use crate::proto::tombstones::paired_key;
 
 /// The interval between requests that peers flush their stores.

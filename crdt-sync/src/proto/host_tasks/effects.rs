@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::proto::digest::Key;
-use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::Placement;
+use crate::proto::replica_hosts::context::HostContext;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::deletions::{delete_if_due, purge};
 use super::effects::{HostEffects, Outcome};
 use crate::proto::digest::Key;
-use crate::proto::keepers::barrier::{self, Acks, POLL_INTERVAL, SyncBarrier};
-use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::view::{ClusterView, Silent};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::CloseReason;
+use crate::proto::replica_hosts::barrier::{self, Acks, POLL_INTERVAL, SyncBarrier};
+use crate::proto::replica_hosts::context::HostContext;
+use crate::proto::replica_hosts::view::{ClusterView, Silent};
 use crate::proto::tombstones::clocks::Clocks;
 use crate::proto::tombstones::{MemberFlags, PurgePermit, Times};
 

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::proto::checked::{Answer, ValidationPolicy};
 use crate::proto::log::Position;
+use crate::proto::validation::{Answer, ValidationPolicy};
 
 #[derive(Debug)]
 pub(in crate::proto) struct ValidatedLink {

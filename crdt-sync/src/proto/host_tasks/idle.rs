@@ -1,11 +1,11 @@
 //! Periodic maintenance of a loaded document.
 
 use super::effects::HostEffects;
-use crate::proto::keepers::shares;
-use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
+use crate::proto::replica_hosts::shares;
+use crate::proto::replica_hosts::view::ClusterView;
 
 /// Passes a named document's engine the members that its stability rounds need, and lets it take its escrow shares.
 pub(crate) fn update_replica_hosts<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {

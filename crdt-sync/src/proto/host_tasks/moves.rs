@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::effects::{HostEffects, Outcome};
-use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::view::{ClusterView, LinkState};
 use crate::proto::machine::Machine;
 use crate::proto::machine::named_documents::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};
+use crate::proto::replica_hosts::context::HostContext;
+use crate::proto::replica_hosts::view::{ClusterView, LinkState};
 
 /// The time limit of one handover attempt. The sync of a large document continues after the timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::deletions;
 use super::effects::HostEffects;
 use crate::proto::error::PeerError;
-use crate::proto::keepers::bootstrap::Certainty;
-use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::review::{Review, record_horizon, review};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy::Metadata;
+use crate::proto::replica_hosts::bootstrap::Certainty;
+use crate::proto::replica_hosts::context::HostContext;
+use crate::proto::replica_hosts::review::{Review, record_horizon, review};
 use crate::proto::tombstones::HostRecord;
 
 /// The longest interval between reviews.
