@@ -15,7 +15,7 @@ use super::{Reader, Writer};
 use crate::proto::error::{FrameError, PeerError};
 
 pub(in crate::proto) use self::buckets::{Buckets, Rest};
-pub(in crate::proto) use self::packing::{Packing, limit};
+pub(in crate::proto) use self::packing::Packing;
 
 /// Writes the replica ids in ascending order, each with its runs as pairs of gap and length. Each vector has
 /// exactly one encoding.
@@ -112,6 +112,29 @@ pub(in crate::proto) fn truncated(vector: CausalContext, replicas: u64, runs: u6
         }
     }
     short
+}
+
+/// Bounds the memory of a peer's vector. If it has more than `max_runs` unshared runs, forgets updates, first those
+/// that are not in `local`. So no peer can make this node store much more than its own vector. The peer may receive
+/// forgotten updates again.
+///
+/// Returns the previous number of replicas if something was forgotten, and 0 otherwise.
+pub(in crate::proto) fn limit(theirs: &mut CausalContext, local: &CausalContext, max_runs: usize) -> usize {
+    if theirs.loose_runs() <= max_runs {
+        return 0;
+    }
+    let replicas = theirs.replicas();
+    *theirs = theirs.intersection(local);
+    if theirs.loose_runs() > max_runs.max(local.replicas()) {
+        let mut firsts = CausalContext::default();
+        for (id, seen) in theirs.iter() {
+            if let Some((first, last)) = seen.iter().next() {
+                firsts.insert_range(id, first, last);
+            }
+        }
+        *theirs = firsts;
+    }
+    replicas
 }
 
 /// Returns the part of a vector that these replicas have written.
@@ -222,5 +245,21 @@ mod tests {
     fn the_hash_is_the_same_everywhere() {
         assert_eq!(hash(&vector(&[])), 0x8b5a_0baa_49fb_c58d);
         assert_ne!(hash(&vector(&[(1, 1, 2)])), hash(&vector(&[(1, 1, 3)])));
+    }
+
+    #[test]
+    fn the_memory_for_claims_of_a_peer_is_limited_by_the_own_vector() {
+        let dot = |writer, seq| Dot::new(ReplicaId::from_u128(writer), seq);
+        let own: CausalContext = (0..10).map(|start| dot(start, 1)).collect();
+        let mut claims: CausalContext = (0..100).map(|start| dot(start, 1)).collect();
+        limit(&mut claims, &own, 100);
+        assert_eq!(claims.replicas(), 100, "not too many yet");
+        limit(&mut claims, &own, 50);
+        assert_eq!(claims, own, "the others can be of no use");
+        // Every second update, which gives an unlimited number of runs.
+        let own: CausalContext = (1..=1_000).map(|seq| dot(1, seq)).collect();
+        claims.union_with(&(0..200).map(|step| dot(1, 2 * step + 1)).collect());
+        limit(&mut claims, &own, 50);
+        assert_eq!(claims, CausalContext::from_iter([dot(1, 1)]));
     }
 }

@@ -42,29 +42,6 @@ impl Packing {
     }
 }
 
-/// Bounds the memory of a peer's vector. If it has more than `max_runs` unshared runs, forgets updates, first those
-/// that are not in `local`. So no peer can make this node store much more than its own vector. The peer may receive
-/// forgotten updates again.
-///
-/// Returns the previous number of replicas if something was forgotten, and 0 otherwise.
-pub(in crate::proto) fn limit(theirs: &mut CausalContext, local: &CausalContext, max_runs: usize) -> usize {
-    if theirs.loose_runs() <= max_runs {
-        return 0;
-    }
-    let replicas = theirs.replicas();
-    *theirs = theirs.intersection(local);
-    if theirs.loose_runs() > max_runs.max(local.replicas()) {
-        let mut firsts = CausalContext::default();
-        for (id, seen) in theirs.iter() {
-            if let Some((first, last)) = seen.iter().next() {
-                firsts.insert_range(id, first, last);
-            }
-        }
-        *theirs = firsts;
-    }
-    replicas
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
@@ -126,20 +103,5 @@ mod tests {
         }
         assert!(late.loose_replicas() <= 2 * MIN_REPLICAS, "it shares the older ones");
         assert_eq!(own.difference(&late).replicas(), 1_000);
-    }
-
-    #[test]
-    fn the_memory_for_claims_of_a_peer_is_limited_by_the_own_vector() {
-        let own: CausalContext = (0..10).map(|start| dot(start, 1)).collect();
-        let mut claims: CausalContext = (0..100).map(|start| dot(start, 1)).collect();
-        limit(&mut claims, &own, 100);
-        assert_eq!(claims.replicas(), 100, "not too many yet");
-        limit(&mut claims, &own, 50);
-        assert_eq!(claims, own, "the others can be of no use");
-        // Every second update, which gives an unlimited number of runs.
-        let own: CausalContext = (1..=1_000).map(|seq| dot(1, seq)).collect();
-        claims.union_with(&(0..200).map(|step| dot(1, 2 * step + 1)).collect());
-        limit(&mut claims, &own, 50);
-        assert_eq!(claims, CausalContext::from_iter([dot(1, 1)]));
     }
 }
