@@ -190,18 +190,12 @@ impl Note {
 /// hosts in their upper half. The prefix hashes follow.
 impl StatusNote {
     fn to_bytes(&self) -> Vec<u8> {
-        let Trust {
-            is_complete: is_sure,
-            is_in_doubt,
-            roster_in_doubt: doubts_peers,
-            has_fixed_peers,
-            retired,
-            incomplete: unsure,
-        } = &self.trust;
+        let Trust { is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, retired, incomplete } =
+            &self.trust;
         let flags = [
-            is_sure,
+            is_complete,
             is_in_doubt,
-            doubts_peers,
+            roster_in_doubt,
             has_fixed_peers,
             &self.accepts_early_data,
             &self.takes_shares,
@@ -210,7 +204,7 @@ impl StatusNote {
         let flags = flags | u64::from(*retired) << 32;
         let Times { agreed_ms, covered_ms, purged_ms } = self.times;
         let numbers = [self.wall_ms, agreed_ms, covered_ms, purged_ms, self.roster, flags];
-        let hashes = unsure.iter().flat_map(|hash| hash.to_le_bytes());
+        let hashes = incomplete.iter().flat_map(|hash| hash.to_le_bytes());
         numbers.into_iter().flat_map(u64::to_le_bytes).chain(hashes).collect()
     }
 
