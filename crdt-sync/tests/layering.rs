@@ -3,6 +3,8 @@
 //! A use of the clock, a socket or a thread in `proto` would make a run depend on more than its seed and its
 //! inputs. A cycle of modules begins with one convenient `use`. Comments and test modules are not checked.
 
+#[path = "layering/machine.rs"]
+mod machine;
 #[path = "layering/scanner.rs"]
 mod scanner;
 
@@ -40,7 +42,14 @@ fn source_dir() -> PathBuf {
 fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
     let src = source_dir();
     let checked = &check_layers(&src, &src.join("net")) | &check_layers(&src, &src.join("proto"));
-    let protocol = ["proto", "proto/tombstones", "proto/multidoc", "proto/replica_hosts", "proto/host_tasks"];
+    let protocol = [
+        "proto",
+        "proto/machine",
+        "proto/tombstones",
+        "proto/multidoc",
+        "proto/replica_hosts",
+        "proto/host_tasks",
+    ];
     for folder in ["net", "net/api", "net/tasks", "net/document"].into_iter().chain(protocol) {
         assert!(checked.contains(folder), "{folder}/mod.rs lists no layers");
     }

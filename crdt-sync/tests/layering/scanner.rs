@@ -75,7 +75,7 @@ pub(crate) fn used(module: &[String], mut code: &str) -> BTreeSet<Vec<String>> {
 }
 
 /// The layers that a `mod.rs` lists in a comment, top first.
-fn layers(file: &Path) -> Vec<String> {
+pub(crate) fn layers(file: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(file).expect("a source can be read");
     let items = text.lines().filter_map(|line| line.trim_start_matches(['/', '!']).strip_prefix(" - `"));
     items.filter_map(|item| Some(item.split_once("`:")?.0.to_owned())).collect()

@@ -1,7 +1,9 @@
 //! Client replicas: replicas outside the cluster, on links that the application provides.
 //!
 //! A client either writes updates like a member, or submits changes that its host validates. [`validation`] is the host's
-//! side of that, and [`submission`] is the client's side. A cluster without clients uses nothing in this folder.
+//! side of that, and [`submission`] is the client's side. Without clients, this folder has no effect.
+//!
+//! It uses from later layers: `connected_as`.
 
 mod submission;
 mod validation;

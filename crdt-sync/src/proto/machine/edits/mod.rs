@@ -11,6 +11,9 @@
 //!
 //! This file has the ordinary write. The other files have special ones: [`undo`], [`imports`] and migrations, [`saved`] copies, and
 //! for JSON, [`conversions`] and [`idempotency`].
+//!
+//! It uses from later layers: `roster`, `escrow`, `escrow_mut`, `clients`, `commit_change`,
+//! `may_have_validated_clients`, `note_size`.
 
 mod conversions;
 mod idempotency;

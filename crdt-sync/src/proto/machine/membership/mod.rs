@@ -7,7 +7,9 @@
 //! | [`completeness`] | decides whether this node has the data of its cluster |
 //! | [`shutdown`], [`id_reuse`] | deliver the updates and the replica id of a node that stops |
 //!
-//! [`crate::proto::membership`] has the tables. This folder connects them to the peers, and never changes the document.
+//! [`crate::proto::membership`] has the tables. This folder connects them to the peers, and writes no update itself.
+//!
+//! It uses from later layers: `check_stability_soon`, `escrow`, `escrow_mut`, `reject`.
 
 pub(super) mod completeness;
 mod evictions;

@@ -1,4 +1,4 @@
-//! Named documents: the additions for the many documents of a host. The document of a `Node` uses nothing in this folder.
+//! Named documents: the additions for the many documents of a host. The gossip does not depend on them.
 //!
 //! | module | task |
 //! |---|---|

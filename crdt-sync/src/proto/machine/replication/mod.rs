@@ -11,7 +11,10 @@
 //! | [`merge`], [`freeze`] | A merge advances the clock and emits events. A frozen node defers it. |
 //!
 //! Every code path that adds updates must end with [`Machine::after_new_updates`]. Otherwise peers get no ack, and the
-//! log is not trimmed.
+//! log is not trimmed. Only this folder merges the updates of other members.
+//!
+//! It uses from later layers: `edits`, `members`, `roster`, `is_stopping`, `handoff_after_change`, `escrow_mut`,
+//! `clients`, `control_frame`, `meter_input`, `emit_unreadable`, `watch_limits`.
 
 mod acks;
 pub(super) mod anti_entropy;

@@ -8,6 +8,11 @@
 //! 3. **Collection.** It removes the garbage within the snapshot, one batch per update.
 //!
 //! A round is not persisted. Abandoning one is safe, because the garbage then stays until the next round.
+//! [`blockers`] lists the obstacles to a round, and [`bloat`] estimates the garbage that they keep.
+//!
+//! It uses from later layers: `escrow`, `escrow_mut`, `begin_client_round`, `end_client_round`,
+//! `clients_need_stability`, `has_client_receipts`, `collects_receipts`, `stage_receipt_collection`,
+//! `remove_conflicting_dots`.
 
 mod bloat;
 mod blockers;

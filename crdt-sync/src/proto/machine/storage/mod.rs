@@ -1,7 +1,10 @@
 //! Storage: loads a document from its store, builds the batches for the store, and tracks which updates are durable.
 //!
 //! This file has the durability queries and the requests for an early write. [`recovery`] loads the store, [`batches`] writes it,
-//! and [`join`] records an unfinished join. A batch reads the log and the roster, and never changes the document.
+//! and [`join`] records an unfinished join. Only recovery changes the document.
+//!
+//! It uses from later layers: `trim`, `min_delivered_bytes`, `ack_commit`, `advance_rounds`, `roster`, `escrow`,
+//! `clients`, `queue_stored_responses`, `emit_hidden`, `emit_stored_unreadable`.
 
 mod batches;
 mod join;
