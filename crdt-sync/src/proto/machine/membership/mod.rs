@@ -72,14 +72,10 @@ impl Membership {
 impl Machine {
     /// Returns the feature flags for the hello to a peer.
     pub(super) fn membership_features(&self, id: PeerId, peer: &Peer) -> u64 {
+        let Membership { may_be_incomplete, is_joining, id_pool, .. } = &self.membership;
         let roster = if self.roster.is_enabled() { KEEPS_ROSTER } else { 0 };
-        let incomplete = if self.membership.may_be_incomplete || self.membership.is_joining {
-            MAYBE_INCOMPLETE
-        } else {
-            0
-        };
-        let id_reuse =
-            if self.membership.id_pool.get().is_some() && peer.is_member() { REUSES_IDS } else { 0 };
+        let incomplete = if *may_be_incomplete || *is_joining { MAYBE_INCOMPLETE } else { 0 };
+        let id_reuse = if id_pool.get().is_some() && peer.is_member() { REUSES_IDS } else { 0 };
         self.member_features(id) | roster | incomplete | id_reuse
     }
 

@@ -10,6 +10,10 @@
 //! This file creates the machines of a host. The folder has no state of its own, and no other layer calls it.
 
 mod early_data;
+pub(in crate::proto) mod handover;
+pub(super) mod lineage;
+pub(in crate::proto) mod substreams;
+pub(super) mod unloading;
 
 use crdt_core::codec::Wire;
 
@@ -22,11 +26,6 @@ use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
-
-pub(in crate::proto) mod handover;
-pub(super) mod lineage;
-pub(in crate::proto) mod substreams;
-pub(super) mod unloading;
 
 impl<T: Wire> Machine<Typed<T>> {
     /// Returns the machine of a named document. Hosts without the type can keep it, too. `is_opaque` tells whether this
