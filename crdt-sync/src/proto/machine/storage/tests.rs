@@ -61,7 +61,8 @@ fn records_that_exceed_the_log_leave_it_during_the_recovery() {
     let (_, stored) = with_stored_elements((0..2_000).map(|count| count as u8));
     let pieces = &mut stored.state.iter().map(Cow::from);
     let records = &mut stored.records.iter().cloned();
-    let content = Loaded { pieces, records, early: usize::MAX, leading_gap: LeadingGap::Reject };
+    let leading_gap = LeadingGap::Reject;
+    let content = Loaded { pieces, records, early: usize::MAX, min_delivered_bytes: usize::MAX, leading_gap };
     let mut reader = machine(2);
     let reader = reader.erased_mut();
     reader.state.recover(content, Now::default(), &reader.config).unwrap();
