@@ -28,7 +28,7 @@ use crate::proto::wire::vector;
 const OFFERED_RUNS: u64 = 256;
 /// Longer frames are sent in parts, if the peer accepts that. This is the message size limit of a host's WebSocket.
 const MAX_UNSPLIT_FRAME: usize = 4 << 20;
-/// An upper bound for the bytes of a [`Want`] besides its counter path. The two levels and a length take at most 25
+/// An upper bound for the bytes of a request for rights besides its counter path. The two levels and a length take at most 25
 /// bytes.
 const RIGHTS_REQUEST_OVERHEAD: usize = 32;
 
