@@ -4,24 +4,22 @@
 //! trace of the system calls shows a missing sync.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::Path;
-use std::process::Command;
-use std::{env, fs, thread};
 
 use crdt_core::ReplicaId;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store};
-use tempfile::TempDir;
 
+use crate::store::disk::{Disk, Fault};
 use crate::store::documents::records;
-
-const CHILD: &str = "CRDT_SYNC_TEST_SYNCS";
+use crate::store::{journal, preload};
 
 #[test]
 fn each_call_syncs_its_files_and_their_names_before_it_returns() {
-    if env::var_os(CHILD).is_some() {
+    if preload::is_child() {
         return use_store();
     }
-    let trace = trace_child();
+    let trace = preload::run_child(include_str!("syncs.c"));
     let mut cache = PageCache::default();
     // The sidecar file only helps to detect a copy, so the store does not sync it.
     for line in trace.lines().filter(|line| !line.contains("/store.starts")) {
@@ -38,23 +36,6 @@ fn each_call_syncs_its_files_and_their_names_before_it_returns() {
     }
 }
 
-/// Runs the current test in a process with `syncs.c`, and returns its trace.
-fn trace_child() -> String {
-    // The system's temporary folder may forbid executable files.
-    let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    fs::write(dir.path().join("syncs.c"), include_str!("syncs.c")).unwrap();
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o", "syncs.so", "syncs.c"]).current_dir(&dir);
-    assert!(compiler.status().unwrap().success());
-
-    let mut child = Command::new(env::current_exe().unwrap());
-    child.args(["--nocapture", "--exact", thread::current().name().unwrap()]);
-    let output = child.env(CHILD, "1").env("LD_PRELOAD", "./syncs.so").current_dir(&dir).output().unwrap();
-    let trace = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{trace}");
-    trace
-}
-
 fn use_store() {
     let returned = |call: &str| eprintln!("return\t{call}");
     let mut store = RedbStore::options().journal(true).open("store").unwrap();
@@ -69,14 +50,35 @@ fn use_store() {
         store.commit_documents(&[batch]).unwrap();
         returned("commit_documents");
     }
+    // The first of these raises the format version in a transaction.
+    for index in 1..5 {
+        store.commit(&records(index..index + 1)).unwrap();
+        returned("commit");
+    }
     store.checkpoint().unwrap();
     returned("checkpoint");
     store.forget_document("a").unwrap();
     returned("forget_document");
     store.begin_backup().unwrap().unwrap().save("backup", |_| {}).unwrap();
     returned("save");
-    RedbStore::restore(fs::File::open("backup").unwrap(), "restored", |_| {}).unwrap();
+    RedbStore::restore(File::open("backup").unwrap(), "restored", |_| {}).unwrap();
     returned("restore");
+
+    // The database cannot take the journal, whose last entry a killed process may not have synced.
+    let (path, disk) = (Path::new("full"), Disk::default());
+    File::create(path).unwrap();
+    let mut store = journal::open(path, &disk);
+    for index in 0..80 {
+        let mut batch = records(index..index + 1);
+        batch.records[0].bytes = vec![7; if index < 8 { 1 } else { 25_000 }].into();
+        store.commit(&batch).unwrap();
+    }
+    disk.fail(Fault::Full);
+    drop(store);
+    returned("drop");
+    let mut store = journal::open(path, &disk);
+    returned("open");
+    assert!(store.checkpoint().is_err());
 }
 
 /// Tracks the changes that a power failure can lose.
