@@ -104,12 +104,13 @@ impl Shop {
     }
 
     async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
-        if !holds_within(STEP_LIMIT, holds).await {
-            for host in &self.hosts {
-                println!("{}: {:?}, {:?}", host.name(), host.documents(), host.readiness().reasons);
-            }
-            panic!("waited in vain for {what}");
-        }
+        let state =
+            |host: &Host| format!("{}: {:?}, {:?}", host.name(), host.documents(), host.readiness().reasons);
+        assert!(
+            holds_within(STEP_LIMIT, holds).await,
+            "waited in vain for {what}: {:#?}",
+            self.hosts.iter().map(state).collect::<Vec<_>>()
+        );
     }
 }
 
