@@ -142,7 +142,7 @@ fn frames_of_a_join(receiver: &Config) -> u64 {
 #[test]
 fn a_long_transfer_has_longer_chunks_unless_the_receiver_could_reject_them() {
     let mut low_limit = short_log();
-    low_limit.max_chunk_bytes = 4 * low_limit.batch_bytes - 1;
+    low_limit.max_chunk_bytes = low_limit.max_update_bytes + 4 * low_limit.batch_bytes - 1;
     for (receiver, chunks) in [(short_log(), 8_192 + 1_000 / 4), (low_limit, 9_192)] {
         let frames = frames_of_a_join(&receiver);
         assert!((chunks..chunks + 16).contains(&frames), "{frames} frames for {chunks} chunks");
