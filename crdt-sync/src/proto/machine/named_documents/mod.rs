@@ -7,7 +7,8 @@
 //! | [`handover`] | moves a document to other hosts |
 //! | [`lineage`] | identifies the copies that a deletion covers |
 //!
-//! This file creates the machines of a host. The folder has no state of its own, and no other layer calls it.
+//! This file creates the machines of a host, and reports their roster and lag. The folder has no state of its own, and
+//! no other layer of the machine calls it.
 
 mod early_data;
 pub(in crate::proto) mod handover;

@@ -10,8 +10,8 @@
 //! | [`log_retention`] | The log keeps an update while a reader needs it, up to a limit. |
 //! | [`merge`], [`freeze`] | A merge advances the clock and emits events. A frozen node defers it. |
 //!
-//! Every code path that adds updates must end with [`Machine::after_new_updates`]. Otherwise peers get no ack, and the
-//! log is not trimmed. Only this folder merges the updates of other members.
+//! Each input that adds updates must end with [`Machine::after_new_updates`]. Otherwise peers get no ack, and the
+//! log is not trimmed. Only this folder merges the updates that other members send.
 //!
 //! It uses from later layers: `edits`, `members`, `roster`, `is_stopping`, `handoff_after_change`, `escrow_mut`,
 //! `clients`, `control_frame`, `meter_input`, `emit_unreadable`, `watch_limits`.

@@ -1,6 +1,7 @@
 //! Acks: a node announces to its peers which updates it has applied, and which are durable.
 //!
-//! In a large [`mesh`], the writer collects the acks. [`replicas`] counts the peers that have acknowledged an update.
+//! An ack waits briefly, so that it covers several updates. In a large [`mesh`], the writer collects the acks.
+//! [`replicas`] counts the peers that have acknowledged an update.
 
 pub(super) mod mesh;
 mod replicas;

@@ -1,6 +1,7 @@
 //! Push: a node sends each peer the updates that it lacks, in the order of its log.
 //!
-//! This file builds the frames of the sender, and [`receive`] handles them. [`Peer::next`] selects each update.
+//! This file builds the frames of the sender, and [`receive`] handles them. [`Peer::next`] selects each update, and
+//! `peer::relay` decides when a node forwards those of other writers.
 
 mod receive;
 

@@ -1,4 +1,6 @@
 //! Chooses between the log and a state transfer for a peer that either one could serve.
+//!
+//! If the log lacks updates that the peer needs, there is no choice. `Peer::refresh_gap` detects that case.
 
 use std::time::Duration;
 
