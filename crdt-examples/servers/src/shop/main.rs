@@ -88,7 +88,7 @@ async fn start_node() -> Result<Node<Shop>> {
         builder = builder.listen("127.0.0.1:0".parse()?);
     }
     if let Some(path) = var::<String>("SHOP_STORE")? {
-        let options = RedbStore::options().journal(true); // a durable write takes one fsync, not two
+        let options = RedbStore::options().journal(true); // under load, a write takes one fsync, not two
         builder = builder.store(options.open(path).context("cannot open SHOP_STORE")?);
     }
     Ok(builder.start().await?)
