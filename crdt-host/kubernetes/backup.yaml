@@ -34,7 +34,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
-              image: registry.example.org/crdt-host:0.1.9
+              image: registry.example.org/crdt-host:0.2.0
               command:
                 - sh
                 - -ec

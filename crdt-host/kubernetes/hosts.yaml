@@ -67,7 +67,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: crdt-host }
       containers:
         - name: host
-          image: registry.example.org/crdt-host:0.1.9
+          image: registry.example.org/crdt-host:0.2.0
           env:
             - name: CRDT_HOST_NAME
               valueFrom:

@@ -30,7 +30,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: registry.example.org/crdt-host:0.1.9
+          image: registry.example.org/crdt-host:0.2.0
           command:
             - sh
             - -ec
