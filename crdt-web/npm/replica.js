@@ -495,7 +495,7 @@ export class Replica {
   }
 
   /** The server has accepted the token. */
-  #welcome({ cluster, node, access, deletions, channels, user }) {
+  #welcome({ cluster, node, access, deletions, user }) {
     const [channel, { hidesCopies }] = [this.#channel, this.#login];
     this.#offered = deletions;
     this.#dialer.accepted();
@@ -525,13 +525,11 @@ export class Replica {
     this.#errors.link = null;
     this.#tell("online");
     this.#sender?.linked();
-    if (channels) {
-      this.#presence.link((message) => {
-        this.#errors.presence = null;
-        this.#notify();
-        channel.control(message);
-      });
-    }
+    this.#presence.link((message) => {
+      this.#errors.presence = null;
+      this.#notify();
+      channel.control(message);
+    });
   }
 
   #receive(message) {
@@ -548,8 +546,7 @@ export class Replica {
       [this.#after, this.#dialer.attempts] = [undefined, 0];
       this.#settle?.();
     }
-    // A Rust type of version 0.1.3 lacks `hasArrived`.
-    if (this.#access === "read" && core.unsent() > 0 && !core.hasArrived?.()) {
+    if (this.#access === "read" && core.unsent() > 0 && !core.hasArrived()) {
       this.#timers.refusal ??= setTimeout(this.#refuseEdits, CONFIRMATION);
     } else if (mayWrite !== undefined) {
       this.#cancel("refusal");
@@ -691,8 +688,8 @@ export class Replica {
     }
     if (forget) {
       this.#closeFor(forgotten());
-    } else if (discard && this.#storage && (user === undefined || user === this.#login.user)) {
-      // If this fails, the status of this tab shows the cause. A tab up to version 0.1.2 names no user.
+    } else if (discard && this.#storage && user === this.#login.user) {
+      // If this fails, the status of this tab shows the cause.
       this.#discard().catch(() => {});
     } else if (changed) {
       this.#siblings?.collect(changed);

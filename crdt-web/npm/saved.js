@@ -1,10 +1,10 @@
 // The calls of `saved` that wait for the local store or for the server.
 
 /**
- * @typedef {object} Core the Rust object; one of version 0.1.1 has no checkpoint
+ * @typedef {object} Core the Rust object
  * @property {() => number | undefined} unsent
- * @property {() => void} [checkpoint]
- * @property {() => boolean} [isCheckpointSaved]
+ * @property {() => void} checkpoint
+ * @property {() => boolean} isCheckpointSaved
  *
  * @typedef {object} Situation
  * @property {string} state
@@ -77,7 +77,7 @@ export class Waiters {
     // The Rust object has one checkpoint. Later callers get the next one.
     const { core } = situation;
     const open = [...this.#waiters].filter(({ check }) => check === onServer);
-    if (core?.checkpoint && open.length > 0 && open.every((waiter) => waiter.core !== core)) {
+    if (core && open.length > 0 && open.every((waiter) => waiter.core !== core)) {
       core.checkpoint();
       open.forEach((waiter) => (waiter.core = core));
       situation.send();
@@ -109,7 +109,7 @@ function onServer({ state, core, isConfirmed, refusal }, waiter) {
   if (state === "local" || state === "deleted") {
     return new Error(state === "local" ? "the document has no server" : "the document was deleted");
   }
-  if (state === "online" ? core?.unsent() === 0 || (waiter.core === core && core?.isCheckpointSaved?.()) : isConfirmed) {
+  if (state === "online" ? core?.unsent() === 0 || (waiter.core === core && core?.isCheckpointSaved()) : isConfirmed) {
     return true;
   }
   return state === "closed" ? new Error("the document was closed before the server had all edits") : refusal;

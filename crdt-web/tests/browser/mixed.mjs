@@ -1,4 +1,4 @@
-// Hosts and pages of an earlier release and of this commit edit one document. Then the earlier host is upgraded,
+// Hosts and pages of the last release and of this commit edit one document. Then the released host is upgraded,
 // and goes back.
 //
 //   node mixed.mjs VERSION RELEASED_HOST RELEASED_PACKAGE CURRENT_HOST CURRENT_PACKAGE
@@ -23,8 +23,7 @@ const WebSocket = createRequire(import.meta.url)("ws");
 const LIMIT = 60_000;
 const DOCUMENT = "boards/42";
 
-/** Version 0.1.1 has no compact format, checked pages, stock, idempotency keys or deletions, and shows fragments. */
-const isFirst = process.argv[2] === "0.1.1";
+const version = process.argv[2];
 const [releasedHost, releasedPackage, currentHost, currentPackage] = process.argv.slice(3).map((path) => resolve(path));
 const dir = mkdtempSync(join(tmpdir(), "crdt-mixed-"));
 process.on("exit", () => rmSync(dir, { recursive: true, force: true }));
@@ -159,30 +158,25 @@ await oslo.write("POST", ["/visits", "/plain"].map((at) => ({ op: "add", at, amo
 Object.assign(expected, { plain: 6, named: [{ id: 1, tags: ["a", "a"] }] });
 await assertAllShow([tokyo, oslo, ...pages], expected);
 
-if (!isFirst) {
-  await assertShopWorks(tokyo, oslo);
-  await assertShopWorks(oslo, tokyo);
-}
+await assertShopWorks(tokyo, oslo);
+await assertShopWorks(oslo, tokyo);
 
 for (const host of [tokyo, oslo]) {
   await assertFirstEditsMerge(host);
   await assertAllShow([tokyo, oslo, ...pages], expected);
 }
 
-// Hosts compress long frames from version 0.1.5 on.
+// Hosts compress long frames.
 for (const host of [tokyo, oslo]) {
   expected.long = host.name.repeat(2000);
   await host.write("PATCH", { long: expected.long });
   await assertAllShow([tokyo, oslo, ...pages], expected);
 }
 
-// If version 0.1.1 has created the document, a fragment shows everywhere, also after the upgrade.
+// An edit inside a concurrently removed object stays hidden everywhere, also after the upgrade.
 pages[0].document.remove("/page0");
 pages[3].document.set("/page0/done", true);
-expected.page0 = { done: true };
-if (!isFirst) {
-  delete expected.page0;
-}
+delete expected.page0;
 await assertAllShow([tokyo, oslo, ...pages], expected);
 
 // The upgraded host has no peer at first, so its value comes from its data directory.
@@ -197,27 +191,21 @@ await assertAllShow([upgraded, page], { ...expected, visits: 111 });
 await page.document.close();
 await upgraded.stop();
 
-if (isFirst) {
-  const converting = await startHost(currentHost, "tokyo", ["--store-format", "old"]);
-  await converting.stop();
-}
 const back = await startHost(releasedHost, "tokyo");
 assert.deepEqual(await back.read(), { ...expected, visits: 111 });
 
-// At a host that checks, a page of 0.1.1 only reads. A released host keeps the receipts, and its pages get the changes.
+// Pages of both releases write at a host that checks. A released host keeps the receipts, and its pages get the changes.
 const checking = await startHost(currentHost, "oslo", ["--guests", "checked", "--peer", back.links]);
 const last = [await openPage(releasedPackage, checking), await openPage(currentPackage, checking), await openPage(releasedPackage, back)];
 last[1].document.add("/visits", 1);
 last[1].document.splice("/note", 0, 1, "A");
 last[2].document.add("/visits", 10);
 await assertAllShow([back, checking, ...last], { ...expected, visits: 122, note: expected.note.replace("a", "A") });
-assert.deepEqual(last.map(({ document }) => document.status.access), [isFirst ? "read" : "write", "write", "write"]);
+assert.deepEqual(last.map(({ document }) => document.status.access), ["write", "write", "write"]);
 await Promise.all(last.map(({ document }) => document.close()));
 await back.stop();
-if (!isFirst) {
-  const oldChecking = await startHost(releasedHost, "tokyo", ["--guests", "checked", "--peer", checking.links]);
-  await assertFirstEditsMerge(oldChecking);
-  await oldChecking.stop();
-}
+const oldChecking = await startHost(releasedHost, "tokyo", ["--guests", "checked", "--peer", checking.links]);
+await assertFirstEditsMerge(oldChecking);
+await oldChecking.stop();
 await checking.stop();
-console.log("hosts and pages of both releases showed the expected values");
+console.log(`hosts and pages of ${version} and of this commit showed the expected values`);

@@ -23,8 +23,8 @@ async function opened(t, url, options) {
   return document;
 }
 
-/** Returns a class of sockets with the list `all`. With `isOld`, the host takes it for a page of version 0.1.1. */
-function sockets({ isOld } = {}) {
+/** Returns a class of sockets with the list `all`. With `hidesChannels`, the host's welcome offers no channels. */
+function sockets({ hidesChannels } = {}) {
   return class Socket extends WebSocket {
     static all = [];
     constructor(url) {
@@ -32,7 +32,7 @@ function sockets({ isOld } = {}) {
       Socket.all.push(this);
     }
     send(data) {
-      super.send(isOld && typeof data === "string" ? JSON.stringify({ ...JSON.parse(data), channels: undefined }) : data);
+      super.send(hidesChannels && typeof data === "string" ? JSON.stringify({ ...JSON.parse(data), channels: undefined }) : data);
     }
   };
 }
@@ -98,13 +98,10 @@ test("each document of a socket has its own token, refusal and deletion", async 
   assert.equal(one.value, undefined);
 });
 
-test("without channels, each document has its own socket", async (t) => {
-  const Socket = sockets({ isOld: true });
-  const [one, two] = await Promise.all([0, 1].map(() => opened(t, host.url("plain"), { WebSocket: Socket })));
-  one.presence.set("unseen");
-  one.set("/a", "x".repeat(100_000));
-  await until(() => two.get("/a")?.length === 100_000);
-  assert.deepEqual([Socket.all.length, values(two)], [2, []]);
+test("a server without channels is rejected with the upgrade step", async (t) => {
+  const Socket = sockets({ hidesChannels: true });
+  const openings = ["plain/1", "plain/2"].map((name) => opened(t, host.url(name), { WebSocket: Socket }));
+  await Promise.all(openings.map((opening) => assert.rejects(opening, { code: 4400, message: /upgrade each node and page to 0\.1\.9 first/ })));
 });
 
 test("a small edit overtakes a large transfer on a slow link, in both directions", async (t) => {

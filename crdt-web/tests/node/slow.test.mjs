@@ -14,7 +14,7 @@ class Socket {
   }
   send() {
     this.close();
-    this.onmessage({ data: '{"cluster":"shop","node":"tokyo"}' });
+    this.onmessage({ data: '{"cluster":"shop","node":"tokyo","channels":true}' });
     this.onmessage({ data: new ArrayBuffer(1) });
   }
   close() {
