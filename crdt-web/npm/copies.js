@@ -41,7 +41,7 @@ export const oldestMark = (marks) => marks.filter(Boolean).sort()[0] ?? "";
 export const hasDeletion = (mark = "") => /[^0]/.test(mark.slice(0, 12));
 
 /**
- * Returns the owner, or "". A copy up to version 0.1.2 names its user only if its server checks changes.
+ * Returns the owner, or "". A copy stored by 0.1.2 or earlier names its user only if its server checks changes.
  * @param {Copy} copy
  */
 export const ownerOf = ({ entries, notes }) => notes.user || text(find(entries, TERMS)?.subarray(9));
@@ -59,7 +59,7 @@ export function writersOf({ entries }) {
 }
 
 /**
- * Whether the server may lack edits. A copy up to version 0.1.2 can deny that only if its server checks changes.
+ * Whether the server may lack edits. A copy stored by 0.1.2 or earlier can deny that only if its server checks changes.
  * @param {Copy} copy
  */
 export function hasUnsent(copy) {

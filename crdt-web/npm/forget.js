@@ -109,7 +109,7 @@ async function deleteCopies(names, mayDelete = async () => true) {
   const releases = [];
   const hold = async (/** @type {string} */ name) => {
     releases.push(await closeTabs(name));
-    // A tab of version 0.1.1 has only the lock of its area.
+    // The lock of an area proves that no tab still writes to it, even one that ignores the request to close.
     for (const area of await areasOf(name)) {
       releases.push(await lockArea(name, area));
     }

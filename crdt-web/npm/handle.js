@@ -67,7 +67,7 @@ export class Handle {
 
   get(path = "") {
     const { mirror, writer } = this.#context;
-    // Version 0.1.1 had no value at a path of another form.
+    // A read never throws: a malformed path has no value, like a missing one.
     if (typeof path === "string" && !/^(\/([^~/]|~[01])*)*$/.test(path)) {
       return undefined;
     }

@@ -116,11 +116,11 @@ export class Login {
     }
     const { user, subject, isNamed } = this.#identity;
     const owner = ownerOf(copy);
-    // Up to version 0.1.2, the changes of several users could wait in one copy. Each user must still send them.
+    // A copy stored by 0.1.2 or earlier can have waiting changes of several users. Each user must still send them.
     if (!owner || owner === user || owner === subject || (user && writersOf(copy).includes(user))) {
       return true;
     }
-    // A server of those versions names no user, and can take the name from any claim.
+    // Such a copy has no note of its user, and its server could take the owner's name from any claim.
     return !copy.notes.user && !isNamed && (!subject || JSON.stringify(claimsOf(this.#token)).includes(`:${JSON.stringify(owner)}`));
   };
 

@@ -73,7 +73,7 @@ export class Mirror {
   }
 
   /**
-   * Returns a value. In version 0.1.1 that was a copy, so applications may change it without an effect on later reads.
+   * Returns a value that an application may change, for example by sorting it, without an effect on later reads.
    * @param {import("./pin.js").Place} place
    */
   lend(place) {

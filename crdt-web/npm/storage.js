@@ -20,7 +20,7 @@ const MAX_RUNNING = 64;
 /** The pause after the first failed transaction, and the longest one, in milliseconds. */
 const [FIRST_PAUSE, LONGEST_PAUSE] = [250, 30_000];
 
-/** Version 0.1.1 refuses unknown keys among the entries, so notes have their own name. No address has this ending. */
+/** Notes have their own name, as in all stored copies, so they never mix with the entries. No address has this ending. */
 export const notesName = (name) => `${name}#notes`;
 export const below = (...prefix) => IDBKeyRange.bound(prefix, [...prefix, []]);
 /** These entries come and go one by one, and are stored among the notes. */

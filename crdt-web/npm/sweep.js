@@ -143,7 +143,7 @@ function split({ origin, pathname }) {
 }
 
 /**
- * A copy of version 0.1.1 has neither note. It may have no edits at all, and could bring a deleted document back.
+ * A copy stored by 0.1.1 has neither note. It may have no edits at all, and could bring a deleted document back.
  * @param {Copy} copy
  */
 const needsSweep = (copy) => hasUnsent(copy) && Boolean(copy.notes.unsent || copy.notes.deletions);

@@ -130,8 +130,7 @@ impl Refusal {
     }
 
     /// Redirects a client to the server at `url`, such as `https://paris.example.org`. The npm package opens
-    /// `/replicas/NAME` there, with the same token. A client of version 0.1.1 only displays the URL. The URL may have
-    /// at most 90 bytes.
+    /// `/replicas/NAME` there, with the same token. The URL may have at most 90 bytes.
     #[must_use]
     #[doc(alias = "redirect")]
     pub fn moved(url: &str) -> Self {

@@ -12,8 +12,7 @@ impl Client<Json> {
     /// Converts a [copied string](crdt_core::JsonEditor::copied_strings) to a text that all its writers share.
     #[doc(hidden)]
     pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
-        // An unsent string is simply copied. A copy needs no replica id, and a 0.1.5 host can validate it together with
-        // the change on which it depends.
+        // An unsent string is simply copied. No other writer can have it, and a copy needs no replica id.
         if self.is_unoffered(string) {
             return None;
         }

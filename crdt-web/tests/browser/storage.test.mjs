@@ -211,7 +211,7 @@ test("forget accepts another spelling of the address", async (t) => {
   assert.deepEqual(await size(page), [0, 0]);
 });
 
-test("forget fails while a tab of version 0.1.1 has the document", async (t) => {
+test("forget fails while a tab holds only the lock of its area", async (t) => {
   const page = await tab(await visitor(t), "kept");
   await page.evaluate(async () => {
     const { held } = await navigator.locks.query();

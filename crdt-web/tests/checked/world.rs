@@ -35,7 +35,7 @@ pub(super) struct Tab {
     pub(super) link: Option<(usize, PeerId)>,
     /// Whether the tab receives no messages from its host.
     pub(super) is_inbound_blocked: bool,
-    /// Whether the tab's hosts announce no support for groups, like version 0.1.2.
+    /// Whether the tab's hosts announce no support for groups, which is optional in the hello.
     pub(super) has_old_hosts: bool,
     pub(super) clock_lead_ms: i64,
     pub(super) rejected: Vec<Refused>,

@@ -37,7 +37,7 @@ test("unchanged parts keep their identity, also after a change of another user",
   assert.equal(ann.value, same);
 });
 
-test("a program may change the result of get, as in version 0.1.1", async () => {
+test("a program may change the result of get", async () => {
   const doc = await create({ list: [{ n: 2 }, { n: 1 }], point: [1, 2] }, { kinds: { "/point": "whole" } });
   doc.get("/list").sort((one, other) => one.n - other.n)[0].n = 7;
   doc.get("/point").push(3);
