@@ -20,8 +20,8 @@ export interface CollaborateOptions extends TextOptions {
  * The presence field `selection` carries this user's selection. Those of others have the CSS classes `cm-remoteCaret`,
  * `cm-remoteName` and `cm-remoteSelection`. Transactions from the document have the annotation `Transaction.remote`.
  */
-export declare function collaborate<T, const P extends string, Mode = false>(
-  place: Document<T> | Handle<T, Mode>,
-  path: Path<T, P, string, Mode>,
+export declare function collaborate<T, const P extends string>(
+  place: Document<T> | Handle<T>,
+  path: Path<T, P, string>,
   options?: CollaborateOptions,
 ): Extension;

@@ -1,4 +1,4 @@
-import type { At, Found, Held, IfLenient, IfStrict, Infers, ItemAt, MergePatch, ModeAt, Path, Written } from "./paths.js";
+import type { At, Found, Held, ItemAt, MergePatch, Path, Written } from "./paths.js";
 import { Address, Options, Replica } from "./replica.js";
 
 export type { At, Found, Item, MergePatch, Path } from "./paths.js";
@@ -25,12 +25,12 @@ export type LocalOptions = Pick<DocumentOptions, "kinds" | "module">;
 /** The cause of a conflict. */
 export type ConflictReason = "overwritten" | "removed" | "repeated" | "reused" | "unchecked";
 
-/** A value that somebody wrote, and that lost against a concurrent change. Releases add reasons, so only strict checks limit them. */
-export interface Conflict<Reason = IfStrict<ConflictReason>> {
+/** A value that somebody wrote, and that lost against a concurrent change. */
+export interface Conflict {
   /** The place. It ends with `/-` for an item that is no longer in its list. */
   at: string;
   value: Json;
-  reason: Reason;
+  reason: ConflictReason;
 }
 
 /** One step from an earlier value to a later one. `at` begins at the observed place, in the result of the steps before. */
@@ -58,58 +58,56 @@ export interface Change {
  * A path is a JSON Pointer such as `/tasks/0/title`. The empty path is the place itself. In a key, write `~1` for `/`
  * and `~0` for `~`. In a list, the step `id=7` selects the item with this field.
  */
-export interface Place<T = any, in out Mode = false> {
+export interface Place<T = any> {
   /** Returns the value at a path, or `undefined`. It is the same object until it changes. */
-  get<const P extends string = "", Wanted = unknown>(path?: Path<T, P, unknown, Mode>): Found<T, P, Mode, Wanted> & Infers<P, Wanted>;
+  get<const P extends string = "">(path?: Path<T, P>): Found<T, P>;
   /** Returns a handle that follows the list items on a path. The place needs no value yet. */
-  at<const P extends string, Wanted = unknown>(
-    path: Path<T, P, unknown, Mode>,
-  ): Handle<Held<T, P, Mode, Wanted>, ModeAt<P, Mode>> & Infers<P, Wanted>;
+  at<const P extends string>(path: Path<T, P>): Handle<Held<T, P>>;
   /** Returns handles for the items of a list. It is the same array until items come, go or move. */
-  items<const P extends string = "">(path?: Path<T, P, readonly unknown[], Mode>): readonly Handle<ItemAt<T, P, Mode>, ModeAt<P, Mode>>[];
+  items<const P extends string = "">(path?: Path<T, P, readonly unknown[]>): readonly Handle<ItemAt<T, P>>[];
   /** Returns the values at or below a path that lost against concurrent changes. */
-  conflicts(path?: string): Conflict<ConflictReason>[];
+  conflicts(path?: string): Conflict[];
   /**
    * Calls `listener` directly after each change at or below a path. It follows list items as a handle does. Returns a
    * function that ends this.
    */
-  observe<const P extends string>(path: Path<T, P, unknown, Mode>, listener: (change: Change) => void): () => void;
+  observe<const P extends string>(path: Path<T, P>, listener: (change: Change) => void): () => void;
   observe(listener: (change: Change) => void): () => void;
   /**
    * Returns a position in a text that keeps its place while others type. It is a string that `resolve` reads in any page.
    * It stays `"after"` the character on its left, or `"before"` the one on its right.
    */
-  anchor<const P extends string>(path: Path<T, P, string, Mode>, index: number, side?: "before" | "after"): string;
+  anchor<const P extends string>(path: Path<T, P, string>, index: number, side?: "before" | "after"): string;
   /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
-  set<const P extends string>(path: Path<T, P, unknown, Mode>, value: Written<T, P, Mode, At<T, P>>): void;
+  set<const P extends string>(path: Path<T, P>, value: Written<T, P, At<T, P>>): void;
   /** Applies a JSON Merge Patch (RFC 7396): `null` removes a key. */
-  merge<const P extends string>(path: Path<T, P, unknown, Mode>, patch: Written<T, P, Mode, MergePatch<At<T, P>>>): void;
+  merge<const P extends string>(path: Path<T, P>, patch: Written<T, P, MergePatch<At<T, P>>>): void;
   /** Removes the value at a path: a key or a list item. */
-  remove<const P extends string>(path: Path<T, P, unknown, Mode>): void;
+  remove<const P extends string>(path: Path<T, P>): void;
   /** Inserts an item into a list. Without an index, the item becomes the last one. */
-  insert<const P extends string>(path: Path<T, P, readonly unknown[], Mode>, value: Written<T, P, Mode, ItemAt<T, P>>, index?: number): void;
+  insert<const P extends string>(path: Path<T, P, readonly unknown[]>, value: Written<T, P, ItemAt<T, P>>, index?: number): void;
   /** Moves an item of a list. It has the index `to` afterwards. */
-  move<const P extends string>(path: Path<T, P, readonly unknown[], Mode>, from: number, to: number): void;
+  move<const P extends string>(path: Path<T, P, readonly unknown[]>, from: number, to: number): void;
   /** Adds to a counter. Additions of several users at the same time all count. */
-  add<const P extends string>(path: Path<T, P, number, Mode>, amount: number): void;
+  add<const P extends string>(path: Path<T, P, number>, amount: number): void;
   /**
    * Replaces a part of a text that several users can edit at the same time. A plain string or a missing value becomes a
    * text. Indices count UTF-16 units, as those of JavaScript strings do.
    */
-  splice<const P extends string>(path: Path<T, P, string, Mode>, at: number, removed: number, inserted?: string): void;
+  splice<const P extends string>(path: Path<T, P, string>, at: number, removed: number, inserted?: string): void;
 }
 
 /** A place that stays with its list item while items come, go and move. While the item is removed, edits throw an error. */
-export interface Handle<T = any, in out Mode = false> extends Place<T, Mode> {
+export interface Handle<T = any> extends Place<T> {
   readonly document: Document;
   /** A name that never changes, for example as a `key` in React. */
   readonly id: string;
   /** The present path in the document, or `undefined` while the item is removed. */
   readonly path: string | undefined;
   /** The value, or `undefined`. Unchanged parts stay the same objects. Do not change the result. */
-  readonly value: IfLenient<"", Mode, Found<T, "", Mode>, T | undefined>;
+  readonly value: T | undefined;
   /** Without a path, this removes the place itself. */
-  remove<const P extends string = "">(path?: Path<T, P, unknown, Mode>): void;
+  remove<const P extends string = "">(path?: Path<T, P>): void;
   /**
    * Moves the item to an index of a list, or to its end. A path begins at the root of the document.
    *

@@ -76,97 +76,27 @@ type IfResolved<T, P extends string, Result, Loose> = { [resolved: number]: Resu
   [Checked<T, P, never>] extends [unknown] ? Unchecked : "generic"
 ];
 
-/** `strict.d.ts` adds the field `strict`. */
-// eslint-disable-next-line @typescript-eslint/no-empty-object-type -- see above
-export interface Settings {}
-
-export type IfStrict<Strict, Otherwise = Unchecked> = "strict" extends keyof Settings ? Strict : Otherwise;
-
-type IsUnion<T, All = T> = T extends unknown ? ([All] extends [T] ? false : true) : never;
-
-/**
- * Selects `Lenient` for a path with a variable, unless the checks are strict. Version 0.1.2 had `any` there.
- *
- * `Mode` is `any` for a handle from such a path, and `false` for other places. So each of these handles fits the other's type.
- */
-export type IfLenient<P extends string, Mode, Lenient, Exact> = "strict" extends keyof Settings
-  ? Exact
-  : true extends Mode | IsPattern<P> | IsUnion<P>
-    ? Lenient
-    : Exact;
-
-/** A type that allows most uses of `any`. With `any` itself, the callback in `tags.map((tag) => …)` would not compile. */
-type Relaxed<T> = [T] extends [null | undefined]
-  ? Unchecked
-  : true extends Includes<T, string | number> | Includes<T, string | null> | Includes<T, number | null>
-    ? Unchecked
-    : Open<NonNullable<T>>;
-
-type Includes<T, Members> = [Members] extends [T] ? true : false;
-
-/** Allows undeclared fields, unless that would spoil the narrowing of a union or the result of `Object.values`. */
-type Open<T> = true extends IsUnion<T>
-  ? T
-  : T extends readonly (infer I)[]
-    ? IsSame<T, I[]> extends true
-      ? Open<I>[]
-      : T
-    : T extends object
-      ? true extends IsPattern<`${keyof T & (string | number)}`> | Includes<object | undefined, T[keyof T]>
-        ? T
-        : T & Record<string, Unchecked>
-      : T;
-
-type Known<T, P extends string, Mode, Value> = IfResolved<T, P, [Value] extends [never] ? IfLenient<P, Mode, Unchecked, never> : Value, Unchecked>;
-
 /** The type of the values at a path of `T`. */
-export type At<T, P extends string, Mode = false> = Known<T, P, Mode, Checked<T, P, never>>;
+export type At<T, P extends string> = IfResolved<T, P, Checked<T, P, never>, Unchecked>;
 
 /** The type of the items of the list at a path. */
-export type ItemAt<T, P extends string, Mode = false> = Known<T, P, Mode, Item<At<T, P>>>;
+export type ItemAt<T, P extends string> = IfResolved<T, P, Item<At<T, P>>, Unchecked>;
 
-/** The type that a read at a path of `T` returns. Only an exact one can be `Absent`. */
-export type Found<T, P extends string, Mode = false, Wanted = unknown, Absent = never> = Returned<
-  IfResolved<T, P, IfLenient<P, Mode, Fitted<Relaxed<Checked<T, P, never>>, Wanted>, Checked<T, P, undefined> | Absent>, Unchecked>
->;
+/** The type that a read at a path of `T` returns. `Absent` is the result of a read without a document. */
+export type Found<T, P extends string, Absent = never> = Returned<IfResolved<T, P, Checked<T, P, undefined> | Absent, Unchecked>>;
 
 /** The type of a handle's value. */
-export type Held<T, P extends string, Mode, Wanted> = Returned<
-  IfResolved<T, P, IfLenient<P, Mode, Fitted<Exclude<At<T, P, Mode>, undefined>, ValueOf<Wanted>>, At<T, P>>, Unchecked>
->;
-
-type ValueOf<Wanted> = Wanted extends { value: infer Value } ? Value : never;
-
-/** It is `unknown`. In a result, it lets TypeScript infer `Wanted` from the variable or parameter that receives the result. */
-export type Infers<P, Wanted> = [P] extends [never] ? Wanted : unknown;
-
-/** `Value`, or `any` if the receiver wants another type. */
-type Fitted<Value, Wanted> = unknown extends Wanted
-  ? Value
-  : true extends Includes<Wanted, Value> | Includes<null | undefined, Wanted> | IsPending<Wanted>
-    ? Value
-    : Unchecked;
-
-/** Whether a parameter still waits for inference, like that of `useState`. Its type parameters then show as `never`. */
-type IsPending<Wanted> = Wanted extends CallableFunction
-  ? true
-  : { [Key in keyof Wanted]: [Wanted[Key], 0] extends [readonly never[] | undefined, 0] ? true : false }[keyof Wanted];
+export type Held<T, P extends string> = Returned<IfResolved<T, P, At<T, P>, Unchecked>>;
 
 /** The type that a write accepts in place of `Value`. */
-export type Written<T, P extends string, Mode, Value> = IfResolved<T, P, IfLenient<P, Mode, Value | Anything, Value>, Unchecked>;
-
-/** In a union, `unknown` would hide the other members from completion and inference. */
-type Anything = NonNullable<unknown> | null | undefined;
-
-/** The `Mode` of a handle at a path. */
-export type ModeAt<P extends string, Mode> = IfResolved<object, P, IfLenient<P, Mode, Unchecked, false>, Unchecked>;
+export type Written<T, P extends string, Value> = IfResolved<T, P, Value, Unchecked>;
 
 /** The same type. If it is unresolved, it also fits a type such as `Card[Key]`. */
 type Returned<T> = T extends infer Same ? Same : never;
 
 /** The path `P`, if `T` has it and its value can be a `Kind`. The literal shows in errors, and keeps a template from becoming `string`. */
-export type Path<T, P extends string, Kind = unknown, Mode = false> =
-  | (P & IfResolved<T, P, IfLenient<P, Mode, unknown, Verdict<Checked<T, P, never>, Kind>>, unknown>)
+export type Path<T, P extends string, Kind = unknown> =
+  | (P & IfResolved<T, P, Verdict<Checked<T, P, never>, Kind>, unknown>)
   | "the document has no such value at this path";
 
 type Verdict<Value, Kind> = unknown extends Value ? unknown : [Extract<Value, Kind>] extends [never] ? never : unknown;

@@ -2,7 +2,7 @@
 
 import type { Address, Document, DocumentOptions, Found, Handle, Path } from "./index.js";
 import type { Presence, Status, TextOptions, UndoManager, UndoOptions } from "./index.js";
-import type { Infers, ItemAt, ModeAt } from "./paths.js";
+import type { ItemAt } from "./paths.js";
 
 /** The result of `useDocument`. Both fields are `undefined` while the document opens. */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- untyped presence
@@ -37,16 +37,16 @@ export declare function useDocument<T = any, Shown = any>(
  * Returns the value at a path. The component renders again only when this value changes. An index in the path means the item
  * that is there now; pass a handle to follow an item.
  */
-export declare function useValue<T, const P extends string = "", Mode = false, Wanted = unknown>(
-  place: Document<T> | Handle<T, Mode> | undefined,
-  path?: Path<T, P, unknown, Mode>,
-): Found<T, P, Mode, Wanted, undefined> & Infers<P, Wanted>;
+export declare function useValue<T, const P extends string = "">(
+  place: Document<T> | Handle<T> | undefined,
+  path?: Path<T, P>,
+): Found<T, P, undefined>;
 
 /** Returns handles for the items of a list. The component renders again only when items come, go or move. */
-export declare function useItems<T, const P extends string = "", Mode = false>(
-  place: Document<T> | Handle<T, Mode> | undefined,
-  path?: Path<T, P, readonly unknown[], Mode>,
-): readonly Handle<ItemAt<T, P, Mode>, ModeAt<P, Mode>>[];
+export declare function useItems<T, const P extends string = "">(
+  place: Document<T> | Handle<T> | undefined,
+  path?: Path<T, P, readonly unknown[]>,
+): readonly Handle<ItemAt<T, P>>[];
 
 /** Returns the status of a document. */
 export declare function useStatus(document: Pick<Document, "status" | "subscribe"> | undefined): Status | undefined;
@@ -62,8 +62,8 @@ export declare function usePresence<P extends object = any, Shown = any>(
 export declare function useUndo(document: Pick<Document, "undoManager"> | undefined, options?: UndoOptions): Undo;
 
 /** Returns a `ref` that connects a `<textarea>` or an `<input>` to a text, as `bindText` does. Give the field no `value`. */
-export declare function useText<T, const P extends string = "", Mode = false>(
-  place: Document<T> | Handle<T, Mode> | undefined,
-  path?: Path<T, P, string, Mode>,
+export declare function useText<T, const P extends string = "">(
+  place: Document<T> | Handle<T> | undefined,
+  path?: Path<T, P, string>,
   options?: TextOptions,
 ): (field: HTMLTextAreaElement | HTMLInputElement | null) => void;

@@ -20,9 +20,9 @@ export interface TextOptions {
  *
  * A script that changes `field.value` must dispatch an `input` event. Otherwise the field returns to the document's text.
  */
-export declare function bindText<T, const P extends string, Mode = false>(
-  place: Document<T> | Handle<T, Mode>,
-  path: Path<T, P, string, Mode>,
+export declare function bindText<T, const P extends string>(
+  place: Document<T> | Handle<T>,
+  path: Path<T, P, string>,
   field: HTMLTextAreaElement | HTMLInputElement,
   options?: TextOptions,
 ): () => void;

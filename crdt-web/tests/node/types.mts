@@ -3,7 +3,6 @@
 import { type At, type Document, type Found, type Handle, type Json, type Path, bindText, open } from "crdt-web";
 import { collaborate } from "crdt-web/codemirror";
 import { useDocument, useItems, usePresence, useText, useValue } from "crdt-web/react";
-import "crdt-web/strict";
 
 type Card = { title: string; done: boolean; tags: string[] };
 type Outline = { name: string; children: Outline[] };

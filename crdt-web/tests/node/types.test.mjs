@@ -13,7 +13,7 @@ function compile(...files) {
   assert.equal(status, 0, stdout);
 }
 
-test("the strict checks cover paths with variables, and presence", () => compile("types.mts"));
+test("the checks cover paths with variables, and presence", () => compile("types.mts"));
 
-test("the programs of earlier releases compile, and fixed paths are checked by default", () =>
-  compile(...["0.1.2", "0.1.3", "both", "mistakes"].map((name) => `released/${name}.mts`)));
+test("reads and handles have usable types, and fixed paths are checked", () =>
+  compile(...["inference", "assignments", "mistakes"].map((name) => `typing/${name}.mts`)));

@@ -1,4 +1,4 @@
-// Each line compiles with version 0.1.3, so it must compile unchanged with later ones.
+// A read keeps its type through callbacks, destructuring and generic functions.
 
 import { type Conflict, type Handle, type Place } from "crdt-web";
 import { useItems, useValue } from "crdt-web/react";

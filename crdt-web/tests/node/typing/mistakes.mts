@@ -1,4 +1,4 @@
-// Each release finds these mistakes without a switch.
+// The compiler finds these mistakes at fixed paths.
 
 import { useValue } from "crdt-web/react";
 import { type Card, doc, takes } from "./board.mjs";

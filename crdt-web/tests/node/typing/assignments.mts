@@ -1,4 +1,4 @@
-// Each line compiles with versions 0.1.2 and 0.1.3, so it must compile unchanged with later ones.
+// Reads and handles fit the types that programs give them, also with type parameters.
 
 import { type At, type Conflict, type Document, type Found, type Handle, type Json, type Path } from "crdt-web";
 import { useValue } from "crdt-web/react";
@@ -65,3 +65,5 @@ takes(<T,>(all: Document<{ rows: { data: T }[] }>): Handle<{ data: T }> => all.a
 takes(<K extends keyof Card>(key: K): Card[K] => doc.get(`/cards/${id}`)[key]);
 takes(<K extends keyof Card>(key: K, value: Card[K]) => { const copy = doc.get(`/cards/${id}`); copy[key] = value; });
 takes(doc.items(`/columns/${column}`).map((item): string => item.get("/title")));
+takes(<K extends keyof Card>(key: K): Card[K] => useValue(doc, `/cards/${id}/${key}`));
+takes(<K extends string>(key: K) => useValue(doc, `/cards/${key}`).title);

@@ -1,4 +1,4 @@
-// The document and the variables of the released programs.
+// The document and the variables of the programs in this folder.
 
 import type { Document, Json } from "crdt-web";
 
@@ -24,7 +24,7 @@ export type Board = {
   extra: Record<string, Json>;
 };
 
-export const doc: Document<Board>, card: Card, input: HTMLInputElement, unknown: unknown;
-export const id: string, at: number, field: keyof Card, column: "todo" | "done";
+export const doc: Document<Board>, card: Card, input: HTMLInputElement;
+export const id: string, at: number, column: "todo" | "done";
 export function takes<T>(value: T): void;
 export function useState<S>(initial: S | (() => S)): [S, (next: S) => void];

@@ -1,3 +1,0 @@
-// This import only changes types: see `strict.d.ts`.
-
-export {};
