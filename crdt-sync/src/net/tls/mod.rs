@@ -21,7 +21,8 @@ fn provider() -> CryptoProvider {
     rustls::crypto::aws_lc_rs::default_provider()
 }
 
-/// Returns the cryptography of the default features. A second provider would make a program's own calls of `rustls` panic.
+/// Returns `ring`, which is also quinn's default. The default of `rustls` is `aws-lc-rs`, so a program that uses
+/// `rustls` with its default features has two providers, and must install one before its own calls.
 #[cfg(not(feature = "aws-lc-rs"))]
 #[allow(
     deprecated,
