@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod paths;
+mod undo;
 mod v0_1_6;
 
 use crdt_core::codec::{DecodeError, InitialError, Limits};
