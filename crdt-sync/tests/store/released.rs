@@ -1,4 +1,6 @@
-//! The store that release 0.1.7 wrote. `../proto/released/0.1.7/make.rs` describes it.
+//! The store that release 0.1.7 wrote, which `../proto/released/0.1.7/make.rs` describes. `nodes` has other releases.
+
+mod nodes;
 
 use std::fs::File;
 use std::net::UdpSocket;
