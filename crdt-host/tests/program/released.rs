@@ -1,6 +1,7 @@
 //! Backward compatibility with data stored by releases 0.1.2 and 0.1.3. `make.mjs`, next to the fixtures, describes
 //! them.
 
+mod directories;
 mod v0_1_4;
 mod v0_1_5;
 mod v0_1_8;
