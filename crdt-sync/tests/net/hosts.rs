@@ -10,8 +10,7 @@ use crdt_sync::store::FaultyStore;
 use crdt_sync::{GoneForGood, Host, Node, Replicated};
 
 use crate::net::documents::{Board, add_card, builder, card_count, host};
-use crate::net::raw::{FrameSource, Member, framed};
-use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, noise, pace, until};
+use crate::net::support::{LIMIT, Set, add, fast_net, noise, pace, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retired_host_is_rejected_after_all_others_restarted() {
@@ -230,42 +229,4 @@ async fn small_documents_overtake_a_large_one_on_the_same_link() {
     assert!(arrived < 180, "all of the large document came first");
     there.wait_for(&last, LIMIT).await.unwrap();
     assert_eq!(there.read(|set| set.len()), Ok(180));
-}
-
-/// Version 0.1.0 knows frames up to kind 19, and one stream. Its hello names no later feature.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_the_first_release_gets_only_the_frames_that_it_knows() {
-    const FEATURES: usize = 3;
-    const TAKES_GROUPS: u8 = 2;
-    let ca = Ca::generate("test").unwrap();
-    let a = Node::<Set>::builder().listen(loopback()).identity(ca.issue("a").unwrap());
-    let a = a.net(fast_net()).start().await.unwrap();
-    let board = a.host().open::<Board>("boards/1").await.unwrap();
-    add_card(&board, "not for the old node");
-    add(&a, "before");
-
-    let mut old = Member::dial(&ca.issue("old").unwrap(), a.local_addr()).await;
-    let (mut speech, mut hello) = FrameSource::begin();
-    let continued = hello[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
-    hello.splice(FEATURES..=FEATURES + continued, [TAKES_GROUPS]);
-    old.send(&framed(&hello)).await;
-    old.receive.read_exact(&mut [0]).await.unwrap();
-    let response = old.frame().await;
-    old.send(&framed(&speech.update(&response, "from the old node"))).await;
-    until("its update is here", || has(&a, "from the old node")).await;
-
-    let mut updates = 0;
-    while updates < 2 {
-        let frame = tokio::time::timeout(LIMIT, old.frame()).await.expect("both updates arrive");
-        let is_update = frame[0] & 0x80 != 0;
-        updates += usize::from(is_update);
-        // An earlier write could share a frame with the first update.
-        if is_update && updates == 1 {
-            add(&a, "after");
-            add_card(&board, "also not");
-        }
-        assert!(is_update || (1..=19).contains(&frame[1]), "a frame of kind {}", frame[1]);
-    }
-    let second = tokio::time::timeout(Duration::from_millis(200), old.connection.accept_bi()).await;
-    assert!(second.is_err(), "the node opened another stream");
 }

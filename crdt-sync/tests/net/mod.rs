@@ -27,6 +27,7 @@ mod mesh;
 mod metrics;
 mod network_faults;
 mod node;
+mod old_release;
 mod operation;
 mod pipe;
 mod placement;

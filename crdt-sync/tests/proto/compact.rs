@@ -52,14 +52,6 @@ fn applied_counts<T: Wire>(lab: &mut Lab<T>, name: &str) -> BTreeMap<Dot, u64> {
     counts
 }
 
-/// Returns the kinds of the next frames from one node to another. The frames are lost.
-fn frame_kinds<T: Wire>(lab: &mut Lab<T>, from: &'static str, to: &'static str) -> Vec<u8> {
-    let frames = lab.enqueue(from, to, 100);
-    (0..frames).map(|_| lab.dequeue(from, to)[1]).collect()
-}
-
-const UPDATES: u8 = 2;
-const OFFER: u8 = 6;
 const GROUP: u8 = 19;
 
 #[test]
@@ -268,57 +260,6 @@ fn a_frozen_node_defers_and_forwards_groups_and_applies_them_on_thaw() {
     assert_eq!(lab.engine("a").fingerprint(), lab.engine("b").fingerprint());
     let vector = lab.engine("a").vector().clone();
     assert_eq!(&vector, lab.engine("b").vector());
-}
-
-/// Connects two nodes. The hello of the second one lacks support for groups, as in older versions.
-fn link_older<T: Wire>(lab: &mut Lab<T>, a: &'static str, older: &'static str) {
-    lab.connect(a, older);
-    lab.enqueue(a, older, 1);
-    lab.enqueue(older, a, 1);
-    let mut hello = lab.dequeue(older, a);
-    hello[3] &= !2;
-    lab.inject(older, a, &hello).expect("an honest hello");
-    lab.deliver(a, older, 1);
-}
-
-#[test]
-fn an_older_peer_gets_a_state_transfer_and_suspends_compaction() {
-    let mut lab = SetLab::new(&["a", "b"], &compacting_config());
-    lab.insert_all("a", 0..200);
-    link_older(&mut lab, "a", "b");
-    let sent = frame_kinds(&mut lab, "a", "b");
-    assert!(sent.contains(&OFFER) && !sent.contains(&GROUP) && !sent.contains(&UPDATES), "{sent:?}");
-    lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.elements("b"), (0..200).collect::<Vec<_>>());
-    let Counters { walks_in_complete, in_groups, .. } = counters(&mut lab, "b");
-    assert_eq!((walks_in_complete, in_groups), (1, 0));
-
-    let before = counters(&mut lab, "a").compacted;
-    lab.insert_all("a", 200..270);
-    lab.settle();
-    lab.insert_all("a", 270..340);
-    lab.settle();
-    assert_eq!(counters(&mut lab, "a").compacted, before);
-    assert_eq!(lab.elements("b"), (0..340).collect::<Vec<_>>());
-    assert_eq!(counters(&mut lab, "b").walks_in, 1, "the log served it as ever");
-    lab.disconnect("a", "b");
-    lab.insert_all("a", 340..500);
-    assert!(counters(&mut lab, "a").compacted > before);
-}
-
-/// A node that receives a group has no individual updates to forward to an older peer.
-#[test]
-fn a_group_that_comes_later_is_a_gap_for_an_older_peer() {
-    let mut lab = SetLab::new(&["a", "b", "c"], &compacting_config());
-    lab.insert_all("a", 0..150);
-    link_older(&mut lab, "b", "c");
-    lab.settle();
-    lab.link("a", "b");
-    lab.run_for(Duration::from_secs(5));
-    assert_eq!((lab.elements("b"), lab.elements("c")), ((0..150).collect(), (0..150).collect()));
-    assert!(counters(&mut lab, "b").in_groups > 0);
-    let Counters { walks_in_complete, in_groups, .. } = counters(&mut lab, "c");
-    assert!(walks_in_complete > 0 && in_groups == 0, "{walks_in_complete} {in_groups}");
 }
 
 /// Updates written during a state transfer follow after it. By then, some of them are in groups.

@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use crdt_core::OrSet;
-use crdt_sync::proto::{Config, Event, PeerError, PeerState, Stored};
+use crdt_sync::proto::{Config, Event, PeerState, Stored};
 
 use crate::proto::lab::{Lab, SetLab, config};
 
 const MINUTE: Duration = Duration::from_secs(60);
-/// The position of the features in a hello, and the bit for nodes with separate limits for each link.
-const FEATURES: usize = 3;
-const LIMITS_EACH_LINK: u8 = 32;
 
 type Texts = Lab<OrSet<String>>;
 
@@ -111,32 +108,6 @@ fn data_above_the_limit_of_a_peer_waits_for_that_peer_alone() {
     lab.link("high", "low");
     lab.run_for(MINUTE);
     assert!(has(&mut lab, "low", &large) && has(&mut lab, "low", "later"));
-}
-
-/// Nodes of version 0.1.0 do not announce per-link limits. They reject peers with different limits.
-#[test]
-fn a_peer_that_requires_equal_limits_is_sent_its_own_limits() {
-    let mut lab = SetLab::new(&["old"], &low_limits());
-    let mut high = low_limits();
-    high.max_update_bytes = 16_384;
-    lab.start("new", &high);
-    let hellos = |lab: &mut SetLab| {
-        lab.connect("old", "new");
-        let (mut old, new) = (lab.lose("old", "new"), lab.lose("new", "old"));
-        assert_eq!(old[FEATURES] & LIMITS_EACH_LINK, LIMITS_EACH_LINK);
-        old[FEATURES] &= !LIMITS_EACH_LINK;
-        (lab.inject("old", "new", &old), old, new)
-    };
-    let (rejected, ..) = hellos(&mut lab);
-    let limit = "max_update_bytes";
-    assert_eq!(rejected, Err(PeerError::LimitMismatch { limit, ours: 16_384, theirs: 4_096 }));
-    lab.disconnect("old", "new");
-    let (accepted, old, new) = hellos(&mut lab);
-    assert_eq!(accepted, Ok(()));
-    // The cluster, the nonce and the name are between the features and the limits.
-    let continued = old[FEATURES..].iter().take_while(|byte| **byte >= 0x80).count();
-    let limits = FEATURES + continued + 1 + 4 + 16 + 1;
-    assert_eq!(old[limits..limits + 12], new[limits..limits + 12]);
 }
 
 /// With this configuration, no vector fits into a frame. Vectors are sent in parts.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::{Event, Stored};
+use crdt_sync::proto::Stored;
 
 use crate::proto::lab::{BUDGET, SetLab, config};
 
@@ -54,22 +54,4 @@ fn a_new_link_costs_only_the_differences_of_long_vectors() {
     lab.lose("b", "a");
     lab.run_for(Duration::from_secs(30));
     assert_eq!(lab.elements("b"), Vec::from_iter(1..INCARNATIONS + 2));
-}
-
-/// A node of version 0.1.0 neither announces nor reads the features 16 and 64.
-#[test]
-fn a_peer_without_buckets_gets_the_whole_vector_after_the_hello() {
-    let mut lab = old_cluster();
-    lab.start("old", &config());
-    lab.connect("a", "old");
-    for (from, to) in [("a", "old"), ("old", "a")] {
-        let mut hello = lab.lose(from, to);
-        hello[3] &= !(16 | 64);
-        lab.inject(from, to, &hello).expect("a valid hello");
-    }
-    lab.send_one("a", "old");
-    assert_eq!(lab.engine("old").status().peers[0].missing_updates, Some(INCARNATIONS));
-    lab.settle();
-    assert_eq!(lab.elements("old"), Vec::from_iter(0..INCARNATIONS));
-    assert!(!lab.events("old").iter().any(|event| matches!(event, Event::Diverged { .. })));
 }

@@ -57,6 +57,8 @@ pub(in crate::net) struct Link {
     pub(in crate::net) activity: Arc<Activity>,
     /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
+    /// Whether the root engine has accepted the peer's hello.
+    is_greeted: watch::Sender<bool>,
     last_packet: Mutex<LastPacket>,
     /// The sequence number of the last probe sent.
     last_ping: AtomicU64,
@@ -106,6 +108,7 @@ impl Link {
             frames_sent: AtomicU64::new(0),
             frames_received: AtomicU64::new(0),
             queued_bytes: AtomicUsize::new(0),
+            is_greeted: watch::Sender::new(false),
             last_packet: Mutex::new(LastPacket { at: env::instant(), packets: 0 }),
             since: env::instant(),
             last_ping: AtomicU64::new(0),
@@ -116,6 +119,18 @@ impl Link {
     /// Returns the address of the peer.
     pub(in crate::net) fn address(&self) -> SocketAddr {
         canonical(self.connection.remote_address())
+    }
+
+    /// Records that the root engine has accepted the peer's hello.
+    pub(in crate::net) fn mark_greeted(&self) {
+        self.is_greeted.send_replace(true);
+    }
+
+    /// Waits until the peer's hello is accepted. The other streams are read only then, because a rejected peer must leave
+    /// neither data nor a member entry.
+    pub(in crate::net) async fn greeted(&self) {
+        // The link owns the sender, so the channel stays open.
+        let _ = self.is_greeted.subscribe().wait_for(|is_greeted| *is_greeted).await;
     }
 
     pub(in crate::net) fn close(&self, reason: Close, message: &str) {

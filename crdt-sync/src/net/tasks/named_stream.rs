@@ -1,7 +1,6 @@
 //! The substreams for named documents on one link.
 //!
-//! They use a second stream of the connection, which the dialling side opens. Nodes of version 0.1.0 neither
-//! open nor read it.
+//! They use a second stream of the connection, which the dialling side opens.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,13 +34,14 @@ const MIN_FRAME_LIMIT: usize = 64 << 10;
 /// The rejection message for a host of version 0.1.1 that has a copy of a deleted document.
 const DELETED: &str = "the document was deleted; upgrade this host";
 
-/// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
+/// Exchanges the named documents with a peer until the connection ends.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
     hub.review();
     let connection = &link.connection;
     let opened = if link.dialled { connection.open_bi().await } else { connection.accept_bi().await };
     let Ok((send, receive)) = opened else { return };
     let read = async {
+        link.greeted().await;
         if let Err(error) = read_substreams(&hub, &link, receive).await {
             hub.reject_link(&link, error);
         }

@@ -1,8 +1,8 @@
 //! Replicates client presence between peers.
 //!
-//! Each side opens one unidirectional stream when it has its first record. Nodes up to version 0.1.1 allow no such stream, so
-//! they get nothing. A frame is a kind and its fields. Numbers are little-endian, and a text follows its length of two bytes.
-//! A node skips unknown kinds. No frame is compressed, because no rate limit counts these frames.
+//! Each side opens one unidirectional stream when it has its first record. A frame is a kind and its fields. Numbers are
+//! little-endian, and a text follows its length of two bytes. A node skips unknown kinds. No frame is compressed, because no
+//! rate limit counts these frames.
 //!
 //! | kind | fields |
 //! |---|---|
@@ -48,6 +48,7 @@ pub(in crate::net) async fn refresh(hub: Arc<Hub>) {
 /// Exchanges records with a peer until the connection ends.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
     let read = async {
+        link.greeted().await;
         if let Ok(stream) = link.connection.accept_uni().await
             && let Err(error) = read(&hub, &link, stream).await
         {

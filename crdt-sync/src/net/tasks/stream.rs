@@ -185,6 +185,7 @@ async fn receive_frames(hub: Arc<Hub>, link: Arc<Link>, stream: RecvStream) {
 async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
     let encoding = Encoding::negotiated(&link.connection);
     let mut frame = Vec::new();
+    let mut awaits_hello = true;
     loop {
         // Each received piece counts as progress. Otherwise a long frame on a slow link would look like silence.
         let count_received = hub.progress_recorder(&link.activity.received);
@@ -196,6 +197,10 @@ async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result
             (handled, engine.pause(link.peer, now))
         });
         handled.map_err(LinkError::Protocol)?;
+        if awaits_hello && hub.read(|engine| engine.greeted_name(link.peer).is_some()) {
+            awaits_hello = false;
+            link.mark_greeted();
+        }
         // The peer exceeds its rate limit. Its frames wait in the stream, and QUIC's flow control slows it down.
         if let Some(pause) = pause {
             sleep(pause).await;

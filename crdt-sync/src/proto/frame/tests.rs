@@ -118,7 +118,7 @@ fn decode(bytes: &[u8]) -> Result<Frame<'_>, PeerError> {
 fn hello() -> Hello {
     let (nonce, fingerprint, updates) = ([9; 16], 5, vector(&[(1, 1, 2)]));
     Hello {
-        features: 0,
+        features: hello::BASELINE,
         nonce,
         limits: config().peer_limits(),
         volatile: true,
@@ -140,8 +140,10 @@ fn frame_encoding_is_stable() {
 fn hello_encoding_is_stable() {
     let nonce = "09".repeat(16);
     let fingerprint = "05000000000000000000000000000000";
-    let expected =
-        format!("01010100{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001", "0473686f70", "05746f6b796f");
+    let expected = format!(
+        "010102b2808008{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001",
+        "0473686f70", "05746f6b796f"
+    );
     assert_eq!(hex(&hello().encode(&config())), expected);
     assert_eq!(
         Hello::decode(&hello().encode(&config()), "tokyo", &config().peer_limits(), &config()),
@@ -153,10 +155,10 @@ fn hello_encoding_is_stable() {
 #[test]
 fn unknown_features_are_ignored() {
     let mut bytes = hello().encode(&config());
-    assert_eq!(bytes[3], 0, "the features");
-    bytes[3] = 0x04;
+    assert_eq!(bytes[3..7], [0xb2, 0x80, 0x80, 0x08], "the features");
+    bytes[3] |= 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()), Ok(hello()));
-    bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
+    bytes.splice(3..7, [0xff; 9].into_iter().chain([0x01]));
     let both = Hello { features: 0xffff_ffff_07ff_fcfb, ..hello() };
     assert_eq!(
         Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()),
@@ -250,20 +252,12 @@ fn decode_hello_with(change: impl FnOnce(&mut Config)) -> Result<Hello, PeerErro
 }
 
 #[test]
-fn hello_with_wrong_cluster_or_limits_is_rejected() {
+fn hello_with_wrong_cluster_is_rejected() {
     assert_eq!(
         decode_hello_with(|c| c.cluster = "bank".into()),
         Err(PeerError::Cluster { theirs: "shop".into() })
     );
-    let mismatched_limit = |change: fn(&mut Config)| match decode_hello_with(change) {
-        Err(PeerError::LimitMismatch { limit, .. }) => limit,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(mismatched_limit(|c| c.max_update_bytes += 1), "max_update_bytes");
-    assert_eq!(mismatched_limit(|c| c.max_chunk_bytes += 1), "max_chunk_bytes");
-    assert_eq!(mismatched_limit(|c| c.max_replicas += 1), "max_replicas");
-    assert_eq!(mismatched_limit(|c| c.max_runs += 1), "max_runs");
-    assert!(decode_hello_with(|c| c.log_bytes += 1).is_ok(), "not a limit to agree on");
+    assert_eq!(decode_hello_with(|c| c.max_update_bytes += 1), Ok(hello()), "limits may differ");
 }
 
 #[test]
@@ -278,9 +272,26 @@ fn hello_with_unauthenticated_name_is_rejected() {
 #[test]
 fn hello_version_is_checked_first() {
     let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().peer_limits(), &config());
-    assert_eq!(decode_hello(&[2, 1, 3]), Err(PeerError::Version { ours: (1, 1), theirs: (2, 3) }));
-    assert_eq!(decode_hello(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 1), theirs: (0, 0) }));
+    assert_eq!(decode_hello(&[3, 1, 4]), Err(PeerError::Version { ours: (1, 2), theirs: (3, 4) }));
+    assert_eq!(decode_hello(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 2), theirs: (0, 0) }));
     assert_eq!(decode_hello(&[3, 1, 2]), Err(FrameError::Value.into()));
-    let newer = { [&[1, 1, 9][..], &hello().encode(&config())[3..]].concat() };
-    assert_eq!(decode_hello(&newer), Ok(hello()), "a newer peer that still speaks our version");
+    for (oldest, newest) in [(1, 1), (1, 9), (2, 9)] {
+        let overlapping = [&[oldest, 1, newest][..], &hello().encode(&config())[3..]].concat();
+        assert_eq!(decode_hello(&overlapping), Ok(hello()), "versions {oldest} to {newest}");
+    }
+}
+
+#[test]
+fn hello_needs_each_feature_of_the_baseline() {
+    let decode_hello = |features: u64| {
+        let bytes = Hello { features, ..hello() }.encode(&config());
+        Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()).map(|hello| hello.features)
+    };
+    let of_client = 2 | 16 | 32 | 1 << 24;
+    let of_member = of_client | PARKS | PULLS;
+    assert_eq!((decode_hello(of_client), decode_hello(of_member)), (Ok(of_client), Ok(of_member)));
+    for missing in [2, 16, 32, 1 << 24] {
+        assert_eq!(decode_hello(of_client & !missing), Err(PeerError::OldRelease), "without {missing}");
+    }
+    assert_eq!(decode_hello(of_member & !PULLS), Err(PeerError::OldRelease));
 }

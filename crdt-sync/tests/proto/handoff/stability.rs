@@ -59,23 +59,6 @@ fn a_member_that_restarts_empty_and_continues_an_id_revives_no_removed_sum() {
     }
 }
 
-/// The hellos on the links of `A` lack the features after 0.1.6. So `A` counts as old, and does not apply rule 5.
-#[test]
-fn a_grant_restarts_the_round_of_an_older_collector() {
-    let mut fleet = Fleet::new(&[false, true, true]);
-    for other in [B, C] {
-        fleet.disconnect(A, other);
-        fleet.link(A, other);
-        for (from, to) in [(A, other), (other, A)] {
-            fleet.poll(from);
-            // The features start at byte 3, with seven bits in each byte. Bit 25 announces pulls, and bit 26 the handoff.
-            fleet.stream(from, to).frames[0][6] &= !0b11_0000;
-        }
-    }
-    remove_unseen(&mut fleet);
-    continue_after_confirming(&mut fleet);
-}
-
 /// `A` still has a link to the former incarnation of `C`, which has acknowledged the removal.
 #[test]
 fn the_ack_of_a_dead_incarnation_does_not_count_for_its_successor() {
