@@ -81,7 +81,7 @@ impl<R> Written<R> {
     ///
     /// The full [`token`](Self::token) names each incarnation of each node that ever wrote. The text of this one has at
     /// most 48 bytes, so it fits a cookie. A node that covers it shows the write. By causal consistency, that node also
-    /// shows all updates that the writer had seen, unless the cluster has nodes up to version 0.1.5.
+    /// shows all updates that the writer had seen.
     ///
     /// ```
     /// use crdt_core::GCounter;

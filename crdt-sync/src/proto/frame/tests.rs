@@ -118,7 +118,7 @@ fn decode(bytes: &[u8]) -> Result<Frame<'_>, PeerError> {
 fn hello() -> Hello {
     let (nonce, fingerprint, updates) = ([9; 16], 5, vector(&[(1, 1, 2)]));
     Hello {
-        features: hello::BASELINE,
+        features: BASELINE,
         nonce,
         limits: config().peer_limits(),
         volatile: true,
@@ -145,10 +145,7 @@ fn hello_encoding_is_stable() {
         "0473686f70", "05746f6b796f"
     );
     assert_eq!(hex(&hello().encode(&config())), expected);
-    assert_eq!(
-        Hello::decode(&hello().encode(&config()), "tokyo", &config().peer_limits(), &config()),
-        Ok(hello())
-    );
+    assert_eq!(Hello::decode(&hello().encode(&config()), "tokyo", &config()), Ok(hello()));
 }
 
 /// A future version may have more features. Both nodes can still communicate.
@@ -157,14 +154,10 @@ fn unknown_features_are_ignored() {
     let mut bytes = hello().encode(&config());
     assert_eq!(bytes[3..7], [0xb2, 0x80, 0x80, 0x08], "the features");
     bytes[3] |= 0x04;
-    assert_eq!(Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()), Ok(hello()));
+    assert_eq!(Hello::decode(&bytes, "tokyo", &config()), Ok(hello()));
     bytes.splice(3..7, [0xff; 9].into_iter().chain([0x01]));
     let both = Hello { features: 0xffff_ffff_07ff_fcfb, ..hello() };
-    assert_eq!(
-        Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()),
-        Ok(both.clone()),
-        "all bits at once"
-    );
+    assert_eq!(Hello::decode(&bytes, "tokyo", &config()), Ok(both.clone()), "all bits at once");
     assert_eq!(both.encode(&config())[3..5], [0xfb, 0xf9], "seven bits in each byte");
 }
 
@@ -192,13 +185,10 @@ fn truncation_and_trailing_bytes_are_rejected() {
     }
     let (bytes, config) = (hello().encode(&config()), config());
     for cut in 0..bytes.len() {
-        assert!(Hello::decode(&bytes[..cut], "tokyo", &config.peer_limits(), &config).is_err());
+        assert!(Hello::decode(&bytes[..cut], "tokyo", &config).is_err());
     }
     let longer = [&bytes[..], &[0]].concat();
-    assert_eq!(
-        Hello::decode(&longer, "tokyo", &config.peer_limits(), &config),
-        Err(FrameError::Trailing.into())
-    );
+    assert_eq!(Hello::decode(&longer, "tokyo", &config), Err(FrameError::Trailing.into()));
 }
 
 #[test]
@@ -248,7 +238,7 @@ fn oversized_frame_is_rejected_before_decoding() {
 fn decode_hello_with(change: impl FnOnce(&mut Config)) -> Result<Hello, PeerError> {
     let mut theirs = config();
     change(&mut theirs);
-    Hello::decode(&hello().encode(&config()), "tokyo", &theirs.peer_limits(), &theirs)
+    Hello::decode(&hello().encode(&config()), "tokyo", &theirs)
 }
 
 #[test]
@@ -263,15 +253,15 @@ fn hello_with_wrong_cluster_is_rejected() {
 #[test]
 fn hello_with_unauthenticated_name_is_rejected() {
     let (authenticated, announced) = ("london".to_owned(), "tokyo".to_owned());
-    let result = Hello::decode(&hello().encode(&config()), "london", &config().peer_limits(), &config());
+    let result = Hello::decode(&hello().encode(&config()), "london", &config());
     assert_eq!(result, Err(PeerError::Name { authenticated, announced }));
     let unnamed = hello().encode(&Config::new("shop"));
-    assert!(Hello::decode(&unnamed, "london", &config().peer_limits(), &config()).is_ok());
+    assert!(Hello::decode(&unnamed, "london", &config()).is_ok());
 }
 
 #[test]
 fn hello_version_is_checked_first() {
-    let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config().peer_limits(), &config());
+    let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config());
     assert_eq!(decode_hello(&[3, 1, 4]), Err(PeerError::Version { ours: (1, 2), theirs: (3, 4) }));
     assert_eq!(decode_hello(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 2), theirs: (0, 0) }));
     assert_eq!(decode_hello(&[3, 1, 2]), Err(FrameError::Value.into()));
@@ -285,7 +275,7 @@ fn hello_version_is_checked_first() {
 fn hello_needs_each_feature_of_the_baseline() {
     let decode_hello = |features: u64| {
         let bytes = Hello { features, ..hello() }.encode(&config());
-        Hello::decode(&bytes, "tokyo", &config().peer_limits(), &config()).map(|hello| hello.features)
+        Hello::decode(&bytes, "tokyo", &config()).map(|hello| hello.features)
     };
     let of_client = 2 | 16 | 32 | 1 << 24;
     let of_member = of_client | PARKS | PULLS;

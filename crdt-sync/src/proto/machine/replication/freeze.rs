@@ -40,7 +40,7 @@ impl Machine {
         if !self.state.thaw() {
             return true;
         }
-        // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by anti-entropy.
+        // The node may have dropped updates during the freeze.
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             peer.retry_rewind();
             peer.queue.add_digest(DigestKind::Request);

@@ -89,7 +89,7 @@ impl Run {
     }
 }
 
-/// Returns whether nodes of version 0.1.0 accept a vector with this limit on replicas and runs.
+/// Returns whether a vector has at most this many replicas and runs.
 pub(in crate::proto) fn fits(vector: &CausalContext, replicas: u64, runs: u64) -> bool {
     vector.replicas() as u64 <= replicas && vector.runs() as u64 <= runs
 }

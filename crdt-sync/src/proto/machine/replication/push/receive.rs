@@ -200,7 +200,7 @@ impl Machine {
     pub(in crate::proto::machine) fn handle_unresolved(&mut self, from: PeerId) {
         self.counters.unresolved += 1;
         self.start_dropping(from);
-        // Anti-entropy reveals the ids of the lost updates, and makes a peer up to version 0.1.5 resend them.
+        // Anti-entropy reveals the ids of the lost updates.
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.queue.add_digest(DigestKind::Request);
         }
