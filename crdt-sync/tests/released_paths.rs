@@ -9,8 +9,8 @@ mod root {
         Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, Member, MemberState, NetConfig,
         Node, NodeError, NodeStatus, Notice, OpenError, PeerState, PeerStatus, Pipe, PipeError, Placement,
         PlacementError, Presence, PresenceChange, PresenceError, Readiness, Reason, ReclaimReport,
-        ReloadError, Replicated, RetireError, Silent, StartError, Status, StoreFormat, Subscription, Token,
-        Traffic, TryError, UpdateError, WaitError, Watch, Written, certs,
+        ReloadError, Replicated, RetireError, Silent, StartError, Status, Subscription, Token, Traffic,
+        TryError, UpdateError, WaitError, Watch, Written, certs,
     };
 }
 
@@ -24,8 +24,7 @@ mod proto {
         DeletionMark, Dependence, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey,
         HostState, LimitUse, Lookup, MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError,
         PeerId, PeerState, PeerStatus, Placement, PlacementError, Record, RecoverError, RetireError, Silent,
-        Snapshot, Status, StoreFormat, Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole,
-        Written,
+        Snapshot, Status, Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole, Written,
     };
 }
 
@@ -56,7 +55,7 @@ mod host {
 }
 
 mod options {
-    use crdt_sync::options::{Congestion, GoneForGood, StoreFormat};
+    use crdt_sync::options::{Congestion, GoneForGood};
 }
 
 mod pipe {

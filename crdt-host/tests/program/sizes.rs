@@ -1,6 +1,5 @@
 //! Large and deeply nested documents, and their subscribers.
 
-use crdt_sync::store::{RedbStore, Store};
 use serde_json::{Value, json};
 
 use crate::{Dir, Host};
@@ -64,22 +63,6 @@ fn subscribers_receive_only_the_changes_under_their_paths() {
     assert_eq!(whole.next(), Some(json!([{ "op": "remove", "at": "/cards/0" }])));
     assert_eq!(second.next(), Some(json!([{ "op": "set", "at": "", "value": "c" }])));
     assert_eq!(cards.next(), Some(json!(["b", "c"])));
-}
-
-#[test]
-fn starting_with_the_old_store_format_also_converts_unread_documents() {
-    let dir = Dir::new();
-    let version = || {
-        let mut store = RedbStore::open(dir.0.join("documents.redb")).unwrap();
-        store.load_document("a").unwrap().state[0][0]
-    };
-    let (host, value) = (Host::start(&dir.0, &[]), json!({ "cards": ["dig", "sow"] }));
-    host.change("PUT /documents/a", &value.to_string());
-    assert!(host.stop());
-    assert_eq!(version(), 4);
-    assert!(Host::start(&dir.0, &["--store-format", "old"]).stop());
-    assert_eq!(version(), 2);
-    assert_eq!(Host::start(&dir.0, &[]).get("/documents/a"), value);
 }
 
 #[test]

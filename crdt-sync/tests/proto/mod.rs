@@ -20,6 +20,7 @@ mod memory_snapshots;
 mod names;
 mod nested;
 mod order;
+mod other_schema;
 mod outages;
 mod pauses;
 mod push;

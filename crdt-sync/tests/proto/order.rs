@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_core::json::Request;
-use crdt_sync::proto::{Config, FrameError, PeerError, StoreFormat, Stored};
+use crdt_sync::proto::{Config, FrameError, PeerError, Stored};
 
 use crate::proto::lab::{Lab, SetLab, config, short_log};
 
@@ -224,28 +224,6 @@ fn a_write_does_not_wait_for_an_update_from_before_the_link() {
     lab.insert("b", 2);
     lab.settle();
     assert_eq!(lab.elements("c"), [1, 2]);
-}
-
-#[test]
-fn an_update_too_large_to_park_in_the_peers_format_arrives_at_once() {
-    let mut old = named("c");
-    old.store_format = StoreFormat::Old;
-    let mut lab = Lab::<Json>::new(&["c"], &old);
-    lab.start("a", &named("a"));
-    lab.start("b", &named("b"));
-    lab.link("a", "b");
-    lab.link("b", "c");
-    lab.run_for(SECOND);
-    let now = lab.now;
-    lab.engine("a").try_update(now, |json| json.set_at("/first", 1)).expect("a small write");
-    lab.settle();
-    let key = "k".repeat(1_000);
-    let written = lab.engine("b").try_update(now, |json| {
-        (0..1_500).try_for_each(|field| json.set_at(&format!("/{key}/field-{field}"), field))
-    });
-    let token = written.expect("a write within the limit").token;
-    while lab.send_one("b", "c") {}
-    assert!(lab.engine("c").covers(&token));
 }
 
 #[test]

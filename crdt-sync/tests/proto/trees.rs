@@ -1,24 +1,15 @@
-//! Documents with texts and lists on links and in stores: they cost about their size, and old peers still get them.
+//! Documents with texts and lists on links and in stores: they cost about their size.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
 
-use crdt_core::codec::Limits;
 use crdt_core::json::Value;
-use crdt_core::{Delta, Json, JsonEditor, UndoLog};
-use crdt_sync::StoreFormat;
-use crdt_sync::proto::{Config, PeerId, Stored, UpdateError};
+use crdt_core::{Json, JsonEditor, UndoLog};
+use crdt_sync::proto::{PeerId, Stored, UpdateError};
 
 use crate::proto::lab::{Lab, config};
 
 const NOTE: &str = "/notes/3f2b8c1e-0000-4000-8000-5a6b7c8d9e0f/body";
-
-/// Returns the settings of a node that reads and writes like release 0.1.1.
-fn old() -> Config {
-    let mut config = config();
-    (config.store_format, config.max_update_bytes) = (StoreFormat::Old, 16 << 10);
-    config
-}
 
 impl Lab<Json> {
     fn edit(&mut self, name: &str, edit: impl FnOnce(JsonEditor<'_>)) {
@@ -216,59 +207,6 @@ fn concurrent_new_clients_load_at_once_and_get_no_removed_value() {
         }
     }
     assert_eq!(names.map(|name| lab.value_at(name, "/title")), names.map(|_| Value::from("Garden")));
-}
-
-#[test]
-fn an_old_peer_gets_small_updates_in_its_format_and_large_ones_by_a_state_transfer() {
-    let (mut lab, long) = (Lab::<Json>::new(&["a", "b"], &config()), "x".repeat(2_000));
-    lab.start("old", &old());
-    lab.link("a", "old");
-    lab.link("old", "b");
-    lab.append("a", "one ");
-    lab.settle();
-    lab.append("old", "two ");
-    lab.settle();
-    assert_eq!(lab.value_at("b", NOTE), Value::from("one two "));
-    assert_eq!(lab.engine("old").status().counters.walks_in, 0);
-
-    lab.append("a", &long);
-    lab.append("a", " end");
-    lab.run_for(Duration::from_secs(5));
-    assert_eq!(lab.engine("old").status().counters.walks_in, 1);
-    for name in ["a", "old", "b"] {
-        assert_eq!(lab.value_at(name, NOTE), Value::from(format!("one two {long} end")), "{name}");
-    }
-    let now = lab.now;
-    let result = lab.engine("old").update(now, |doc| doc.at(NOTE).unwrap().text().unwrap().push_str(&long));
-    assert!(result.unwrap_err().to_string().contains("`max_update_bytes`"));
-}
-
-#[test]
-fn a_store_becomes_compact_with_its_next_change_and_goes_back_on_request() {
-    let (mut lab, mut stored) = (Lab::<Json>::new(&[], &config()), Stored::default());
-    // The version of the header, and whether a piece or a record is in version 6.
-    let formats = |stored: &Stored| {
-        let mut deltas = stored.state[1..]
-            .iter()
-            .map(|piece| &piece[..])
-            .chain(stored.records.iter().map(|it| &*it.bytes));
-        assert!(deltas.clone().all(|bytes| Delta::<Json>::decode(bytes, &Limits::default()).is_ok()));
-        (stored.state[0][0], deltas.any(|bytes| bytes[0] == 6))
-    };
-    for (config, text, expected) in [
-        (old(), "one ", (2, false)),
-        (config(), "", (2, false)),
-        (config(), "two ", (4, true)),
-        (config(), "three", (4, true)),
-        (old(), "", (2, false)),
-    ] {
-        lab.recover("a", &config, &stored);
-        lab.append("a", text);
-        lab.save("a", &mut stored);
-        assert_eq!(formats(&stored), expected, "after {text:?}");
-    }
-    lab.recover("a", &old(), &stored);
-    assert_eq!(lab.value_at("a", NOTE), Value::from("one two three"));
 }
 
 #[test]

@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn a_transfer_ends_with_its_peer_or_its_snapshot() {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
-        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
+        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16]));
         let state: &mut State = &mut typed;
         let max_chunk = MaxChunk { bytes: 1024, entries: 1024, uses_v6: false, is_for_client: false };
         for id in [1, 2] {
@@ -211,7 +211,7 @@ mod tests {
         let config = Config::new("c");
         let delta =
             Doc::<OrSet<String>>::new().update(&mut Replica::random(), |set| set.insert("x".repeat(5_000)));
-        let mut typed = State::new(Typed::<OrSet<String>>::new([0; 16], config.store_format));
+        let mut typed = State::new(Typed::<OrSet<String>>::new([0; 16]));
         let state: &mut State = &mut typed;
         state.doc_mut().merge_stored(&delta.encode().unwrap(), &mut |_| ()).unwrap();
         let chunks = MaxChunk { bytes: 1 << 20, entries: 1024, uses_v6: false, is_for_client: false };

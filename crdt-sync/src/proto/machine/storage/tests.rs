@@ -2,17 +2,15 @@
 
 use std::borrow::Cow;
 
-use crdt_core::{Dot, Json, OrSet, ReplicaId};
+use crdt_core::{Dot, OrSet, ReplicaId};
 
 use super::*;
-use crate::proto::TestNode;
-use crate::proto::config::{Config, StoreFormat};
+use crate::proto::config::Config;
 use crate::proto::document::Typed;
 use crate::proto::error::RecoverError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Stored;
 use crate::proto::state::{LeadingGap, Loaded};
-use crate::store::FaultyStore;
 
 fn machine(seed: u8) -> Machine<Typed<OrSet<u8>>> {
     Machine::new(Config::new("c"), [seed; 32], Now::default()).unwrap()
@@ -125,24 +123,4 @@ fn new_replica_ids_are_stored_at_once_if_a_peer_is_connected() {
     assert_eq!(document.wants_store(), Some(false));
     document.connected(PeerId(1), "b", Now::default());
     assert_eq!(document.wants_store(), Some(true));
-}
-
-/// After the shutdown, an older release must be able to open the store.
-#[test]
-fn a_shutdown_waits_for_the_conversion_to_the_old_format() {
-    let now = Now::default();
-    let mut disk = FaultyStore::default();
-    let mut writer = TestNode::<Json>::recover("a", 1, &mut disk);
-    writer.engine.try_update(now, |json| json.set_at("/key", 1)).unwrap();
-    writer.save(&mut disk);
-    let mut config = Config::new("test");
-    config.store_format = StoreFormat::Old;
-    let mut node = Machine::<Typed<Json>>::new(config, [2; 32], now).unwrap();
-    let node = node.erased_mut();
-    node.recover(now, &disk.content()).unwrap();
-    assert!(!node.is_drained_to_store());
-    while node.poll_persist().is_some() {
-        node.persisted(now);
-    }
-    assert!(node.is_drained_to_store());
 }
