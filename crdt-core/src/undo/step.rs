@@ -290,15 +290,14 @@ impl<T: Crdt> UndoStep<T> {
 
     /// Returns whether a removed entry must not be restored, because an enclosing container was removed after the
     /// change.
-    fn is_withheld(&self, doc: Option<&Doc<T>>, (dot, entry): &(Dot, T::Entry)) -> bool {
+    fn is_withheld(&self, doc: &Doc<T>, (dot, entry): &(Dot, T::Entry)) -> bool {
         let recorded = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
-        doc.zip(recorded).is_some_and(|(doc, (recorded, _))| {
-            T::standing(Some(doc), entry, *dot).lost_container_since(*recorded)
-        })
+        recorded
+            .is_some_and(|(recorded, _)| T::standing(Some(doc), entry, *dot).lost_container_since(*recorded))
     }
 
-    /// Loads the step's entries into views. Without `doc`, all removed entries count as restorable.
-    pub(super) fn prepare<'a>(&'a self, doc: Option<&Doc<T>>, lineage: &'a Lineage) -> PreparedStep<'a, T> {
+    /// Loads the step's entries into views.
+    pub(super) fn prepare<'a>(&'a self, doc: &Doc<T>, lineage: &'a Lineage) -> PreparedStep<'a, T> {
         let (withheld, removed) =
             self.removed.entries.iter().cloned().partition(|entry| self.is_withheld(doc, entry));
         let added = view_of::<T>(self.added.entries.to_vec());

@@ -1,6 +1,5 @@
 //! Each public path of release 0.1.8 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
-#![expect(deprecated, reason = "deprecated paths must stay too")]
 
 mod root {
     use crdt_core::{
@@ -19,9 +18,7 @@ mod root {
 }
 
 mod clock {
-    use crdt_core::clock::{
-        CausalContext, Causality, Clock, Hlc, Intervals, Stamp, SystemClock, VersionVector,
-    };
+    use crdt_core::clock::{CausalContext, Clock, Hlc, Intervals, Stamp, SystemClock};
 }
 
 mod codec {

@@ -302,13 +302,17 @@ fn a_redo_beside_a_concurrent_insertion_counts_the_element_once() {
     doc.merge_from(&other);
     let _ = log.undo(&mut doc, &mut me).unwrap();
 
-    let redone = log.redo_by(|redo| {
-        let (len, change) = doc.stage(&mut me, |set| {
-            redo(set);
-            Ok::<_, ()>(set.len())
-        })?;
-        assert_eq!(len, 1);
-        Ok::<_, ()>(UndoStep::new(&doc, &change))
-    });
+    let redone = log.redo_in(
+        &mut doc,
+        |doc| doc,
+        |doc, redo| {
+            let (len, change) = doc.stage(&mut me, |set| {
+                redo(set);
+                Ok::<_, ()>(set.len())
+            })?;
+            assert_eq!(len, 1);
+            Ok::<_, ()>(UndoStep::new(doc, &change))
+        },
+    );
     assert_eq!(redone, Ok(true));
 }

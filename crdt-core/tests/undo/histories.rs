@@ -9,7 +9,7 @@ use crdt_core::{Doc, Json};
 use serde_json::Value;
 
 use super::subjects::{EditGenerator, Office, Subject, Wrapped};
-use super::ways::{UNDO_APIS, UndoApi, UndoMethod, User};
+use super::ways::{UNDO_APIS, UndoApi, User};
 use super::{Rng, replica_at};
 
 /// Runs the turns with these numbers, and records a trace. Each turn has its own generator, so a failing history can be
@@ -177,11 +177,7 @@ fn run_three_users<T: Subject>(seed: u64, turns: &[u64], trace: &mut Vec<String>
         }
         let after = user.engine.doc.to_json();
         trace.push(format!("{writer} {name} ({from}): {after}"));
-        let is_blind = matches!(
-            api_for_seed(seed),
-            UndoApi::Observed(UndoMethod::UndoBy) | UndoApi::Unobserved(UndoMethod::UndoBy)
-        );
-        ensure(is_predicted || is_blind, || "the log predicted the opposite".to_owned())?;
+        ensure(is_predicted, || "the log predicted the opposite".to_owned())?;
         if name != "pull" {
             for other in (0..3).filter(|other| *other != writer) {
                 exempt[other].extend(&marks_of_others(&before, other) - &marks_of_others(&after, other));

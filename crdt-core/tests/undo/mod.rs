@@ -7,11 +7,11 @@ mod histories;
 mod ids;
 mod merged;
 mod others;
-mod released;
 mod several;
 mod subjects;
 mod together;
 mod twice;
+mod unobserved;
 mod upkeep;
 mod ways;
 

@@ -13,7 +13,6 @@ use super::replica_at;
 pub(super) enum UndoMethod {
     Undo,
     UndoIn,
-    UndoBy,
 }
 
 /// The API through which a program records and undoes its steps.
@@ -27,14 +26,12 @@ pub(super) enum UndoApi {
     Unobserved(UndoMethod),
 }
 
-pub(super) const UNDO_APIS: [UndoApi; 7] = [
+pub(super) const UNDO_APIS: [UndoApi; 5] = [
     UndoApi::Update,
     UndoApi::Observed(UndoMethod::Undo),
     UndoApi::Observed(UndoMethod::UndoIn),
-    UndoApi::Observed(UndoMethod::UndoBy),
     UndoApi::Unobserved(UndoMethod::Undo),
     UndoApi::Unobserved(UndoMethod::UndoIn),
-    UndoApi::Unobserved(UndoMethod::UndoBy),
 ];
 
 /// A document whose edits are staged and merged outside the undo log.
@@ -105,8 +102,6 @@ impl<T: Wire> User<T> {
             }
             (UndoMethod::UndoIn, true) => log.undo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
             (UndoMethod::UndoIn, false) => log.redo_in(engine, |engine| &engine.doc, Engine::write).unwrap(),
-            (UndoMethod::UndoBy, true) => log.undo_by(|edit| engine.write(edit)).unwrap(),
-            (UndoMethod::UndoBy, false) => log.redo_by(|edit| engine.write(edit)).unwrap(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The calls of version 0.1.1, which neither observe a step nor pass the document to an undo.
+//! An engine that records its steps without `UndoStep::observe`.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::convert::Infallible;
@@ -72,11 +72,11 @@ fn a_lone_writer_goes_back_and_forth_through_all_values() {
             log.record(ann.set(value));
         }
         for value in values.iter().rev().skip(1) {
-            assert_eq!(log.undo_by(|edit| ann.write(edit)), Ok(true), "seed {seed}");
+            assert_eq!(log.undo_in(&mut ann, |ann| &ann.doc, Writer::write), Ok(true), "seed {seed}");
             assert_eq!(&ann.value(), value, "seed {seed}, back through {values:?}");
         }
         for value in &values[1..] {
-            assert_eq!(log.redo_by(|edit| ann.write(edit)), Ok(true), "seed {seed}");
+            assert_eq!(log.redo_in(&mut ann, |ann| &ann.doc, Writer::write), Ok(true), "seed {seed}");
             assert_eq!(&ann.value(), value, "seed {seed}, forth through {values:?}");
         }
     }
@@ -87,6 +87,6 @@ fn an_item_that_another_writer_has_removed_stays_removed() {
     let (mut ann, mut log) = (Writer::new(&json!([{"id": 1, "done": true}, 2])), UndoLog::default());
     log.record(ann.set(&json!([{"id": 1}, 2])));
     let _ = ann.doc.update(&mut replica(2), |json| json.remove_at("/0").unwrap());
-    log.undo_by(|edit| ann.write(edit)).unwrap();
+    log.undo_in(&mut ann, |ann| &ann.doc, Writer::write).unwrap();
     assert_eq!(ann.value(), json!([2]));
 }
