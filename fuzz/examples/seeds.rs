@@ -7,6 +7,7 @@ use std::io::Result;
 use std::path::Path;
 use std::time::Duration;
 
+use crdt_core::codec::cross_schema;
 use crdt_core::{BoundedCounter, Delta, Doc, Dot, Json, OrSet, Replica, ReplicaId, Side, Text, UndoLog};
 use crdt_fuzz::bytes::{SEPARATOR, random};
 use crdt_fuzz::decode::{self, Visit};
@@ -154,11 +155,11 @@ impl Visit for Honest {
             ("write", bytes(write)),
             ("group", bytes(group)),
             ("compact", state.encode_compact().expect("it has bytes")),
-            ("state", state.encode_old().expect("it has bytes")),
+            ("state", cross_schema::encode(&state).expect("it has bytes")),
             ("removal", bytes(removal)),
         ];
         let many = doc.update(&mut me, |editor| (0..4).for_each(|salt| T::scribble(&editor, salt)));
-        let old = known.encode_old().expect("it has bytes");
+        let old = cross_schema::encode_doc(&known).expect("it has bytes");
         if state.encode().expect("it has bytes")[0] == 6 {
             seeds.extend([("many", bytes(many)), ("old-document", old)]);
         }

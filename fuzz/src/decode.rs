@@ -5,7 +5,7 @@
 //!
 //! An input is a byte for the type, a byte of [`Knobs`], and the bytes to decode.
 
-use crdt_core::codec::{DecodeError, Limits};
+use crdt_core::codec::{DecodeError, Limits, cross_schema};
 use crdt_core::{
     BoundedCounter, Delta, Digest, Doc, InsufficientRights, OrMap, OrSet, PnCounter, Replica, ReplicaId,
 };
@@ -146,13 +146,14 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     if bytes[0] >= 4 {
         // These versions have a different envelope. Re-encode the delta in version 1 or 2, which has one entry per
         // character.
-        let old = delta.encode_old().expect("what was decoded has bytes");
+        let old = cross_schema::encode(&delta).expect("what was decoded has bytes");
         alone(&delta, &Envelope::read(&old).expect("own bytes keep the rules"), bytes, knobs);
         return self::delta::<T>(&old, knobs.trusting());
     }
 
     let envelope = Envelope::read(bytes).expect("what is decoded keeps the rules of the envelope");
-    let canonical = [false, true].map(|is_measured| delta.encode_old_within(is_measured, usize::MAX));
+    let canonical =
+        [false, true].map(|is_measured| cross_schema::encode_within(&delta, is_measured, usize::MAX));
     let canonical = canonical.map(|bytes| bytes.ok().flatten().expect("what was decoded has bytes"));
     let [plain, compact] = &canonical;
     let own = if bytes[0] == 2 { compact } else { plain };
@@ -179,8 +180,8 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
     assert_eq!(doc.context(), delta.context());
     assert!(delta.entries().iter().all(|(dot, _)| doc.is_live(*dot)));
     assert_eq!(&doc.to_delta(), delta, "a view gives back what it took in");
-    let whole =
-        [doc.encode(), doc.encode_compact(), doc.encode_old()].map(|bytes| bytes.expect("it has bytes"));
+    let whole = [doc.encode(), doc.encode_compact(), cross_schema::encode_doc(&doc)]
+        .map(|bytes| bytes.expect("it has bytes"));
     let parts = [delta.encode(), delta.encode_compact()].map(|bytes| bytes.expect("it has bytes"));
     let reading = doc.reading();
     let fingerprint = doc.fingerprint();
@@ -213,7 +214,8 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
 
     let bytes = doc.encode().expect("it has bytes");
     let dots = |doc: &Doc<T>| {
-        Envelope::read(&doc.to_delta().encode_old().expect("it has bytes")).expect("own bytes keep the rules")
+        Envelope::read(&cross_schema::encode(&doc.to_delta()).expect("it has bytes"))
+            .expect("own bytes keep the rules")
     };
     let expected = dots(base).join(envelope);
     let found = dots(&doc);

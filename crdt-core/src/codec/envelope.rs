@@ -5,9 +5,9 @@
 //! | version | name here | written for |
 //! |---|---|---|
 //! | 1 | plain | most deltas, and documents with one entry under each key |
-//! | 2 | front-coded | `encode_compact`, and `encode_old` of a type that shares paths |
+//! | 2 | front-coded | `encode_compact`, and [`cross_schema`](super::cross_schema) for a type that shares paths |
 //! | 3 | grouped | documents with several entries under one key |
-//! | 4 | texts | documents that consist of texts, and `encode_old` of a document with a text |
+//! | 4 | texts | documents that consist of texts |
 //! | 5 | named | a document of another version, prefixed with the shape of its type |
 //! | 6 | v6 | several entries of a type that [shares paths](Wire::SHARES_PATHS), such as a text |
 //!
@@ -57,23 +57,14 @@ impl<T: Wire> Delta<T> {
         if self.needs_v6() { self.encode_v6() } else { self.encode_plain() }
     }
 
-    /// Encodes the delta for programs of the releases 0.1.0 and 0.1.1, which cannot read version 6 of the
-    /// [format](crate::codec). Each character then repeats its keys and its path.
-    ///
-    /// # Errors
-    /// If a user's key or value cannot be serialised.
-    pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
+    /// Encodes the delta without version 6, so each character repeats its keys and its path.
+    pub(super) fn encode_without_v6(&self) -> Result<Vec<u8>, EncodeError> {
         // Without a limit, there always is a result.
-        Ok(self.encode_old_within(false, usize::MAX)?.unwrap_or_default())
+        Ok(self.encode_without_v6_within(false, usize::MAX)?.unwrap_or_default())
     }
 
-    /// Works like [`encode_old`](Delta::encode_old). With `is_measured`, it always writes version 2. Returns `None` as
-    /// soon as a decoder with this `max_bytes` would reject the result.
-    ///
-    /// # Errors
-    /// If a user's key or value cannot be serialised.
-    #[doc(hidden)]
-    pub fn encode_old_within(
+    /// See [`encode_within`](super::cross_schema::encode_within).
+    pub(super) fn encode_without_v6_within(
         &self,
         is_measured: bool,
         max_bytes: usize,
@@ -334,7 +325,7 @@ impl<T: Wire> Doc<T> {
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         // Version 6 gains nothing without shared paths, and texts alone load faster from version 4.
         if !T::SHARES_PATHS || (self.live_len() > 0 && self.has_only_texts()) {
-            return self.encode_old();
+            return self.encode_without_v6();
         }
         // Only a delta writes kept entries, and decides whether a single entry stays in version 1.
         if self.has_kept_bytes() || self.live_len() <= 1 {
@@ -353,14 +344,10 @@ impl<T: Wire> Doc<T> {
         T::HAS_TEXTS && !self.has_kept_bytes() && self.all_slots(T::is_character)
     }
 
-    /// Encodes the whole document for programs of release 0.1.1, which cannot read version 6 of the
-    /// [format](crate::codec). Those of 0.1.0 can read [`to_delta`](Doc::to_delta)`().encode_old()`.
-    ///
-    /// # Errors
-    /// If a user's key or value cannot be serialised.
-    pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
+    /// Encodes the whole document in one of the versions 1 to 4.
+    pub(super) fn encode_without_v6(&self) -> Result<Vec<u8>, EncodeError> {
         if self.has_kept_bytes() {
-            return self.to_delta().encode_old();
+            return self.to_delta().encode_without_v6();
         }
         // The first version that fits the content is used, in the order 4, 3, 2, 1.
         if T::HAS_TEXTS

@@ -78,13 +78,12 @@
 //!
 //! The last part of the root has the tag [`LEDGER_TAG`](crate::guest::LEDGER_TAG), no name, and a checksum in place of a shape:
 //! the 128-bit SipHash-2-4 of the document. Its key is the same hash, under a key of zeros, of the shape's bytes before the
-//! checksum. Releases before 0.1.4 skip this part, and their files load without it.
+//! checksum. Files of releases before 0.1.4 load without this part.
 //!
 //! # Format, version 6
 //! Version 6 is for types that can contain texts or lists, such as [`Json`](crate::Json). It is a prefix tree, which
 //! stores each key and each branch once. A single entry with a path of fewer than 32 steps still uses version 1, and a
-//! document that contains only texts uses version 4. Release 0.1.1 cannot read version 6: see
-//! [`Delta::encode_old`](crate::Delta::encode_old).
+//! document that contains only texts uses version 4.
 //! ```text
 //! version   1 byte, 0x06
 //! stem      its length in bytes, then its steps
@@ -127,7 +126,6 @@
 //!
 //! Values are in their binary form. Serde cannot read some of these back, such as an `IpAddr` in a tagged enum. Such a
 //! value is written in its human-readable form: 0x91, 0xc9, a length of four bytes, 0x68, and then its MessagePack.
-//! Release 0.1.2 keeps it as an unreadable value.
 //!
 //! # Keys and values that are read in part
 //! A type may skip a part of a value, such as a field of a newer build. The value then shows without that part. Deltas
@@ -155,6 +153,8 @@
 
 mod bytes;
 mod checked;
+#[doc(hidden)]
+pub mod cross_schema;
 mod digest;
 mod entries;
 mod envelope;

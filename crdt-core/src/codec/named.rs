@@ -4,7 +4,7 @@
 //! the wrong fields. With it, serde writes the bytes of [`Doc::encode_named`], and such a load is an error.
 //!
 //! Plain bytes still load, without that check. So add the attribute, and save each document once before you change its
-//! struct. Version 0.1.0 cannot read the result. For documents in an `Option` or a collection, use a struct like `Row`.
+//! struct. For documents in an `Option` or a collection, use a struct like `Row`.
 //!
 //! ```
 //! use crdt_core::codec::Wire;

@@ -242,7 +242,6 @@ impl<T: Wire> Doc<T> {
     ///
     /// [`decode`](Doc::decode) rejects these bytes if they are corrupt, belong to another type, or belong to a struct
     /// whose fields have moved. With the bytes of [`encode`](Doc::encode), it detects these cases only heuristically.
-    /// Programs of version 0.1.0 cannot read the result.
     ///
     /// Texts in unknown fields stay as compact as they were in the loaded file. `encode` writes each of their characters
     /// as an entry.

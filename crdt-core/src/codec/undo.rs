@@ -1,4 +1,4 @@
-//! Serde support for undo logs, in a format that release 0.1.4 can still load.
+//! Serde support for undo logs.
 
 use alloc::vec::Vec;
 
@@ -13,11 +13,11 @@ use crate::undo::{Stack, UndoLog, UndoStep};
 use crate::view::{Lineage, Renames, Standing};
 
 const VERSION: u32 = 1;
-/// A sentinel in the second field of a `standings` row, which marks the row as a set of creators. Version 0.1.4 can
-/// load such rows, because it looks up only removed entries in that list.
+/// A sentinel in the second field of a `standings` row, which marks the row as a set of creators. Logs of releases
+/// before 0.1.5 have no such rows.
 const CREATORS_MARKER: u8 = u8::MAX;
 /// A sentinel which announces that the next row, the last one of the first step, holds the log's recorded dots. That
-/// row names no container, so it has no effect on an undo in version 0.1.4.
+/// row names no container.
 const RECORDED_MARKER: u8 = u8::MAX - 1;
 
 /// The serialised form of an undo log. `D` is a delta, or a reference to one.

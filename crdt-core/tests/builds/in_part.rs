@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::{Limits, Wire, cross_schema};
 use crdt_core::{Delta, Doc, List, LwwMap, LwwRegister, OrMap, OrSet, Text, UndoLog};
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +32,17 @@ fn chunks<T: Wire>(doc: &Doc<T>) -> Vec<Delta<T>> {
 
 /// Passes a document through an older build, in each format and by each way. Returns it as that build has it.
 fn relay<N: Wire + PartialEq, O: Wire + Clone>(doc: &Doc<N>) -> Doc<O> {
-    let forms = |doc: &Doc<O>| [doc.encode(), doc.encode_old(), doc.encode_compact(), doc.encode_named()];
+    let forms = |doc: &Doc<O>| {
+        [doc.encode(), cross_schema::encode_doc(doc), doc.encode_compact(), doc.encode_named()]
+    };
     let whole = doc.to_delta();
-    for bytes in
-        [doc.encode_named(), doc.encode_old(), doc.encode_compact(), whole.encode(), whole.encode_old()]
-    {
+    for bytes in [
+        doc.encode_named(),
+        cross_schema::encode_doc(doc),
+        doc.encode_compact(),
+        whole.encode(),
+        cross_schema::encode(&whole),
+    ] {
         let bytes = bytes.expect("it has bytes");
         let (old, delta) =
             (load::<O>(&bytes), Delta::<O>::decode(&bytes, &Limits::default()).expect("it is a delta"));

@@ -1,6 +1,6 @@
 //! A build without texts reads version 4 of the format.
 
-use crdt_core::codec::Limits;
+use crdt_core::codec::{Limits, cross_schema};
 use crdt_core::{Crdt, Delta, Doc, LwwMap, Replica, ReplicaId, Text};
 
 #[derive(Crdt)]
@@ -23,7 +23,7 @@ fn a_delta_decodes_like_a_document_even_from_damaged_bytes() {
         let _ = doc.update(&mut me, |shop| shop.prices.insert("tea".to_owned(), price));
         let _ = doc.update(&mut me, |shop| shop.prices.insert(id.to_string(), 1));
     }
-    let (bytes, limits) = (doc.encode_old().unwrap(), Limits::default());
+    let (bytes, limits) = (cross_schema::encode_doc(&doc).unwrap(), Limits::default());
     let delta = Delta::<Old>::decode(&bytes, &limits).unwrap();
     assert_eq!((bytes[0], delta.unreadable_len(), delta.dead().len()), (4, 1, 1));
     for at in 1..bytes.len() {

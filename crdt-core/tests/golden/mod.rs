@@ -8,7 +8,7 @@
 
 use std::fmt::{Debug, Write};
 
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::{Limits, Wire, cross_schema};
 use crdt_core::{
     BoundedCounter, Crdt, Doc, DwFlag, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min,
     MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet, Text,
@@ -78,8 +78,8 @@ fn check_paths<T: Wire + Debug>(name: &str, doc: &Doc<T>, whole: &str) {
         assert!(back == *doc, "{name}");
         assert_eq!(shown(&back), shown(doc));
         let forms = [
-            ("compact", back.to_delta().encode_old()),
-            (whole, back.encode_old()),
+            ("compact", cross_schema::encode(&back.to_delta())),
+            (whole, cross_schema::encode_doc(&back)),
             ("tree", back.to_delta().encode()),
         ];
         for (form, bytes) in forms {

@@ -1,6 +1,6 @@
 //! The compact in-memory representations of maps and lists, compared with the full one.
 
-use crdt_core::codec::Limits;
+use crdt_core::codec::{Limits, cross_schema};
 use crdt_core::json::Value;
 use crdt_core::laws::proptest::prelude::*;
 use crdt_core::laws::{Subject, without_small_forms};
@@ -16,7 +16,8 @@ fn ids(json: &Json) -> String {
 }
 
 fn observable_state(doc: &Doc<Json>) -> impl PartialEq + std::fmt::Debug + use<> {
-    let bytes = (doc.encode(), doc.encode_old(), doc.collect_tombstones(&doc.context()).encode());
+    let bytes =
+        (doc.encode(), cross_schema::encode_doc(doc), doc.collect_tombstones(&doc.context()).encode());
     (doc.value(), doc.conflicts(), doc.find_conflicts().len(), ids(doc), bytes)
 }
 

@@ -1,6 +1,6 @@
 //! The encoding of documents with texts.
 
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::{Limits, Wire, cross_schema};
 use crdt_core::{Crdt, Delta, Doc, EwFlag, OrMap, PnCounter, Text};
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +70,7 @@ fn notes(seed: u64) -> Doc<OrMap<u8, Note>> {
 fn a_document_with_texts_is_read_as_it_was_written() {
     for (seed, version) in (0..8).zip([4, 6].into_iter().cycle()) {
         let doc = notes(seed);
-        let encode = if version == 4 { Doc::encode_old } else { Doc::encode };
+        let encode = if version == 4 { cross_schema::encode_doc } else { Doc::encode };
         let bytes = encode(&doc).expect("notes have bytes");
         assert_eq!(bytes[0], version);
         let decoded = load::<OrMap<u8, Note>>(&bytes);
@@ -89,7 +89,7 @@ fn a_document_with_texts_is_read_as_it_was_written() {
 fn an_older_build_keeps_texts_that_it_does_not_know() {
     for seed in 0..8 {
         let doc = notes(seed);
-        let bytes = if seed % 2 == 0 { doc.encode() } else { doc.encode_old() };
+        let bytes = if seed % 2 == 0 { doc.encode() } else { cross_schema::encode_doc(&doc) };
         let old = load::<OrMap<u8, OldNote>>(&bytes.expect("notes have bytes"));
         assert_eq!((old.live_len(), old.fingerprint()), (doc.live_len(), doc.fingerprint()));
         let firsts = |note: &Note| note.drafts.get(&Name::First).map(ToString::to_string);
@@ -99,7 +99,7 @@ fn an_older_build_keeps_texts_that_it_does_not_know() {
         }
         let decoded = load::<OrMap<u8, Note>>(&old.encode().expect("entries that were read have bytes"));
         assert_eq!(decoded.encode(), doc.encode(), "a new build finds all that the old one kept");
-        assert_eq!(old.to_delta().encode_old(), doc.to_delta().encode_old());
+        assert_eq!(cross_schema::encode(&old.to_delta()), cross_schema::encode(&doc.to_delta()));
     }
 }
 

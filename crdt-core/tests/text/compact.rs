@@ -1,7 +1,7 @@
 //! In format version 6, the encoding of ordinary data is about as large as the data itself.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
-use crdt_core::codec::{DecodeError, Limits, Wire, stem_of};
+use crdt_core::codec::{DecodeError, Limits, Wire, cross_schema, stem_of};
 use crdt_core::json::Value;
 use crdt_core::{Delta, Doc, Json, List, ListEditor, LwwRegister, Text, UndoLog};
 use serde_json::json;
@@ -204,7 +204,7 @@ fn runs_merge_like_their_single_characters() {
             let delta = &deltas[rng.below(deltas.len())];
             joined.merge(through_bytes(delta));
             merged.merge(through_bytes(delta));
-            singly.merge(Delta::decode(&delta.encode_old().unwrap(), &Limits::default()).unwrap());
+            singly.merge(Delta::decode(&cross_schema::encode(delta).unwrap(), &Limits::default()).unwrap());
             assert_eq!(joined.encode().unwrap(), singly.to_delta().encode().unwrap(), "seed {seed}");
             assert_eq!(
                 (merged.to_string(), merged.fingerprint()),
@@ -225,7 +225,7 @@ fn the_old_format_has_a_text_that_a_removal_hides() {
     let typed = there
         .try_update(&mut replica(2), |doc| doc.at("/note")?.text().map(|note| note.push_str(" and typed")));
     here.merge(typed.unwrap().1);
-    let loaded = Doc::<Json>::decode(&here.encode_old().unwrap(), &Limits::default()).unwrap();
+    let loaded = Doc::<Json>::decode(&cross_schema::encode_doc(&here).unwrap(), &Limits::default()).unwrap();
     assert_eq!((loaded.get("note").is_none(), loaded.conflicts_at("").len()), (true, 1));
     assert_eq!(loaded, here);
 }

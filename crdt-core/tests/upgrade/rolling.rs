@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Wire, WireOrder, Writer};
+use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Wire, WireOrder, Writer, cross_schema};
 use crdt_core::view::{Ids, LocalDot, Order, Place};
 use crdt_core::{
     Crdt, Delta, Doc, GSet, List, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, Ranked,
@@ -52,7 +52,7 @@ fn check_upgrade<N: Wire + Debug, O: Wire + Debug>(
     assert_eq!(old.live_len(), new.live_len());
     assert_eq!(old.fingerprint(), new.fingerprint());
     assert_eq!(old.context(), new.context());
-    assert_eq!(old.to_delta().encode_old(), new.to_delta().encode_old(), "byte by byte");
+    assert_eq!(cross_schema::encode(&old.to_delta()), cross_schema::encode(&new.to_delta()), "byte by byte");
     for bytes in [old.to_delta().encode(), old.to_delta().encode_compact()] {
         let decoded = Delta::<N>::decode(&bytes.unwrap(), &Limits::default()).unwrap();
         assert_eq!(decoded.encode_compact(), new.to_delta().encode_compact(), "byte by byte");

@@ -1,6 +1,7 @@
 //! Malicious clients that send arbitrary bytes. Most of their changes are almost valid, so that they reach validation.
 
 use crdt_core::clock::Stamp;
+use crdt_core::codec::cross_schema;
 use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 use crdt_sync::proto::{Config, Engine, GuestKey, PeerId};
 
@@ -95,7 +96,7 @@ impl History {
         if input.one_in(4) {
             change.merge(edited(&mut doc, &mut writer, &Edit::read(input)));
         }
-        let encode = input.pick(&[Delta::encode, Delta::encode_old, Delta::encode_compact]);
+        let encode = input.pick(&[Delta::encode, cross_schema::encode, Delta::encode_compact]);
         (vec![key], encode(&change).unwrap())
     }
 

@@ -12,6 +12,7 @@ mod pages;
 
 use std::time::Duration;
 
+use crdt_core::codec::cross_schema;
 use crdt_core::json::{Kind, Value};
 use crdt_core::{Doc, Json, Replica, ReplicaId};
 
@@ -268,7 +269,7 @@ impl History {
             compare(stored.client.doc(), "the store of a page");
         }
         compare(
-            &Doc::decode(&doc.to_delta().encode_old().unwrap(), &Default::default()).unwrap(),
+            &Doc::decode(&cross_schema::encode(&doc.to_delta()).unwrap(), &Default::default()).unwrap(),
             "the old format",
         );
         self.oracle.check(&doc, &self.cluster.voided);
