@@ -164,9 +164,9 @@ fn node_advice(error: &UpdateError) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeleteError {
-    /// These members have not announced that they can delete. They have an older version, or a store without
+    /// These members have not announced that they can delete. They have just joined, or have a store without
     /// [tombstones](crate::store::Store::tombstones).
-    #[error("these members cannot delete documents yet: {}; upgrade or retire them", .names.join(", "))]
+    #[error("these members cannot delete documents yet: {}; start them with a store that keeps tombstones, or retire them", .names.join(", "))]
     OldMembers {
         /// The names of the members. They can include this host.
         names: Vec<String>,

@@ -79,7 +79,7 @@ fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
         ),
         Obstacle::Unknown => (
             "has no link and an unknown version",
-            [&["expiry", "new stock", "the erasure of deleted documents"], &NEED_ALL_MEMBERS[..]].concat(),
+            [&["expiry", "the deletion of documents"], &NEED_ALL_MEMBERS[..]].concat(),
             format!("start it, or run {retire} if it is gone or an earlier name of a host"),
         ),
         Obstacle::Outdated => (

@@ -85,7 +85,7 @@ impl Parts {
                 }
             }
         });
-        // While a member runs version 0.1.1, a deletion only empties the document.
+        // A removal of all parts only empties the document, but means the same for its clients.
         let is_emptied = had_parts && self.is_empty() && arrived.is_empty();
         if self.node.is_deleted() || is_emptied {
             return Err(deleted());

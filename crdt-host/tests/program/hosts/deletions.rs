@@ -2,7 +2,11 @@
 
 use std::fs;
 use std::io::Read;
+use std::time::{Duration, Instant};
 
+use crdt_sync::Identity;
+use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::store::{Store, StoreError};
 use serde_json::{Value, json};
 
 use crate::{Dir, Host, expect, run, until};
@@ -75,6 +79,59 @@ fn start_pair(dir: &Dir) -> (Host, Host) {
     let tokyo = start(dir, "tokyo", &[]);
     let oslo = start(dir, "oslo", &["--peer", &tokyo.peer_addr]);
     (tokyo, oslo)
+}
+
+/// A custom store that implements only the required methods, and so keeps no tombstones.
+struct WithoutTombstones(Stored);
+
+impl Store for WithoutTombstones {
+    fn place(&self) -> String {
+        "memory".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(self.0.clone())
+    }
+
+    fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        self.0.apply(batch);
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_waits_for_a_member_that_cannot_delete_and_then_writes_nothing() {
+    let dir = Dir::new();
+    assert!(run(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo"]).status.success());
+    let tokyo = start(&dir, "tokyo", &[]);
+    let cart = json!({ "items": ["tea"], "note": "gift" });
+    tokyo.change("PUT /documents/cart", &cart.to_string());
+    let oslo = crdt_sync::Host::builder().listen(([127, 0, 0, 1], 0).into()).peers([&tokyo.peer_addr]);
+    let oslo = oslo.identity(Identity::load(dir.join("certs"), "oslo").unwrap());
+    let oslo = oslo.store(WithoutTombstones(Stored::default())).start().await.unwrap();
+    let sets_expiry = || tokyo.request_with("PUT /documents/probe?expires=60", "Prefer: wait=0\r\n", "1").0;
+    until("oslo is a member", || sets_expiry() == 409);
+
+    let unchanged = tokyo.header("GET /documents/cart", "", "", ("etag", "If-Match"));
+    for condition in ["", &unchanged] {
+        let started = Instant::now();
+        let headers = format!("{condition}Prefer: wait=0.2\r\n");
+        let (status, response) = tokyo.request_with("DELETE /documents/cart", &headers, "");
+        let error = response["error"].as_str().unwrap_or_default();
+        assert!(
+            status == 409 && error.starts_with("nothing was written") && error.contains("oslo"),
+            "{response}"
+        );
+        assert!(started.elapsed() >= Duration::from_millis(200), "it did not wait");
+        assert_eq!(tokyo.get("/documents/cart"), cart);
+    }
+    // The removal of a part needs no tombstone.
+    tokyo.change("DELETE /documents/cart?at=/note", "");
+
+    oslo.shutdown().await;
+    let _oslo = start(&dir, "oslo", &["--peer", &tokyo.peer_addr]);
+    until("the deletion succeeds", || tokyo.request("DELETE /documents/cart", "").0 == 200);
+    assert_eq!(tokyo.request("GET /documents/cart", "").0, 404);
 }
 
 #[test]
