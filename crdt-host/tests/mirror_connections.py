@@ -253,23 +253,6 @@ def check_pooler() -> None:
     fails(mirror(f"{text} dbname=missing", "t"), "no such database")
 
 
-def check_released_mirror() -> None:
-    """A session acts as a mirror of 0.1.2: it has the lock, and changes the position every few seconds."""
-    database.sql("INSERT INTO sessions_position (prefix, updated_at) VALUES ('d/', now())")
-    lock = "SELECT pg_advisory_lock(hashtextextended('d/', 'sessions_position'::regclass::oid::bigint))"
-    beat = "UPDATE sessions_position SET updated_at = now() - interval '11 s' WHERE prefix = 'd/'"
-    command = [database.psql, "-X", pairs(server=database.home)]
-    released = Process([*command, "-f", saved(f"{lock};\n{beat} \\watch 1\n")], env=environment({}))
-    age = "SELECT updated_at < now() - interval '11 s' FROM sessions_position WHERE prefix = 'd/'"
-    until("the old position", lambda: database.sql(age) == "t")
-    process = mirror(pairs(server=database.home), "sessions")
-    process.wait_for_log("standby")
-    assert database.rows("sessions") == {}
-    released.kill()
-    database.wait_for("sessions", DOCUMENTS)
-    process.kill()
-
-
 def freeze_connection() -> Callable[[], None]:
     """Stops the pooler of a mirror that knows a second server. Returns the check, which can wait half a minute."""
     frozen, port = pooler("server_reset_query_always = 1")
@@ -351,7 +334,6 @@ def check_all(*servers: Database | Host) -> None:
     check_refusals()
     check_certificates()
     check_pooler()
-    check_released_mirror()
     check_statement_timeout()
     check_slow_page()
     check_frozen()

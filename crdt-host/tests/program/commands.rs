@@ -50,8 +50,8 @@ fn a_usage_error_names_the_invalid_argument() {
     let dir = Dir::new();
     expect(
         &["token", "--tokens", &dir.join("t"), "--name", "x", "ann", "*=read"],
-        0,
-        "warning: --name has no effect",
+        2,
+        "--name has no effect on token",
     );
 }
 

@@ -23,7 +23,7 @@ use crate::cli::settings::MirrorOptions;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keywords that `tokio_postgres` parses itself.
 const DRIVER_KEYWORDS: &str = "user dbname options application_name connect_timeout tcp_user_timeout keepalives \
-    keepalives_idle keepalives_interval keepalives_count keepalives_retries target_session_attrs load_balance_hosts \
+    keepalives_idle keepalives_interval keepalives_count target_session_attrs load_balance_hosts \
     channel_binding sslnegotiation";
 
 pub(super) struct Database<'a> {

@@ -31,8 +31,6 @@ const KEYWORDS: &[(&str, &str, &str)] = &[
     ("keepalives_idle", "", ANY),
     ("keepalives_interval", "", ANY),
     ("keepalives_count", "", ANY),
-    // The name of `keepalives_count` in 0.1.2.
-    ("keepalives_retries", "", ANY),
     ("target_session_attrs", "PGTARGETSESSIONATTRS", "any read-write primary"),
     ("load_balance_hosts", "PGLOADBALANCEHOSTS", "disable random"),
     ("channel_binding", "PGCHANNELBINDING", "disable prefer require"),

@@ -186,9 +186,8 @@ pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Ou
                         .unwrap_or(reply);
                 }
                 let outcome = Outcome::from_reply(&reply);
-                // With 413, the host has not read the name, which may belong to a Yjs document with a higher limit. A
-                // 0.1.4 host gives no reason with 409.
-                if matches!((reply.status, &outcome), (413, _) | (409, Outcome::Rejected(_))) {
+                // With 413, the host has not read the name, which may belong to a Yjs document with a higher limit.
+                if reply.status == 413 {
                     probe_name(client, &write.name).await?.unwrap_or(outcome)
                 } else {
                     outcome
