@@ -166,7 +166,7 @@ impl Tokens {
                     "one pattern has two rights; the last one counts"
                 );
             }
-            // Version 0.1.1 accepted such a pattern as plain text.
+            // Only warn, because a token file of version 0.1.1 can have such a pattern as plain text.
             if rights.has_open_end() {
                 tracing::warn!(
                     user = name,

@@ -3,8 +3,8 @@
 //! A counter's value is its latest *start value* plus the additions that no `set` has seen. For example, `set(10)` and
 //! a concurrent `add(1)` give 11.
 //!
-//! A start value is a plain integer, or a metadata note together with an increment of the same amount. So version
-//! 0.1.1, which reads only increments, shows the same number unless two start values are concurrent.
+//! A start value is a plain integer, or a metadata note together with an increment of the same amount. So the
+//! increments alone give the same number, unless two start values are concurrent.
 
 use alloc::vec::Vec;
 

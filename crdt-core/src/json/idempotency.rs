@@ -59,7 +59,7 @@ impl Request {
         Self { hashes: [content.stable_hash(); 2], holds_units: true, ..Self::from_bytes(key, &[]) }
     }
 
-    /// Describes a request as version 0.1.2 does.
+    /// Describes a request by its bytes, as [`once`](JsonEditor::once) does.
     fn from_bytes(key: &[u8], bytes: &[u8]) -> Self {
         let hash = |bytes| SipHasher24::new().hash(bytes).as_u64();
         Self {
@@ -85,8 +85,8 @@ impl Request {
         Self { kept_millis: time.as_millis().try_into().unwrap_or(u64::MAX), ..self }
     }
 
-    /// Also matches a key that [`once`](JsonEditor::once) has stored for these bytes. Unless all members are upgraded, the
-    /// request runs as it does on version 0.1.2, so that runs on both versions count once.
+    /// Also matches a key that [`once`](JsonEditor::once) has stored for these bytes. Unless all members identify
+    /// requests by value, the request runs as with `once`, so that runs under both rules count once.
     #[doc(hidden)]
     #[must_use]
     pub fn or_bytes(self, bytes: &[u8], are_all_upgraded: bool) -> Self {
@@ -214,7 +214,7 @@ impl JsonEditor<'_> {
         Ok(true)
     }
 
-    /// Uses the rules of version 0.1.4 in this edit. Call it first, and only on a host whose members all have them.
+    /// Uses the rules for hosts in this edit. Call it first, and only on a host whose members all take escrow shares.
     ///
     /// Requests with one key are then runs of one request, even if their contents differ. Units added to a bounded
     /// counter are not locked, but divided among the replica hosts.
@@ -497,7 +497,7 @@ impl Doc<Json> {
     }
 
     /// Returns whether a run has copied a plain string into a text that also has characters of its shared conversion.
-    /// Version 0.1.5 does that. Its run is then the duplicate, even if it was the first.
+    /// Stored runs of version 0.1.5 did that. Such a run is then the duplicate, even if it was the first.
     fn has_copied(&self, run: &Run, path: &[Step<'_>]) -> bool {
         let Some(register) = self.stored_descendant(path).map(|node| &node.register().inner) else {
             return false;

@@ -15,7 +15,7 @@
 //! There are two ways to enforce the second rule:
 //!
 //! - On hosts, the units go into a *pool*, from which the document's replica hosts take their [shares](super::shares).
-//! - Elsewhere, and in a cluster with version 0.1.3, a *hold* locks them: they are visible, but their writer can
+//! - Elsewhere, and while a member has not announced shares, a *hold* locks them: they are visible, but their writer can
 //!   neither sell nor transfer them. The hold is removed once it is causally stable (I35), when all runs are known. Any
 //!   number of members may remove it.
 
@@ -68,7 +68,7 @@ impl<'a> JsonEditor<'a> {
             self.create_stock(amount.into())?
         };
 
-        // A request under the rules of version 0.1.2 leaves only a receipt. Its second run counts too, and is a conflict.
+        // A request that is identified by its bytes leaves only a receipt. Its second run counts too, and is a conflict.
         match self.correctable_run().and_then(|_| self.next_step()) {
             Some(step) => self.record_units(step, counter, amount.into()),
             None => self.write_receipt(amount.into()),
@@ -250,7 +250,7 @@ pub(super) struct PooledDelivery {
 impl JsonEditor<'_> {
     /// Returns the id of the current request, if its deliveries go into the pool.
     fn pooling_request(&self) -> Option<u64> {
-        // A member without the rules of version 0.1.4 would take no share.
+        // Outside hosts, and while a member has not announced shares, some replica would take none.
         if !self.tx.json.is_upgraded.get() {
             return None;
         }

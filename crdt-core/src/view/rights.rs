@@ -52,7 +52,7 @@ pub trait Rights {
     /// another call is necessary. `of` must be sorted. A mark has at most the size of a transfer.
     ///
     /// [`BoundedCounter::holders`](crate::BoundedCounter::holders) does not list the rights of marked replicas. The
-    /// methods of this trait ignore marks, and so does version 0.1.1.
+    /// methods of this trait ignore marks.
     fn mark_inherited(&self, of: &[ReplicaId]) -> bool {
         let _ = of;
         false

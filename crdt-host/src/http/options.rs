@@ -44,7 +44,7 @@ pub enum Commit {
 pub enum Guests {
     /// Clients are trusted like hosts. No rule applies, and a modified client can damage its document on all hosts.
     Open,
-    /// The host validates each change. Clients of version 0.1.1 can only read.
+    /// The host validates each change.
     Checked,
 }
 

@@ -45,7 +45,7 @@ impl KeyParser {
         keys.extend(self.secret(text.trim_end_matches('\n').as_bytes()).ok());
         match self.secret(text.trim().as_bytes()) {
             Ok(key) => keys.push(key),
-            // Only warn, because version 0.1.2 accepts such a file.
+            // Only warn, because a file written for version 0.1.2 can be like this.
             Err(reason) => {
                 tracing::warn!(
                     reason,

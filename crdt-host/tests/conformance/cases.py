@@ -437,7 +437,7 @@ def a_total_has_each_part_of_the_placement_once_or_fails(rig):
     equal([db.count("slug", where), db.sum("slug", "n", where), db.cookie], [2, 2**53 + 1, cookie])
     # The second request reaches the host that holds both parts.
     equal(rig.visitor(Proxy(*rig.hosts), cookie=cookie).count("slug", where), 2)
-    # A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+    # Only a divided prefix needs the key `part`.
     rig.visitor(proxy := Proxy(rig.tokyo)).count("slug")
     equal([b'"part"' in request.body for request in proxy.seen if request.method == "POST"], [False, True, False])
     failing = Proxy(rig.tokyo, POST=[before(lambda: None)] * 2 + [status(422, {"error": "too slow"})])

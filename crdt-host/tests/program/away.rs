@@ -103,7 +103,7 @@ fn an_isolated_host_rejects_only_requests_that_prefer_a_linked_host() {
         assert_eq!(tokyo.request_with(line, LINKED, body).0, 200, "{line}");
     }
     assert_eq!(lima.get("/documents/d"), 1);
-    // Clients of version 0.1.4 rely on this response.
+    // The command line relies on this response.
     let (status, receipt) = lima.request_with("PUT /documents/d?copies=1", "Idempotency-Key: k\r\n", "4");
     assert_eq!((status, &receipt["retry"]), (202, &json!(true)));
 }

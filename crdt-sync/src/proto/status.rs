@@ -83,7 +83,8 @@ pub enum Blocker {
         /// The member's name.
         name: String,
     },
-    /// The member runs a version that cannot take part. Upgrade it.
+    /// The member keeps no list of members, and so cannot take part. Its engine has no [name](super::Config::name), or
+    /// may only read the document.
     OldVersion {
         /// The member's name.
         name: String,
@@ -102,9 +103,9 @@ impl Blocker {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::Away { .. } => "start it, retire it, or set `retire_after` or `evict_after`",
-            Self::OldVersion { .. } => "upgrade it",
+            Self::OldVersion { .. } => "give its engine a name and write access, or retire it",
             Self::Unlisted => {
-                "call `retire_unlisted` after an upgrade from 0.1.0, or else raise `max_members`"
+                "call `retire_unlisted` if a store had data but no list, or else raise `max_members`"
             }
             Self::Guests => "consider `free_beside_guests`",
         }
@@ -115,7 +116,7 @@ impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Away { name } => write!(f, "{name:?} is unreachable"),
-            Self::OldVersion { name } => write!(f, "{name:?} runs an old version"),
+            Self::OldVersion { name } => write!(f, "{name:?} keeps no list of members"),
             Self::Unlisted => f.write_str("there may be members that are not listed"),
             Self::Guests => f.write_str("client replicas may still send older writes to removed keys"),
         }

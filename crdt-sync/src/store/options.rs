@@ -59,8 +59,9 @@ impl RedbOptions {
     ///
     /// The delay adds no latency for callers. [`durable`](crate::Node::durable) and [`shutdown`](crate::Node::shutdown)
     /// start a commit immediately, and [`replicated`](crate::Node::replicated) starts one on each linked peer. A full
-    /// batch or a sale from a [`BoundedCounter`](crdt_core::BoundedCounter) also starts a commit. While a peer with an
-    /// older version is linked, remote updates are committed immediately.
+    /// batch or a sale from a [`BoundedCounter`](crdt_core::BoundedCounter) also starts a commit. While a peer that
+    /// requests no commits is linked, such as a directly driven [`Engine`](crate::proto::Engine),
+    /// remote updates are committed immediately.
     #[doc(alias = "commit_interval")]
     pub fn longest_wait(mut self, wait: Duration) -> Self {
         self.longest_wait = wait;

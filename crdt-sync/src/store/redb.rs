@@ -621,7 +621,7 @@ impl Store for RedbStore {
 }
 
 /// Returns whether a batch of the unnamed document is a few updates. A host without that document commits only its list of
-/// members, so its journal stays readable for older releases.
+/// members, which is too rare to gain from the journal.
 fn suits_journal(Batch { snapshot, records, .. }: &Batch) -> bool {
     let bytes: usize = records.iter().map(|record| record.bytes.len()).sum();
     snapshot.is_none() && !records.is_empty() && bytes <= TRANSACTION_BYTES

@@ -1,4 +1,4 @@
-//! The table of summaries of named documents. Earlier releases ignore it.
+//! The table of summaries of named documents. A store of a release before 0.1.3 lacks it.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@
 //! A *run* is one execution of an idempotent request, and a *step* is one operation in it: see `json/idempotency.rs`. A
 //! *delivery* adds units to a bounded counter, and a *sale* subtracts them: see `json/stock.rs`.
 //!
-//! Version 0.1.1 preserves notes as entries of an unknown field. Later versions preserve the notes of unknown subjects.
+//! The notes of unknown subjects are preserved.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -182,7 +182,7 @@ pub(in crate::json) struct Claim {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::json) enum Identity {
     KeyAndContent,
-    /// The rule of version 0.1.4.
+    /// The rule on hosts whose members all take escrow shares.
     Key,
 }
 

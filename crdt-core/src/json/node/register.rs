@@ -40,7 +40,7 @@ pub enum Atom {
 }
 
 /// The upper half of the id of a *marked* bounded counter, which wins against every concurrent value. Version 0.1.2
-/// takes the whole id from a hash. So its counters have no mark, and stored documents keep their values.
+/// took the whole id from a hash. So its counters have no mark, and stored documents keep their values.
 const MARK: u64 = 0x5354_4f4b;
 
 impl Atom {

@@ -18,7 +18,7 @@ pub(crate) struct JsonTxState {
     /// The register entries whose string was converted to a text, each with the next sequence number after the
     /// conversion.
     pub(crate) copied: RefCell<Vec<(Dot, u64)>>,
-    /// Whether all members support the rules of version 0.1.4 for idempotency keys and deliveries to bounded counters.
+    /// Whether all members identify a request by its key alone, and take shares of deliveries to bounded counters.
     pub(crate) is_upgraded: Cell<bool>,
 }
 

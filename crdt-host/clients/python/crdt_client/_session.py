@@ -274,7 +274,7 @@ class Session:
         answers, parts, end = [], [prefix], self._end()
         while parts:
             part = parts.pop()
-            # A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+            # Only a divided prefix needs the key `part`.
             answer = self._query(part, query, end=end, allow=[400])
             if answer.field("parts"):
                 # This answer names the parts that it leaves out, so a name counts once even if the placement changes.

@@ -290,7 +290,7 @@ export class Session {
     const answers = [];
     const parts = [prefix];
     for (const part of parts) {
-      // A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+      // Only a divided prefix needs the key `part`.
       let answer = await this.#query(part, asked, { end }, [400]);
       if (field(answer, "parts")) {
         // This answer names the parts that it leaves out, so a name counts once even if the placement changes.

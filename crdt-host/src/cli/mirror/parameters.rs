@@ -183,7 +183,7 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 
 type Pairs = Vec<(String, String)>;
 
-/// Joins repeated server keywords with commas. As in 0.1.2, each `host` adds a server, which can have its own port and
+/// Joins repeated server keywords with commas. Each `host` adds a server, which can have its own port and
 /// address.
 fn join_repeated(pairs: &Pairs, key: &str) -> Option<String> {
     let values =
@@ -235,7 +235,7 @@ fn parse_pairs(mut text: &str) -> Option<Pairs> {
 
 /// Parses `USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?KEY=VALUE&KEY=VALUE`. Each part can be missing.
 fn parse_url(url: &str) -> Option<Pairs> {
-    // An `@` can also be in a value of the query. 0.1.2 accepts a `/` in a password.
+    // An `@` can also be in a value of the query. A password can contain a `/`.
     let has_query =
         |text: &str| text.split_once('?').is_some_and(|(a, b)| a.contains('/') && b.contains('='));
     let (account, rest) = url.split_once('@').filter(|(before, _)| !has_query(before)).unwrap_or(("", url));

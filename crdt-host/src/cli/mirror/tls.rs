@@ -47,8 +47,7 @@ impl Tls {
         };
         let can_be_plain = is_local && ca_file.is_none() && !params.is_explicit("sslrootcert");
         let has_authorities = custom_ca.is_some() || params.get("sslrootcert").is_some();
-        // 0.1.2 ignores environment variables, so they must not weaken or needlessly break a command line written for
-        // it.
+        // Environment variables can be meant for other programs, so they must not weaken or needlessly break a command line.
         let (mode, verifies_server) =
             match (params.get("sslmode").unwrap_or("prefer"), params.is_explicit("sslmode")) {
                 ("disable", true) if ca_file.is_some() => {

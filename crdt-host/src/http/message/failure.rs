@@ -30,8 +30,8 @@ pub(crate) struct RetryHints {
     /// Whether the declining host is still starting. A client then picks another host as its last resort.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) starting: bool,
-    /// Whether a retry of an applied change, with its idempotency key, can still succeed. Only clients of version 0.1.4
-    /// read it.
+    /// Whether a retry of an applied change, with its idempotency key, can still succeed. The program's own client
+    /// reads it, for example in an import.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) retry: bool,
 }

@@ -83,9 +83,9 @@ fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
             format!("start it, or run {retire} if it is gone or an earlier name of a host"),
         ),
         Obstacle::Outdated => (
-            "runs an older version",
-            vec!["the newer rules for repeated requests and stock"],
-            "upgrade its program, and restart it".to_owned(),
+            "has a store without tombstones",
+            vec!["expiry", "the deletion of documents", "the stricter rules for repeated requests and stock"],
+            "implement `Store::tombstones` in its program, and restart it".to_owned(),
         ),
         Obstacle::Unreached => (
             "is a configured peer that has never answered",

@@ -195,7 +195,7 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, start: Instan
             receipt.copies = count;
             receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {missing}"));
             hints.reason = Reason::Away { members: missing.names };
-            // A client of version 0.1.4 has no other way to fail over from a partitioned host.
+            // The command line retries only with this hint.
             hints.retry = count == 0 && change.is_safe_to_retry(host);
         }
         Err(error) => {

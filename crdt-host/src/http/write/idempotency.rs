@@ -32,8 +32,8 @@ pub(crate) struct Key {
 pub(crate) struct RequestIdentity {
     /// The user and the key, with the method, the pointer and the value of the body.
     parsed: Request,
-    /// The format of version 0.1.2: the hashes of the method and of the body, and the pointer. DELETE has only the
-    /// pointer.
+    /// The identity with `--only-peers`, and in keys that version 0.1.2 stored: the hashes of the method and of the body, and
+    /// the pointer. DELETE has only the pointer.
     legacy_bytes: Vec<u8>,
 }
 

@@ -19,7 +19,7 @@ enum ClassItem {
 
 /// Compiles an expression of ECMA-262. It matches in linear time, so look-around and back references are errors.
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    // Version 0.1.2 parsed `--` as class difference. Fall back to that if it cannot be a range.
+    // A rules file for version 0.1.2 can use `--` as class difference. Fall back to that if it cannot be a range.
     let difference = |error| Regex::new(&translate(pattern, "-")).map_err(|_| error);
     Regex::new(&translate(pattern, r"\-")).or_else(difference).map_err(|error| {
         let text = error.to_string();

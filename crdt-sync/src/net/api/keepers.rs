@@ -15,8 +15,8 @@ impl Host {
     /// Waits until this host has all changes of a document that the other members had at the time of the call. This includes
     /// its creation and its deletion. Returns `false` if the limit passes first, for example because a member has no link.
     ///
-    /// The call takes one to three round trips. Every host must [keep all documents](crate::HostBuilder::keep_all), run
-    /// version 0.1.2 or later, and be connected. With a [placement](crate::HostBuilder::placement), only the document's
+    /// The call takes one to three round trips. Every host must [keep all documents](crate::HostBuilder::keep_all), store
+    /// tombstones, and be connected. With a [placement](crate::HostBuilder::placement), only the document's
     /// replica hosts must be connected, except during rebalancing. After starting from an empty store, each configured
     /// peer counts as a member.
     #[doc(alias("barrier", "sync", "strong read"))]
@@ -92,7 +92,7 @@ impl Host {
         self.hub().is_retired()
     }
 
-    /// Returns whether all members have announced version 0.1.3 or later, and connect to each other for a stability
+    /// Returns whether all members have announced that they keep tombstones, and connect to each other for a stability
     /// round.
     #[doc(hidden)]
     #[must_use]
@@ -100,7 +100,7 @@ impl Host {
         self.hub().view().all_support_guarantees()
     }
 
-    /// Like `all_keep_promises`, but all members must also support the rules of version 0.1.4 for keys and deliveries.
+    /// Like `all_keep_promises`, but all members must also have announced that they take escrow shares.
     #[doc(hidden)]
     #[must_use]
     pub fn all_take_shares(&self) -> bool {

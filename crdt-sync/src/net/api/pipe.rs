@@ -132,8 +132,8 @@ impl<T: Replicated> Node<T> {
     }
 
     /// Attaches an untrusted replica, such as any registered user's browser client. The node
-    /// [validates](crate::proto::Engine::connected_checked) each of its changes. A replica of version 0.1.1 can only
-    /// read.
+    /// [validates](crate::proto::Engine::connected_checked) each of its changes. A replica that submits no changes
+    /// for validation can only read.
     ///
     /// # Errors
     /// As [`attach`](Node::attach).

@@ -21,8 +21,7 @@ const MAX_USER_BYTES: usize = 255;
 /// One client's presence in a document, visible on all hosts of the cluster. Use it for names and cursors.
 ///
 /// Each client has one short value, which is never persisted and is removed when this handle is dropped. If the
-/// client's host fails or is unreachable, the value expires on other hosts after about ten seconds. Hosts of version
-/// 0.1.1 neither show nor forward it.
+/// client's host fails or is unreachable, the value expires on other hosts after about ten seconds.
 ///
 /// ```
 /// use crdt_core::Text;

@@ -48,7 +48,7 @@ pub(crate) struct Substream {
     pub(in crate::net) access: Access,
     /// Whether one side may only read.
     pub(in crate::net) is_restricted: bool,
-    /// Whether the peer's copy is known not to be deleted. For a peer of version 0.1.1, its hello establishes this.
+    /// Whether the peer's copy is known not to be deleted. For a peer without tombstones, its hello establishes this.
     pub(in crate::net) passed_deletion_check: AtomicBool,
 }
 

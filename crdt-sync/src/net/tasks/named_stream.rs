@@ -31,8 +31,8 @@ use crate::proto::multidoc::policy::{self, Action, Metadata, Payload, RESUME_AFT
 const ENVELOPE_BYTES: usize = 16;
 /// The lower bound of the frame size limit, regardless of the engines' limit. Any tombstone fits in it.
 const MIN_FRAME_LIMIT: usize = 64 << 10;
-/// The rejection message for a host of version 0.1.1 that has a copy of a deleted document.
-const DELETED: &str = "the document was deleted; upgrade this host";
+/// The rejection message for a host without tombstones that has a copy of a deleted document.
+const DELETED: &str = "the document was deleted; give this host a store that keeps tombstones";
 
 /// Exchanges the named documents with a peer until the connection ends.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {

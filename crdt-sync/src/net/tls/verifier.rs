@@ -25,7 +25,7 @@ use crate::net::env;
 
 /// The protocol name that all nodes accept.
 const ALPN: &[u8] = b"crdt-sync/1";
-/// The same protocol with compressed frames. Nodes up to version 0.1.4 do not offer it.
+/// The same protocol with compressed frames. A node without `NetConfig::compression` does not offer it.
 pub(in crate::net) const ALPN_DEFLATE: &[u8] = b"crdt-sync/1+deflate";
 
 /// Names that the node rejects even with a valid certificate.

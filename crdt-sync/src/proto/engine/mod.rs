@@ -494,7 +494,7 @@ impl<T: Wire> Engine<T> {
     }
 
     /// Returns whether the document may include parts of updates that are not in the version vector. Such a fragment
-    /// comes from a store or a peer of version 0.1.4 or earlier. The fingerprint is then not comparable.
+    /// comes from a store of version 0.1.4 or earlier, directly or through a peer. The fingerprint is then not comparable.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         self.machine.erased().has_old_fragment()

@@ -223,7 +223,7 @@ pub(crate) async fn ack_sync(host: &mut impl HostEffects, link_id: u64, number: 
     }
 }
 
-/// Treats one link as contact with the whole cluster if some members never send acks: those of version 0.1.2, and those
+/// Treats one link as contact with the whole cluster if some members never send acks: those without tombstones, and those
 /// without a direct link. Returns whether this interval needs no further attempt.
 fn record_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
     if view.all_support_guarantees() && view.unreached.is_empty() && !view.is_sparse {

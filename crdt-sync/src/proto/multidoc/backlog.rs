@@ -1,7 +1,7 @@
 //! The named documents in which this host and one peer may differ.
 //!
 //! The comparison at the start of a link has no last frame, because equal ranges get no response. A host therefore
-//! sends a *fence* after its ranges: a range with a wrong hash, to which every peer responds, even on version 0.1.1.
+//! sends a *fence* after its ranges: a range with a wrong hash, to which every peer responds.
 //! The stream is ordered, so the comparison is complete when each fence has a response.
 //!
 //! A tombstone stays in the backlog until the peer has acknowledged a later *sync*, and so has stored the tombstone.

@@ -9,9 +9,8 @@
 //! updates   the version vector of all other applied updates
 //! parts     the version vector of the updates of which the document may have only parts
 //! ```
-//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. Version 0.1.0 cannot
-//! read version 3. A node therefore writes it only if that release would reject this many ids, both by default and with
-//! this configuration.
+//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. A node writes it only
+//! for more ids than both [`MANY_REPLICAS`] and `max_replicas`, where that saving matters.
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
@@ -25,8 +24,8 @@ use crate::proto::wire::{Reader, Writer};
 const WITH_IDS: u8 = 2;
 const WITH_COUNTS: u8 = 3;
 const WITH_V6: u8 = 4;
-/// The default limit of replica ids in version 0.1.0.
-const OLD_LIMIT: usize = 16_384;
+/// Up to this many replicas, a header lists their ids.
+const MANY_REPLICAS: usize = 16_384;
 
 /// The metadata of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,7 +48,7 @@ pub(in crate::proto) struct HeaderReader<'a> {
 impl Header {
     /// Encodes the header. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
-        let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
+        let has_many = self.updates.replicas() > config.max_replicas.max(MANY_REPLICAS);
         let old = if has_many { WITH_COUNTS } else { WITH_IDS };
         self.encode_as(if self.uses_v6 { WITH_V6 } else { old }, seen, config)
     }
@@ -148,7 +147,7 @@ mod tests {
         let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
         let head = Header { end: 7, updates, fragments: dots(&[(4, 1)]), uses_v6: false };
         let config = Config { max_replicas: 1, ..Config::new("c") };
-        assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "the first release can read it");
+        assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "few replicas keep their ids");
         for version in [WITH_IDS, WITH_COUNTS] {
             let bytes = head.encode_as(version, &seen, &config);
             let read = |seen| Header::open(&bytes, &config).and_then(|head| head.read(seen));

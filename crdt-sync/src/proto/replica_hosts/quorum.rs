@@ -61,7 +61,7 @@ impl Review {
             return false;
         };
         let rule = prefix_hash(self.view.placement.matching_prefix(name));
-        // Versions up to 0.1.2 send no status message.
+        // The peer's status message may not have arrived.
         link.has_same_placement
             && link.trust().map_or(link.is_compared, |theirs| !theirs.incomplete.contains(&rule))
     }

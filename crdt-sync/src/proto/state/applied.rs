@@ -25,8 +25,8 @@ pub(super) struct Applied {
     /// Grows whenever a state transfer brings data that the log lacks. The store and the peers remember the value,
     /// and so notice that the log no longer suffices for them.
     generation: u64,
-    /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such
-    /// *fragments*.
+    /// Updates of which the document may have only parts. Only stores of version 0.1.4 or earlier have such
+    /// *fragments*, and peers pass them on.
     fragments: CausalContext,
 }
 

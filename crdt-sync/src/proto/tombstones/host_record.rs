@@ -8,8 +8,7 @@ use crate::proto::wire::{Reader, Writer};
 /// The largest number of members that a host lists.
 pub(super) const MAX_MEMBERS: usize = 4_096;
 
-/// The member list also has entries that begin with one of these tags. Version 0.1.2 treats them as names. Only `FLAGS`
-/// entries are sent to peers.
+/// The member list also has entries that begin with one of these tags. Only `FLAGS` entries are sent to peers.
 pub(super) const FLAGS: &str = "\0m";
 pub(super) const AGREED: &str = "\0t";
 const ADMITTED: &str = "\0s";
@@ -170,7 +169,7 @@ pub(crate) struct MemberFlags(u8);
 impl MemberFlags {
     /// The member keeps tombstones.
     pub(crate) const DELETES: Self = Self(1);
-    /// The member supports the guarantees of version 0.1.3 and later.
+    /// The member keeps tombstones and sends status messages, which retries, expiry and absence checks rely on.
     pub(crate) const GUARANTEES: Self = Self(2);
     /// The member has run as a device, which keeps only the documents that it opens.
     pub(crate) const DEVICE: Self = Self(4);
@@ -178,7 +177,7 @@ impl MemberFlags {
     pub(crate) const KEEPS_ALL: Self = Self(8);
     /// The member has dialled its configured peers only.
     pub(crate) const FIXED_PEERS: Self = Self(16);
-    /// The member supports the escrow shares of version 0.1.4 and later.
+    /// The member takes escrow shares.
     pub(crate) const SHARES: Self = Self(32);
 
     pub(crate) fn is_device(self) -> bool {

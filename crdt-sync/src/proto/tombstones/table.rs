@@ -80,7 +80,7 @@ impl DeletionMark {
 /// The tombstones of a host.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
-    /// Whether the store of the host keeps tombstones. Otherwise the host acts like one of version 0.1.1.
+    /// Whether the store of the host keeps tombstones. Otherwise the host announces none, and no member deletes.
     is_enabled: bool,
     /// The minimum lifetime of a tombstone.
     retention_ms: u64,
@@ -121,7 +121,7 @@ pub(crate) struct Times {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Horizon {
     pub(crate) purged: u64,
-    /// Version 0.1.2 sends 0, unless its last link is older than the lifetime of a tombstone.
+    /// 0 if the sender's store has had no link.
     pub(crate) covered_ms: u64,
 }
 

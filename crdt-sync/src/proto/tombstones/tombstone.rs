@@ -116,7 +116,7 @@ impl Tombstone {
         }
     }
 
-    /// The merge of version 0.1.2. Its hosts accept each result of [`merge_remote`](Self::merge_remote).
+    /// Joins two records. [`merge_remote`](Self::merge_remote) adds the rules for the record of a peer.
     fn merge(&mut self, other: &Self) {
         self.floor = self.floor.max(other.floor);
         for (stamp, theirs) in &other.deletions {

@@ -10,8 +10,7 @@
 //!           count of addresses, addresses, and after an orderly stop its kind (1 stopped, 2 departed),
 //!           and a further 1 if a stopped member is replaced
 //! ```
-//! Version 0.1.5 and earlier ones ignore the kind of a shutdown, and 0.1.6 ignores the replacement. Later versions may
-//! add further bytes, or rows with another mark. This version ignores them.
+//! Later versions may add further bytes, or rows with another mark. This version ignores them.
 
 use std::hash::Hasher;
 use std::time::Duration;

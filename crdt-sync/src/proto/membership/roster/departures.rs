@@ -2,8 +2,8 @@
 //! rounds skip them. A node also departs if its store is empty, and its `must_join` has not ended.
 //! An [evicted](crate::proto::Config::evict_after) member has the same mark.
 //!
-//! One bit in the version of a row marks the departure, and a rejoin raises the version past it. So nodes of 0.1.3
-//! store and forward the mark, and compute the same hash.
+//! One bit in the version of a row marks the departure, and a rejoin raises the version past it. So the newer of
+//! the two wins a merge, and the row needs no further field.
 
 use super::{MAX_VERSION, Roster, Row};
 use crate::proto::config::Config;

@@ -1,10 +1,10 @@
 //! Persistence of the roster.
 //!
-//! A stored row has the same format as in a frame, followed by the member's addresses and its lag, if known. Version
-//! 0.1.1 ignores these extra bytes.
+//! A stored row has the same format as in a frame, followed by the member's addresses and its lag, if known. A row
+//! of version 0.1.1 has neither.
 //!
-//! During a join, one more row has an empty name, and ends with the awaited updates. Version 0.1.6 and earlier ones
-//! skip it. They also skip the row that marks a long roster as not truncated.
+//! During a join, one more row has an empty name, and ends with the awaited updates. Another row marks a long
+//! roster as not truncated. Stores of version 0.1.6 and earlier ones have neither.
 
 use crdt_core::clock::CausalContext;
 

@@ -10,8 +10,8 @@ use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
 use crate::proto::tombstones::tombstone::Tombstone;
 
-/// A *want* with this key announces support for tombstones. A second key has the two times of a [`Horizon`]. Version
-/// 0.1.1 takes both for unknown documents, and ignores them.
+/// A *want* with this key announces support for tombstones. A second key has the two times of a [`Horizon`]. A host
+/// whose store keeps no tombstones sends none.
 const ANNOUNCEMENT: Key = *b"takes tombstones";
 
 /// The state of tombstone replication on one link.
@@ -63,7 +63,7 @@ impl<P: Clone> Mux<P> {
         self.send_express(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
-    /// Sends a changed horizon, if one was announced before. Version 0.1.2 ignores it.
+    /// Sends a changed horizon, if one was announced before.
     pub(crate) fn update_horizon(&mut self, ours: Horizon) {
         if self.deletions.ours.is_some() {
             self.send_horizon(ours);

@@ -1,8 +1,8 @@
 //! *Notes*: the placement, handover progress and status that two hosts announce to each other. They are valid while the
 //! link lasts.
 //!
-//! A note is encoded as a *want* that begins with a magic key. Older versions take the keys for unknown documents, and
-//! ignore them.
+//! A note is encoded as a *want* that begins with a magic key. A peer that does not know the key takes it for an
+//! unknown document, and ignores it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,9 +41,10 @@ pub(crate) struct StatusNote {
     /// A hash of the names on the sender's roster.
     pub(crate) roster: u64,
     pub(crate) trust: Trust,
-    /// Whether the sender accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
+    /// Whether the sender accepts the frame *early*. Always set, because 0.1.9 reads the flag.
     pub(crate) accepts_early_data: bool,
-    /// Whether the sender has the rules of version 0.1.4 for request keys and escrow shares.
+    /// Whether the sender takes escrow shares, and identifies a request by its key alone. Always set, because 0.1.9 reads
+    /// the flag.
     pub(crate) takes_shares: bool,
 }
 
@@ -58,7 +59,7 @@ pub(crate) struct Trust {
     pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
-    /// A hash of the retired hosts, from which it accepts no more data. Version 0.1.3 sends 0.
+    /// A hash of the retired hosts, from which it accepts no more data.
     pub(crate) retired: u32,
     /// The [hashes](prefix_hash) of the host's placement rules whose documents it may lack.
     pub(crate) incomplete: BTreeSet<u32>,
@@ -73,7 +74,7 @@ pub(crate) struct Notes {
     /// The progress of the peer's handover.
     pub(crate) progress: Progress,
     sent_progress: Progress,
-    /// The peer's last status, and the offset of its clock. Version 0.1.2 sends none.
+    /// The peer's last status, and the offset of its clock. `None` until the first one arrives.
     pub(crate) status: Option<(StatusNote, i64)>,
     /// The peer's completeness at the start of the last comparison. The comparison proves nothing about data that the
     /// peer received later.

@@ -1,7 +1,7 @@
 //! Probes, which ask the peer for its digests of one document and of its tombstone.
 //!
-//! A probe is the smallest range around a key, with the hash 0. Every version responds with the digests in that range. Since
-//! version 0.1.7, the response and the document [overtake](super::outbox) a running comparison.
+//! A probe is the smallest range around a key, with the hash 0. The peer responds with the digests in that range.
+//! The response and the document [overtake](super::outbox) a running comparison.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl<P: Clone> Mux<P> {
     /// the document.
     pub(crate) fn probe<'a>(&mut self, keys: impl IntoIterator<Item = &'a Key>, now: Duration) {
         let mut ranges: Vec<Range> = keys.into_iter().map(Range::containing).collect();
-        // Version 0.1.6 ignores ranges that are out of order.
+        // Keys can share a range, which is sent only once.
         ranges.sort_unstable_by_key(|range| range.prefix);
         ranges.dedup();
         let probes = ranges.into_iter().map(|range| self.register(range, now)).collect();
