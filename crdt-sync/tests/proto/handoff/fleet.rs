@@ -93,11 +93,16 @@ impl Fleet {
 
     /// Replaces a node by a new incarnation without links. Its peers keep their ends of the old links.
     pub(super) fn restart_unnoticed(&mut self, node: usize, disk: Disk) {
+        self.reconfigure_unnoticed(node, self.nodes[node].engine.config().clone(), disk);
+    }
+
+    /// Works like [`restart_unnoticed`](Self::restart_unnoticed), with other settings.
+    pub(super) fn reconfigure_unnoticed(&mut self, node: usize, config: Config, disk: Disk) {
         for stream in &mut self.streams {
             stream.from.take_if(|from| *from == node);
             stream.to.take_if(|to| *to == node);
         }
-        self.nodes[node] = self.start(self.nodes[node].engine.config().clone(), disk);
+        self.nodes[node] = self.start(config, disk);
     }
 
     pub(super) fn restart(&mut self, node: usize, disk: Disk) {

@@ -12,8 +12,17 @@ use crate::size;
 
 const EVENTS: u32 = 150;
 
+/// The links that the nodes keep.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Links {
+    Mesh,
+    /// The nodes have `few_links`, and form a ring. Other links are temporary.
+    Few,
+}
+
 struct History {
     fleet: Fleet,
+    links: Links,
     rng: SimRng,
     removes: bool,
     backup: Disk,
@@ -25,13 +34,14 @@ struct History {
 }
 
 impl History {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, links: Links) -> Self {
         let mut rng = SimRng::seed_from_u64(seed);
         let is_mixed = rng.random_bool(0.3);
         let has_short_log = rng.random_bool(0.3);
         let mut configs = Vec::new();
         for node in 0..3 + seed as usize % 6 {
             let mut config = config(node, !is_mixed || rng.random_bool(0.7));
+            config.few_links = links == Links::Few;
             if has_short_log {
                 config.max_update_bytes = 2048;
                 config.log_bytes = 2048;
@@ -41,6 +51,7 @@ impl History {
         let removes = rng.random_bool(0.7);
         Self {
             fleet: Fleet::from_configs(configs),
+            links,
             rng,
             removes,
             backup: Disk::default(),
@@ -54,6 +65,9 @@ impl History {
         for event in 0..EVENTS {
             self.act(event);
             self.deliver(4);
+            if self.links == Links::Few {
+                self.close_temporary_links();
+            }
             self.fleet.check();
             self.check_text();
         }
@@ -89,6 +103,17 @@ impl History {
     fn deliver(&mut self, max_steps: usize) {
         for _ in 0..self.rng.random_range(0..max_steps) {
             self.fleet.step(|| self.rng.random_bool(0.7));
+        }
+    }
+
+    fn close_temporary_links(&mut self) {
+        let count = self.fleet.nodes.len();
+        for a in 0..count {
+            for b in a + 2..count - usize::from(a == 0) {
+                if self.rng.random_bool(0.5) {
+                    self.fleet.disconnect(a, b);
+                }
+            }
         }
     }
 
@@ -173,17 +198,27 @@ impl History {
     }
 }
 
-#[test]
-fn random_histories_with_handoffs_keep_ids_unique_and_values_exact() {
-    let seeds = size(24, 300);
+fn play_histories(seeds: u64, links: Links) {
     let mut continued = 0;
     let mut failed = Vec::new();
     for seed in 0..seeds {
-        match catch_unwind(|| History::new(seed).play()) {
+        match catch_unwind(|| History::new(seed, links).play()) {
             Ok(count) => continued += count,
             Err(_) => failed.push(seed),
         }
     }
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
-    assert!(continued > 3 * seeds as usize, "only {continued} restarts continued an id");
+    // A handoff can end with a temporary link.
+    let per_seed = if links == Links::Few { 2 } else { 3 };
+    assert!(continued > per_seed * seeds as usize, "only {continued} restarts continued an id");
+}
+
+#[test]
+fn random_histories_with_handoffs_keep_ids_unique_and_values_exact() {
+    play_histories(size(24, 300), Links::Mesh);
+}
+
+#[test]
+fn random_histories_with_handoffs_and_few_links_keep_ids_unique_and_values_exact() {
+    play_histories(size(12, 300), Links::Few);
 }

@@ -3,7 +3,9 @@
 //! In each history, a writer adds 1, `A` removes the counter, and the same id adds 2 without having seen the removal. That entry
 //! has the total 3. So the removed 1 returns if `A` collects the tombstone before it has the entry.
 
-use super::fleet::{A, B, C, D, Disk, Fleet, KEY, ROUND};
+use crdt_sync::proto::Config;
+
+use super::fleet::{A, B, C, D, Disk, Fleet, KEY, ROUND, config};
 
 /// Lets `A` remove an increment of the last node. All frames to that node stay in flight.
 fn remove_unseen(fleet: &mut Fleet) {
@@ -56,6 +58,41 @@ fn a_member_that_restarts_empty_and_continues_an_id_revives_no_removed_sum() {
         let mut fleet = Fleet::new(&[collector_reuses_ids, true, true]);
         remove_unseen(&mut fleet);
         continue_after_confirming(&mut fleet);
+    }
+}
+
+fn with_few_links(node: usize, reuses_ids: bool) -> Config {
+    let mut config = config(node, reuses_ids);
+    config.few_links = true;
+    config
+}
+
+/// `A` has a link only to `B` when it begins the round. If `B` reuses no ids yet, nothing shows `A` that `C` does.
+#[test]
+fn a_collector_with_few_links_revives_no_removed_sum_whoever_reuses_ids() {
+    for [collector_reuses_ids, neighbour_reuses_ids] in [[true, true], [false, true], [false, false]] {
+        let configs = [(A, collector_reuses_ids), (B, neighbour_reuses_ids), (C, true)];
+        let mut fleet =
+            Fleet::from_configs(configs.map(|(node, reuses)| with_few_links(node, reuses)).into());
+        fleet.disconnect(A, C);
+        let id = fleet.add(C, KEY);
+        // `C` refutes the suspicion that follows the end of its link.
+        fleet.run(ROUND);
+        fleet.stall(&[B], C);
+        fleet.remove(A, KEY);
+        fleet.run(ROUND);
+
+        fleet.reconfigure_unnoticed(B, with_few_links(B, true), Disk::default());
+        fleet.link(B, C);
+        fleet.leave(C);
+        fleet.stall(&[B], C);
+        assert_eq!(fleet.add(B, KEY), id);
+        assert_eq!(fleet.sum(B, KEY), 3);
+
+        fleet.link(A, C);
+        fleet.run(ROUND);
+        fleet.finish();
+        assert_eq!(fleet.sum(A, KEY), 2);
     }
 }
 

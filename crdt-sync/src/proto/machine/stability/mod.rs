@@ -357,7 +357,7 @@ impl Machine {
         round.stored_by.extend(holders.iter().map(|(_, name)| name.clone()));
         // Rule 5. A member could agree, restart empty, and reuse the replica id of a member that lacks the
         // snapshot. Its next write would then be concurrent with the snapshot.
-        let may_ask = !self.are_ids_reused() || self.is_held_by_all(&round);
+        let may_ask = !self.may_reuse_ids() || self.is_held_by_all(&round);
         for (id, name) in holders {
             if !may_ask {
                 // With few links, a second visit asks this member.
