@@ -194,7 +194,7 @@ mod tests {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
         let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16]));
         let state: &mut State = &mut typed;
-        let max_chunk = MaxChunk { bytes: 1024, entries: 1024, uses_v6: false, is_for_client: false };
+        let max_chunk = MaxChunk { bytes: 1024, uses_v6: false, is_for_client: false };
         for id in [1, 2] {
             state.start_outgoing(peer, id, (&nothing, max_chunk), Now::default(), &config);
             state.start_snapshot(&config);
@@ -214,7 +214,7 @@ mod tests {
         let mut typed = State::new(Typed::<OrSet<String>>::new([0; 16]));
         let state: &mut State = &mut typed;
         state.doc_mut().merge_stored(&delta.encode().unwrap(), &mut |_| ()).unwrap();
-        let chunks = MaxChunk { bytes: 1 << 20, entries: 1024, uses_v6: false, is_for_client: false };
+        let chunks = MaxChunk { bytes: 1 << 20, uses_v6: false, is_for_client: false };
         assert!(state.is_smaller_than(6_000, chunks, &config));
         assert!(!state.is_smaller_than(4_000, chunks, &config));
         assert!(!state.is_smaller_than(6_000, MaxChunk { bytes: 4_000, ..chunks }, &config));
