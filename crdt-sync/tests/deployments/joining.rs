@@ -136,8 +136,8 @@ fn two_pods_with_a_wrong_secret_never_become_ready_and_name_the_rejecting_addres
 }
 
 #[test]
-fn two_pods_that_must_join_wait_behind_a_partition_and_name_the_silent_addresses() {
-    for settings in Settings::all(true) {
+fn two_pods_wait_behind_a_partition_and_name_the_silent_addresses() {
+    for settings in Settings::all(false) {
         simulate(1, async |network| {
             let _old = settings.establish(&network).await;
             list(&network, 0..4);
@@ -145,7 +145,7 @@ fn two_pods_that_must_join_wait_behind_a_partition_and_name_the_silent_addresses
             let new = settings.start_all(2..4).await;
             assert_unready(&new, 30, settings).await;
             let text = new[0].obstacles().await;
-            assert_names(&text, &["127.0.1.0:4433", "127.0.1.1:4433", "must_join"]);
+            assert_names(&text, &["127.0.1.0:4433", "127.0.1.1:4433", "Parallel"]);
             assert!(!text.contains("127.0.1.2") && !text.contains("127.0.1.3"), "{text}");
             network.routes().far_side.clear();
             for pod in &new {
@@ -223,7 +223,7 @@ fn a_pod_with_a_wrong_secret_blocks_neither_the_cluster_nor_a_further_pod() {
 
 #[test]
 fn a_new_cluster_is_ready_once_its_last_pod_runs_or_is_unlisted() {
-    for (settings, is_unlisted) in Settings::all(true).into_iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (settings, is_unlisted) in Settings::all(false).into_iter().flat_map(|it| [(it, false), (it, true)]) {
         simulate(1, async |network| {
             list(&network, 0..3);
             let mut pods = settings.start_all(0..2).await;
@@ -278,7 +278,7 @@ fn a_new_cluster_does_not_wait_for_stored_pods_that_shut_down_before_they_joined
         pass(10).await;
         assert!(first[1].shutdown().await);
         list(&network, 2..4);
-        for pod in [second, start(3).await] {
+        for pod in &[second, start(3).await] {
             pod.wait_ready(MINUTE).await.unwrap();
         }
     });

@@ -19,6 +19,7 @@ mod model;
 mod moves;
 mod network;
 mod pod;
+mod readiness_rule;
 mod ready;
 mod rotation;
 mod seeds;

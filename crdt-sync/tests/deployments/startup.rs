@@ -132,10 +132,12 @@ fn empty_hosts_that_find_only_themselves_and_each_other_wait_for_a_silent_addres
             hosts.push(host.few_links().keep_all().peers([SERVICE]).start().await.unwrap());
         }
         let _early = hosts[0].open::<App>("app").await.unwrap();
-        pass(4).await;
+        pass(30).await;
         assert!(hosts.iter().all(|host| !host.readiness().is_ready()));
-        pass(2).await;
-        assert!(hosts.iter().all(|host| host.readiness().is_ready()));
+        network.simulation.set_addresses(SERVICE, (1..3).map(address).collect());
+        for host in &hosts {
+            host.wait_ready(Duration::from_secs(60)).await.unwrap();
+        }
     });
 }
 

@@ -41,9 +41,10 @@ use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
-use crate::proto::replica_hosts::bootstrap::StoreOrigin;
+use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::replica_hosts::completeness::{Completeness, Startup};
 use crate::proto::replica_hosts::join::Join;
+use crate::proto::replica_hosts::origin::StoreOrigin;
 use crate::proto::{Config, Now, Placement, PlacementError};
 use crate::store::Store;
 
@@ -125,6 +126,8 @@ impl<T> Builder<T> {
     /// Adds addresses of peers, as `host:port`. The node dials all addresses of a host name, and looks the
     /// name up again regularly. One address of one member is enough: the node learns of the others from it.
     /// [`Node::add_peer`] adds more addresses later.
+    ///
+    /// A new node is not [ready](Node::wait_ready) until it has the data of an established member, or every address has responded.
     #[doc(alias("bootstrap", "seeds"))]
     pub fn peers<P: ToString>(mut self, peers: impl IntoIterator<Item = P>) -> Self {
         self.settings.peers.extend(peers.into_iter().map(|peer| DialTarget::new(peer.to_string(), None)));
@@ -201,15 +204,10 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Keeps a node that starts empty from being [ready](Node::readiness) until it has the data of an established member, or
-    /// every configured address has responded. Each address of a DNS name counts. So a new cluster needs all listed nodes at
-    /// once, and a single node must omit this call. The error of [`Node::wait_ready`] names the missing addresses.
+    /// Keeps a new node from forming a cluster alone: it is not [ready](Node::wait_ready) until another member has responded.
     ///
-    /// By default, an empty node waits for one dial attempt per configured address, and for the data of all peers that
-    /// respond. It also waits while an address rejects it. If no peer with data responds within
-    /// [`handshake_timeout`](crate::NetConfig::handshake_timeout), it assumes that its cluster is new. A node that has seen a
-    /// member with data stays unready until it has received a member's data. In both cases, list established members as
-    /// peers, not only other new nodes.
+    /// A new node always waits for its listed addresses. So this call matters only if the list is empty or leads to the node itself,
+    /// for example a DNS name that omits the other nodes while they are down. It has no effect on a store that has been ready.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;
@@ -390,7 +388,8 @@ impl Settings {
         let hub = Arc::new(Hub::new(parts));
         hub.links().socket = replacement.shared.clone();
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
-        let origin = StoreOrigin { must_join: self.must_join, is_empty, ..StoreOrigin::default() };
+        let has_peers = !self.peers.is_empty();
+        let origin = StoreOrigin { must_join: self.must_join, has_peers, is_empty, ..StoreOrigin::default() };
         let start = Startup { placement: self.placement, origin, ..Startup::default() };
         recover_completeness(&hub, start, &history).await;
         hub.documents.register_stored(&hub.cluster, documents, self.assumed_type.is_some());
@@ -429,11 +428,6 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     if hub.documents.len() > 0 {
         hub.input(|engine, _| hub.disable_eviction(engine));
     }
-    if hub.has_root {
-        let join = hub.read(|engine| Join::new(engine, !peers.is_empty()));
-        hub.input(|engine, _| join.publish(engine));
-        *hub.placement.join.lock() = join;
-    }
     for peer in peers {
         start_dialling(hub, peer);
     }
@@ -449,10 +443,15 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     crate::net::tasks::metrics::spawn(hub);
 }
 
-/// Determines whether the recovered store is complete. `start` supplies the startup facts that the hub lacks.
+/// Determines whether the recovered store is complete, and begins the join. `start` supplies the startup facts that the hub lacks.
 async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
-    let is_confirmed =
-        !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+    let (mark, awaits_updates) = hub.read(|engine| (engine.readiness_mark(), engine.awaits_stored_updates()));
+    // A custom store can claim to be confirmed from the start.
+    let may_be_complete =
+        mark != Some(ReadinessMark::Waiting) || hub.tombstones.lock().host_record().was_complete();
+    let is_confirmed = !start.origin.is_empty
+        && may_be_complete
+        && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
     let (is_enabled, was_confirmed, is_joining) = hub.edit_tombstones(|tombstones| {
         if is_confirmed {
             tombstones.host_record_mut().mark_complete();
@@ -460,16 +459,29 @@ async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
         let record = tombstones.host_record();
         (tombstones.is_enabled(), record.was_complete(), record.is_joining())
     });
-    *hub.placement.completeness.write() = Completeness::new(Startup {
+    let origin =
+        StoreOrigin { is_confirmed, was_confirmed, is_joining, awaits_updates, mark, ..start.origin };
+    let completeness = Completeness::new(Startup {
         name: &hub.name,
         keeps_all: hub.keeps_all,
         few_links: hub.few_links,
         has_fixed_peers: !hub.net.dial_members,
         history: is_enabled.then_some(history),
-        origin: StoreOrigin { is_confirmed, was_confirmed, is_joining, ..start.origin },
+        origin,
         ..start
     });
-    hub.input(|engine, _| engine.set_complete(is_confirmed));
+    hub.input(|engine, _| {
+        engine.set_complete(is_confirmed);
+        if completeness.bootstrap.is_new() {
+            engine.set_readiness_mark(ReadinessMark::Waiting);
+        }
+        if hub.has_root {
+            let mut join = Join::new(engine, origin);
+            join.publish(engine);
+            *hub.placement.join.lock() = join;
+        }
+    });
+    *hub.placement.completeness.write() = completeness;
 }
 
 fn parse_networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {

@@ -140,8 +140,7 @@ impl HostBuilder {
         self
     }
 
-    /// Keeps an empty host with [`keep_all`](Self::keep_all) from being ready until it has the data of an established host, or
-    /// every configured address has responded. By default, it assumes that it is the first host if no peer responds.
+    /// Keeps a new host from forming a cluster alone: see [`Builder::must_join`].
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(self) -> Self {
         Self { node: self.node.must_join() }

@@ -38,8 +38,14 @@ pub enum ReadyError {
 impl<T: Replicated> Node<T> {
     /// Waits until the node is [ready](Node::readiness). Call it after `start`, before you serve requests.
     ///
-    /// A node that started empty then has the data of its peers. If no peer responds for five seconds, it assumes that the
-    /// cluster is new, unless an address rejects it, or it has [`must_join`](crate::Builder::must_join).
+    /// A node is ready if one of these holds:
+    /// 1. Its store has been ready before.
+    /// 2. It has the data of a member that is known to have lost nothing.
+    /// 3. Every [listed address](crate::Builder::peers) has responded, and it has the data that those members announced or still
+    ///    wait for. Its own address counts as a response, and a name without an address is silent.
+    ///
+    /// So the first start of a cluster needs all listed nodes, or a first node without peers. A node that is not ready still reads
+    /// and writes, so a device that must work offline need not call this.
     ///
     /// ```
     /// use crdt_core::GCounter;

@@ -1,8 +1,8 @@
 //! Finds the configured addresses that keep a new member from concluding that its whole cluster is new.
 //!
 //! Two new members that reach only each other cannot prove that no data exists. An established member can run at each other
-//! address, and a deployment would stop it as soon as they are ready. So a member with `must_join` waits for every address, and
-//! any other new member for each one that rejects it. The data of a complete member ends the wait.
+//! address, and a deployment would stop it as soon as they are ready. So a new member waits for every address, by clause 3 of
+//! the [readiness rule](crate::proto::replica_hosts::origin). The data of a complete member ends the wait.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::MemberState;
 use crate::proto::machine::Machine;
-use crate::proto::replica_hosts::bootstrap::HostState;
+use crate::proto::replica_hosts::join::Unanswered;
 
 /// A configured address that a join waits for.
 pub(in crate::net) struct AwaitedAddress {
@@ -21,19 +21,26 @@ pub(in crate::net) struct AwaitedAddress {
     /// The IP address with its port, or the host name while that has none.
     pub(in crate::net) address: String,
     pub(in crate::net) has_rejected: bool,
+    state: Unanswered,
 }
 
 impl Hub {
+    /// Returns whether the member has never been ready with its store, and lacks the data of a complete member.
+    pub(in crate::net) fn needs_responses(&self) -> bool {
+        let completeness = self.placement.completeness.read();
+        let (lacks_donor, is_new) = (completeness.lacks_donor(), completeness.bootstrap.is_new());
+        drop(completeness);
+        lacks_donor && (is_new || self.placement.join.lock().is_new())
+    }
+
+    /// Summarises the [awaited addresses](Self::awaited_addresses).
+    pub(in crate::net) fn unanswered(&self) -> Unanswered {
+        self.awaited_addresses().iter().map(|awaited| awaited.state).max().unwrap_or_default()
+    }
+
     /// Returns the addresses that the join waits for. There are none after the join, so a stale DNS record blocks nothing then.
     pub(in crate::net) fn awaited_addresses(&self) -> Vec<AwaitedAddress> {
-        let completeness = self.placement.completeness.read();
-        let must_join = completeness.awaits_cluster();
-        let is_new_host =
-            completeness.bootstrap.state() == HostState::Joining && completeness.bootstrap.started_empty();
-        drop(completeness);
-        let is_new = is_new_host || self.placement.join.lock().is_waiting();
-        let may_wait = must_join || is_new && self.links().is_rejected();
-        if !may_wait {
+        if !self.needs_responses() {
             return Vec::new();
         }
 
@@ -45,11 +52,14 @@ impl Hub {
             let has_rejected = links.is_rejected_at(target);
             // A member that has stopped or is evicted does not settle its address, because it may run there behind a partition.
             let is_settled = name.is_some_and(|name| relayed.contains(name) || retired.contains(name));
-            if has_rejected || must_join && !is_settled && !self.has_responded(&links, target) {
+            if has_rejected || !is_settled && !self.has_responded(&links, target) {
+                let is_postponed =
+                    self.few_links && target.phase == DialPhase::Idle && target.failure.is_none();
                 awaited.push(AwaitedAddress {
                     target: number,
                     address: target.address.as_ref().map_or(target.host.clone(), SocketAddr::to_string),
                     has_rejected,
+                    state: if is_postponed { Unanswered::Postponed } else { Unanswered::Dialled },
                 });
             }
         }

@@ -13,6 +13,7 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::replica_hosts::completeness::Completeness;
 use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
+use crate::proto::replica_hosts::join::Unanswered;
 use crate::proto::replica_hosts::review::{Review, review};
 use crate::proto::replica_hosts::view::ClusterView;
 use crate::proto::tombstones::Tombstones;
@@ -129,7 +130,10 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             completeness.bootstrap.started_empty() && !completeness.is_complete()
         };
         let lacks_member_list = lacks_donor && self.read(Machine::lacks_member_list);
-        let awaits_addresses = !self.awaited_addresses().is_empty();
+        let unanswered = self.unanswered();
+        let join = self.placement.join.lock();
+        let (awaits_root, is_root_held_back) = (join.is_waiting(), join.is_held_back());
+        drop(join);
         let links = self.links();
         let unlinked = || {
             links
@@ -157,7 +161,9 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         DialStatus {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
-            awaits_addresses,
+            awaits_addresses: unanswered != Unanswered::None,
+            is_held_back: unanswered == Unanswered::Dialled || is_root_held_back,
+            awaits_root,
             awaits_peers: has_untried_peer || has_untried_address || awaits_member || awaits_member_list,
             is_rejected: links.is_rejected(),
         }

@@ -10,11 +10,13 @@ const MAX_SHOWN: usize = 8;
 pub(in crate::net) struct JoinObstacles {
     /// The configured addresses at which one side rejects the other.
     pub(in crate::net) rejecting: Vec<String>,
-    /// The other configured addresses that `must_join` waits for.
+    /// The other configured addresses that the node waits for.
     pub(in crate::net) silent: Vec<String>,
-    /// The unreachable members whose data `must_join` waits for.
+    /// The linked members that wait for an address or for data themselves.
+    pub(in crate::net) held_back: Vec<String>,
+    /// The unreachable members that may have the announced data.
     pub(in crate::net) members: Vec<String>,
-    /// Whether the node must join, but knows neither another member nor another address.
+    /// Whether the node must join, but has neither a link nor another address.
     pub(in crate::net) lacks_peers: bool,
 }
 
@@ -31,15 +33,23 @@ impl fmt::Display for JoinObstacles {
         if !self.silent.is_empty() {
             write!(
                 f,
-                "; `must_join` waits for a response from {}, so start all listed nodes, let UDP pass between them, \
-                 or remove former addresses",
+                "; a first start needs a response from {}, so start all listed nodes (in a StatefulSet, with the policy \
+                 `Parallel`), let UDP pass between them, remove former addresses, or start the first node of a new \
+                 cluster without peers",
                 list(&self.silent)
+            )?;
+        }
+        if !self.held_back.is_empty() {
+            write!(
+                f,
+                "; {} cannot finish joining either, so see the readiness there",
+                list(&self.held_back)
             )?;
         }
         if !self.members.is_empty() {
             write!(
                 f,
-                "; `must_join` waits for the data of {}, so start these members, or retire those that are permanently lost",
+                "; the join waits for the data of {}, so start these members, or retire those that are permanently lost",
                 list(&self.members)
             )?;
         }

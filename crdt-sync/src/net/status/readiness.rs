@@ -67,9 +67,8 @@ pub enum Reason {
         /// The number of peers' updates that are deferred until the node thaws.
         held: usize,
     },
-    /// The node started empty, and is waiting for one dial attempt per configured address and for each connected
-    /// member's data. Without the data of an established member, it also waits while an address rejects it, or with
-    /// [`must_join`](crate::Builder::must_join) is silent. [`Readiness::describe`] names those addresses. **Not ready.**
+    /// The node is waiting for the data of its cluster, by the rule of [`Node::wait_ready`](crate::Node::wait_ready).
+    /// [`Readiness::describe`] names the addresses that are silent or that reject it. **Not ready.**
     Joining,
     /// Writes to the store are failing. New data is lost when the process exits, unless a peer has it. **Not ready.**
     StoreFailing {

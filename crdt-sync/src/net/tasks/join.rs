@@ -1,5 +1,6 @@
 //! Feeds the dial state into the root document's [join](crate::proto::replica_hosts::join), its initial sync.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -43,7 +44,13 @@ pub(super) fn advance(hub: &Hub) -> bool {
 pub(super) fn advance_locked(hub: &Hub, engine: &Machine, mut dials: Dials) -> bool {
     let mut join = hub.placement.join.lock();
     dials.has_untried_members = join.is_waiting() && engine.has_untried_members();
-    join.advance(engine, dials, hub.started.elapsed())
+    let was_waiting = join.is_waiting();
+    let is_waiting = join.advance(engine, &dials, hub.started.elapsed());
+    if is_waiting != was_waiting {
+        // The review stores the readiness mark.
+        hub.placement.needs_review.notify_one();
+    }
+    is_waiting
 }
 
 /// Passes the state of the join to the engine.
@@ -57,13 +64,24 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
         return None;
     }
     let has_invalid_certificate = hub.validity().is_some_and(|validity| !validity.contains(env::wall()));
+    let unanswered = hub.unanswered();
+    let mut held_back = BTreeSet::new();
+    if hub.placement.join.lock().is_new() {
+        hub.each_link(|link| {
+            if link.substreams.mux().notes.status.as_ref().is_none_or(|(theirs, _)| theirs.trust.is_held_back)
+            {
+                held_back.insert(link.peer);
+            }
+        });
+    }
     let links = hub.links();
     Some(Dials {
         has_invalid_certificate,
         untried: links.untried(),
         links: links.live.len(),
         is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
-        is_rejected: links.is_rejected(),
+        unanswered,
+        held_back,
         ..Dials::default()
     })
 }

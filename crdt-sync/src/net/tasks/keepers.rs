@@ -13,6 +13,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::Silent;
 use crate::proto::host_tasks::links::{FEW_PEERS, ReviewTask, TICK};
+use crate::proto::multidoc::policy;
 use crate::proto::replica_hosts::barrier::POLL_INTERVAL;
 
 /// Reviews the links until the host stops. While completeness is unknown, it polls quickly after each change and then
@@ -26,8 +27,12 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let mut was_joining = hub.has_root;
     let mut had_joined = !hub.has_root;
     loop {
-        task.poll(&mut host).await;
+        if hub.needs_responses() {
+            // A released member must not wait for the next tick.
+            hub.each_link(|link| policy::renew_comparison(&mut hub.link_context(link), None));
+        }
         let is_joining = join::advance(&hub);
+        task.poll(&mut host).await;
         let has_joined = hub.placement.join.lock().has_ended();
         // An empty document never ends its join, and an idle node should not take the write lock each second.
         if is_joining || was_joining || has_joined != had_joined {
@@ -43,7 +48,8 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
             // Wake the handover task, which persists the now shorter placement history.
             hub.placement.changed.notify_one();
         }
-        let limit = if is_complete && !is_in_doubt { env::until_tick(hub.started) } else { backoff };
+        let limit =
+            if is_complete && !is_in_doubt && !is_joining { env::until_tick(hub.started) } else { backoff };
         let has_changed = within(limit, hub.placement.needs_review.notified()).await.is_some();
         backoff = if has_changed { POLL_INTERVAL } else { TICK.min(backoff * 2) };
         if has_changed && hub.links().live.len() >= FEW_PEERS {

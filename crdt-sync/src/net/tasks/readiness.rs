@@ -73,12 +73,11 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         reasons.push(Reason::Busy);
     }
     let review = hub.review();
-    let is_joining = is_joining || hub.has_root && hub.placement.completeness.read().awaits_cluster();
+    let is_joining = is_joining || !hub.has_root && !hub.keeps_all && hub.needs_responses();
     reasons.extend(check_placement(hub, &review));
+    let started_empty = hub.placement.completeness.read().bootstrap.started_empty();
     let named = match review.state {
-        HostState::Joining if hub.placement.completeness.read().bootstrap.started_empty() => {
-            Some(Reason::Joining)
-        }
+        HostState::Joining if started_empty || hub.needs_responses() => Some(Reason::Joining),
         HostState::Joining => Some(Reason::Behind { documents: review.missing }),
         HostState::CatchingUp => Some(Reason::CatchingUp),
         _ => (review.missing > 0).then_some(Reason::CatchingUp),
@@ -113,9 +112,15 @@ fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
             obstacles.silent.push(awaited.address);
         }
     }
-    let must_join = hub.placement.completeness.read().awaits_cluster();
-    if must_join && obstacles == JoinObstacles::default() && !review.view.has_complete_peer() {
-        obstacles.lacks_peers = review.view.members.is_empty();
+    if obstacles != JoinObstacles::default() || review.view.has_complete_peer() {
+        return obstacles;
+    }
+    if hub.needs_responses() {
+        obstacles.held_back = review.view.held_back().cloned().collect();
+        obstacles.lacks_peers =
+            review.view.links().next().is_none() && hub.placement.completeness.read().must_join;
+    }
+    if hub.placement.completeness.read().is_held_back {
         let unreachable = hub.read(Machine::unreachable_members).into_iter();
         let completeness = hub.placement.completeness.read();
         obstacles.members = unreachable.filter(|name| !completeness.has_data_of(name)).collect();

@@ -19,7 +19,7 @@ use crate::proto::digest::Key;
 use crate::proto::host_tasks::drain::{
     CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
 };
-use crate::proto::host_tasks::links::record_end_of_join;
+use crate::proto::host_tasks::links::{record_end_of_join, record_readiness};
 use crate::proto::machine::Machine;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.
@@ -78,10 +78,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
             }
         }
         // Review now, because the periodic review may miss a join that has just finished.
-        hub.review();
         join::advance(hub);
         join::publish(hub);
+        let review = hub.review();
         within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
+        within(MIN_SHUTDOWN_TIME, record_readiness(host, &review)).await;
         // The final commit writes these to the store.
         hub.store_lags();
         hub.terminate("shut down");
@@ -123,8 +124,7 @@ fn keeps_no_data(hub: &Hub) -> bool {
     if !hub.store_handle.is_configured {
         return true;
     }
-    let awaits_cluster = hub.placement.completeness.read().awaits_cluster();
-    awaits_cluster
+    hub.needs_responses()
         && !hub.keeps_all
         && hub.documents.len() == 0
         && hub.read(|engine| engine.held().is_empty())

@@ -6,6 +6,7 @@ use super::deletions;
 use super::effects::HostEffects;
 use crate::proto::error::PeerError;
 use crate::proto::machine::Machine;
+use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::multidoc::policy::Metadata;
 use crate::proto::replica_hosts::bootstrap::Certainty;
 use crate::proto::replica_hosts::context::HostContext;
@@ -17,7 +18,7 @@ pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// With fewer peers than this, a host passes on each new member at once.
 pub(crate) const FEW_PEERS: usize = 9;
 
-/// Reviews the links, gossips new members, and records in the store that the host has become complete or admitted.
+/// Reviews the links, gossips new members, and records in the store that the host has become ready, complete or admitted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReviewTask {
     /// Whether the data that made the host complete is durable.
@@ -41,6 +42,7 @@ impl ReviewTask {
             self.is_confirmed = true;
             host.record(HostRecord::mark_complete);
         }
+        record_readiness(host, &review).await;
         let admitted = host.completeness(|ours| ours.admitted());
         if admitted != host.record(|record| record.admitted()) && are_documents_stored(host).await {
             let admitted = host.completeness(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
@@ -55,6 +57,20 @@ pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
     let has_joined = host.completeness(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
     if has_joined && host.record(|record| record.is_joining()) && are_documents_stored(host).await {
         host.record(HostRecord::end_join);
+    }
+}
+
+/// Stores the mark of a member that is ready, when the store has the data that made it so.
+pub(crate) async fn record_readiness(host: &mut impl HostEffects, review: &Review) {
+    let is_new = host.completeness(|ours| ours.bootstrap.is_new());
+    if is_new || review.view.dialling.awaits_root || !review.state.is_ready() {
+        return;
+    }
+    let is_complete = review.view.keeps_all && host.completeness(|ours| ours.is_complete());
+    let is_confirmed = is_complete && host.record(|record| record.was_complete());
+    let mark = if is_confirmed { ReadinessMark::Complete } else { ReadinessMark::Ready };
+    if host.root(Machine::readiness_mark) != Some(mark) && are_documents_stored(host).await {
+        host.root_input(|engine, _| engine.set_readiness_mark(mark));
     }
 }
 

@@ -20,7 +20,7 @@
 //! | state | applies | ready | a call for a document that the host lacks |
 //! |---|---|---|---|
 //! | `Refused` | if a peer has found the store older than the tombstones; until the host stops | no | waits if the store is restored |
-//! | `Joining` | by the rules J1 to J8 | no | waits |
+//! | `Joining` | by the rules J1 to J10 | no | waits |
 //! | `CatchingUp` | by the rules C1 to C6 | yes | waits for a moment, until the host knows whether a peer has it |
 //! | `Isolated` | if no other host is connected, and one is unreachable | yes | gets "missing"; other hosts should serve first |
 //! | `Complete` | otherwise | yes | gets "missing" |
@@ -29,28 +29,29 @@
 //! their first link. Otherwise a host that restarts during a partition would consider itself complete, and report its
 //! peers' documents as missing.
 //!
-//! A request for one document applies the last three rows to that document's replica hosts only. A device neither joins
-//! nor catches up.
+//! A request for one document applies the last three rows to that document's replica hosts only. A device fetches only
+//! the documents that it opens. So it never catches up, and its join needs only the responses of its peers.
 //!
 //! # Joining
 //!
-//! Each incarnation begins with a join. The host is `Joining` while one of the rules J1 to J4 applies.
+//! Each incarnation begins with a join, which applies the [readiness rule](super::origin). The host is `Joining` while one of
+//! the rules J1 to J4 applies.
 //!
 //! | | the host waits | failure that the rule prevents |
 //! |---|---|---|
 //! | J1 | for the first attempt to dial: each peer if it started empty, otherwise until one links | the first peer to respond is empty too |
 //! | J2 | for the documents of each linked host | a restarted host reports documents created during its downtime as missing |
-//! | J3 | while it is [possibly incomplete](Certainty), and has [evidence](Evidence) of a cluster | two new hosts lose their donor, and serve half of its data |
+//! | J3 | while it is [possibly incomplete](Certainty): if it is new, for clause 3; and for the documents of a lost donor | two new hosts are behind a blocked port, or lose their donor, and serve none or half of the data |
 //! | J4 | for a document whose exchange has failed, if it started empty | a new host replaces the only one with that document |
 //!
 //! | | exception and end | failure that the rule prevents |
 //! |---|---|---|
 //! | J5 | a host that has served documents alone stays ready until a peer shows a new one | an empty host takes the first host out of service |
-//! | J6 | the join ends when the host waits for nothing and is at least `Joined`; if it started empty, it also needs a link | a new host starts during a partition, and stays ready when it finds its cluster |
+//! | J6 | the join ends when the host waits for nothing; if it started empty or is possibly incomplete, it also needs a link | a new host starts during a partition, and stays ready when it finds its cluster |
 //! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and assumes that it is the first host |
 //! | J8 | while an empty host waits by J1, only a complete peer can make it complete | two new hosts meet just before their donor responds, and assume that they are the whole cluster |
-//! | J9 | the same holds while a configured address rejects a new host, or with `must_join` is silent | two new hosts with a wrong secret become ready, and a deployment stops the others |
-//! | J10 | a member that has delivered its data during that wait need not stay | a pod of a new cluster is replaced before the last one starts, and no pod ever becomes ready |
+//! | J9 | the same holds while a new host waits for clause 3 | two new hosts behind a blocked port vouch for each other |
+//! | J10 | a member that has delivered its data during that wait need not stay | a pod of a new cluster is replaced before the last one starts, and no pod ever becomes complete |
 //!
 //! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster. So
 //! an intact host that has lost its link during the join, and has served alone, only catches up on the next link.
@@ -76,6 +77,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
+
+use super::origin::StoreOrigin;
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
 /// restart.
@@ -132,6 +135,9 @@ pub(crate) struct Bootstrap {
     state: HostState,
     certainty: Certainty,
     evidence: Evidence,
+    keeps_all: bool,
+    /// Whether no clause of the [readiness rule](super::origin) has held yet.
+    is_new: bool,
     /// `None` after the end of the join, and on a device.
     join: Option<Join>,
     /// Whether configured peers can be members that the roster lacks, because the store was empty.
@@ -170,8 +176,21 @@ enum Evidence {
 #[derive(Clone, Copy, Debug)]
 struct Join {
     started_empty: bool,
-    /// Whether the host became ready because no peer responded.
+    /// Whether the host became ready without a link.
     was_alone: bool,
+    donor: DonorNeed,
+}
+
+/// The source that a possibly incomplete host needs for the announced documents (J3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DonorNeed {
+    /// The host may serve its stored documents.
+    None,
+    /// Each member that has announced documents must deliver them.
+    Announcers,
+    /// The host must be `Joined` once it has evidence of a cluster. It has either met a complete host, whose roster names the
+    /// holders of all data, or has forgotten its donors in a restart.
+    Cluster,
 }
 
 /// This host's sync state with another host.
@@ -208,27 +227,6 @@ impl PeerState {
     }
 }
 
-/// The condition of a host's store at startup.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StoreOrigin {
-    pub(crate) is_empty: bool,
-    /// Whether the store is marked as complete, and is not a restored copy.
-    pub(crate) is_confirmed: bool,
-    /// Whether the store, or its original, was ever confirmed.
-    pub(crate) was_confirmed: bool,
-    /// Whether the store has only a part of the documents of a join.
-    pub(crate) is_joining: bool,
-    /// Whether the operator has declared that a new store belongs to an existing cluster.
-    pub(crate) must_join: bool,
-}
-
-impl StoreOrigin {
-    /// Returns whether the store is neither intact nor restored.
-    pub(super) fn is_new(self) -> bool {
-        self.is_empty || !self.is_confirmed && !self.was_confirmed
-    }
-}
-
 /// The inputs of the state machine.
 pub(super) enum Event {
     /// The host has [reviewed](super::review::review) its links.
@@ -257,6 +255,12 @@ pub(super) struct LinkSummary {
     pub(super) is_rejected: bool,
     /// Whether the host has no document.
     pub(super) is_empty: bool,
+    /// Whether clause 3 lacks a response, or a linked member is held back.
+    pub(super) awaits_responses: bool,
+    /// Whether a member, linked or not, has announced documents and has not delivered them.
+    pub(super) awaits_announced: bool,
+    /// Whether a linked member keeps all documents, and is complete.
+    pub(super) has_complete_host: bool,
 }
 
 /// The connectivity to another host at one moment.
@@ -310,12 +314,22 @@ impl Bootstrap {
             false if origin.is_confirmed => (Certainty::Complete, Evidence::None),
             false => (Certainty::Unknown, Evidence::Cluster),
         };
+        let resumes_wait = resumes_join && !origin.was_ready(keeps_all);
+        let donor = if resumes_wait {
+            DonorNeed::Cluster
+        } else if origin.is_empty || !origin.was_ready(keeps_all) {
+            DonorNeed::Announcers
+        } else {
+            DonorNeed::None
+        };
+        let started_empty = origin.is_empty || resumes_wait;
         Self {
             state: if keeps_all { HostState::Joining } else { HostState::Complete },
             certainty,
             evidence,
-            join: keeps_all
-                .then_some(Join { started_empty: origin.is_empty || resumes_join, was_alone: false }),
+            keeps_all,
+            is_new: origin.needs_responses(keeps_all),
+            join: keeps_all.then_some(Join { started_empty, was_alone: false, donor }),
             // A store without documents can still have the whole roster.
             roster_in_doubt: origin.is_new() && !origin.was_confirmed,
             ..Self::default()
@@ -360,6 +374,21 @@ impl Bootstrap {
 
     pub(crate) fn certainty(&self) -> Certainty {
         self.certainty
+    }
+
+    /// Returns whether no clause of the [readiness rule](super::origin) has held yet.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Returns whether the host is joining, and lacks documents that a member has announced.
+    pub(super) fn lacks_announced(&self, links: LinkSummary) -> bool {
+        let lacks_documents = self.join.is_some_and(|join| match join.donor {
+            DonorNeed::None => false,
+            DonorNeed::Announcers => links.awaits_announced,
+            DonorNeed::Cluster => links.awaits_announced || self.evidence != Evidence::None,
+        });
+        lacks_documents && self.certainty == Certainty::Unknown
     }
 
     pub(super) fn roster_in_doubt(&self) -> bool {
@@ -444,25 +473,36 @@ impl Bootstrap {
 
     /// Applies the rules J1 to J6. Returns whether the host must wait.
     fn continue_join(&mut self, links: LinkSummary) -> bool {
-        let Some(join) = &mut self.join else { return false };
+        let is_incomplete = self.certainty == Certainty::Unknown;
+        let awaits_responses = self.is_new && is_incomplete && links.awaits_responses;
+        if !self.keeps_all {
+            self.is_new = awaits_responses;
+            return false;
+        }
         if links.found_new {
             self.evidence = Evidence::Documents;
         } else if links.is_rejected {
             self.evidence = self.evidence.max(Evidence::Cluster);
         }
-        let is_incomplete = self.certainty == Certainty::Unknown;
+        if let Some(Join { donor: donor @ DonorNeed::Announcers, .. }) = &mut self.join
+            && links.has_complete_host
+        {
+            *donor = DonorNeed::Cluster;
+        }
+        let awaits_donor = awaits_responses || self.lacks_announced(links); // J3
+        let Some(join) = &mut self.join else { return false };
         let has_lacked = self.evidence == Evidence::Documents;
 
         let awaits_peers = links.awaits_peers && (join.started_empty || links.hosts == 0); // J1
         let awaits_documents = links.comparing > 0 || links.missing > 0; // J2
-        let awaits_donor = is_incomplete && self.evidence != Evidence::None; // J3
         let awaits_retry = join.started_empty && links.has_failed; // J4
         if awaits_peers || awaits_documents || awaits_donor || awaits_retry {
             let keeps_serving = join.was_alone && !has_lacked && !links.is_empty; // J5
             return !keeps_serving;
         }
+        self.is_new = false;
         join.was_alone |= links.hosts == 0;
-        if !is_incomplete && (links.hosts > 0 || !join.started_empty) {
+        if links.hosts > 0 || !is_incomplete && !join.started_empty {
             self.join = None; // J6
         }
         false

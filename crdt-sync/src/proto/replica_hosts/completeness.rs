@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::bootstrap::{Bootstrap, Certainty, Event, HostState, StoreOrigin};
+use super::bootstrap::{Bootstrap, Certainty, Event, HostState};
+use super::origin::StoreOrigin;
 use crate::proto::digest::Key;
 use crate::proto::multidoc::mux::notes::{Notes, Trust, prefix_hash};
 use crate::proto::placement::Placement;
@@ -40,7 +41,9 @@ pub(crate) struct Completeness {
     pub(super) few_links: bool,
     pub(super) has_fixed_peers: bool,
     /// Whether the host must join an existing cluster, and may not form a new one.
-    pub(super) must_join: bool,
+    pub(crate) must_join: bool,
+    /// Whether the host announces that it is [held back](super::origin).
+    pub(crate) is_held_back: bool,
     current: Arc<Placement>,
     /// The earlier placements, oldest first. Cleared when all members have the same placement and nothing to hand over.
     earlier: Vec<Placement>,
@@ -50,6 +53,8 @@ pub(crate) struct Completeness {
     pub(super) differing: BTreeSet<String>,
     /// The members that have delivered their data while the join waited for an address (J10).
     pub(super) early_donors: BTreeSet<String>,
+    /// The members that have announced documents to a possibly incomplete host, and have not delivered them (J3).
+    pub(super) announcers: BTreeSet<String>,
     pub(crate) bootstrap: Bootstrap,
     pub(super) admission: EscrowAdmission,
     /// For each member and each unreached peer, the time of the last review at which it was linked, or else of the
@@ -82,12 +87,14 @@ impl Completeness {
             keeps_all: start.keeps_all,
             few_links: start.few_links,
             has_fixed_peers: start.has_fixed_peers,
-            must_join: start.origin.must_join && start.origin.is_new(),
+            must_join: start.origin.must_join && start.origin.needs_responses(start.keeps_all),
+            is_held_back: false,
             current: Arc::new(earlier.pop().unwrap_or_default()),
             earlier,
             incomplete: BTreeSet::new(),
             differing: BTreeSet::new(),
             early_donors: BTreeSet::new(),
+            announcers: BTreeSet::new(),
             admission: EscrowAdmission { is_stored: start.origin.is_confirmed, ..EscrowAdmission::default() },
             last_seen: BTreeMap::new(),
             bootstrap: Bootstrap::new(start.origin, start.keeps_all),
@@ -147,9 +154,9 @@ impl Completeness {
         }
     }
 
-    /// Returns whether a node that must join has yet to get the data of the cluster.
-    pub(crate) fn awaits_cluster(&self) -> bool {
-        self.must_join && self.bootstrap.certainty() == Certainty::Unknown
+    /// Returns whether the host has the data of neither a complete member nor all members.
+    pub(crate) fn lacks_donor(&self) -> bool {
+        self.bootstrap.certainty() == Certainty::Unknown
     }
 
     /// Returns whether an unfinished join no longer needs this member.
@@ -227,6 +234,7 @@ impl Completeness {
             is_in_doubt: self.is_in_doubt(),
             roster_in_doubt: self.bootstrap.roster_in_doubt(),
             has_fixed_peers: self.has_fixed_peers,
+            is_held_back: self.is_held_back,
             retired: self.admission.retired,
             incomplete: self.incomplete.iter().map(|prefix| prefix_hash(prefix)).collect(),
         }

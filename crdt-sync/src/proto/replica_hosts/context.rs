@@ -73,6 +73,10 @@ pub(crate) struct DialStatus {
     /// Whether a silent or rejecting address keeps a new member from assuming that its cluster is new. Unlike `unreached`, this
     /// covers each address of a host name, and ends with the join.
     pub(crate) awaits_addresses: bool,
+    /// Whether one of those addresses is being dialled or has failed, or the join of the unnamed document lacks announced data.
+    pub(crate) is_held_back: bool,
+    /// Whether the join of the unnamed document keeps the member from being ready.
+    pub(crate) awaits_root: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(crate) awaits_peers: bool,
     /// Whether a configured peer runs, and one side does not accept the other.

@@ -2,21 +2,21 @@
 //!
 //! ```text
 //!  not ready        │ ready
-//!                   │   ┌──▶ Alone ──┐     no peer answers
+//!                   │   ┌──▶ Alone ──┐     it lists only itself
 //! start ─▶ Waiting ◀┼───┼──▶ Empty ──┤     no peer has data
 //!                   │   └────────────┴──▶ Ended
 //! ```
 //!
-//! A node without peers starts in `Ended`. So does a node with data, unless its store records an unfinished join. The
-//! rules mirror those of a [host](super::bootstrap). The state machine is separate, because a node proves completeness
-//! with version vectors, and a host with a comparison of documents.
+//! A node without peers starts in `Ended`. So does a node that has data and has been ready, unless its store lists awaited
+//! updates. The rules implement the [readiness rule](super::origin), as those of a [host](super::bootstrap) do. The state machine
+//! is separate, because a node proves completeness with version vectors, and a host with a comparison of documents.
 //!
 //! | | the node waits | failure that the rule prevents |
 //! |---|---|---|
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link; while no peer is complete, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
 //! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
-//! | N4 | while a configured address rejects it, unless a peer is complete | two new pods with a wrong secret become ready, and a deployment stops the others |
+//! | N4 | for clause 3, if it is new and no peer is complete; after a member was held back, also for the data that this member has got since | two new pods behind a blocked port become ready, and a deployment stops the others |
 //!
 //! | | exception and end | failure that the rule prevents |
 //! |---|---|---|
@@ -26,8 +26,6 @@
 //! | N8 | the store keeps the updates of N2 until the join has ended, and a restart treats them as those of a lost link | a node restarts with a part of the data, and is ready |
 //! | N9 | N4 spares a node that has written data while its own certificate is not valid | an expiry or a wrong clock takes a device's own data out of service |
 //!
-//! With `must_join`, the node is also not ready until it is complete, so rule J9 of a host applies to it.
-//!
 //! After the end, the node never waits again. Otherwise a network fault could stop a whole cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +33,7 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
+use super::origin::StoreOrigin;
 use crate::proto::machine::{Machine, Source};
 use crate::proto::peer_id::PeerId;
 
@@ -47,7 +46,7 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) enum Join {
     /// The node is not ready.
     Waiting(Wait),
-    /// No peer has responded.
+    /// The node is ready, and has had no link.
     Alone,
     /// Neither this node nor these linked members had data.
     Empty(BTreeSet<PeerId>),
@@ -58,6 +57,18 @@ pub(crate) enum Join {
 /// The progress of a node that is not ready.
 #[derive(Debug, Default)]
 pub(crate) struct Wait {
+    /// Whether no clause of the readiness rule has held yet.
+    is_new: bool,
+    /// Whether clause 3 needs a link.
+    must_join: bool,
+    /// Whether the node announces that it is held back.
+    is_held_back: bool,
+    /// The linked members that were held back, until this node has the updates that they had afterwards.
+    outdated: BTreeSet<PeerId>,
+    /// Those of them that are no longer held back.
+    released: BTreeSet<PeerId>,
+    /// The numbers of the requests for their version vectors.
+    requests: BTreeMap<PeerId, u64>,
     /// For each linked member with data, its updates that this node lacked when it first saw them.
     awaited: BTreeMap<PeerId, CausalContext>,
     /// The awaited updates of members whose links have closed.
@@ -69,7 +80,7 @@ pub(crate) struct Wait {
 }
 
 /// A node's progress in connecting to its peers.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Dials {
     pub(crate) untried: Untried,
     /// Whether a discovered member has no link, and no dial to it has failed.
@@ -78,8 +89,10 @@ pub(crate) struct Dials {
     pub(crate) links: usize,
     /// Whether the node is younger than the time limit of one dial.
     pub(crate) is_starting: bool,
-    /// Whether a configured peer runs, and one side does not accept the other.
-    pub(crate) is_rejected: bool,
+    /// The configured addresses that are silent, or that reject the node.
+    pub(crate) unanswered: Unanswered,
+    /// The links whose members are held back, or have not announced their state yet.
+    pub(crate) held_back: BTreeSet<PeerId>,
     /// Whether the node's own certificate has expired, or is not valid yet.
     pub(crate) has_invalid_certificate: bool,
 }
@@ -94,19 +107,35 @@ pub(crate) enum Untried {
     Dialling,
 }
 
+/// The configured addresses whose response clause 3 lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Unanswered {
+    #[default]
+    None,
+    /// The node has not dialled them, because it has few links. That does not hold it back.
+    Postponed,
+    Dialled,
+}
+
 impl Join {
     /// Returns the state of a node at its start.
-    pub(crate) fn new(engine: &Machine, has_peers: bool) -> Self {
+    pub(crate) fn new(engine: &Machine, origin: StoreOrigin) -> Self {
         let has_data = !engine.vector().is_empty() && !engine.has_old_fragment();
-        let unfinished = engine.unfinished_join();
-        if !has_peers || has_data && unfinished.is_none() {
+        let is_new = origin.needs_responses(false);
+        if !is_new && (!origin.has_peers || has_data && !origin.awaits_updates) {
             return Self::Ended;
         }
-        Self::Waiting(Wait { from_lost_links: unfinished.cloned().unwrap_or_default(), ..Wait::default() }) // N8
+        Self::Waiting(Wait {
+            is_new,
+            must_join: origin.must_join,
+            is_held_back: true,
+            from_lost_links: engine.unfinished_join().cloned().unwrap_or_default(), // N8
+            ..Wait::default()
+        })
     }
 
-    /// Passes the state to the engine, for its hellos and its store.
-    pub(crate) fn publish(&self, engine: &mut Machine) {
+    /// Passes the state to the engine, for its hellos and its store, and sends the requests that are due.
+    pub(crate) fn publish(&mut self, engine: &mut Machine) {
         engine.set_joining(self.is_waiting());
         match self {
             Self::Waiting(wait) => {
@@ -115,6 +144,7 @@ impl Join {
                     awaited.union_with(updates);
                 }
                 engine.record_join(awaited);
+                wait.refresh_released(engine);
             }
             Self::Alone | Self::Empty(_) => engine.record_join(CausalContext::default()),
             Self::Ended => engine.end_join(),
@@ -129,8 +159,20 @@ impl Join {
         matches!(self, Self::Waiting(_))
     }
 
+    /// Returns whether no clause of the readiness rule has held yet.
+    #[cfg(feature = "quic")]
+    pub(crate) fn is_new(&self) -> bool {
+        matches!(self, Self::Waiting(wait) if wait.is_new)
+    }
+
+    /// Returns whether the node lacks announced data, or the response of an address.
+    #[cfg(feature = "quic")]
+    pub(crate) fn is_held_back(&self) -> bool {
+        matches!(self, Self::Waiting(wait) if wait.is_held_back)
+    }
+
     /// Makes the transition for the current state of the links. Returns whether the node must wait.
-    pub(crate) fn advance(&mut self, engine: &Machine, dials: Dials, now: Duration) -> bool {
+    pub(crate) fn advance(&mut self, engine: &Machine, dials: &Dials, now: Duration) -> bool {
         let is_empty = engine.held().is_empty();
         let linked: BTreeSet<PeerId> = engine.sources().map(|source| source.id).collect();
         let has_link = !linked.is_empty();
@@ -139,14 +181,20 @@ impl Join {
             // The node has followed its cluster from the first write on. A further member can have older data.
             Self::Empty(known) if !is_empty && known.is_superset(&linked) => {}
             Self::Alone | Self::Empty(_) => {
-                let mut wait = Wait::default();
+                let mut wait = Wait { is_held_back: true, ..Wait::default() };
                 if wait.lacks_data(engine, now) {
                     *self = Self::Waiting(wait); // N6
                     return true;
                 }
             }
             Self::Waiting(wait) => {
-                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) {
+                wait.track_held_back(engine, dials);
+                let lacks_data = wait.lacks_data(engine, now);
+                // A link without a hello can lead to a donor.
+                let is_uninformed = dials.unanswered == Unanswered::Dialled || linked.len() < dials.links;
+                wait.is_held_back =
+                    wait.delivered_at.is_none() && (lacks_data || wait.is_new && is_uninformed);
+                if lacks_data || wait.lacks_responses(engine, dials) || wait.lacks_peers(engine, dials, now) {
                     return true;
                 }
             }
@@ -162,6 +210,38 @@ impl Join {
 }
 
 impl Wait {
+    /// Returns whether the node depends on clause 3.
+    fn needs_responses(&self, engine: &Machine) -> bool {
+        self.is_new && self.delivered_at.is_none() && !engine.sources().any(|peer| peer.is_complete)
+    }
+
+    fn track_held_back(&mut self, engine: &Machine, dials: &Dials) {
+        self.outdated.extend(&dials.held_back);
+        let needs_responses = self.needs_responses(engine);
+        self.outdated.retain(|id| needs_responses && engine.sources().any(|peer| peer.id == *id));
+        self.released = &self.outdated - &dials.held_back;
+        self.requests.retain(|id, _| self.released.contains(id));
+    }
+
+    /// Requests the vectors of the released members, because their acks and their status travel on separate streams.
+    fn refresh_released(&mut self, engine: &mut Machine) {
+        let released = engine.sources().filter(|peer| self.released.contains(&peer.id));
+        let released: Vec<(PeerId, String)> = released.map(|peer| (peer.id, peer.name.to_owned())).collect();
+        for (id, name) in released {
+            if engine.catch_up(Some(&name), &mut self.requests) {
+                self.outdated.remove(&id);
+            }
+        }
+    }
+
+    /// Returns whether the node must still wait for clause 3 (N4, N9).
+    fn lacks_responses(&self, engine: &Machine, dials: &Dials) -> bool {
+        let serves_own_data = dials.has_invalid_certificate && !engine.held().is_empty(); // N9
+        let lacks_link = self.must_join && engine.sources().next().is_none();
+        let is_unanswered = dials.unanswered != Unanswered::None || !self.outdated.is_empty();
+        self.needs_responses(engine) && (lacks_link || is_unanswered && !serves_own_data)
+    }
+
     /// Returns whether the node must still wait for updates (N2, N5, N7).
     fn lacks_data(&mut self, engine: &Machine, now: Duration) -> bool {
         let held = engine.held();
@@ -175,7 +255,10 @@ impl Wait {
             if updates.is_empty() {
                 continue;
             }
-            let awaited = earlier.remove(&source.id).unwrap_or_else(|| updates.difference(held));
+            let awaited = match earlier.remove(&source.id) {
+                Some(awaited) if !self.outdated.contains(&source.id) => awaited,
+                _ => updates.difference(held),
+            };
             if !held.is_superset(&awaited) {
                 is_behind = true;
             } else if source.is_complete {
@@ -196,15 +279,11 @@ impl Wait {
         is_behind && within_timeout || engine.awaits_state()
     }
 
-    /// Returns whether the node must still wait for links (N1, N3, N4).
-    fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
+    /// Returns whether the node must still wait for links (N1, N3).
+    fn lacks_peers(&self, engine: &Machine, dials: &Dials, now: Duration) -> bool {
         let seeks_donor = self.delivered_at.is_none() && now < self.last_behind_at + STRAGGLER_TIMEOUT;
         let peers: Vec<Source<'_>> = engine.sources().collect();
         let has_complete_peer = peers.iter().any(|peer| peer.is_complete);
-        let serves_own_data = dials.has_invalid_certificate && !engine.held().is_empty(); // N9
-        if dials.is_rejected && !has_complete_peer && self.delivered_at.is_none() && !serves_own_data {
-            return true;
-        }
         if seeks_donor && !has_complete_peer && dials.has_untried_members {
             return true;
         }

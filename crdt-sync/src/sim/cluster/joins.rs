@@ -7,6 +7,7 @@ use crdt_core::codec::Wire;
 use super::Cluster;
 use crate::proto::Engine;
 use crate::proto::replica_hosts::join::{Dials, Join, Untried};
+use crate::proto::replica_hosts::origin::StoreOrigin;
 
 /// The time after which the first dial to an unreachable peer has failed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +36,14 @@ impl<T: Wire> Cluster<T> {
         }
         let state = &mut self.nodes[node];
         let Some(engine) = &mut state.engine else { return };
-        let join = Join::new(engine.machine(), self.config.nodes > 1);
+        let machine = engine.machine();
+        let origin = StoreOrigin {
+            is_empty: machine.vector().is_empty(),
+            awaits_updates: machine.awaits_stored_updates(),
+            has_peers: self.config.nodes > 1,
+            ..StoreOrigin::default()
+        };
+        let join = Join::new(machine, origin);
         engine.machine().set_complete(join.has_ended());
         state.joiner = Joiner { join, started: self.now };
         self.pump(node);
@@ -54,7 +62,7 @@ impl<T: Wire> Cluster<T> {
         let untried = if is_dialling { Untried::Dialling } else { Untried::None };
         let machine = engine.machine();
         machine.check_sure();
-        joiner.join.advance(machine, Dials { untried, links, is_starting, ..Dials::default() }, age);
+        joiner.join.advance(machine, &Dials { untried, links, is_starting, ..Dials::default() }, age);
         joiner.join.publish(machine);
     }
 }

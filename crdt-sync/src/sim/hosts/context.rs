@@ -9,10 +9,11 @@ use super::host::{Host, host_name};
 use crate::proto::digest::{Key, key_of};
 use crate::proto::host_tasks::moves::MoveTask;
 use crate::proto::machine::Machine;
+use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::multidoc::backlog::Backlog;
-use crate::proto::replica_hosts::bootstrap::StoreOrigin;
 use crate::proto::replica_hosts::completeness::{Completeness, HISTORY_KEY, Startup};
 use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
+use crate::proto::replica_hosts::origin::StoreOrigin;
 use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::proto::{Now, PeerId};
 
@@ -40,12 +41,18 @@ impl<T: Wire> Host<T> {
                 is_confirmed,
                 was_confirmed: self.tombstones.host_record().was_complete(),
                 is_joining: self.tombstones.host_record().is_joining(),
+                awaits_updates: false,
+                mark: self.root.readiness_mark(),
                 must_join: self.settings.is_replaced,
+                has_peers: self.settings.peers.as_ref().is_some_and(|peers| !peers.is_empty()),
             },
             ..Startup::default()
         });
         self.moves = Some(MoveTask::new(history));
         self.root.set_complete(is_confirmed);
+        if self.completeness.bootstrap.is_new() {
+            self.root.set_readiness_mark(ReadinessMark::Waiting);
+        }
         self.tasks.review.is_confirmed = is_confirmed;
     }
 }
@@ -106,11 +113,15 @@ impl<T: Wire> HostContext for Host<T> {
         let peers = self.settings.peers.as_deref().unwrap_or_default();
         let unreached =
             peers.iter().filter(|at| !self.links.contains_key(at) && !self.disconnected.contains_key(at));
+        let awaits_addresses = self.completeness.bootstrap.is_new()
+            && self.completeness.lacks_donor()
+            && peers.iter().any(|at| !self.links.contains_key(at));
         DialStatus {
             unreached: unreached.copied().map(host_name).collect(),
             unlinked: self.disconnected.keys().copied().map(host_name).collect(),
-            // Simulated hosts have no host names, so `unreached` is complete.
-            awaits_addresses: false,
+            awaits_addresses,
+            is_held_back: awaits_addresses,
+            awaits_root: false,
             awaits_peers: self.now.mono < HANDSHAKE_TIMEOUT && self.links.len() < peers.len(),
             is_rejected: self.tasks.is_rejected,
         }

@@ -27,6 +27,7 @@ impl Donor {
 /// A connected member from which a joining node can get its first data.
 pub(crate) struct Source<'a> {
     pub(crate) id: PeerId,
+    pub(crate) name: &'a str,
     /// `None` until its whole version vector has arrived.
     pub(crate) updates: Option<&'a CausalContext>,
     /// Whether its hello announced that it has the complete data of its cluster.
@@ -83,6 +84,7 @@ impl Machine {
         let members = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.is_live());
         members.map(|(id, peer)| Source {
             id: *id,
+            name: &peer.name,
             updates: (!peer.vector_follows()).then(|| peer.updates.applied()),
             is_complete: !peer.capabilities.may_be_incomplete && !peer.capabilities.has_no_document,
         })

@@ -1,5 +1,5 @@
 //! Departed members: those without a store that have shut down gracefully. They cannot bring data back, so stability
-//! rounds skip them. A node also departs if its store is empty, and its `must_join` has not ended.
+//! rounds skip them. A node also departs if its store is empty, and has never been ready.
 //! An [evicted](crate::proto::Config::evict_after) member has the same mark.
 //!
 //! One bit in the version of a row marks the departure, and a rejoin raises the version past it. So the newer of

@@ -4,7 +4,8 @@
 //! of version 0.1.1 has neither.
 //!
 //! During a join, one more row has an empty name, and ends with the awaited updates. Another row marks a long
-//! roster as not truncated. Stores of version 0.1.6 and earlier ones have neither.
+//! roster as not truncated. Stores of version 0.1.6 and earlier ones have neither. The [`ReadinessMark`] is the version of a
+//! third row without a name, which version 0.1.9 skips.
 
 use crdt_core::clock::CausalContext;
 
@@ -20,6 +21,23 @@ use crate::proto::wire::{Reader, Writer, vector};
 const VERSION: u8 = 2;
 /// A roster with more rows is stored with the [marker](untruncated_marker).
 const LONG_ROSTER_ROWS: usize = 256;
+
+/// Records whether the member has been ready with this store. A member that is not ready also stores data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadinessMark {
+    Waiting = 2,
+    Ready = 3,
+    /// The store is ready, keeps all documents, and is confirmed as complete. So an unconfirmed one with this mark is a copy.
+    Complete = 4,
+}
+
+impl ReadinessMark {
+    const ALL: [Self; 3] = [Self::Waiting, Self::Ready, Self::Complete];
+
+    fn row(self) -> Vec<u8> {
+        Row { version: self as u64, ..Row::default() }.encode("")
+    }
+}
 
 /// Returns a stored roster without its owner, for the store of a new host. Keeps only the rows that map replica ids to
 /// members, because no member could take over their rights otherwise.
@@ -69,9 +87,13 @@ impl Roster {
         writer.u8(self.flags);
         write_names(self.former_names.iter(), &mut writer);
         let is_long = self.rows.len() > LONG_ROSTER_ROWS;
-        writer.count(self.rows.len() + usize::from(self.unfinished_join.is_some()) + usize::from(is_long));
+        let unnamed = [is_long, self.readiness_mark.is_some(), self.unfinished_join.is_some()];
+        writer.count(self.rows.len() + unnamed.into_iter().map(usize::from).sum::<usize>());
         if is_long {
             writer.bytes(&untruncated_marker());
+        }
+        if let Some(mark) = self.readiness_mark {
+            writer.bytes(&mark.row());
         }
         if let Some(awaited) = &self.unfinished_join {
             let mut record = Writer::default();
@@ -127,6 +149,14 @@ impl Roster {
         self.unfinished_join = awaited.map(Box::new);
     }
 
+    pub(in crate::proto) fn readiness_mark(&self) -> Option<ReadinessMark> {
+        self.readiness_mark
+    }
+
+    pub(in crate::proto) fn set_readiness_mark(&mut self, mark: ReadinessMark) {
+        self.is_unsaved |= self.readiness_mark.replace(mark) != Some(mark);
+    }
+
     /// Records that the store has data from before its roster, so members of that time may be missing.
     pub(in crate::proto) fn mark_legacy_store(&mut self) {
         self.merge_flags(HAS_LEGACY_STORE);
@@ -152,6 +182,7 @@ impl Roster {
         let mut rows = 0;
         let join_prefix = join_prefix();
         let marker = untruncated_marker();
+        let marks = ReadinessMark::ALL.map(|mark| (mark, mark.row()));
         let mut has_marker = false;
         for _ in 0..reader.number()? {
             let bytes = reader.bytes()?;
@@ -161,6 +192,10 @@ impl Roster {
             }
             if bytes == marker {
                 has_marker = true;
+                continue;
+            }
+            if let Some((mark, _)) = marks.iter().find(|(_, row)| row == bytes) {
+                self.readiness_mark = Some(*mark);
                 continue;
             }
             rows += 1;

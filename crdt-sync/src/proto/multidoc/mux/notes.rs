@@ -59,6 +59,9 @@ pub(crate) struct Trust {
     pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
+    /// Whether the host is not ready, because it lacks announced data or the response of an address. Version 0.1.9 ignores this
+    /// flag, and never sets it.
+    pub(crate) is_held_back: bool,
     /// A hash of the retired hosts, from which it accepts no more data.
     pub(crate) retired: u32,
     /// The [hashes](prefix_hash) of the host's placement rules whose documents it may lack.
@@ -124,22 +127,24 @@ impl Notes {
             Note::Placement(theirs) => self.theirs = Arc::new(theirs),
             Note::Progress(progress) => self.progress = progress,
             Note::Status(theirs) => {
-                self.compared.get_or_insert_with(|| theirs.trust.clone());
+                let compared = self.compared.get_or_insert_with(|| theirs.trust.clone());
+                // The peer can get its data after the comparison.
+                compared.is_held_back |= theirs.trust.is_held_back;
                 let clock = offset(theirs.wall_ms, now);
                 self.status = Some((theirs, clock));
             }
         }
     }
 
-    /// Returns whether the caller must start another comparison: the peer has become complete since the last one while
-    /// this side is not, or the peer has retired a host.
+    /// Returns whether the caller must start another comparison: this side is not complete, and since the last one the
+    /// peer has become so or is no longer held back; or the peer has retired a host.
     pub(crate) fn take_new_trust(&mut self) -> bool {
         let is_incomplete =
             self.announced.as_ref().is_some_and(|(ours, _)| !ours.is_complete || !ours.incomplete.is_empty());
         let Some((theirs, _)) = &self.status else { return false };
         let Some(compared) = &mut self.compared else { return false };
-        let is_new = (theirs.trust.is_complete, &theirs.trust.incomplete)
-            != (compared.is_complete, &compared.incomplete);
+        let is_new = (theirs.trust.is_complete, &theirs.trust.incomplete, theirs.trust.is_held_back)
+            != (compared.is_complete, &compared.incomplete, compared.is_held_back);
         let is_due = is_incomplete && is_new || theirs.trust.retired != compared.retired;
         if is_due {
             compared.clone_from(&theirs.trust);
@@ -191,8 +196,15 @@ impl Note {
 /// hosts in their upper half. The prefix hashes follow.
 impl StatusNote {
     fn to_bytes(&self) -> Vec<u8> {
-        let Trust { is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, retired, incomplete } =
-            &self.trust;
+        let Trust {
+            is_complete,
+            is_in_doubt,
+            roster_in_doubt,
+            has_fixed_peers,
+            is_held_back,
+            retired,
+            incomplete,
+        } = &self.trust;
         let flags = [
             is_complete,
             is_in_doubt,
@@ -200,6 +212,7 @@ impl StatusNote {
             has_fixed_peers,
             &self.accepts_early_data,
             &self.takes_shares,
+            is_held_back,
         ];
         let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum::<u64>();
         let flags = flags | u64::from(*retired) << 32;
@@ -213,12 +226,20 @@ impl StatusNote {
         let (numbers, hashes) = bytes.split_at_checked(6 * 8)?;
         let numbers: [[u8; 8]; 6] = numbers.as_chunks().0.try_into().ok()?;
         let [wall_ms, agreed_ms, covered_ms, purged_ms, roster, flags] = numbers.map(u64::from_le_bytes);
-        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers] =
-            [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, is_held_back] =
+            [1, 2, 4, 8, 64].map(|bit| flags & bit != 0);
         let hashes = hashes.as_chunks().0.iter().map(|hash| u32::from_le_bytes(*hash));
         let incomplete = hashes.filter(|hash| *hash != 0).collect();
         let retired = (flags >> 32) as u32;
-        let trust = Trust { is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, retired, incomplete };
+        let trust = Trust {
+            is_complete,
+            is_in_doubt,
+            roster_in_doubt,
+            has_fixed_peers,
+            is_held_back,
+            retired,
+            incomplete,
+        };
         Some(Self {
             wall_ms,
             times: Times { agreed_ms, covered_ms, purged_ms },
@@ -238,6 +259,7 @@ mod tests {
     fn notes_round_trip() {
         let trust = Trust {
             roster_in_doubt: true,
+            is_held_back: true,
             retired: 7,
             incomplete: [prefix_hash("eu/")].into(),
             ..Trust::default()

@@ -10,9 +10,13 @@ const ALONE: LinkSummary = LinkSummary {
     awaits_peers: false,
     is_rejected: false,
     is_empty: false,
+    awaits_responses: false,
+    awaits_announced: false,
+    has_complete_host: false,
 };
 const COMPARING: LinkSummary = LinkSummary { hosts: 1, comparing: 1, ..ALONE };
-const LACKING: LinkSummary = LinkSummary { hosts: 1, missing: 7, found_new: true, ..ALONE };
+const LACKING: LinkSummary =
+    LinkSummary { hosts: 1, missing: 7, found_new: true, has_complete_host: true, ..ALONE };
 const EQUAL: LinkSummary = LinkSummary { hosts: 1, ..ALONE };
 
 fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Certainty) -> bool {
@@ -28,7 +32,12 @@ fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Cert
 /// Returns the host's readiness after each review, assuming that all linked hosts are complete.
 fn readiness(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
     let mut bootstrap = Bootstrap::new(
-        StoreOrigin { is_empty: started_empty, is_confirmed: true, ..StoreOrigin::default() },
+        StoreOrigin {
+            is_empty: started_empty,
+            is_confirmed: !started_empty,
+            has_peers: true,
+            ..StoreOrigin::default()
+        },
         true,
     );
     let check = |links: &LinkSummary| {
@@ -61,19 +70,25 @@ fn an_intact_host_that_has_served_after_a_lost_link_stays_ready_on_the_next_one(
 
 #[test]
 fn a_rejected_host_is_not_the_first_one_unless_it_was_before() {
-    let rejected = LinkSummary { is_rejected: true, ..ALONE };
-    assert_eq!(readiness(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
+    let silent = LinkSummary { awaits_responses: true, ..ALONE };
+    let rejected = LinkSummary { is_rejected: true, ..silent };
+    assert_eq!(readiness(true, &[rejected, silent, EQUAL]), [false, false, true]);
     assert_eq!(readiness(true, &[ALONE, rejected]), [true, true]);
     assert_eq!(readiness(false, &[rejected]), [true]);
 }
 
 #[test]
-fn an_incomplete_peer_does_not_make_a_joining_host_ready() {
+fn an_incomplete_peer_makes_a_new_or_restored_host_ready_only_after_all_responses() {
+    let one_of_two = LinkSummary { awaits_responses: true, ..EQUAL };
     for is_empty in [true, false] {
-        let mut bootstrap =
-            Bootstrap::new(StoreOrigin { is_empty, must_join: true, ..StoreOrigin::default() }, true);
-        assert!(!is_ready_after(&mut bootstrap, EQUAL, Certainty::Unknown));
-        assert!(is_ready_after(&mut bootstrap, EQUAL, Certainty::Complete));
+        for (links, certainty) in [(one_of_two, Certainty::Complete), (EQUAL, Certainty::Unknown)] {
+            let origin =
+                StoreOrigin { is_empty, was_confirmed: !is_empty, has_peers: true, ..StoreOrigin::default() };
+            let mut bootstrap = Bootstrap::new(origin, true);
+            assert!(!is_ready_after(&mut bootstrap, one_of_two, Certainty::Unknown));
+            assert!(is_ready_after(&mut bootstrap, links, certainty));
+            assert!(is_ready_after(&mut bootstrap, COMPARING, certainty));
+        }
     }
 }
 

@@ -7,6 +7,17 @@ use crate::proto::time::Now;
 
 type Node = Machine<Typed<OrSet<u8>>>;
 
+const NEW: StoreOrigin = StoreOrigin {
+    is_empty: true,
+    is_confirmed: false,
+    was_confirmed: false,
+    is_joining: false,
+    awaits_updates: false,
+    mark: None,
+    must_join: false,
+    has_peers: true,
+};
+
 /// Returns a node with this many writes. Its number is also its id on the links of others.
 fn node(number: u8, writes: u8, is_complete: bool) -> Node {
     let config = Config { name: number.to_string(), ..Config::new("join") };
@@ -66,7 +77,7 @@ impl Pod {
     fn new() -> Self {
         let node = node(0, 0, false);
         let dials = Dials { is_starting: true, ..Dials::default() };
-        Self { join: Join::new(node.erased(), true), node, dials, now: Duration::ZERO }
+        Self { join: Join::new(node.erased(), NEW), node, dials, now: Duration::ZERO }
     }
 
     fn sync_with(&mut self, other: &mut Node) {
@@ -76,14 +87,14 @@ impl Pod {
 
     fn is_ready(&mut self) -> bool {
         self.dials.links = self.node.erased().status().peers.len();
-        !self.join.advance(self.node.erased(), self.dials, self.now)
+        !self.join.advance(self.node.erased(), &self.dials, self.now)
     }
 }
 
 #[test]
 fn a_node_with_data_or_without_peers_waits_for_nothing() {
-    assert!(Join::new(node(1, 1, true).erased(), true).has_ended());
-    assert!(Join::new(node(1, 0, true).erased(), false).has_ended());
+    assert!(Join::new(node(1, 1, true).erased(), StoreOrigin { is_empty: false, ..NEW }).has_ended());
+    assert!(Join::new(node(1, 0, true).erased(), StoreOrigin { has_peers: false, ..NEW }).has_ended());
 }
 
 /// The new peer can have registered itself, and can consider itself complete.
@@ -201,14 +212,14 @@ fn a_hung_member_delays_a_node_with_the_data_of_another_one_only_for_a_while() {
 fn a_rejected_node_without_data_is_not_ready() {
     let mut pod = Pod::new();
     pod.dials.is_starting = false;
-    pod.dials.is_rejected = true;
+    pod.dials.unanswered = Unanswered::Dialled;
     assert!(!pod.is_ready());
 }
 
 #[test]
 fn neither_a_local_write_nor_a_new_peer_ends_the_wait_of_a_rejected_node() {
     let mut pod = Pod::new();
-    pod.dials = Dials { is_rejected: true, ..Dials::default() };
+    pod.dials = Dials { unanswered: Unanswered::Dialled, ..Dials::default() };
     write(&mut pod.node, 1);
     assert!(!pod.is_ready());
     pod.sync_with(&mut node(1, 1, false));

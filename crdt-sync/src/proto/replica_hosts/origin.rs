@@ -1,0 +1,65 @@
+//! What a member knows about its store at startup, and the readiness rule of nodes and hosts.
+//!
+//! A member is ready if one of these clauses holds. Until then it is *new*.
+//!
+//! | | clause | failure that it prevents |
+//! |---|---|---|
+//! | 1 | its store has been ready before | a network fault keeps a cluster with all its data from restarting |
+//! | 2 | it has the data of a [complete](super::bootstrap::Certainty) member | a stale address blocks each new pod |
+//! | 3 | every listed address has responded, it has the data that the linked members announced, and none of them is *held back* | new pods behind a blocked port become ready, and a deployment stops the others |
+//!
+//! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster
+//! is not awaited, because it may never return. With `must_join`, clause 3 also needs a link.
+//!
+//! A member that is not ready announces that it is held back while one of its own addresses is silent, or while it lacks
+//! announced data. It does not pass on that flag of another member, so no two members wait for each other.
+//!
+//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](super::bootstrap) to named documents.
+//! Readiness does not imply completeness, which guards escrow rights, request keys and placement.
+
+use crate::proto::membership::roster::stored::ReadinessMark;
+
+/// The condition of a member's store at startup, and the settings for its join.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StoreOrigin {
+    pub(crate) is_empty: bool,
+    /// Whether the store is marked as complete, and is not a restored copy.
+    pub(crate) is_confirmed: bool,
+    /// Whether the store, or its original, was ever confirmed.
+    pub(crate) was_confirmed: bool,
+    /// Whether the store has only a part of the documents of a join.
+    pub(crate) is_joining: bool,
+    /// Whether the store lists updates of the unnamed document that a join still awaited.
+    pub(crate) awaits_updates: bool,
+    /// `None` in a new store, in one of version 0.1.9 or earlier, and in one that keeps no member list.
+    pub(crate) mark: Option<ReadinessMark>,
+    /// Whether the operator has declared that a new store belongs to an existing cluster.
+    pub(crate) must_join: bool,
+    /// Whether the member starts with a list of peers.
+    pub(crate) has_peers: bool,
+}
+
+impl StoreOrigin {
+    /// Returns whether the store is neither intact nor restored.
+    pub(super) fn is_new(self) -> bool {
+        self.is_empty || !self.is_confirmed && !self.was_confirmed
+    }
+
+    /// Returns whether clause 1 holds.
+    pub(super) fn was_ready(self, keeps_all: bool) -> bool {
+        match self.mark {
+            _ if self.is_confirmed => true,
+            Some(ReadinessMark::Waiting) => false,
+            Some(ReadinessMark::Ready) => true,
+            // The mark is that of the original. The copy would report each later document as missing.
+            _ if keeps_all && !self.is_new() => false,
+            Some(ReadinessMark::Complete) => true,
+            None => !self.is_empty && !self.is_joining && !self.awaits_updates,
+        }
+    }
+
+    /// Returns whether the member needs clause 2 or 3. A first member without peers does not, even if it gets one later.
+    pub(super) fn needs_responses(self, keeps_all: bool) -> bool {
+        !self.was_ready(keeps_all) && (self.has_peers || self.must_join)
+    }
+}

@@ -1,0 +1,200 @@
+//! The situations of the readiness rule that the generated histories lack, for nodes and hosts with files as their stores.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crdt_sync::store::RedbStore;
+use crdt_sync::{Host, Node};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::model::App;
+use crate::network::{Network, simulate};
+use crate::pod::{address, identity, pass};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+struct Site {
+    network: Network,
+    has_hosts: bool,
+    folder: TempDir,
+}
+
+struct Pod {
+    host: Host,
+    document: Node<App>,
+}
+
+fn for_nodes_and_hosts(history: impl AsyncFn(&Site)) {
+    for has_hosts in [false, true] {
+        println!("hosts: {has_hosts}");
+        simulate(1, async |network| {
+            history(&Site { network, has_hosts, folder: TempDir::new().unwrap() }).await
+        });
+    }
+}
+
+impl Site {
+    fn path(&self, number: u8) -> PathBuf {
+        self.folder.path().join(format!("{number}.redb"))
+    }
+
+    async fn start(&self, number: u8, peers: &[u8]) -> Pod {
+        let identity = identity(&format!("pod-{number}"));
+        let peers = peers.iter().copied().map(address);
+        let store = RedbStore::open(self.path(number)).unwrap();
+        if self.has_hosts {
+            let host = Host::builder().listen(address(number)).identity(identity).peers(peers).store(store);
+            let host = host.keep_all().start().await.unwrap();
+            return Pod { document: host.open_draft("app").await.unwrap(), host };
+        }
+        let node = Node::builder().listen(address(number)).identity(identity).peers(peers).store(store);
+        let document = node.start().await.unwrap();
+        Pod { host: document.host(), document }
+    }
+
+    async fn stop(&self, pod: Pod) {
+        pod.host.shutdown().await;
+        self.network.simulation.unbind(pod.host.local_addr());
+    }
+}
+
+impl Pod {
+    fn add(&self, hits: u64) {
+        self.document.update(|app| app.hits.add(hits)).unwrap();
+    }
+
+    async fn hits_when_ready(&self) -> u128 {
+        self.host.wait_ready(MINUTE).await.unwrap();
+        self.document.read(|app| app.hits.value()).unwrap()
+    }
+
+    /// Checks that the pod is not ready for some time, and returns the reasons.
+    async fn obstacles(&self) -> String {
+        self.host.wait_ready(MINUTE / 3).await.unwrap_err().to_string()
+    }
+}
+
+#[test]
+fn a_first_pod_that_started_alone_is_ready_with_its_list() {
+    for_nodes_and_hosts(async |site| {
+        for (number, first_list, hits) in
+            [(0, &[][..], 0), (1, &[][..], 7), (2, &[2][..], 0), (3, &[3][..], 7)]
+        {
+            let first = site.start(number, first_list).await;
+            assert_eq!(first.hits_when_ready().await, 0);
+            if hits > 0 {
+                first.add(hits);
+            }
+            site.stop(first).await;
+            let again = site.start(number, &[number, 8, 9]).await;
+            assert_eq!(again.hits_when_ready().await, hits.into());
+        }
+    });
+}
+
+#[test]
+fn an_offline_device_writes_at_once_and_is_ready_only_after_its_first_join() {
+    for_nodes_and_hosts(async |site| {
+        for _ in 0..2 {
+            let device = site.start(1, &[0]).await;
+            device.add(1);
+            assert!(device.obstacles().await.contains("127.0.1.0:4433"));
+            site.stop(device).await;
+        }
+        let server = site.start(0, &[]).await;
+        server.add(300);
+        let device = site.start(1, &[0]).await;
+        assert_eq!(device.hits_when_ready().await, 302);
+        site.stop(server).await;
+        site.stop(device).await;
+        assert_eq!(site.start(1, &[0]).await.hits_when_ready().await, 302);
+    });
+}
+
+#[test]
+fn a_host_that_keeps_only_its_open_documents_also_waits_for_its_first_response() {
+    simulate(1, async |_| {
+        let host =
+            |number| Host::builder().listen(address(number)).identity(identity(&format!("host-{number}")));
+        let device = host(1).peers([address(0)]).start().await.unwrap();
+        assert!(device.wait_ready(MINUTE).await.unwrap_err().to_string().contains("127.0.1.0:4433"));
+        let _server = host(0).keep_all().start().await.unwrap();
+        device.wait_ready(MINUTE).await.unwrap();
+    });
+}
+
+#[test]
+fn empty_pods_join_a_restored_backup_without_its_former_member() {
+    for_nodes_and_hosts(async |site| {
+        let mut pods = Vec::new();
+        for number in 0..3 {
+            pods.push(site.start(number, &[0, 1, 2]).await);
+        }
+        for pod in &pods {
+            pod.hits_when_ready().await;
+            pod.add(100);
+        }
+        pass(5).await;
+        let backup = site.folder.path().join("backup");
+        pods[0].host.back_up(&backup).await.unwrap();
+        for (number, pod) in (0..).zip(pods) {
+            site.stop(pod).await;
+            std::fs::remove_file(site.path(number)).unwrap();
+        }
+        std::fs::copy(backup, site.path(0)).unwrap();
+
+        let restored = site.start(0, &[0, 1]).await;
+        // A host would report the documents that are newer than the backup as missing.
+        assert_eq!(restored.host.wait_ready(MINUTE / 3).await.is_ok(), !site.has_hosts);
+        let empty = site.start(1, &[0, 1]).await;
+        assert_eq!((empty.hits_when_ready().await, restored.hits_when_ready().await), (300, 300));
+        // The restored pod does not vouch for the data of the former member.
+        assert!(site.start(3, &[0, 9]).await.obstacles().await.contains("127.0.1.9:4433"));
+        site.stop(empty).await;
+        site.stop(restored).await;
+        for number in 0..2 {
+            let alone = site.start(number, &[0, 1]).await;
+            assert_eq!(alone.hits_when_ready().await, 300);
+            site.stop(alone).await;
+        }
+    });
+}
+
+#[test]
+fn a_pod_waits_for_the_data_that_its_only_seed_waits_for() {
+    for_nodes_and_hosts(async |site| {
+        let donor = site.start(0, &[]).await;
+        donor.add(300);
+        site.network.routes().blocked.extend([(address(0), address(1)), (address(0), address(2))]);
+        let seed = site.start(1, &[0]).await;
+        let pod = site.start(2, &[1]).await;
+        assert!(pod.obstacles().await.contains("pod-1 cannot finish joining"));
+        assert!(!seed.host.readiness().is_ready());
+        site.network.routes().blocked.remove(&(address(0), address(1)));
+        assert_eq!(pod.hits_when_ready().await, 300);
+    });
+}
+
+#[test]
+fn a_pod_waits_for_the_data_of_a_donor_that_its_only_seed_has_lost() {
+    for_nodes_and_hosts(async |site| {
+        let donor = site.start(0, &[]).await;
+        let noise = (0..100_000_u64).map(|n| char::from(33 + (n.pow(3) % 99_991 % 90) as u8)).collect();
+        donor.document.update(|app| app.padding.set(noise)).unwrap();
+        donor.add(300);
+        site.network.routes().slow.insert(address(1), tokio::time::Instant::now());
+        let seed = site.start(1, &[0]).await;
+        sleep(Duration::from_secs(2)).await;
+        site.network.routes().far_side = [address(0)].into();
+        site.network.routes().slow.clear();
+        seed.host.remove_peer(address(0));
+        let pod = site.start(2, &[1]).await;
+        pass(20).await;
+        assert!(seed.obstacles().await.contains("the data of pod-0"));
+        assert!(!pod.host.readiness().is_ready());
+        site.network.routes().far_side.clear();
+        seed.host.add_peer(address(0)).unwrap();
+        assert_eq!(pod.hits_when_ready().await, 300);
+    });
+}
