@@ -18,15 +18,12 @@ use crate::pod::Spec;
 const KEYS: u8 = 4;
 /// The interval of readiness probes.
 const TICK: Duration = Duration::from_millis(20);
-/// A new pod must wait this long for its cluster.
-const FIRST_SECONDS: Duration = Duration::from_secs(5);
 /// The time limit for a recovery. Unreachable members share one dial in ten seconds.
 const LIMIT: Duration = Duration::from_secs(600);
 
 pub(crate) struct Pod {
     pub(crate) spec: Spec,
     pub(crate) node: Node<App>,
-    started_at: Instant,
     /// The writes that the pod must have at its first readiness. `None` after that.
     awaited: Option<WriteIds>,
 }
@@ -84,10 +81,8 @@ impl Cluster {
             // A restarted pod may serve its stored data.
             awaited.retain(|id| *id == 0);
         }
-        let started_at = Instant::now();
         let listed = spec.clone();
-        let pod =
-            async move { Pod { node: spec.clone().start().await, spec, started_at, awaited: Some(awaited) } };
+        let pod = async move { Pod { node: spec.clone().start().await, spec, awaited: Some(awaited) } };
         self.starting.push((listed, tokio::spawn(pod)));
     }
 
@@ -222,7 +217,10 @@ impl Cluster {
         for name in ready.map(|pod| pod.spec.name.clone()).collect::<Vec<_>>() {
             self.log(format!("{name} is ready"));
             let awaited = self.pods.get_mut(&name).unwrap().awaited.take().unwrap();
-            self.check_readiness(&self.pods[&name], &awaited);
+            assert!(
+                journal(&self.pods[&name].node).is_superset(&awaited),
+                "{name} is ready without the data"
+            );
         }
         if self.write_interval.is_some_and(|interval| self.rng.random_ratio(1, interval))
             && let Some(pod) = self.pods.values().filter(|pod| pod.awaited.is_none()).choose(&mut self.rng)
@@ -230,30 +228,6 @@ impl Cluster {
             // Garbage collection cannot wait for a pod that has never joined, so such a pod only counts.
             let edit = if pod.has_data() { Edit::random(&mut self.rng, KEYS) } else { Edit::Hit(0) };
             self.write(&pod.spec.name.clone(), edit).await;
-        }
-    }
-
-    /// A pod may be ready without the data only after its first seconds, and if it can reach no donor that it knows.
-    fn check_readiness(&self, pod: &Pod, awaited: &WriteIds) {
-        if journal(&pod.node).is_superset(awaited) {
-            return;
-        }
-        let name = &pod.spec.name;
-        assert!(pod.started_at.elapsed() >= FIRST_SECONDS, "{name} is ready early without the data");
-        let status = pod.node.host().status();
-        let has_dns = self.dns_up_at + Duration::from_secs(1) < pod.started_at + FIRST_SECONDS;
-        for donor in self.pods.values().filter(|donor| donor.started_at < pod.started_at && donor.has_data())
-        {
-            let is_configured =
-                pod.spec.peer.as_ref().is_some_and(|peer| {
-                    *peer == donor.spec.address.to_string() || peer == SERVICE && has_dns
-                });
-            let is_known = is_configured || status.is_here(&donor.spec.name);
-            let routes = self.network.routes();
-            let has_timed_out =
-                routes.slow.contains_key(&donor.spec.address) && status.connections.dials_failed > 0;
-            let is_reachable = routes.connects(pod.spec.address, donor.spec.address) && !has_timed_out;
-            assert!(!is_known || !is_reachable, "{name} is ready without the data of {}", donor.spec.name);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Random histories of deployments, scaling and faults, for pods without the settings of the production checklist.
+//! Random histories of deployments, scaling and faults, for pods that write at once and can list a single seed.
 
 use std::time::Duration;
 

@@ -106,6 +106,12 @@ impl Model {
         written.unwrap();
     }
 
+    /// Records a first write that is already in the stores.
+    pub(crate) fn inherit(&mut self, edit: Edit) {
+        assert!(self.writes.is_empty());
+        self.writes.push(Write { edit, seen: WriteIds::new() });
+    }
+
     /// Checks a pod that has converged.
     pub(crate) fn check(&self, node: &Node<App>) {
         let kept = journal(node);

@@ -16,7 +16,7 @@ pub(super) struct Desired {
     pub(super) replicas: usize,
     pub(super) revision: u32,
     pub(super) secrets: Secrets,
-    /// The switch for a cluster's first start, which turns `must_join` off.
+    /// Whether the pods omit `must_join`, even if the history uses it.
     pub(super) is_first_start: bool,
     /// Pods without stores lose their data if they stop together and reach no pod that stays.
     pub(super) stops_one_at_a_time: bool,
@@ -34,13 +34,13 @@ impl Desired {
             pods_created: 0,
         }
     }
-
-    pub(super) fn must_join(&self) -> bool {
-        !self.is_first_start && self.replicas > 1
-    }
 }
 
 impl Cluster {
+    pub(super) fn must_join(&self) -> bool {
+        self.settings.must_join && !self.desired.is_first_start && self.desired.replicas > 1
+    }
+
     pub(super) fn reconcile(&mut self) {
         match self.settings.workload {
             Workload::Deployment { surge } => self.reconcile_deployment(surge),
@@ -59,6 +59,7 @@ impl Cluster {
             phase: Phase::Pending { until: Instant::now() },
             fate: Fate::Stay,
             may_hold,
+            ready_at: None,
         };
         self.pods.insert(name, pod);
     }

@@ -31,6 +31,8 @@ pub(super) struct Environment {
     pub(super) listed: BTreeSet<SocketAddr>,
     /// The share of new pods that start on the far side of the current partition.
     pub(super) far_share: f64,
+    /// A further listed address, at which no pod runs.
+    silent: Option<SocketAddr>,
     settings: Settings,
     /// The current faults, each with its end.
     faults: BTreeMap<Fault, Instant>,
@@ -50,6 +52,7 @@ impl Environment {
             network,
             listed: if settings.discovery == Discovery::List { list.collect() } else { BTreeSet::new() },
             far_share: 0.0,
+            silent: None,
             settings,
             faults: BTreeMap::new(),
             stranger: None,
@@ -70,6 +73,11 @@ impl Environment {
         let node = Node::builder().listen(address).identity(Secrets::only(u8::MAX).identity("stranger"));
         self.stranger = Some(node.start().await.unwrap());
         self.begin(Fault::Stranger, duration);
+    }
+
+    /// Adds an address without a pod to the DNS records, or removes it. A static list cannot change.
+    pub(super) fn list_silent_address(&mut self, is_listed: bool) {
+        self.silent = is_listed.then(|| address(u8::MAX));
     }
 
     /// Makes all faults end at the next tick.
@@ -101,7 +109,8 @@ impl Environment {
     }
 
     /// Updates the DNS records. Returns whether the result of a lookup has changed.
-    pub(super) fn publish(&mut self, records: BTreeSet<SocketAddr>) -> bool {
+    pub(super) fn publish(&mut self, mut records: BTreeSet<SocketAddr>) -> bool {
+        records.extend(self.silent);
         let Discovery::Dns { cache } = self.settings.discovery else { return false };
         let mut has_changed = false;
         if Instant::now() >= self.resolve_at {

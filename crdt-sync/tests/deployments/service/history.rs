@@ -44,18 +44,6 @@ impl History {
         self.expect_lasting_quiet().await;
     }
 
-    /// Starts all pods of a new cluster at once.
-    async fn start_cluster(&mut self, has_switch: bool) {
-        self.cluster.desired.replicas = self.settings.replicas;
-        self.cluster.desired.is_first_start = has_switch;
-        self.cluster.is_calm = true;
-        self.roll_out().await;
-        self.cluster.is_calm = false;
-        self.cluster.desired.is_first_start = false;
-        self.cluster.run(self.settings.dns_cache()).await;
-        self.converge(10_000).await;
-    }
-
     pub(super) async fn roll_out(&mut self) {
         self.cluster.until("the rollout is complete", Cluster::is_rolled_out).await;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::run;
-use super::settings::{Discovery, HOUR, Program, Settings, Waits, Workload};
+use super::settings::{Discovery, FirstStart, Program, Settings, Waits, Workload};
 use crate::model::{Edit, journal};
 
 fn forty_pods(program: Program) -> Settings {
@@ -18,12 +18,14 @@ fn forty_pods(program: Program) -> Settings {
         latency: Duration::from_millis(5),
         keys: 4,
         waits: Waits::Short,
+        must_join: false,
+        first_start: FirstStart::Together,
     }
 }
 
 #[test]
 fn forty_pods_with_few_links_found_a_cluster_and_join_it_without_delay() {
-    for program in [Program::Node { evict_after: HOUR }, Program::Host] {
+    for program in [Program::Node { evicts: false }, Program::Host] {
         run(1, forty_pods(program), async |history| {
             history.cluster.is_calm = true;
             history.cluster.desired.replicas = history.settings.replicas;

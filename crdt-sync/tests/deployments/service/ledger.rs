@@ -10,6 +10,7 @@ use super::pod::Pod;
 use super::settings::{Program, Settings};
 use crate::disk::Disk;
 use crate::model::{App, Edit, Model, WriteIds, journal};
+use crate::pod::EVICT_AFTER;
 
 pub(super) struct Ledger {
     pub(super) model: Model,
@@ -62,6 +63,13 @@ impl Ledger {
         self.written_at.len() - 1
     }
 
+    /// Records the one write that the stores of an earlier release have.
+    pub(super) fn inherit_origin(&mut self) {
+        self.model.inherit(Edit::Hit(0));
+        self.written_at.push(Instant::now());
+        self.origin = Some(0);
+    }
+
     /// Decides the fate of the writes that only this pod had.
     pub(super) fn record_exit(&mut self, pod: &mut Pod, exit: Exit, others: &mut BTreeMap<String, Pod>) {
         let held = pod.writes();
@@ -93,9 +101,11 @@ impl Ledger {
 
     /// Marks the writes that are still on their way when an eviction becomes possible.
     pub(super) fn track_replication(&mut self, pods: &BTreeMap<String, Pod>) {
-        let Program::Node { evict_after } = self.program else { return };
+        if self.program != (Program::Node { evicts: true }) {
+            return;
+        }
         let underway = self.replicated..self.written_at.len();
-        if self.connected_at.elapsed() > evict_after {
+        if self.connected_at.elapsed() > EVICT_AFTER {
             self.model.late.extend(underway.clone());
         }
         if !self.kept_disks.is_empty() || !pods.values().all(Pod::is_available) {

@@ -15,6 +15,9 @@ use super::readiness::Probe;
 use super::settings::Discovery;
 use crate::model::{App, Edit, journal};
 
+/// A power failure this soon after the first readiness may lose the record of it.
+const COMMIT_TIME: Duration = Duration::from_millis(100);
+
 impl Cluster {
     /// Sends SIGTERM to a pod.
     pub(super) fn stop(&mut self, name: &str, fate: Fate) {
@@ -34,6 +37,7 @@ impl Cluster {
         self.environment.network.simulation.unbind(pod.address);
         self.ledger.record_exit(&mut pod, Exit::Crash, &mut self.pods);
         pod.disk = pod.disk.map(|disk| disk.after_power_failure(&mut self.rng));
+        pod.ready_at.take_if(|time| time.elapsed() < COMMIT_TIME);
         if let Phase::Joining(join) = &pod.phase {
             join.task.abort();
         }
@@ -88,8 +92,8 @@ impl Cluster {
 
     fn start(&mut self, name: &str) {
         let pod = &self.pods[name];
-        let must_join = self.desired.must_join();
-        let probe = Probe::new(self, pod, must_join);
+        let must_join = self.must_join();
+        let probe = Probe::new(self, pod);
         let process = Process {
             settings: self.settings,
             identity: pod.secrets.identity(name),
@@ -121,6 +125,9 @@ impl Cluster {
         let Phase::Joining(join) = pod.phase else { unreachable!("the pod is joining") };
         let (node, writes) = join.task.await.unwrap();
         pod.phase = Phase::Serving(node.clone());
+        if pod.disk.is_some() {
+            pod.ready_at.get_or_insert_with(Instant::now);
+        }
         self.ledger.track_replication(&self.pods);
         self.pods.insert(name.to_owned(), pod);
         self.check_readiness(name, &join.probe, &writes);

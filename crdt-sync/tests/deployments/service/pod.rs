@@ -12,6 +12,7 @@ use super::readiness::Probe;
 use super::settings::{Program, Settings};
 use crate::disk::{Disk, try_open};
 use crate::model::{App, WriteIds, journal};
+use crate::pod::EVICT_AFTER;
 
 pub(super) struct Pod {
     pub(super) name: String,
@@ -23,6 +24,8 @@ pub(super) struct Pod {
     pub(super) fate: Fate,
     /// The writes that the pod may have while it has no readable document: those on its disk, and those of stopped peers.
     pub(super) may_hold: WriteIds,
+    /// When the pod was first ready with its disk.
+    pub(super) ready_at: Option<Instant>,
 }
 
 pub(super) enum Phase {
@@ -144,19 +147,19 @@ impl Secrets {
 impl Process {
     /// Starts the node or host, passes it to `started`, and waits until it is ready.
     pub(super) async fn join(self, started: &OnceLock<Host>) -> Node<App> {
-        let Program::Node { evict_after } = self.settings.program else {
+        let Program::Node { evicts } = self.settings.program else {
             let host = self.start_host().await;
             started.get_or_init(|| host.clone());
             host.wait_ready(Duration::MAX).await.unwrap();
             return host.open_draft("app").await.unwrap();
         };
-        let node = self.start_node(evict_after).await;
+        let node = self.start_node(evicts).await;
         started.get_or_init(|| node.host());
         node.wait_ready(Duration::MAX).await.unwrap();
         node
     }
 
-    async fn start_node(self, evict_after: Duration) -> Node<App> {
+    async fn start_node(self, evicts: bool) -> Node<App> {
         let mut node = Node::builder().listen(self.address).identity(self.identity).peers(self.peers);
         if self.must_join {
             node = node.must_join();
@@ -167,7 +170,10 @@ impl Process {
         if let Some(disk) = &self.disk {
             node = node.store(try_open(disk).unwrap());
         }
-        node.evict_after(evict_after).reuse_replica_ids().start().await.unwrap()
+        if evicts {
+            node = node.evict_after(EVICT_AFTER);
+        }
+        node.start().await.unwrap()
     }
 
     async fn start_host(self) -> Host {

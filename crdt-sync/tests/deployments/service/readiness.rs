@@ -1,4 +1,9 @@
 //! The oracle for the first readiness of each process.
+//!
+//! | side | a pod |
+//! |---|---|
+//! | never ready without the data | waits while a listed address is silent, rejects it or leads to a holder of the data |
+//! | never stuck with it | is ready soon if its disk has been ready, or if all listed addresses respond; without faults, also if one of them serves |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,10 +21,14 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node with few links dials one address of a name this much earlier than the others.
 const HEAD_START: Duration = Duration::from_secs(1);
 
+/// Covers the longest backoff of a dial, and the wait for a member that hangs.
+const STUCK_AFTER: Duration = Duration::from_secs(60);
+
 /// The circumstances of one join.
 pub(super) struct Probe {
     started_at: Instant,
-    must_join: bool,
+    /// Since when the rule has promised readiness.
+    due_since: Option<Instant>,
     /// The writes that every possible donor had at the start.
     awaited: WriteIds,
     /// The other addresses that have been listed during the whole join. `None` before the first observation.
@@ -40,7 +49,7 @@ enum Response {
 }
 
 impl Probe {
-    pub(super) fn new(cluster: &Cluster, pod: &Pod, must_join: bool) -> Self {
+    pub(super) fn new(cluster: &Cluster, pod: &Pod) -> Self {
         // A pod that restarts may serve its stored data, and pass only that to other pods.
         let has_old_disk = |pod: &Pod| pod.node().is_none() && pod.disk.is_some() && !pod.may_hold.is_empty();
         let awaited = match cluster.ledger.origin {
@@ -56,7 +65,7 @@ impl Probe {
             }
             None => WriteIds::new(),
         };
-        Self { started_at: Instant::now(), must_join, awaited, listed: None, has_seen_silence: false }
+        Self { started_at: Instant::now(), due_since: None, awaited, listed: None, has_seen_silence: false }
     }
 
     fn observe(&mut self, responses: BTreeMap<SocketAddr, Response>) {
@@ -75,12 +84,24 @@ impl Probe {
 impl Cluster {
     pub(super) fn observe_joins(&mut self) {
         let joining = self.pods.values().filter(|pod| matches!(pod.phase, Phase::Joining(_)));
-        let observed: Vec<_> = joining.map(|pod| (pod.name.clone(), self.responses(pod))).collect();
-        for (name, responses) in observed {
+        let observed: Vec<_> =
+            joining.map(|pod| (pod.name.clone(), self.responses(pod), self.is_due(pod))).collect();
+        for (name, responses, is_due) in observed {
             if let Phase::Joining(join) = &mut self.pods.get_mut(&name).unwrap().phase {
                 join.probe.observe(responses);
+                join.probe.due_since = is_due.then(|| join.probe.due_since.unwrap_or_else(Instant::now));
+                let is_stuck = join.probe.due_since.is_some_and(|since| since.elapsed() > STUCK_AFTER);
+                assert!(!is_stuck, "{name} is stuck");
             }
         }
+    }
+
+    /// Returns whether clause 1 or 3 of the readiness rule applies to a pod.
+    fn is_due(&self, pod: &Pod) -> bool {
+        let responds = |response: &Response| matches!(response, Response::Serves | Response::Other);
+        let has_fault =
+            [Fault::PacketLoss, Fault::DnsOutage].into_iter().any(|fault| self.environment.has(fault));
+        pod.ready_at.is_some() || !has_fault && self.responses(pod).values().all(responds)
     }
 
     /// Checks a pod that has become ready with these writes.
@@ -103,10 +124,8 @@ impl Cluster {
         for (address, response) in probe.listed.iter().flatten() {
             let is_holder = holders.contains(address);
             let had_to_wait = match response {
-                Response::Rejects => !holders.is_empty(),
-                Response::Silent => probe.must_join && !holders.is_empty(),
-                Response::Serves => is_holder,
-                Response::Other => probe.must_join && is_holder,
+                Response::Rejects | Response::Silent => !holders.is_empty(),
+                Response::Serves | Response::Other => is_holder,
             };
             assert!(
                 !had_to_wait,

@@ -6,8 +6,8 @@ use crdt_sync::sim::SimRng;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use super::released::Released;
 use crate::model::MAX_KEYS;
-use crate::pod::EVICT_AFTER;
 
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 
@@ -24,11 +24,14 @@ pub(super) struct Settings {
     pub(super) latency: Duration,
     pub(super) keys: u8,
     pub(super) waits: Waits,
+    /// Whether pods call `must_join` after the first start. All other histories use the defaults.
+    pub(super) must_join: bool,
+    pub(super) first_start: FirstStart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
-    Node { evict_after: Duration },
+    Node { evicts: bool },
     Host,
 }
 
@@ -48,6 +51,19 @@ pub(super) enum Discovery {
     List,
 }
 
+/// How the cluster of a history begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstStart {
+    /// All pods start at once.
+    Together,
+    /// One listed address is silent at first, and all pods are replaced meanwhile.
+    SilentAddress,
+    /// The pods become ready, and restart before the first write while one listed address is silent.
+    Unwritten,
+    /// The first pods have stores of version 0.1.9.
+    Upgrade(Released),
+}
+
 /// How a history checks the alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Waits {
@@ -59,15 +75,15 @@ pub(super) enum Waits {
 
 impl Settings {
     pub(super) fn random(rng: &mut SimRng) -> Self {
-        let evict_after = if rng.random_ratio(2, 3) { EVICT_AFTER } else { HOUR };
+        let evicts = rng.random_ratio(2, 3);
         let replicas = *[1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 7, 12].choose(rng).unwrap();
         let surge = rng.random_range(1..=replicas.min(3));
         let workload =
             if rng.random_ratio(2, 3) { Workload::Deployment { surge } } else { Workload::StatefulSet };
         let is_stateful = workload == Workload::StatefulSet;
         let cache = Duration::from_secs(*[0, 0, 5, 30].choose(rng).unwrap());
-        Self {
-            program: if rng.random_ratio(1, 5) { Program::Host } else { Program::Node { evict_after } },
+        let mut settings = Self {
+            program: if rng.random_ratio(1, 5) { Program::Host } else { Program::Node { evicts } },
             replicas,
             workload,
             discovery: if is_stateful && rng.random() { Discovery::List } else { Discovery::Dns { cache } },
@@ -78,12 +94,20 @@ impl Settings {
             latency: Duration::from_millis(*[1, 5, 20, 40].choose(rng).unwrap()),
             keys: *[4, 12, MAX_KEYS].choose(rng).unwrap(),
             waits: if replicas <= 3 && rng.random_ratio(1, 25) { Waits::Full } else { Waits::Short },
-        }
+            must_join: rng.random_ratio(1, 6),
+            first_start: FirstStart::Together,
+        };
+        settings.first_start = match rng.random_range(0..6) {
+            0 => FirstStart::SilentAddress,
+            1 if settings.has_stores => FirstStart::Unwritten,
+            _ => FirstStart::Together,
+        };
+        settings
     }
 
     /// Returns whether a lost member is evicted during a history. Otherwise an operator retires it.
     pub(super) fn evicts_soon(self) -> bool {
-        self.program == Program::Node { evict_after: EVICT_AFTER }
+        self.program == Program::Node { evicts: true }
     }
 
     pub(super) fn dns_cache(self) -> Duration {

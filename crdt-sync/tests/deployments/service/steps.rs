@@ -219,8 +219,8 @@ impl History {
     }
 
     async fn try_wrong_secret(&mut self) {
-        // A single replica has no `must_join`, so together with another fault it could found a second cluster.
-        if self.cluster.desired.replicas == 1 {
+        // A StatefulSet stops its only pod first, so no member could reject the secret.
+        if self.cluster.desired.replicas == 1 && self.settings.workload == Workload::StatefulSet {
             return;
         }
         self.roll_out().await;
