@@ -60,7 +60,7 @@ fn a_pod_with_a_retired_name_does_not_wait_for_its_timeout() {
         let pod = builder::<App>(1).start().await.unwrap();
         pass(10).await;
         network.simulation.unbind(address(1));
-        drop(pod);
+        pod.abort();
         pass(60).await;
         seed.retire("pod-1", GoneForGood).unwrap();
         let pod = builder::<App>(1).start().await.unwrap();

@@ -132,9 +132,9 @@ async fn a_crash_loses_no_durable_or_replicated_write() {
     disk.fail(Some(DiskFault::FsyncBeforeWrite));
     let replicated = add(&a, "replicated");
     a.replicated(&replicated, 1, LIMIT).await.unwrap();
-    drop(a);
+    a.abort();
     until("a is gone", || peers(&b) == 0).await;
-    // The last write of the dropped node may still run. It fails on the old disk.
+    // The last write of the aborted node may still run. It fails on the old disk.
     let disk = disk.as_of(0);
     let a = start(ca.issue("a"), disk.clone(), &[]).await;
     assert!(has(&a, "durable") && !has(&a, "replicated"), "before it meets anybody");

@@ -1,4 +1,4 @@
-//! Durability when a program drops its nodes or its runtime without calling `shutdown`.
+//! Durability and delivery when a program drops its nodes or its runtime without calling `shutdown`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_core::json::{Kind, Kinds};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::proto::{Batch, Blocker, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreError};
-use crdt_sync::{Host, Node};
+use crdt_sync::{Host, Identity, Node};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback};
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, until};
 
 fn runtime(has_workers: bool) -> Runtime {
     let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
@@ -162,4 +162,49 @@ fn a_drop_returns_while_its_disk_hangs() {
     add(&node, "x");
     drop(node);
     assert!(hold.send(()).is_ok(), "the drop waited until the store was closed");
+}
+
+/// Starts a node with the default settings.
+async fn start_plain(name: &str, peer: Option<&Node<Set>>) -> Node<Set> {
+    let identity = Identity::from_secret("test", name, &"5e".repeat(32)).unwrap();
+    let node = Node::builder().listen(loopback()).identity(identity).peers(peer.map(Node::local_addr));
+    let node = node.start().await.unwrap();
+    node.wait_ready(LIMIT).await.unwrap();
+    node
+}
+
+#[test]
+fn a_program_that_returns_from_main_delivers_its_writes_and_departs() {
+    let server_runtime = runtime(true);
+    let server = server_runtime.block_on(start_plain("server", None));
+    let named = server_runtime.block_on(server.host().open::<Set>("named")).unwrap();
+    for run in 1..=5 {
+        runtime(true).block_on(async {
+            let tool = start_plain(&format!("tool-{run}"), Some(&server)).await;
+            add(&tool.host().open("named").await.unwrap(), &run.to_string());
+            add(&tool, &run.to_string());
+        });
+        assert_eq!([&server, &named].map(|node| node.read(|set| set.len()).unwrap()), [run; 2]);
+    }
+    let blockers = || server.status().unwrap().engine.blockers;
+    server_runtime.block_on(async {
+        start_plain("aborted", Some(&server)).await.abort();
+        let away = [Blocker::Away { name: "aborted".to_owned() }];
+        until("only the aborted node blocks garbage collection", || blockers() == away).await;
+    });
+}
+
+/// The only worker runs the drop, so a wait for the shutdown could end only with its timeout.
+#[test]
+fn a_drop_in_a_task_does_not_wait_for_peers() {
+    let runtime = runtime(true);
+    let server = runtime.block_on(start_plain("server", None));
+    let tool = runtime.block_on(start_plain("tool", Some(&server)));
+    let task = runtime.spawn(async move {
+        add(&tool, "x");
+        let started_at = std::time::Instant::now();
+        drop(tool);
+        started_at.elapsed()
+    });
+    assert!(runtime.block_on(task).unwrap() < crdt_sync::NetConfig::default().drain_timeout);
 }

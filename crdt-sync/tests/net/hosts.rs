@@ -56,7 +56,7 @@ async fn a_successor_spends_the_rights_of_a_retired_host_in_named_documents() {
         here.wait_for(&token, LIMIT).await.unwrap();
         shops.push(here);
     }
-    drop(a);
+    a.abort();
     until("it is retired", || b.retire("a", GoneForGood).is_ok()).await;
     for shop in &shops {
         until("its units are here", || shop.try_update(|stock| stock.sub(20)).is_ok()).await;

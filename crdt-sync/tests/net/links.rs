@@ -119,7 +119,7 @@ async fn a_restarted_node_recovers_its_earlier_writes_from_a_peer() {
     until("linked", || peers(&b) == 1).await;
     let token = add(&b, "from the first life");
     b.replicated(&token, 1, LIMIT).await.unwrap();
-    drop(b);
+    b.abort();
     let b = start(ca.issue("b").unwrap(), loopback(), &[a.local_addr()]).await;
     b.wait_for(&token, LIMIT).await.unwrap();
     assert!(has(&b, "from the first life"));

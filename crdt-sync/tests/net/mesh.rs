@@ -62,7 +62,7 @@ async fn nodes_that_know_one_seed_find_each_other_and_outlive_it() {
     assert_eq!(b.name(), "b");
     let old = b.local_addr();
     assert_ne!(old, other_address);
-    drop(b);
+    b.abort();
     nodes.push(start_discovering(&ca, "b", old, &seeds).await);
     wait_for_full_mesh(&nodes).await;
     assert_write_reaches_all(&nodes, 2, "from the second life").await;

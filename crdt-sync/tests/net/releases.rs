@@ -285,7 +285,7 @@ async fn members_wait_for_a_node_that_has_returned_or_has_a_store() {
         let b = if has_store { b.store(FaultyStore::default()) } else { b }.start().await.unwrap();
         a.wait_for(&b.update(|shop| shop.admins.insert(1)).unwrap().token, LIMIT).await.unwrap();
         assert!(!is_orderly || b.shutdown().await);
-        drop(b);
+        b.abort();
         sleep(Duration::from_millis(100)).await;
         assert_eq!(blockers(&a), expected, "{has_store} {is_orderly}");
     }

@@ -152,6 +152,25 @@ async fn the_log_has_the_documented_events() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drop_that_cannot_wait_logs_the_number_of_undelivered_writes() {
+    pace();
+    let log = Log::default();
+    let _listening = tracing::subscriber::set_default(log.clone());
+    let _other = tracing::Dispatch::new(log.clone());
+    let ca = Ca::generate("test").unwrap();
+    let a = builder(ca.issue("a").unwrap(), &[]).start().await.unwrap();
+    for (name, undelivered) in [("b", &[][..]), ("c", &["x", "y", "z"])] {
+        let node = builder(ca.issue(name).unwrap(), &[a.local_addr()]).start().await.unwrap();
+        node.replicated(&add(&node, name), 1, LIMIT).await.unwrap();
+        for element in undelivered {
+            add(&node, element);
+        }
+    }
+    assert_eq!(log.count(&["undelivered writes"]), 1);
+    assert_eq!(log.count(&["WARN node dropped with undelivered writes", "node=c", "writes=3 "]), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_logs_an_error_if_another_process_has_written_under_its_id() {
     pace();
     let log = Log::default();

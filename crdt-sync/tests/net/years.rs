@@ -76,7 +76,7 @@ async fn readiness_names_the_member_that_blocks_many_tombstones() {
     let written = a.update(|hits| (0..10_000).for_each(|key| hits.entry(&key).add(1))).unwrap();
     a.replicated(&written.token, 1, LIMIT).await.unwrap();
     a.cut(None);
-    drop(crashed);
+    crashed.abort();
     let warns = || reason_names(&a.readiness()).contains(&"gc_blocked");
     a.update(|hits| hits.retain(|key, _| *key >= 4_000)).unwrap();
     tokio::time::sleep(Duration::from_secs(12)).await;

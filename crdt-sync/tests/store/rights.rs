@@ -208,7 +208,7 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
         save(node).await;
     }
     let [a, b, c] = nodes;
-    drop(b);
+    b.abort();
     assert!(a.shutdown().await);
     c.shutdown().await;
     drop((a, c));
@@ -219,6 +219,7 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
         let node = start((&ca, name), disk.clone(), &[]).await;
         sold_alone += u32::from(sell(&node, 1));
         save(&node).await;
+        node.abort();
     }
     assert!(sold_alone > 0, "somebody holds the other 31 units");
 
@@ -240,7 +241,7 @@ async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
     let b = start((&ca, "b"), disks[1].clone(), &[&a]).await;
     add(&a, 46);
     b.wait_for(&a.token().unwrap(), LIMIT).await.expect("they are linked");
-    drop(a);
+    a.abort();
     // The link ends a moment later.
     until("the member is gone", || b.retire("a", GoneForGood).is_ok()).await;
     until("its units are here", || sell(&b, 46)).await;

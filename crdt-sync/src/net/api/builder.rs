@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tracing::Instrument;
 
+use super::host_guard::HostGuard;
 use super::node::Node;
 use crate::net::config::NetConfig;
 use crate::net::document::access::AccessRule;
@@ -22,7 +23,7 @@ use crate::net::document::typed::{Document, DocumentFactory};
 use crate::net::env;
 use crate::net::env::BoxFuture;
 use crate::net::error::StartError;
-use crate::net::hub::{HostGuard, Hub, Parts, spawn};
+use crate::net::hub::{Hub, Parts, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::count_conflicts::{self, count_conflicts};

@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::host_guard::HostGuard;
 use super::node::Node;
 use crate::net::document::typed::make;
 use crate::net::error::{NodeError, OpenError, ReloadError};
-use crate::net::hub::{HostGuard, Hub};
+use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::{DrainReport, NodeStatus};
@@ -31,7 +32,8 @@ use crate::proto::machine::Machine;
 /// standalone node. Two hosts replicate a document if both have it open. A host that has never opened a document does
 /// not receive it.
 ///
-/// This type is a handle. The host stops when its last handle and the last [`Node`] of its documents are dropped.
+/// This type is a handle. The host stops when its last handle and the last [`Node`] of its documents are dropped. That drop
+/// works like the one of a `Node`.
 ///
 /// ```
 /// use crdt_core::{OrMap, OrSet, PnCounter};
@@ -321,6 +323,12 @@ impl Host {
     #[doc(alias("hand over", "decommission"))]
     pub async fn drain(&self) -> DrainReport {
         shutdown::drain(self.hub()).await
+    }
+
+    /// Stops the host without waiting for any peer: see [`Node::abort`].
+    #[doc(alias("crash", "kill"))]
+    pub fn abort(self) {
+        self.running.abort("aborted");
     }
 }
 

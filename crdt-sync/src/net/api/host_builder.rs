@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::builder::Builder;
 use super::host::Host;
+use super::host_guard::HostGuard;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Access;
 use crate::net::document::summary::Summaries;
 use crate::net::document::typed::{make, value_check};
 use crate::net::env;
 use crate::net::error::StartError;
-use crate::net::hub::HostGuard;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;

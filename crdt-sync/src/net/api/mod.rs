@@ -1,6 +1,7 @@
 //! The public handles and their builders.
 //!
 //! - `subscription`: events of a node
+//! - `host_guard`: stops a host when its last handle is dropped
 //! - `node`: `Node`, one document
 //! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule
@@ -43,6 +44,7 @@ pub(super) mod absence;
 pub(super) mod backup;
 pub(super) mod deletion;
 pub(super) mod feed;
+mod host_guard;
 pub(super) mod keepers;
 pub(super) mod pass;
 pub(super) mod pipe;

@@ -16,13 +16,14 @@ use std::time::Duration;
 use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
+use super::host_guard::HostGuard;
 use super::subscription::Subscription;
 use crate::net::document::loaded::{Loaded, Unlock};
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::{NodeError, TryError, WaitError};
-use crate::net::hub::{HostGuard, Hub};
+use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::ConflictRecord;
 use crate::net::tasks::shutdown;
@@ -32,9 +33,13 @@ use crate::proto::{Now, Token, Written};
 
 /// A running node. All nodes of a cluster hold the same document.
 ///
-/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. That drop blocks until the
-/// store has all writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds. The port becomes
-/// free a moment later. [`shutdown`](Node::shutdown) blocks no thread, and also sends all data to the peers.
+/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The port becomes free a
+/// moment later.
+///
+/// - If the node's runtime is multi-threaded, a drop outside a task blocks for a whole [`shutdown`](Node::shutdown). So a
+///   `#[tokio::main]` function can simply return.
+/// - A drop in a task or on a single-threaded runtime must not wait for peers. It [aborts](Node::abort) the node, and logs the
+///   number of undelivered writes. Await `shutdown` there, which blocks no thread.
 ///
 /// Rust never drops a static, so a node in a static needs `shutdown`. A signal or `process::exit` is a crash.
 ///
@@ -70,7 +75,7 @@ struct Handle<T: Replicated> {
     guard: DocumentGuard,
     /// Never sends a value. Its drop closes the channel, which ends the subscriptions of this handle.
     subscriptions_end: OnceLock<watch::Sender<()>>,
-    /// Keeps the host running. The drop of the last one stops the host, and waits for the store.
+    /// Keeps the host running. The drop of the last one stops the host.
     running: Arc<HostGuard>,
 }
 
@@ -478,7 +483,7 @@ impl<T: Replicated> Node<T> {
     /// Escrow rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next incarnation
     /// recovers them. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start),
     /// first transfers them to a connected peer. If there is no such peer, the result is `false` and no node can spend
-    /// them. They are also lost if such a node crashes or is dropped without a shutdown. The rights in a
+    /// them. They are also lost if such a node crashes or is [aborted](Node::abort). The rights in a
     /// [`Json`](crdt_core::Json) document always go to a connected member, and the next incarnation receives its share
     /// again.
     ///
@@ -501,6 +506,15 @@ impl<T: Replicated> Node<T> {
         } else {
             self.loaded().shutdown_document(self.hub()).await
         }
+    }
+
+    /// Stops the node and its whole [host](Node::host) without waiting for any peer, for example to test a crash.
+    ///
+    /// Peers get no further writes, and wait for this member before they garbage-collect. The call blocks until the store has all
+    /// writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds.
+    #[doc(alias("crash", "kill"))]
+    pub fn abort(self) {
+        self.running().abort("aborted");
     }
 }
 

@@ -614,15 +614,3 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
     };
     hub.runtime.spawn(node_task(until_end.instrument(hub.span())));
 }
-
-/// A guard that all handles share. Dropping it terminates the host, and waits until the store has the last writes.
-pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);
-
-impl Drop for HostGuard {
-    fn drop(&mut self) {
-        self.0.terminate("dropped");
-        if self.0.store_handle.is_configured {
-            self.0.store_task.cancel();
-        }
-    }
-}

@@ -41,7 +41,7 @@ impl StoreTask {
     }
 
     /// Drops the future on this thread. A concurrent call waits for that.
-    pub(super) fn cancel(&self) {
+    pub(in crate::net) fn cancel(&self) {
         // Use a timeout, because a poll may be blocked on a document that this thread has locked.
         if let Some(mut future) = self.future.try_lock_for(self.timeout) {
             *future = None;
