@@ -120,7 +120,8 @@ pub enum ReloadError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The node was called from within its own `update` or `read`, which would deadlock.
+    /// The node was called from within its own `update` or `read`, which would deadlock. A call that cannot return this
+    /// error panics with its text.
     #[error("the node was called from within its own update or read; use the argument of the closure")]
     Reentrant,
     /// The node was shut down.

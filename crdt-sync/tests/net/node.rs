@@ -111,6 +111,40 @@ async fn calling_a_node_from_within_itself_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_nested_call_without_an_error_type_panics_and_writes_nothing() {
+    let node = &cluster(&["a"]).await[0];
+    let host = node.host();
+    let named = host.open::<Set>("named").await.unwrap();
+    let calls: [&dyn Fn(); 3] = [&|| _ = host.members(), &|| _ = host.status(), &|| _ = named.status()];
+    for call in calls {
+        let update = || {
+            node.update(|set| {
+                set.insert("half".to_owned());
+                call();
+            })
+        };
+        let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(update)).unwrap_err();
+        assert_eq!(panic.downcast_ref::<String>(), Some(&NodeError::Reentrant.to_string()));
+    }
+    add(node, "after");
+    assert!(has(node, "after") && !has(node, "half"));
+}
+
+#[tokio::test]
+async fn the_host_can_be_read_within_a_read_while_a_writer_waits() {
+    let node = &cluster(&["a"]).await[0];
+    std::thread::scope(|scope| {
+        let read = |_: &Doc<Set>| {
+            scope.spawn(|| add(node, "x"));
+            std::thread::sleep(Duration::from_millis(20));
+            (node.host().members().len(), node.host().status().name)
+        };
+        assert_eq!(node.read(read), Ok((0, "a".to_owned())));
+    });
+    assert!(has(node, "x"));
+}
+
+#[tokio::test]
 async fn a_panic_or_an_error_in_a_closure_rolls_the_update_back() {
     let node = cluster(&["a"]).await.remove(0);
     let panicking = node.clone();

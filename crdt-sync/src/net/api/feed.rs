@@ -9,6 +9,7 @@ use std::time::Duration;
 use crdt_core::Doc;
 
 use super::host::Host;
+use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::{AnyDocument, Document, make};
 use crate::net::replicated::Replicated;
@@ -202,6 +203,7 @@ impl<'a> Feed<'a> {
         if untyped.has_old_fragment() || untyped.is_frozen() {
             return None;
         }
+        let _held = HeldLock::new(&document.engine, LockMode::Read);
         let value = read(engine.doc());
         let token = untyped.token();
         drop(engine);

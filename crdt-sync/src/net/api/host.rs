@@ -165,6 +165,9 @@ impl Host {
     }
 
     /// Returns the other members of the cluster, with their addresses and whether they can be reached.
+    ///
+    /// # Panics
+    /// With the text of [`NodeError::Reentrant`], if the call comes from within an `update` of the host's [`Node`].
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.hub().read(Machine::members)
@@ -287,6 +290,9 @@ impl Host {
     /// The call loads no document, so `updates` and `unreadable` include an evicted document only if it has been loaded
     /// since startup. `replicas` and `limits` describe the largest document. The replication lag of named documents may
     /// be up to 200 ms stale.
+    ///
+    /// # Panics
+    /// With the text of [`NodeError::Reentrant`], if the call comes from within an `update` of the host's [`Node`].
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         collect_status::status(self.hub())

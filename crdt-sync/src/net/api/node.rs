@@ -6,7 +6,7 @@
 //!
 //! - No edit or read waits for a peer or the disk (I18). The async methods wait for them, and hold no lock meanwhile.
 //! - If an edit returns an error, nothing was written.
-//! - A call from within the node's own closure returns an error, and does not deadlock.
+//! - A call from within the node's own closure does not deadlock. It returns an error, or panics if it has no error type.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::host_guard::HostGuard;
 use super::subscription::Subscription;
+use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::loaded::{Loaded, Unlock};
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::registry::DocumentGuard;
@@ -564,6 +565,10 @@ impl<T: Replicated> Node<T> {
         // A shutdown or a deletion can have passed while this thread waited. The write would then reach no store and no peer.
         self.check_running()?;
         loaded.check_not_deleted()?;
+        let input = |engine: &mut Machine<Typed<T>>, now| {
+            let _held = HeldLock::new(&self.handle.document.engine, LockMode::Write);
+            input(engine, now)
+        };
         // A fair unlock would make a loop of writes wait for the links after each one.
         Ok(loaded.drive(hub, engine, Machine::erased_mut, Unlock::Fast, input))
     }
@@ -581,6 +586,7 @@ impl<T: Replicated> Node<T> {
         let _guard = ReentrancyGuard::enter(loaded)?;
         loaded.record_access();
         let engine = loaded.read_lock(&self.handle.document.engine);
+        let _held = HeldLock::new(&self.handle.document.engine, LockMode::Read);
         Ok(read(&engine))
     }
 

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::node::Node;
 use super::subscription::Subscription;
+use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::typed::Document;
 use crate::net::error::NodeError;
@@ -122,6 +123,7 @@ impl<T: Replicated> Watch<T> {
         if std::mem::replace(&mut self.has_reported, true) && changes.is_empty() {
             return if has_ended { Err(NodeError::Stopped) } else { Ok(None) };
         }
+        let _held = HeldLock::new(&document.engine, LockMode::Read);
         Ok(Some(on_change(engine.doc(), &changes)))
     }
 }

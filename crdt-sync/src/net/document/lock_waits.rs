@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::held_locks::{LockMode, assert_no_deadlock};
 use super::node_task;
 use super::priority::Priority;
 use crate::net::env;
@@ -50,6 +51,7 @@ impl LockWaits {
     pub(super) fn read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
         let plain_guard = |engine| ReadLock { engine, _overtaker: None };
         let wait = || {
+            assert_no_deadlock(lock, LockMode::Read);
             self.lock(
                 |timeout| lock.try_read_for(timeout).map(plain_guard),
                 || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
@@ -66,7 +68,10 @@ impl LockWaits {
     }
 
     pub(super) fn write<'a, M: ?Sized>(&self, lock: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
-        let wait = || self.lock(|timeout| lock.try_write_for(timeout), || lock.write());
+        let wait = || {
+            assert_no_deadlock(lock, LockMode::Write);
+            self.lock(|timeout| lock.try_write_for(timeout), || lock.write())
+        };
         // Links always wait briefly for a loop of short writes, which would lose throughput if it gave way each time.
         self.with_priority(lock.try_write(), wait, wait, SHORT_WAIT)
     }

@@ -7,6 +7,7 @@
 //! - `weight`: the memory use and last access of a loaded document
 //! - `node_task`: the context of the node's own tasks
 //! - `priority`: the share of these tasks in the time of a lock
+//! - `held_locks`: detection of a thread that would wait for its own lock
 //! - `lock_waits`: handling of contention on an engine's lock
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents with uncommitted changes
@@ -20,6 +21,7 @@
 pub(super) mod access;
 pub(super) mod activity;
 pub(super) mod dirty;
+pub(super) mod held_locks;
 pub(super) mod loaded;
 pub(super) mod lock_waits;
 pub(super) mod node_task;
