@@ -209,7 +209,7 @@ impl<T: Wire> Client<T> {
     pub fn update<R>(&mut self, now: Now, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<R, UpdateError> {
         let now = self.engine_time(now);
         let written = self.engine.update(now, edit)?;
-        self.write_token = written.token;
+        self.write_token = self.engine.token();
         self.record_write();
         Ok(written.value)
     }
@@ -225,7 +225,7 @@ impl<T: Wire> Client<T> {
     ) -> Result<R, TryUpdateError<E>> {
         let now = self.engine_time(now);
         let written = self.engine.try_update(now, edit)?;
-        self.write_token = written.token;
+        self.write_token = self.engine.token();
         self.record_write();
         Ok(written.value)
     }
@@ -237,7 +237,8 @@ impl<T: Wire> Client<T> {
     pub fn initialize(&mut self, now: Now, content: crdt_core::Delta<T>) -> Result<(), UpdateError> {
         let now = self.engine_time(now);
         let bytes = if self.doc().is_new() && !content.is_empty() { Some(content.encode()) } else { None };
-        self.write_token = self.engine.initialize(now, content)?.token;
+        self.engine.initialize(now, content)?;
+        self.write_token = self.engine.token();
         if let Some(Ok(bytes)) = bytes {
             self.record_initial(bytes);
         }

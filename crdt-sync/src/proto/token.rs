@@ -10,16 +10,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use text::ParseTokenError;
 
-/// A session token: the ids of all updates that a node had applied, including the write that returned the token.
+/// A session token: the ids of updates that a reader must see.
 ///
 /// A node that [covers](super::Engine::covers) a token shows every write that the writer had seen. Pass the
 /// token to a reader that must see at least as much, for example with a redirect to another data centre.
 /// Without a token, that reader can still have an earlier state.
 ///
 /// `to_string` and `parse` convert a token to and from a text that needs no escaping in a cookie, a header or a URL.
-/// All later versions will parse that text. It has about 30 bytes for each replica id that has ever written, so put a
-/// [short token](Written::short_token) in a cookie. The text is not signed, so a client can forge a token. That can only
-/// make a wait for the token time out, or end early.
+/// All later versions will parse that text. The [token of a write](Written::token) has at most 48 bytes, so it fits a cookie. A
+/// token for all data of a node has about 30 bytes for each replica id that has ever written. The text is not signed, so a client
+/// can forge a token. That can only make a wait for the token time out, or end early.
 ///
 /// ```
 /// use crdt_sync::proto::Token;
@@ -32,28 +32,60 @@ pub use text::ParseTokenError;
 /// # Ok::<(), crdt_sync::proto::ParseTokenError>(())
 /// ```
 #[doc(alias = "causality token")]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 #[doc(alias = "session token")]
-pub struct Token(Arc<CausalContext>);
+pub struct Token(Updates);
+
+#[derive(Clone, Debug)]
+enum Updates {
+    /// Usually the version vector of a node.
+    Shared(Arc<CausalContext>),
+    /// The updates of one writer, which need no allocation.
+    Inline(CausalContext),
+}
 
 impl Token {
     /// Returns the token of a node that has applied these updates.
     #[must_use]
     pub fn new(updates: impl Into<Arc<CausalContext>>) -> Self {
-        Self(updates.into())
+        Self(Updates::Shared(updates.into()))
     }
 
     /// Returns the update ids of the token.
     #[must_use]
     pub fn updates(&self) -> &CausalContext {
-        &self.0
+        match &self.0 {
+            Updates::Shared(updates) => updates,
+            Updates::Inline(updates) => updates,
+        }
+    }
+
+    /// Returns the token of this update and all earlier ones of its writer.
+    fn up_to(update: Dot) -> Self {
+        let mut updates = CausalContext::default();
+        updates.insert_range(update.replica, 1, update.seq);
+        Self(Updates::Inline(updates))
     }
 }
+
+impl Default for Token {
+    fn default() -> Self {
+        Self(Updates::Inline(CausalContext::default()))
+    }
+}
+
+impl PartialEq for Token {
+    fn eq(&self, other: &Self) -> bool {
+        self.updates() == other.updates()
+    }
+}
+
+impl Eq for Token {}
 
 /// Serialises the token as the set of its update ids.
 impl Serialize for Token {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(serializer)
+        self.updates().serialize(serializer)
     }
 }
 
@@ -70,18 +102,17 @@ impl<'de> Deserialize<'de> for Token {
 pub struct Written<R> {
     /// The return value of the closure.
     pub value: R,
-    /// Covers this write and everything that the node had applied before.
+    /// A node that covers this token shows the write, and everything that the writer had applied before.
+    ///
+    /// The token names only the writer's own updates, because updates arrive in causal order. If the closure changed nothing, it
+    /// names all updates that the node has applied.
     pub token: Token,
     /// The update id, or `None` if the closure changed nothing.
     pub update: Option<Dot>,
 }
 
 impl<R> Written<R> {
-    /// Returns a token for the writes of this node alone, up to this one, or `None` if the closure changed nothing.
-    ///
-    /// The full [`token`](Self::token) names each incarnation of each node that ever wrote. The text of this one has at
-    /// most 48 bytes, so it fits a cookie. A node that covers it shows the write. By causal consistency, that node also
-    /// shows all updates that the writer had seen.
+    /// Returns the [`token`](Self::token) if it is short enough for a cookie, or `None` if the closure changed nothing.
     ///
     /// ```
     /// use crdt_core::GCounter;
@@ -95,13 +126,11 @@ impl<R> Written<R> {
     #[must_use]
     #[doc(alias("cookie", "read your writes"))]
     pub fn short_token(&self) -> Option<Token> {
-        let update = self.update?;
-        let mut updates = CausalContext::default();
-        updates.insert_range(update.replica, 1, update.seq);
-        Some(Token::new(updates))
+        self.update.map(Token::up_to)
     }
 
-    pub(super) fn new(value: R, token: Token, update: Option<Dot>) -> Self {
-        Self { value, token, update }
+    /// `applied` is the node's token after the write.
+    pub(super) fn new(value: R, applied: Token, update: Option<Dot>) -> Self {
+        Self { value, token: update.map_or(applied, Token::up_to), update }
     }
 }

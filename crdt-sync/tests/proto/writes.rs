@@ -50,18 +50,25 @@ fn a_write_that_a_rule_rejects_leaves_no_update_and_no_gap() {
 }
 
 #[test]
-fn a_token_covers_all_updates_that_its_writer_had_seen() {
-    let mut lab = SetLab::new(&["a", "b"], &config());
+fn a_node_that_covers_a_token_shows_all_updates_that_its_writer_had_seen() {
+    let mut lab = SetLab::new(&["a", "b", "c"], &config());
     lab.link("a", "b");
     let remote = lab.insert("a", 1);
     lab.settle();
     let now = lab.now;
     let written = lab.engine("b").update(now, |set| set.insert(2)).expect("a small write");
     let local = written.update.expect("an insertion");
-    let updates = written.token.updates();
-    assert!(updates.contains(remote) && updates.contains(local));
+    assert_eq!(*written.token.updates(), [local].into_iter().collect());
     assert!(lab.engine("b").covers(&written.token));
     assert!(!lab.engine("a").covers(&written.token));
+    let unchanged = lab.engine("b").update(now, |_| ()).expect("no write");
+    assert_eq!(*unchanged.token.updates(), [remote, local].into_iter().collect());
+
+    lab.connect("b", "c");
+    while !lab.engine("c").covers(&written.token) {
+        assert!(lab.send_one("b", "c") | lab.send_one("c", "b"), "the write does not arrive");
+    }
+    assert_eq!(lab.elements("c"), [1, 2]);
 }
 
 #[test]

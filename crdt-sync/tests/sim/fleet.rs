@@ -329,7 +329,8 @@ fn a_short_token_names_one_incarnation_and_covers_its_earlier_writes() {
     }
     let written = fleet.write(1, |services| services.insert(0, "up".to_owned())).unwrap();
     let token = written.short_token().unwrap();
-    assert!(written.token.updates().replicas() >= 20);
+    assert!(fleet.engine(1).unwrap().token().updates().replicas() >= 20);
+    assert!(written.token == token && token.to_string().len() <= 48);
     assert_eq!((token.updates().replicas(), token.updates().len()), (1, 3));
     assert!(!fleet.engine(0).unwrap().covers(&token));
     fleet.run_for(SECOND);

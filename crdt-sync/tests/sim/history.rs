@@ -145,7 +145,7 @@ impl History {
         };
         let written = self.cluster.write(node, edit).expect("the node is up");
         let Some(update) = written.update else { return };
-        effect.seen = written.token.updates().clone();
+        effect.seen = self.cluster.engine(node).expect("the node is up").vector().clone();
         self.tally.count("writes", 1);
         self.tally.count("writes within a walk", u64::from(has_chunks || self.receivers.contains(&node)));
         self.tally.count("removals", u64::from(!effect.removed.is_empty()));

@@ -112,7 +112,7 @@ impl Month {
         let written = self.cluster.write(node, edit).expect("the node is up");
         let update = written.update.expect("every edit changes something");
         self.written.insert(update, (self.cluster.now(), node));
-        let seen = written.token.updates().clone();
+        let seen = self.cluster.engine(node).expect("the node is up").vector().clone();
         match (kind, removed) {
             (0, _) => drop(self.visits.insert(update, amount.into())),
             (1, _) => {

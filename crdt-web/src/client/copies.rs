@@ -25,7 +25,7 @@ impl<T: Wire> Client<T> {
     ) -> Result<UndoStep<T>, UpdateError> {
         let now = self.engine_time(now);
         let written = self.engine.update_as_step(now, is_undo, edit)?;
-        self.write_token = written.token;
+        self.write_token = self.engine.token();
         self.record_write();
         Ok(written.value)
     }
@@ -50,7 +50,8 @@ impl<T: Wire> Client<T> {
         let now = self.engine_time(now);
         // The entries have other writers' ids, so a validating host must receive them through `Rebuild::Conversion`.
         self.set_validated(false);
-        self.write_token = self.engine.import(now, delta)?.token;
+        self.engine.import(now, delta)?;
+        self.write_token = self.engine.token();
         Ok(())
     }
 }

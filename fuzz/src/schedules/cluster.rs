@@ -209,12 +209,13 @@ impl Cluster {
         let act = Act::of(edit, &marks(engine.doc()), name);
         let written = engine.update(now, |board| act.perform(edit, &board, name)).expect("it is small");
         assert_eq!(written.update.is_none(), act.is_nothing(), "what changes nothing has no number");
-        assert_eq!(written.token.updates(), engine.vector());
+        let seen = engine.token();
+        assert_eq!(written.token, written.short_token().unwrap_or_else(|| seen.clone()));
         if let Some(number) = written.update {
             self.reached.writes += 1;
             let is_first = self.nodes[at].last_writer.replace(number.replica) != Some(number.replica);
             self.reached.continued_ids += usize::from(is_first && number.seq > 1);
-            self.oracle.record(number, act, numbers(written.token.updates()));
+            self.oracle.record(number, act, numbers(seen.updates()));
         }
         self.after(at);
     }

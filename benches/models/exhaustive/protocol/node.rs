@@ -226,7 +226,7 @@ impl Node {
             is_put,
             update: written.update,
             replaces,
-            token: dots(written.token.updates()),
+            token: dots(self.engine.vector()),
             was_durable: false,
             was_replicated: false,
             copies: 0,
