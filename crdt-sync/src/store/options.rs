@@ -31,7 +31,8 @@ pub struct RedbOptions {
     cache_bytes: usize,
     is_moved: bool,
     has_clones: bool,
-    has_journal: bool,
+    /// `None` selects the default, which is off only for a simulated disk.
+    has_journal: Option<bool>,
 }
 
 impl Default for RedbOptions {
@@ -41,7 +42,7 @@ impl Default for RedbOptions {
             cache_bytes: CACHE_BYTES,
             is_moved: false,
             has_clones: false,
-            has_journal: false,
+            has_journal: None,
         }
     }
 }
@@ -98,9 +99,9 @@ impl RedbOptions {
         self
     }
 
-    /// Commits to a write-ahead log while commits are frequent. Default: `false`.
+    /// Commits to a write-ahead log while commits are frequent. Default: `true`.
     ///
-    /// Enable it if callers often await [`durable`](crate::Node::durable) or [`replicated`](crate::Node::replicated). Such a
+    /// Commits are frequent if callers often await [`durable`](crate::Node::durable) or [`replicated`](crate::Node::replicated). Such a
     /// commit is as durable as a transaction, but takes one sync instead of two, and far fewer bytes. The log is the file
     /// `NAME.journal`. It is checkpointed into the store every second, and removed when commits become rare or the store
     /// closes. Your own driver of an `Engine`, or a wrapper of the store, must call
@@ -112,7 +113,7 @@ impl RedbOptions {
     /// covers the document of [`Node::builder`](crate::Node::builder).
     #[doc(alias = "wal")]
     pub fn journal(mut self, journal: bool) -> Self {
-        self.has_journal = journal;
+        self.has_journal = Some(journal);
         self
     }
 
@@ -127,17 +128,19 @@ impl RedbOptions {
         self.open_existing(path)
     }
 
-    /// Opens a simulated disk, like [`RedbStore::with_backend`]. A journal is a real file beside the file `name`.
+    /// Opens a simulated disk, like [`RedbStore::with_backend`]. It has a journal only after
+    /// [`journal(true)`](Self::journal), because that is a real file beside the file `name`.
     ///
     /// # Errors
     ///
     /// See [`open`](Self::open).
     #[cfg(feature = "sim")]
     pub fn open_with_backend<B: redb::StorageBackend>(
-        self,
+        mut self,
         name: impl AsRef<Path>,
         backend: impl Fn() -> B + Send + 'static,
     ) -> Result<RedbStore, StoreError> {
+        self.has_journal.get_or_insert(false);
         let options = self.clone();
         let open = move |_: &Path| {
             Ok(OpenDatabase { database: options.database().create_with_backend(backend())?, file: None })
@@ -166,7 +169,7 @@ impl RedbOptions {
     }
 
     pub(super) fn has_journal(&self) -> bool {
-        self.has_journal
+        self.has_journal.unwrap_or(true)
     }
 
     pub(super) fn has_clones(&self) -> bool {

@@ -42,7 +42,7 @@ fn commit_frequently(store: &mut RedbStore) -> Stored {
 }
 
 fn open_file(file: &Path) -> RedbStore {
-    RedbStore::options().journal(true).open(file).unwrap()
+    RedbStore::open(file).unwrap()
 }
 
 fn identity() -> Identity {

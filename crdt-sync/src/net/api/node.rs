@@ -310,8 +310,8 @@ impl<T: Replicated> Node<T> {
     /// Waits until all updates of the token are in this node's store. They then survive a crash of the
     /// process or the machine, and the node starts with them again.
     ///
-    /// Each wait costs a commit of about 30 kB, which concurrent callers share. For many single writes, open the store
-    /// with `RedbOptions::journal`.
+    /// Each wait costs a commit, which concurrent callers share. A `RedbStore` appends frequent commits to its journal, with one
+    /// sync each. A rare commit writes about 30 kB.
     ///
     /// ```
     /// # #[cfg(feature = "redb")]
