@@ -123,6 +123,27 @@ fn the_file_of_a_crashed_node_is_read_without_a_change_and_new_files_are_private
     }
 }
 
+#[test]
+fn a_backup_removes_the_part_file_of_a_killed_one_and_no_other_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name| dir.path().join(name);
+    let mut store = filled_store(&at("store"), 100_000);
+    let [running, next] = [(); 2].map(|()| store.begin_backup().unwrap().unwrap());
+    fs::write(at(".video.part"), "the download of another program").unwrap();
+    let mut next = Some(next);
+    let start_next = |_| {
+        let Some(next) = next.take() else { return };
+        // A copy has no lock, like the file of a killed process.
+        fs::copy(at(".tuesday.part"), at(".monday.part")).unwrap();
+        next.save(at("wednesday"), |_| {}).unwrap();
+    };
+    running.save(at("tuesday"), start_next).unwrap();
+    let mut names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
+    names.sort();
+    assert_eq!(names, [".video.part", "store", "tuesday", "wednesday"]);
+    assert!(fs::read(at("tuesday")).unwrap() == fs::read(at("wednesday")).unwrap());
+}
+
 async fn host(path: &Path) -> Host {
     let host = Host::builder().listen("127.0.0.1:0".parse().unwrap());
     let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());

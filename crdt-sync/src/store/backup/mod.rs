@@ -88,7 +88,8 @@ impl Backup {
     }
 
     /// Writes the backup to a new file, like [`write_to`](Self::write_to), and returns when it is on the disk. On Unix,
-    /// only the owner can read the file. Until it is complete, its name is `.NAME.part`.
+    /// only the owner can read the file. Until it is complete, its name is `.NAME.part`. If the process is killed, the next
+    /// backup into that directory removes this file.
     ///
     /// # Errors
     ///
