@@ -134,10 +134,9 @@ impl RedbStore {
     /// must exist and be writable: the store writes a new file as `NAME.making` and then renames it. A relative
     /// path is resolved once, so the program can change its working directory later.
     ///
-    /// **If the file is a [`Backup`], this call converts it in place** into a store with the same documents. The disk
-    /// needs space for both. After an error or a crash, the backup is still there. **A node with this store dials the
-    /// stored members, so it receives their changes and sends its own.** To inspect a backup, create a copy with
-    /// [`Backup::restore_as_new`] instead.
+    /// If the file is a [`Backup`], this call replaces it by a store with the same documents, and keeps the backup as
+    /// `NAME.backup`. If that name is taken, it uses `NAME.backup-2` and so on. The disk needs space for both files. The store has
+    /// no addresses of members, so its node dials only its configured peers.
     ///
     /// # Errors
     ///

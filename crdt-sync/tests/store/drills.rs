@@ -29,7 +29,7 @@ async fn cleared_cluster(folder: &Path, secret: &str) -> [Node<Set>; 2] {
 }
 
 #[tokio::test]
-async fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_backup_opened_as_a_store_changes_both() {
+async fn a_drill_changes_neither_the_backup_nor_the_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let secret = Identity::new_secret();
     let [tokyo, oslo] = cleared_cluster(folder.path(), &secret).await;
@@ -45,13 +45,6 @@ async fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_backup_opened_
     until("the rejection", || drill.status().unwrap().connections.incoming_failed > 0).await;
     assert!(fs::read(&backup).unwrap() == bytes, "the backup has changed");
 
-    let opened = builder("lima", &secret, &backup).start().await.unwrap();
-    assert!(fs::read(&backup).unwrap() != bytes, "the file is a store now");
-    add(&opened, "leaked write");
-    until("the write reaches the cluster", || has(&oslo, "leaked write")).await;
-    until("the removal reaches the file", || !has(&opened, "apple")).await;
-
-    // The drill has run for longer than the other node needed to join.
     let status = drill.status().unwrap();
     assert_eq!((status.connections.dialled, status.connections.made), (0, 0));
     assert!(status.members.is_empty() && has(&drill, "apple"));
@@ -59,4 +52,29 @@ async fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_backup_opened_
         assert!(!has(node, "test write") && !has(node, "apple"));
         assert!(node.status().unwrap().members.iter().all(|member| member.name != "drill"));
     }
+}
+
+#[tokio::test]
+async fn a_backup_that_is_opened_as_a_store_survives_and_its_node_dials_only_configured_peers() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name| folder.path().join(name);
+    let secret = Identity::new_secret();
+    let [tokyo, oslo] = cleared_cluster(folder.path(), &secret).await;
+    let bytes = fs::read(at("backup")).unwrap();
+    fs::write(at("backup.backup"), "an earlier backup").unwrap();
+    RedbStore::restore(&bytes[..], at("restored"), |_| {}).unwrap();
+
+    let opened = builder("lima", &secret, &at("backup")).start().await.unwrap();
+    add(&opened, "test write");
+    // An explicit restore keeps the addresses. Meanwhile, the other node has had the time to join too.
+    let restored = builder("rome", &secret, &at("restored")).start().await.unwrap();
+    until("the removal reaches the restored node", || !has(&restored, "apple")).await;
+    assert_eq!(opened.status().unwrap().connections.dialled, 0);
+    assert!(has(&opened, "apple") && !has(&oslo, "test write"));
+
+    opened.add_peer(tokyo.local_addr()).unwrap();
+    until("the node has joined", || has(&oslo, "test write") && !has(&opened, "apple")).await;
+    assert!(opened.shutdown().await);
+    assert!(fs::read(at("backup.backup-2")).unwrap() == bytes, "the backup has changed");
+    assert_eq!(fs::read(at("backup.backup")).unwrap(), b"an earlier backup");
 }

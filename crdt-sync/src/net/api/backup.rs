@@ -29,11 +29,10 @@ impl<T: Replicated> Node<T> {
     /// Commits to a `RedbStore` continue during the backup. For other destinations and for progress reporting, see
     /// `Host::begin_backup`.
     ///
-    /// To restore a lost node, open a store from the file. **That converts the file in place. The node then dials the
-    /// stored members, even without configured peers, so it receives their changes and sends its own.** For example, a
-    /// later `clear` empties the file too. The store does not inherit this node's `BoundedCounter` escrow rights.
+    /// To restore a lost node, open a store from the file. The backup then moves to `NAME.backup`, and the node dials only its
+    /// configured peers. The store does not inherit this node's `BoundedCounter` escrow rights.
     ///
-    /// To inspect a backup or to rehearse a restore, follow this example. It changes neither the file nor the cluster.
+    /// To inspect a backup or to rehearse a restore, follow this example. The file keeps its name, and no member can connect.
     ///
     /// ```
     /// use crdt_core::OrSet;

@@ -1,6 +1,6 @@
 //! Builds the file of a store from a backup.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::mem;
 use std::path::Path;
@@ -9,10 +9,12 @@ use redb::backends::FileBackend;
 use redb::{Database, Error, WriteTransaction};
 
 use super::{SIGNATURE, encoding, is_backup};
+use crate::proto::membership::roster::stored::without_addresses;
 use crate::proto::{Batch, Snapshot};
 use crate::store::entry::{Entries, Entry};
 use crate::store::faults::{catch_panic, db_error, open_error, redb_error};
 use crate::store::file::{self, FileKind, Fill};
+use crate::store::part_file::PartFile;
 use crate::store::{
     NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, incarnations, named, root, tombstones,
 };
@@ -25,7 +27,8 @@ impl RedbStore {
     /// version 0.1.1. `progress` gets the number of bytes read so far.
     ///
     /// The file appears at `path` only once it is complete, verified and durable. On Unix, only its owner can read it.
-    /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
+    /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter). It keeps
+    /// the addresses of the members, so its node rejoins the cluster even without configured peers.
     ///
     /// # Errors
     ///
@@ -86,9 +89,41 @@ pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
     Err(StoreFault::Disk { kind: ErrorKind::AlreadyExists, reason })
 }
 
-/// Replaces the backup at this path by a store with its content. After an error or a crash, the backup is still there.
+/// Replaces the backup at this path by a store with its content, and keeps the backup under another name. After an error or a
+/// crash, the backup is still at the path.
 pub(in crate::store) fn import_in_place(path: &Path) -> Result<(), StoreFault> {
-    file::replace(path, FileKind::Backup, &mut |backup, new| import(encoding::read(backup)?, new)).map(drop)
+    let fill = &mut |backup: &File, new| {
+        import(Box::new(encoding::read(backup)?.map(|entry| entry.map(forget_addresses))), new)?;
+        keep_backup(path).map_err(|error| StoreFault::from(&error))
+    };
+    file::replace(path, FileKind::Backup, fill).map(drop)
+}
+
+/// A node that only inspects a backup must not join the live cluster, whose later removals would empty it.
+fn forget_addresses(entry: Entry) -> Entry {
+    match entry {
+        // The start of a node reports a damaged roster.
+        Entry::Members(roster) => Entry::Members(without_addresses(&roster).unwrap_or(roster)),
+        entry => entry,
+    }
+}
+
+/// Durably gives the backup a second name: `NAME.backup`, or `NAME.backup-2` and so on if that is taken.
+fn keep_backup(path: &Path) -> io::Result<()> {
+    let path = path.canonicalize()?;
+    let mut kept = file::with_suffix(&path, ".backup");
+    let mut number = 1;
+    while kept.symlink_metadata().is_ok() {
+        number += 1;
+        kept = file::with_suffix(&path, &format!(".backup-{number}"));
+    }
+    if fs::hard_link(&path, &kept).is_ok() {
+        return file::sync_directory(&kept);
+    }
+    // Some file systems have no hard links.
+    let mut part = PartFile::create(&kept)?;
+    io::copy(&mut File::open(&path)?, &mut part.file)?;
+    part.finish()
 }
 
 fn open_database(file: File) -> Result<Database, StoreFault> {

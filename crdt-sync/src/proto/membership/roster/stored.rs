@@ -60,6 +60,40 @@ pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     Ok(new.save().unwrap_or_default())
 }
 
+/// Returns a stored roster without the addresses of its members. All other bytes stay, whatever the settings of its owner were.
+#[cfg(feature = "redb")]
+pub(crate) fn without_addresses(bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
+    let mut reader = Reader::new(bytes);
+    let mut writer = Writer::default();
+    let version = reader.u8()?;
+    writer.u8(version);
+    match version {
+        1 => {}
+        VERSION => writer.bytes(reader.bytes()?),
+        _ => return Err(FrameError::Version(version)),
+    }
+    // The owner's name, the flags and the former names.
+    writer.bytes(reader.bytes()?);
+    writer.u8(reader.u8()?);
+    write_names(read_names(&mut reader)?.iter(), &mut writer);
+    let rows = reader.number()?;
+    writer.number(rows);
+    for _ in 0..rows {
+        let bytes = reader.bytes()?;
+        let mut record = Reader::new(bytes);
+        match Row::decode(&mut record)? {
+            Some((name, row)) if !record.is_empty() => {
+                read_names(&mut record)?;
+                // No addresses are a count of zero. The lag follows.
+                writer.bytes(&[&row.encode(&name), &[0][..], record.rest()].concat());
+            }
+            _ => writer.bytes(bytes),
+        }
+    }
+    writer.raw(reader.rest());
+    Ok(writer.finish())
+}
+
 impl Roster {
     /// Returns whether the store lacks a change.
     pub(in crate::proto) fn is_unsaved(&self) -> bool {
