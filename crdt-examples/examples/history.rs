@@ -7,14 +7,14 @@ use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crdt_core::{Crdt, Dot, LwwMap, ReplicaId};
+use crdt_core::{Crdt, Dot, LwwMap, LwwRegister};
 use crdt_sync::{Event, Node, Notice, Subscription, certs::Ca};
 
 #[derive(Crdt)]
 struct Wiki {
     pages: LwwMap<String, String>,
-    /// The user behind each replica id. A node has a new id after each start.
-    writers: LwwMap<ReplicaId, String>,
+    /// Each update names its author here. A replica id cannot, because nodes pass their ids on.
+    last_author: LwwRegister<String>,
 }
 
 /// One change of a page.
@@ -22,16 +22,16 @@ struct Record {
     update: Dot,
     /// By the clock of the writer, in milliseconds since 1970.
     at_ms: u64,
+    author: String,
     page: String,
     /// The new text, or `None` for a removal.
     text: Option<String>,
 }
 
 impl Record {
-    /// Returns the name of the writer and the new text.
-    fn line(&self, wiki: &Wiki) -> String {
-        let writer = wiki.writers.get(&self.update.replica).map_or("somebody", String::as_str);
-        format!("{writer}: {}", self.text.as_deref().unwrap_or("(removed)"))
+    /// Returns the author and the new text.
+    fn line(&self) -> String {
+        format!("{}: {}", self.author, self.text.as_deref().unwrap_or("(removed)"))
     }
 }
 
@@ -56,12 +56,17 @@ impl Journal {
                     self.gaps += 1;
                     return Ok(true);
                 };
+                let author = delta.entries().iter().find_map(|(_, entry)| match entry {
+                    WikiEntry::LastAuthor(written) => Some(written.value.as_str()),
+                    _ => None,
+                });
                 for (_, entry) in delta.entries() {
                     if let WikiEntry::Pages((page, written)) = entry {
                         let page = page.clone();
                         let text = written.value.clone();
                         let at_ms = written.stamp.millis();
-                        self.records.push(Record { update, at_ms, page, text });
+                        let author = author.unwrap_or("somebody").to_owned();
+                        self.records.push(Record { update, at_ms, author, page, text });
                     }
                 }
             }
@@ -74,21 +79,20 @@ impl Journal {
         Ok(true)
     }
 
-    /// The history of a page, each change with its writer.
-    fn of_page(&self, wiki: &Wiki, page: &str) -> Vec<String> {
+    /// The history of a page, each change with its author.
+    fn of_page(&self, page: &str) -> Vec<String> {
         let mut records: Vec<&Record> = self.records.iter().filter(|record| record.page == page).collect();
         records.sort_by_key(|record| (record.at_ms, record.update));
-        records.iter().map(|record| record.line(wiki)).collect()
+        records.iter().map(|record| record.line()).collect()
     }
 }
 
-/// Changes a page as a user, whose name belongs to the replica id of this start.
+/// Changes a page as a user.
 fn write(node: &Node<Wiki>, user: &str, page: &str, text: &str) -> Result<(), Box<dyn Error>> {
-    let written = node.update(|wiki| wiki.pages.insert(page.to_owned(), text.to_owned()))?;
-    let me = written.update.ok_or("a new text is a change")?.replica;
-    if node.read(|wiki| !wiki.writers.contains_key(&me))? {
-        node.update(|wiki| wiki.writers.insert(me, user.to_owned()))?;
-    }
+    node.update(|wiki| {
+        wiki.pages.insert(page.to_owned(), text.to_owned());
+        wiki.last_author.set(user.to_owned());
+    })?;
     Ok(())
 }
 
@@ -109,15 +113,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     write(&oslo, "ann", "tea", "Boil water.")?;
     lima.wait_for(&oslo.token()?, Duration::from_secs(60)).await?;
     write(&lima, "bob", "tea", "Boil water. Wait.")?;
+    write(&lima, "eve", "tea", "Boil water. Wait. Drink.")?;
     write(&lima, "bob", "coffee", "Grind it.")?;
-    let last = lima.token()?;
     while !journal.records.iter().any(|record| record.page == "coffee") {
         assert!(journal.follow(&oslo, &mut events).await?);
     }
-    oslo.wait_for(&last, Duration::from_secs(60)).await?;
 
-    let history = oslo.read(|wiki| journal.of_page(wiki, "tea"))?;
-    assert_eq!(history, ["ann: Boil water.", "bob: Boil water. Wait."]);
+    let history = journal.of_page("tea");
+    assert_eq!(history, ["ann: Boil water.", "bob: Boil water. Wait.", "eve: Boil water. Wait. Drink."]);
     assert_eq!(journal.gaps, 0);
     for line in &history {
         println!("{line}");

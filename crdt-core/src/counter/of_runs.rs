@@ -10,6 +10,7 @@ macro_rules! counter_of_runs {
             type Scratch = CounterScratch;
             type Editor<'a> = $editor<'a>;
 
+            const HAS_COUNTER: bool = true;
             const HAS_STAMPS: bool = false;
             const HAS_GROW_ONLY: bool = !$can_fall;
 

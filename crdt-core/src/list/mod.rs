@@ -242,6 +242,7 @@ impl<V: Crdt> Crdt for List<V> {
     type Editor<'a> = ListEditor<'a, V>;
 
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
+    const HAS_COUNTER: bool = V::HAS_COUNTER;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const HAS_GROW_ONLY: bool = V::HAS_GROW_ONLY;

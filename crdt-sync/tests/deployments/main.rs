@@ -22,6 +22,7 @@ mod network;
 mod pod;
 mod readiness_rule;
 mod ready;
+mod replica_ids;
 mod rotation;
 mod seeds;
 mod service;

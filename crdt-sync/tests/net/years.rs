@@ -106,7 +106,7 @@ async fn readiness_warns_of_old_counter_entries_until_they_are_gone() {
         }
         let warning = Reason::CountersBloated { document: name.to_owned(), entries: 10_000 };
         until("the warning", || root.readiness().reasons.contains(&warning)).await;
-        assert!(root.readiness().is_ready() && warning.to_string().contains("reuse_replica_ids"));
+        assert!(root.readiness().is_ready() && warning.to_string().contains("wait_ready"));
         node.update(|hits| hits.clear()).unwrap();
         until("its end", || !reason_names(&root.readiness()).contains(&"counters_bloated")).await;
     }

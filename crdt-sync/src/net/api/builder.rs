@@ -234,14 +234,15 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Keeps counters small across restarts. Use it on all nodes of a service with counters.
+    /// Makes [`start`](Self::start) wait up to two seconds for a used replica id, so that the first write can continue it.
     ///
-    /// A counter has one entry for each replica id that has changed it, and by default each restart draws a new id. With this
-    /// call, [`Node::shutdown`] hands the id to a peer, and a later node continues it, under any name. [`start`](Self::start) waits up
-    /// to two seconds for such an id. A crash still costs an id, and so does a write before the node is [ready](Node::readiness).
+    /// A counter has one entry for each replica id that has changed it. If the type has a counter, [`Node::shutdown`] therefore
+    /// hands the id to a peer, and a later node continues it, under any name. By default, only [`Node::wait_ready`] waits for
+    /// such an id, and an earlier write can cost a new one. So do a crash, and a shutdown without a peer. An id does not identify
+    /// one node or one author.
     ///
-    /// An id then no longer identifies one node or one author. The start fails for a type with `Json` or `BoundedCounter`. The call
-    /// applies to the document of this node, and not to the named documents of [`Node::host`].
+    /// This call also enables the reuse for a type without a counter. A type with `Json` or `BoundedCounter` reuses no ids, and
+    /// its start fails with this call. The named documents of [`Node::host`] reuse none either.
     #[doc(alias("pruning", "handoff", "actor id"))]
     pub fn reuse_replica_ids(mut self) -> Self {
         self.settings.reuse_replica_ids = true;
@@ -284,10 +285,13 @@ impl<T: Replicated> Builder<T> {
     /// certificate, so that no peer would accept it, if a peer's address has no port, if the store cannot be
     /// read, or if the listen address is in use. Nothing is left running.
     pub async fn start(self) -> Result<Node<T>, StartError> {
+        let awaits_id = self.settings.requests_id_reuse();
         let engine = self.build_engine()?;
         let hub = self.settings.start(engine.clone(), true).await?;
         let node = Self::build_node(hub, engine);
-        join::await_id(node.hub()).await;
+        if awaits_id {
+            join::await_id(node.hub()).await;
+        }
         Ok(node)
     }
 
@@ -295,7 +299,9 @@ impl<T: Replicated> Builder<T> {
     // size.
     #[inline(never)]
     fn build_engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
-        let engine = Machine::new(self.settings.check()?, env::random(), Now::default())?;
+        let mut config = self.settings.check()?;
+        config.reuse_replica_ids |= T::HAS_COUNTER && !T::HAS_RIGHTS && !T::GAINS_RIGHTS;
+        let engine = Machine::new(config, env::random(), Now::default())?;
         Ok(Arc::new(SharedMachine::new(engine)))
     }
 
@@ -317,6 +323,10 @@ impl Settings {
     #[inline(never)]
     fn set_identity(&mut self, identity: Identity) {
         self.identity = Some(identity);
+    }
+
+    fn requests_id_reuse(&self) -> bool {
+        self.reuse_replica_ids || self.config.as_ref().is_some_and(|config| config.reuse_replica_ids)
     }
 
     /// Checks the settings: none may be missing, unusable or in conflict with the certificate. Returns the

@@ -10,6 +10,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::{Readiness, Reason};
+use crate::net::tasks::join;
 
 /// Readiness also changes with time alone, so no event could replace polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,6 +47,9 @@ impl<T: Replicated> Node<T> {
     ///
     /// So the first start of a cluster needs all listed nodes, or a first node without peers. A node that is not ready still reads
     /// and writes, so a device that must work offline need not call this.
+    ///
+    /// If the type has a counter, a node that has just become ready also waits up to two seconds for a
+    /// [used replica id](crate::Builder::reuse_replica_ids). Its writes then add no entry to the counters.
     ///
     /// ```
     /// use crdt_core::GCounter;
@@ -86,17 +90,21 @@ impl Host {
 async fn wait(hub: &Hub, limit: Duration, check: &(dyn Fn() -> Readiness + Sync)) -> Result<(), ReadyError> {
     hub.boxed(async {
         let started = env::instant();
+        // The handoff of an id follows the first link, which can come long after the start.
+        let mut unready_at = hub.started;
         loop {
             let readiness = check();
-            if readiness.is_ready() {
-                return Ok(());
-            }
-            if readiness.reasons.iter().any(is_permanent) {
-                return Err(ReadyError::Never { readiness });
-            }
             let remaining = limit.saturating_sub(started.elapsed());
-            if remaining.is_zero() {
+            if readiness.is_ready() {
+                if remaining.is_zero() || !join::awaits_id(hub, unready_at) {
+                    return Ok(());
+                }
+            } else if readiness.reasons.iter().any(is_permanent) {
+                return Err(ReadyError::Never { readiness });
+            } else if remaining.is_zero() {
                 return Err(ReadyError::Timeout { waited: limit, readiness });
+            } else {
+                unready_at = env::instant();
             }
             sleep(remaining.min(POLL_INTERVAL)).await;
         }

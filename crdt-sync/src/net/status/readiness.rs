@@ -240,7 +240,7 @@ pub enum Reason {
         error: String,
     },
     /// Most entries of a loaded document with at least 10,000 belong to counters with over four entries for each member. Former
-    /// incarnations have left them. Use [`reuse_replica_ids`](crate::Builder::reuse_replica_ids), and compact the counters.
+    /// incarnations have left them. Compact the counters, and see [`reuse_replica_ids`](crate::Builder::reuse_replica_ids).
     CountersBloated {
         /// The name of one such document. It is empty for the document of a [`Node`](crate::Node).
         document: String,
@@ -448,7 +448,7 @@ const SPLIT: &str = "the cluster is split, because retired nodes still run; rest
                      names; this node exchanges no writes with";
 
 const BLOATED: &str = "most of them left by earlier restarts; compact these counters, or use a new key for each \
-    period; `reuse_replica_ids` prevents this on a `Node` without `Json` or `BoundedCounter`";
+    period; a `Node` without `Json` or `BoundedCounter` prevents this with `wait_ready` and `shutdown`";
 
 const GUESTS_WAIT: &str = "the store was empty or restored from a copy, so changes from validated browser clients are deferred until the \
      data of the other members arrives";

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::effects::POLL_INTERVAL;
 use crate::net::env::{self, BoxFuture};
@@ -19,19 +19,19 @@ const MAX_ID_WAIT: Duration = Duration::from_secs(2);
 /// Waits until the first write can reuse a spare replica id, if the cluster has one.
 pub(in crate::net) fn await_id(hub: &Hub) -> BoxFuture<'_, ()> {
     Box::pin(async {
-        let connections = || {
-            let links = hub.links();
-            let is_dialling = links.live.is_empty() && links.untried() != Untried::None;
-            links.live.len() + usize::from(is_dialling)
-        };
-        while hub.started.elapsed() < MAX_ID_WAIT {
-            let links = connections();
-            if !hub.read(|engine| engine.awaits_id(links)) {
-                return;
-            }
+        while awaits_id(hub, hub.started) {
             sleep(POLL_INTERVAL).await;
         }
     })
+}
+
+/// Returns whether a member may still grant a replica id, and a wait that began at `since` should continue.
+pub(in crate::net) fn awaits_id(hub: &Hub, since: Instant) -> bool {
+    let links = hub.links();
+    let is_dialling = links.live.is_empty() && links.untried() != Untried::None;
+    let connections = links.live.len() + usize::from(is_dialling);
+    drop(links);
+    since.elapsed() < MAX_ID_WAIT && hub.read(|engine| engine.awaits_id(connections))
 }
 
 /// Advances the join. Returns whether the node is still waiting for data.
