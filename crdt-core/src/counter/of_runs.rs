@@ -81,11 +81,15 @@ macro_rules! counter_of_runs {
 
             fn standing(
                 view: Option<&Self>,
-                _entry: &RunEntry,
-                _dot: $crate::dot::Dot,
+                entry: &RunEntry,
+                dot: $crate::dot::Dot,
             ) -> $crate::view::Standing {
                 let is_first = view.is_none_or(|counter| counter.runs.is_empty());
-                $crate::view::Standing { is_count: true, ..$crate::view::Standing::first(is_first) }
+                let owner = match entry {
+                    RunEntry::Run { .. } => dot.replica,
+                    RunEntry::Taken { run, .. } => run.replica,
+                };
+                $crate::view::Standing { run_owner: Some(owner), ..$crate::view::Standing::first(is_first) }
             }
         }
 

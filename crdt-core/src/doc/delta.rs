@@ -134,7 +134,7 @@ impl<T: Crdt> Delta<T> {
             return true;
         }
         let mut standings = self.entries.iter().map(|(dot, entry)| T::standing(None, entry, *dot));
-        standings.any(|standing| standing.is_count || standing.is_unknown)
+        standings.any(|standing| standing.run_owner.is_some() || standing.is_unknown)
     }
 
     /// Returns the timestamps of the entries.

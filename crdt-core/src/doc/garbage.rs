@@ -18,13 +18,15 @@ const SAMPLING: usize = 61;
 pub struct Garbage {
     /// The dots that all replicas have seen.
     pub stable: CausalContext,
+    /// If set, a removed increment stays unless its replica occurs here. Any other replica may still continue its total.
+    pub writers: Option<CausalContext>,
     /// The remaining tombstones, or `None` before the search.
     found: Option<IntoIter<Few<Dot>>>,
 }
 
 impl From<CausalContext> for Garbage {
     fn from(stable: CausalContext) -> Self {
-        Self { stable, found: None }
+        Self { stable, writers: None, found: None }
     }
 }
 
@@ -39,7 +41,13 @@ impl<T: Crdt> Doc<T> {
     /// removal. Such a write has a later timestamp than the removal, or is a new increment, so it is visible with or
     /// without the tombstone. A ban of an `RwSet` would win against the write, and must stay.
     pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
-        self.collect(stable, most, |dot| self.is_removed_key(dot))
+        self.collect(stable, most, |dot| self.is_removed_key(dot, None))
+    }
+
+    /// Returns whether [`collect_next`](Doc::collect_next) would remove anything, with these fields of [`Garbage`].
+    #[doc(hidden)]
+    pub fn has_garbage(&self, stable: &CausalContext, writers: Option<&CausalContext>) -> bool {
+        !self.collect(stable, 1, |dot| self.is_removed_key(dot, writers)).is_empty()
     }
 
     /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
@@ -48,7 +56,7 @@ impl<T: Crdt> Doc<T> {
     /// Using a stale scan is safe. It is equivalent to a delayed delta from a replica that collected at the time of the
     /// scan.
     #[doc(hidden)]
-    pub fn collect_next(&self, Garbage { stable, found }: &mut Garbage, most: usize) -> Delta<T> {
+    pub fn collect_next(&self, Garbage { stable, writers, found }: &mut Garbage, most: usize) -> Delta<T> {
         let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
         let mut dots = Vec::new();
         while dots.len() < most
@@ -57,7 +65,7 @@ impl<T: Crdt> Doc<T> {
         {
             // A merge since the scan may have removed part of the group.
             let is_unchanged = group.iter().all(|dot| self.is_live(*dot));
-            if is_unchanged && group.first().is_some_and(|dot| self.is_removed_key(*dot)) {
+            if is_unchanged && group.first().is_some_and(|dot| self.is_removed_key(*dot, writers.as_ref())) {
                 dots.extend(group);
             }
         }
@@ -74,7 +82,7 @@ impl<T: Crdt> Doc<T> {
         self.root.tombstones(&mut |group| {
             seen += 1;
             if seen % SAMPLING == 0
-                && group.first().is_some_and(|dot| self.is_removed_key(self.ids.dot(*dot)))
+                && group.first().is_some_and(|dot| self.is_removed_key(self.ids.dot(*dot), None))
             {
                 sampled += group.len();
             }
@@ -103,9 +111,7 @@ impl<T: Crdt> Doc<T> {
 
     /// Returns the number of entries of the counter that has this dot.
     fn counter_len(&self, dot: Dot) -> Option<usize> {
-        if !T::standing(None, &self.entry(dot)?, dot).is_count {
-            return None;
-        }
+        T::standing(None, &self.entry(dot)?, dot).run_owner?;
         let local = LocalDot::new(self.ids.position(dot.replica)?, dot.seq);
         let mut len = 0;
         self.root.siblings(local, self.slot(dot)?, &mut |_| len += 1);
@@ -125,9 +131,10 @@ impl<T: Crdt> Doc<T> {
         found
     }
 
-    fn is_removed_key(&self, dot: Dot) -> bool {
+    fn is_removed_key(&self, dot: Dot, writers: Option<&CausalContext>) -> bool {
         let Some(entry) = self.entry(dot) else { return false };
-        T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count
+        let is_listed = |owner| writers.is_none_or(|writers| writers.get(owner).is_some());
+        T::stamp(&entry).is_some() || T::standing(None, &entry, dot).run_owner.is_some_and(is_listed)
     }
 
     /// Returns a delta that removes about `max_dots` dots of stable tombstones. `filter` selects tombstones by their

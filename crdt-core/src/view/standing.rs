@@ -1,5 +1,7 @@
 //! The visibility of an entry's enclosing containers, which decides whether an undo restores the entry.
 
+use crate::dot::ReplicaId;
+
 /// Describes how many of an entry's enclosing containers are visible in a view. Returned by
 /// [`Crdt::standing`](super::Crdt::standing).
 ///
@@ -17,8 +19,8 @@ pub struct Standing {
     pub(crate) is_first: bool,
     /// Whether the entry would create a JSON container that already has hidden content, such as a leftover.
     pub(crate) reveals: bool,
-    /// Whether the entry belongs to a counter. Its tombstones hide no later write.
-    pub(crate) is_count: bool,
+    /// Set if the entry belongs to a counter, whose tombstones hide no later write. Only this replica can continue the entry's run.
+    pub(crate) run_owner: Option<ReplicaId>,
     /// Whether the entry belongs to a field that this build does not know.
     pub(crate) is_unknown: bool,
 }

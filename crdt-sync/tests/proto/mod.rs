@@ -11,6 +11,7 @@ mod flood;
 mod former_members;
 mod handoff;
 mod hold;
+mod imports;
 mod joins;
 mod lab;
 mod limits;

@@ -19,10 +19,13 @@ impl<T: Replicated> Node<T> {
     /// Removals still apply to all writes that the cluster had seen. However, an unseen write can resurrect a key of an
     /// [`LwwMap`](crdt_core::LwwMap) whose tombstone has been garbage-collected.
     ///
-    /// A new counter entry makes its writer a client replica of the document. Removed keys are then not
-    /// garbage-collected, unless you set [`free_beside_guests`](crate::Config::free_beside_guests). The same applies to
-    /// an entry that may be a counter in a newer build: an entry of an unknown field, or an
+    /// The writer of a new counter entry may continue its total in a later import. The tombstones of its removed increments
+    /// therefore stay, like those of forks from then on. Other tombstones are still garbage-collected. The same applies to an entry
+    /// that may be a counter in a newer build: an entry of an unknown field, or an
     /// [unreadable](crdt_core::Doc::unreadable_len) one without a timestamp.
+    ///
+    /// If such a delta also has new entries of a node that has written in this cluster, all tombstones stay, as for a client
+    /// replica. [`free_beside_guests`](crate::Config::free_beside_guests) lets both kinds go.
     ///
     /// # Errors
     /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).

@@ -42,10 +42,15 @@ impl<T: Wire> Machine<Typed<T>> {
     pub(crate) fn import(&mut self, now: Now, delta: Delta<T>) -> Result<Written<()>, UpdateError> {
         let unseen = self.doc().news_in(delta);
         let has_counts = self.roster.is_enabled() && unseen.has_counts();
+        // A known writer whose updates arrive only by import has left the cluster, but the version vector cannot show that.
+        let is_known = |(writer, _)| self.erased().vector().get(writer).is_some();
+        let has_known_writer = has_counts && unseen.live().iter().any(is_known);
         let written = self.write_delta(now, unseen)?;
-        if has_counts {
-            // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
+        // The writer's next increment carries its total. Only a tombstone can subtract the removed part.
+        if has_known_writer {
             self.roster.admit_clients();
+        } else if has_counts {
+            self.roster.record_import();
         }
         if let Some(repair) = self.edits.migrations.get_mut() {
             repair.checked_generation = None;

@@ -215,7 +215,10 @@ impl Machine {
         self.ask_undecided_members();
         self.dial_pending_members(now);
         let is_stored = |updates: &_| self.storage.holds(updates);
-        let Some(stable) = Round::complete(&mut self.stability.round, &self.roster, is_stored) else {
+        let waits_for_imports = self.waits_for_imports();
+        let Some(stable) =
+            Round::complete(&mut self.stability.round, &self.roster, waits_for_imports, is_stored)
+        else {
             return POLL_INTERVAL;
         };
         self.escrow_mut().after_stability_round(now);
@@ -239,7 +242,7 @@ impl Machine {
         let doc = self.state.doc();
         let has_requests = doc.json().is_some_and(|json| json.repeats() > 0 || json.has_held_units());
         let has_receipts = self.has_client_receipts() || doc.ledger().is_some_and(Ledger::may_void);
-        !has_requests && !has_receipts && !doc.has_rights() && !doc.has_tombstones(&doc.context())
+        !has_requests && !has_receipts && !doc.has_rights() && !self.has_tombstones(&doc.context())
     }
 
     fn stability_interval(&self) -> Duration {
@@ -263,10 +266,14 @@ impl Machine {
     fn has_garbage(&self, among: &CausalContext) -> bool {
         let doc = self.state.doc();
         if !self.waits_for_clients() {
-            return doc.has_tombstones(among);
+            return self.has_tombstones(among);
         }
         doc.json()
             .is_some_and(|json| doc.unreadable_len() == 0 && !json.collect_receipts(among, 1).is_empty())
+    }
+
+    fn has_tombstones(&self, among: &CausalContext) -> bool {
+        self.state.doc().has_tombstones(among, self.waits_for_imports().then(|| self.vector()))
     }
 
     /// Stages the removal of tombstones. If a client replica may still send older writes, only idempotency
