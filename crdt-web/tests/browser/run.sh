@@ -72,6 +72,8 @@ done)"
 if [[ "${files[*]}" == *browser/* ]]; then
     CHROMIUM="$(browser chromium "${CHROMIUM:-}" chromium chromium-browser google-chrome)" ||
         skip 'there is no Chromium, and it cannot be installed here'
+fi
+if (cd crdt-web/tests && grep -q FIREFOX "${files[@]}"); then
     FIREFOX="$(browser firefox-esr "${FIREFOX:-}" firefox-esr firefox)" || skip 'there is no Firefox, and it cannot be installed here'
 fi
 command -v npm >/dev/null || skip 'there is no npm'

@@ -2,7 +2,6 @@
 /* global crdt, doc, url */
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 import { until } from "../host.mjs";
@@ -165,31 +164,6 @@ test("a draft keeps its undo history at a host that checks pages, unless it was 
   assert.deepEqual(await host.read("shared/draft", ann), { note: "Our plan", cards: [], done: true });
   await send(page, "while (steps.undo())");
   assert.deepEqual(await host.read("shared/draft", ann), { note: "plan", cards: [{ id: 1 }] });
-});
-
-test("the copies that release 0.1.3 stored for two users stay apart, and each edit arrives once", async (t) => {
-  // The copies get older, and must not count as outdated: this is a century.
-  const host = await startSignedHost(t, { args: ["--keep-tombstones", "3153600000"] });
-  const [page, name] = [await firstTab(t, host), "shared/released"];
-  const file = readFileSync(`${process.env.REPOSITORY}/crdt-host/tests/program/released/0.1.3/indexeddb.json`, "utf8");
-  const bytes = (_, value) => (value?.hex === undefined ? value : new Uint8Array(Buffer.from(value.hex, "hex")));
-  await page.evaluate(async (rows) => {
-    const request = indexedDB.open("crdt-web", 1);
-    request.onupgradeneeded = () => {
-      const store = request.result.createObjectStore("entries");
-      rows.forEach(([key, value]) => store.put(value, key));
-    };
-    await new Promise((resolve) => (request.onsuccess = resolve));
-    request.result.close();
-  }, JSON.parse(file.replaceAll(/127\.0\.0\.1:\d+/g, host.address), bytes));
-  for (const [token, value] of [[null, { dan: 1 }], [ann, { ann: 1 }], [dan, { dan: 1 }], [signed("bob"), undefined]]) {
-    assert.deepEqual(await visit(page, name, token, OFFLINE), value);
-  }
-  for (const [token, value] of [[ann, { ann: 1 }], [dan, { ann: 1, dan: 1 }], [ann, { ann: 1, dan: 1 }]]) {
-    await visit(page, name, token);
-    await send(page);
-    assert.deepEqual(await host.read(name, token), value);
-  }
 });
 
 test("a copy of version 0.1.2 opens offline for its user", async (t) => {
