@@ -1,15 +1,12 @@
 # shellcheck shell=bash
 # The steps of `.ci/full` that build an earlier release or other CRDT crates. They need a clone with history.
 
-# Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
-# The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3. Overtaking frames begin with 0.1.6.
-declare -rA COMMITS=(
-    [0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75 [0.1.5]=61e64fb8 [0.1.6]=1a589324
-    [0.1.7]=4db1795f [0.1.8]=47cf3c39
-)
-readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6 0.1.7 0.1.8)
-# shellcheck disable=SC2034 # `.ci/full` makes a step for each version
-readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}") PROTOCOL_VERSIONS=("${VERSIONS[@]:6}")
+# Programs, nodes, pages and clients of the last release keep working. Stored data needs no step here, because `.ci/run` opens
+# the committed files of all releases.
+readonly LAST=0.1.9
+# The newest release whose nodes are rejected.
+readonly REJECTED=0.1.6
+declare -rA COMMITS=([0.1.6]=1a589324 [0.1.9]=283c1174)
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
 
@@ -43,10 +40,7 @@ released_sources() {
 # released_programs VERSION: puts gossip-node and crdt-host of a release into $BUILT/VERSION. Optimisation would take longer than
 # the programs run.
 released_programs() {
-    local programs=(gossip-node)
-    if [[ "$1" != 0.1.0 ]]; then
-        programs+=(crdt-host)
-    fi
+    local programs=(gossip-node crdt-host)
     if [[ ! -e "$BUILT/$1/${programs[-1]}" ]]; then
         in_release "$1" cargo build --locked --workspace "${programs[@]/#/--bin=}" --config 'profile.dev.lto="off"' \
             --config profile.dev.package.crdt-core.opt-level=0 --config profile.dev.package.crdt-sync.opt-level=0
@@ -65,69 +59,42 @@ released_package() {
     fi
 }
 
-# The committed files of all releases open. This needs no build of a release.
-step_stored() {
-    cargo test-optimised --locked --workspace --tests -- released golden
-}
-
 # Deterministic costs, compared with those of the last release.
 step_costs() {
     programs
     target/debug/costs
 }
 
-# The examples, programs and tests in `crdt-examples` of a release run with the libraries of this commit. They check their values.
-# The released packages replace `crdt-examples` in a copy of this workspace. The libraries keep their paths and their features, so
-# Cargo reuses their build.
+# The manual's programs, the rustdoc examples and the examples of the last release, with the libraries of this commit. Each
+# failure needs an entry in `.ci/callers/breaks.py`, and a row in the upgrade table of the changelog.
 step_callers() {
-    local file tests=()
     programs
+    released_sources $LAST
     rm -rf target/releases/callers
-    unpack "$1" "target/releases/callers/$1"
-    cd target/releases/callers || return
-    rm "$1/Cargo.toml"
-    ln -s "$ROOT"/{benches,crdt-core,crdt-host,crdt-sync,crdt-web} .
-    cp "$ROOT/Cargo.lock" .
-    sed "s#\"crdt-examples#\"$1/crdt-examples#" "$ROOT/Cargo.toml" >Cargo.toml
-    if [[ ! -d "$1/crdt-examples/servers" ]]; then
-        sed -i '\#crdt-examples/servers#d' Cargo.toml
-    fi
-    export CARGO_BUILD_BUILD_DIR="$ROOT/target" CARGO_TARGET_DIR="$PWD/target"
-    cargo build --quiet --workspace --examples
-    for file in "$1"/crdt-examples/examples/*.rs; do
-        echo "ci: example $(basename "$file" .rs)"
-        "target/debug/examples/$(basename "$file" .rs)" >/dev/null
-    done
-    for file in "$1"/crdt-examples/tests/*; do
-        if [[ "$file" == *.rs || -e "$file/main.rs" ]]; then
-            tests+=("--test=$(basename "$file" .rs)")
-        fi
-    done
-    # The first of these takes a minute, and the step `network` has it. The others read only the pages of the release.
-    local skipped=(real_network every_use_case every_link)
-    if [[ "$1" == 0.1.0 ]]; then
-        # It compares the wording of an error, which 0.1.1 has changed.
-        skipped+=(what_makes_no_sense_gets_one_line_and_a_status)
-    fi
-    if [[ "$1" == 0.1.1 ]]; then
-        # It expects an error for a certificate that exists. The changelog of 0.1.2 lists that error as a corrected fault.
-        skipped+=(certificates_are_private_and_never_overwritten)
-    fi
-    cargo test --quiet --workspace "${tests[@]}" -- "${skipped[@]/#/--skip=}"
+    mkdir -p target/releases/callers
+    python3 -B .ci/callers/check.py "$BUILT/$LAST/sources" target/releases/callers
 }
 
-# Nodes of a release and of this commit in one cluster, through an upgrade and back.
+# An older node or host is rejected with the upgrade step, and leaves no member entry.
+step_rejected() {
+    programs
+    debian_tool node nodejs
+    released_programs $REJECTED
+    timeout 600 node .ci/rejected.mjs "$BUILT/$REJECTED" target/debug
+}
+
+# Nodes of the last release and of this commit in one cluster, through an upgrade and back.
 step_nodes() {
     programs
-    released_programs "$1"
-    timeout 300 target/debug/upgrade-test "$BUILT/$1/gossip-node" target/debug/gossip-node
+    released_programs $LAST
+    timeout 300 target/debug/upgrade-test "$BUILT/$LAST/gossip-node" target/debug/gossip-node
 }
 
-# Engines of a release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
+# Engines of the last release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
 # because the workspace must build in a clone without history.
 step_protocol() {
-    local version="$1" folder=target/releases/protocol
-    released_sources "$version"
+    local folder=target/releases/protocol
+    released_sources $LAST
     mkdir -p "$folder"
     cp Cargo.lock "$folder"
     cat >"$folder/Cargo.toml" <<END
@@ -144,8 +111,8 @@ path = "$ROOT/crdt-sync/tests/sim/order/engines/mixed.rs"
 [dependencies]
 crdt-core = { path = "$ROOT/crdt-core", default-features = false }
 crdt-sync = { path = "$ROOT/crdt-sync", default-features = false }
-released-core = { package = "crdt-core", path = "$BUILT/$version/sources/crdt-core", default-features = false }
-released-sync = { package = "crdt-sync", path = "$BUILT/$version/sources/crdt-sync", default-features = false }
+released-core = { package = "crdt-core", path = "$BUILT/$LAST/sources/crdt-core", default-features = false }
+released-sync = { package = "crdt-sync", path = "$BUILT/$LAST/sources/crdt-sync", default-features = false }
 rand = { version = "0.10", default-features = false, features = ["chacha"] }
 
 [profile.dev]
@@ -155,15 +122,10 @@ END
     cargo test --manifest-path "$folder/Cargo.toml" --test mixed -- --nocapture
 }
 
-# The library of a release opens stores of this commit, and links to its nodes. The package is generated, as in `protocol`.
+# The library of the last release opens stores of this commit, and links to its nodes. The package is generated, as in `protocol`.
 step_library() {
-    local version="$1" folder=target/releases/library features
-    case "$version" in
-        0.1.0 | 0.1.1) features='' ;;
-        0.1.2) features=journal ;;
-        *) features=journal,secrets ;;
-    esac
-    released_sources "$version"
+    local folder=target/releases/library
+    released_sources $LAST
     mkdir -p "$folder"
     cp Cargo.lock "$folder"
     cat >"$folder/Cargo.toml" <<END
@@ -177,15 +139,11 @@ edition = "2024"
 name = "library"
 path = "$ROOT/crdt-sync/tests/releases/library.rs"
 
-[features]
-journal = []
-secrets = []
-
 [dependencies]
 crdt-core = { path = "$ROOT/crdt-core" }
 crdt-sync = { path = "$ROOT/crdt-sync" }
-released-core = { package = "crdt-core", path = "$BUILT/$version/sources/crdt-core" }
-released-sync = { package = "crdt-sync", path = "$BUILT/$version/sources/crdt-sync" }
+released-core = { package = "crdt-core", path = "$BUILT/$LAST/sources/crdt-core" }
+released-sync = { package = "crdt-sync", path = "$BUILT/$LAST/sources/crdt-sync" }
 tempfile = "3"
 tokio = { version = "1", features = ["macros", "rt", "time"] }
 
@@ -193,61 +151,37 @@ tokio = { version = "1", features = ["macros", "rt", "time"] }
 debug = false
 incremental = false
 END
-    cargo test --manifest-path "$folder/Cargo.toml" --features "$features" --test library -- --nocapture
+    cargo test --manifest-path "$folder/Cargo.toml" --test library -- --nocapture
 }
 
-# Hosts and pages of a release in one cluster with those of this commit.
+# Hosts and pages of the last release in one cluster with those of this commit.
 step_hosts() {
-    local host="$BUILT/$1/crdt-host" variable=RELEASED_YJS_HOST
+    local host="$BUILT/$LAST/crdt-host"
     programs
     node_tools
     npm_package
-    released_programs "$1"
-    released_package "$1"
+    released_programs $LAST
+    released_package $LAST
     NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
-        "$1" "$host" "$BUILT/$1/npm" target/debug/crdt-host crdt-web/npm
-    case "$1" in
-        0.1.1) return ;;
-        0.1.2) variable=RELEASED_HOST ;;
-    esac
-    env "$variable=$host" WORK="$ROOT/target" bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
+        $LAST "$host" "$BUILT/$LAST/npm" target/debug/crdt-host crdt-web/npm
+    RELEASED_HOST="$host" WORK="$ROOT/target" bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
 }
 
-# The conformance test of a release, with its clients at this host, and with these clients at its host.
+# The conformance test of the last release, with its clients at this host, and with these clients at its host.
 step_crossed() {
-    local folder="target/releases/clients/$1" cases=''
+    local folder=target/releases/clients
     programs
     python_tools
     node_tools
     debian_tool openssl openssl
     PATH="$TOOLS/node/node_modules/.bin:$PATH"
-    released_programs "$1"
+    released_programs $LAST
     rm -rf "$folder"
-    unpack "$1" "$folder"
+    unpack $LAST "$folder"
     python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
     rm -r "$folder/crdt-host/clients"
     cp -R crdt-host/clients "$folder/crdt-host"
-    if [[ "$1" == 0.1.4 ]]; then
-        # One case demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
-        cases='^(?!a_written_change_is_unconfirmed_unless)'
-    fi
-    CASES="$cases" python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$1/crdt-host" python typescript
-}
-
-# A tool compares all public items.
-step_api() {
-    local version status=0 packages=(-p crdt-core -p crdt-sync)
-    cargo_tool cargo-semver-checks
-    # Rustdoc hides most released paths at the roots of the libraries. The tool must see them to compare their items.
-    export RUSTDOCFLAGS='--cfg crdt_api_check'
-    # The tool would compile all dependencies again for each package of each version.
-    export CARGO_BUILD_BUILD_DIR="$ROOT/target/releases/api" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
-    for version in "${VERSIONS[@]}"; do
-        released_sources "$version"
-        cargo semver-checks --baseline-root "$BUILT/$version/sources" --release-type minor "${packages[@]}" || status=$?
-        packages=(-p crdt-core -p crdt-sync -p crdt-web -p crdt-host)
-    done
-    return "$status"
+    python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
 }
 
 # A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a

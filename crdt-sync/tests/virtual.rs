@@ -3,7 +3,6 @@
 #[path = "layering.rs"]
 mod layering;
 mod proto;
-mod released_paths;
 mod sim;
 mod size;
 

@@ -1,7 +1,6 @@
 //! The files that release 0.1.4 wrote keep their values and their effects. `make.rs` in the same folder describes the files.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
-mod paths;
 mod undo;
 mod v0_1_6;
 

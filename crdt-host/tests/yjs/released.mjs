@@ -1,39 +1,15 @@
-// Clusters with `$RELEASED_HOST`, which knows no Yjs, or with `$RELEASED_YJS_HOST`. `bash .ci/full hosts` runs this file with each.
+// A cluster with `$RELEASED_HOST`, the program of the last release. `bash .ci/full hosts` runs this file.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as Y from "yjs";
 import { join } from "./clients.mjs";
-import { load } from "./edits.mjs";
-import { NAME, becomes, startCluster, until } from "./hosts.mjs";
+import { becomes, startCluster, until } from "./hosts.mjs";
 
-const { RELEASED_HOST: program, RELEASED_YJS_HOST: withYjs } = process.env;
-assert(program ?? withYjs, "set RELEASED_HOST to the program of release 0.1.2, or RELEASED_YJS_HOST to a later one");
+const program = process.env.RELEASED_HOST;
+assert(program, "set RELEASED_HOST to the program of the last release");
 
-test("a released host stores a Yjs document, passes it on, and deletes it", { skip: !program }, async (t) => {
-  const [oslo, old, lima] = await startCluster(t, ["oslo", "old", "lima"], (name) => (name === "old" ? { program, yjs: [] } : {}));
-  const storedText = async () => load([Y.mergeUpdates(await old.parts())]).getText("text").toString();
-  const [ann, bob] = [await join(t, "hocuspocus", oslo), await join(t, "y-websocket", lima)];
-  await lima.cut();
-  const words = "Each of these keys is one part, until a merge joins them.";
-  [...words].forEach(ann.type);
-  await becomes(storedText, words);
-  await until(async () => (await old.parts()).length <= 32);
-  ann.close();
-  await oslo.stop();
-  await old.stop("SIGTERM");
-  await old.start();
-  await lima.heal();
-
-  await bob.shows(words);
-  bob.type(" Yes.");
-  await becomes(storedText, `${words} Yes.`);
-  await old.must("DELETE", `/documents/${NAME}`);
-  await bob.gets(4410);
-});
-
-test("clients of a released host and of this one edit one document", { skip: !withYjs }, async (t) => {
-  const [oslo, old] = await startCluster(t, ["oslo", "old"], (name) => (name === "old" ? { program: withYjs } : {}));
+test("clients of a released host and of this one edit one document", async (t) => {
+  const [oslo, old] = await startCluster(t, ["oslo", "old"], (name) => (name === "old" ? { program } : {}));
   const [ann, bob] = [await join(t, "hocuspocus", oslo), await join(t, "y-websocket", old)];
   const words = "Each of these keys is one part, until a merge joins them.";
   [...words].forEach(ann.type);

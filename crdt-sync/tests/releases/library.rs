@@ -1,6 +1,6 @@
-//! The library of a release beside this one: stores with a journal, and identities from a secret.
+//! The library of the last release beside this one: stores with a journal, and identities from a secret.
 //!
-//! The step `library` of `.ci/full` generates the package of this test. Its features name what the release has.
+//! The step `library` of `.ci/full` generates the package of this test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,27 +43,15 @@ fn assert_release_reads_all(stored: &released_sync::proto::Stored) {
 }
 
 #[test]
-fn the_release_opens_the_store_of_a_node_only_without_a_journal() {
+fn the_release_opens_the_store_of_a_node_and_replays_its_journal() {
     let folder = TempDir::new().unwrap();
     let closed = folder.path().join("closed");
     let crashed = write_and_copy(&closed, |store, batch| store.commit(&batch).unwrap());
-    assert_release_reads_all(&released_sync::store::RedbStore::open(&closed).unwrap().load().unwrap());
-
-    let journal = fs::read(crashed.with_extension("journal")).unwrap();
-    for _ in 0..2 {
-        let error = released_sync::store::RedbStore::open(&crashed).map(drop).unwrap_err().to_string();
-        println!("{error}");
-        let names_version =
-            ["unsupported format version 4", "its form is 4"].iter().any(|text| error.contains(text));
-        assert!(error.contains("crashed") && names_version, "{error}");
+    for path in [closed, crashed] {
+        assert_release_reads_all(&released_sync::store::RedbStore::open(path).unwrap().load().unwrap());
     }
-    assert!(fs::read(crashed.with_extension("journal")).unwrap() == journal);
-
-    drop(RedbStore::open(&crashed).unwrap());
-    assert_release_reads_all(&released_sync::store::RedbStore::open(&crashed).unwrap().load().unwrap());
 }
 
-#[cfg(feature = "journal")]
 #[test]
 fn the_release_replays_a_journal_of_named_documents() {
     use crdt_sync::store::{DocumentInfo, NamedBatch};
@@ -76,7 +64,6 @@ fn the_release_replays_a_journal_of_named_documents() {
     assert_release_reads_all(&store.load_document("a").unwrap());
 }
 
-#[cfg(feature = "secrets")]
 #[tokio::test]
 async fn nodes_with_one_secret_link_in_both_directions() {
     let (secret, loopback) = (crdt_sync::Identity::new_secret(), "127.0.0.1:0".parse().unwrap());

@@ -1,4 +1,4 @@
-//! Released members adopt and refute the marks of `evict_after`, although they lack that setting.
+//! Released members adopt and refute the marks of `evict_after`, although they do not set it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
