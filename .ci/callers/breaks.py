@@ -13,4 +13,6 @@ class Break:
     programs: list[str]
 
 
-BREAKS: list[Break] = []
+BREAKS: list[Break] = [
+    Break("`VersionVector`", "unresolved imports .*VersionVector", ["crdt-core/src/clock/vector.rs:27"]),
+]
