@@ -256,6 +256,9 @@ async fn a_join_outlasts_a_restart_and_ends_with_the_data_or_the_retirement_of_t
         sleep(7 * SECOND).await;
         assert_eq!(reason_names(&new.readiness()), ["joining", "isolated"]);
         if is_lost {
+            assert!(new.remove_peer(proxy.address));
+            sleep(7 * SECOND).await;
+            assert!(!new.readiness().is_ready(), "the donor has announced its data");
             new.retire("donor", GoneForGood).unwrap()
         } else {
             proxy.set_conditions(IDEAL)

@@ -100,6 +100,6 @@ async fn two_empty_hosts_wait_for_their_third_peer() {
         assert!(result.unwrap_err().names.contains(&third.to_string()));
     }
     assert!(!b.readiness().is_ready());
-    assert!(b.remove_peer(third));
+    assert!(b.remove_peer(third) && a.remove_peer(third));
     until("it is ready", || b.readiness().is_ready()).await;
 }

@@ -80,16 +80,16 @@ async fn a_host_is_not_ready_until_it_has_the_documents_of_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_empty_host_bootstraps_a_cluster_only_if_no_peer_responds() {
+async fn an_empty_host_bootstraps_a_cluster_only_if_no_listed_peer_is_silent() {
     pace();
     let (ca, other) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());
     let old = server(&ca, "old", &[]).start().await.unwrap();
     let rejected = server(&other, "rejected", &[&old]).start().await.unwrap();
     old.revoke("revoked");
     let revoked = server(&ca, "revoked", &[&old]).start().await.unwrap();
-    let waiting = server(&ca, "waiting", &[]).peers([reserved()]).must_join().start().await.unwrap();
-    let first = server(&ca, "first", &[]).peers([reserved()]).start().await.unwrap();
-    until("it continues alone", || first.readiness().is_ready()).await;
+    let waiting = server(&ca, "waiting", &[]).peers([reserved()]).start().await.unwrap();
+    assert!(waiting.wait_ready(Duration::from_secs(7)).await.is_err());
+    assert!(old.readiness().is_ready());
     for host in [&rejected, &revoked, &waiting] {
         assert_eq!(problems(host)[..2], ["joining", "isolated"], "{}", host.name());
     }

@@ -122,7 +122,7 @@ async fn a_node_that_lost_its_peers_stays_ready_and_reports_isolation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_node_is_not_ready_before_it_has_tried_its_peers() {
+async fn a_new_node_is_not_ready_while_its_listed_peer_is_silent() {
     pace();
     let ca = Ca::generate("test").unwrap();
     let black_hole = std::net::UdpSocket::bind(loopback()).unwrap();
@@ -132,8 +132,9 @@ async fn a_new_node_is_not_ready_before_it_has_tried_its_peers() {
     let a = a.peers([black_hole.local_addr().unwrap()]).start().await.unwrap();
     assert_eq!(reasons(&a), ["joining", "isolated"]);
     assert!(!a.readiness().is_ready());
-    until("nobody answers, so it is on its own", || reasons(&a) == ["isolated"]).await;
-    assert!(a.readiness().is_ready());
+    assert!(a.wait_ready(Duration::from_secs(3)).await.is_err());
+    assert!(a.remove_peer(black_hole.local_addr().unwrap()));
+    until("it is on its own", || a.readiness().is_ready()).await;
     let first = start(ca.issue("b").unwrap(), loopback(), &[]).await;
     assert_eq!(reasons(&first), Vec::<&str>::new(), "it has nobody to wait for");
 }

@@ -29,7 +29,7 @@ pub(super) fn play(seed: u64) -> Verdict {
     let mut hosts = Hosts::cluster(&HostsConfig::new(FIRST + 1), seed).expect("the default configuration");
     for host in 0..=FIRST {
         hosts.crash(host);
-        hosts.set_peers(host, if host == FIRST { &[] } else { &[0, 1, 2] });
+        hosts.set_peers(host, if host == FIRST || host == 0 { &[] } else { &[0, 1, 2] });
     }
     let mut life = Lifecycle { client: Client::new(&mut hosts, Vec::new(), seed), deliveries: 0, sold: 0 };
     if life.client.rng.random_bool(0.6) {
@@ -41,7 +41,10 @@ pub(super) fn play(seed: u64) -> Verdict {
     }
     life.client.members = vec![0, 1];
     [0, 1].into_iter().for_each(|host| life.client.start(host));
-    life.client.wait(6_000);
+    life.client.wait(3_000);
+    // The first host of a cluster starts without peers, because the third one is not running.
+    life.client.hosts.set_peers(0, &[0, 1, 2]);
+    life.client.wait(3_000);
     let outage = life.client.rng.random_range(0..4);
     life.stage("two of three hosts", outage == 0)?;
     life.join(2);
