@@ -198,3 +198,14 @@ fn a_pod_waits_for_the_data_of_a_donor_that_its_only_seed_has_lost() {
         assert_eq!(pod.hits_when_ready().await, 300);
     });
 }
+
+/// A StatefulSet applies a corrected list to one pod, and waits for its readiness.
+#[test]
+fn a_pod_with_the_corrected_list_does_not_wait_for_the_stale_address_of_another() {
+    for_nodes_and_hosts(async |site| {
+        let stale = site.start(0, &[0, 1, 9]).await;
+        assert!(stale.obstacles().await.contains("127.0.1.9:4433"));
+        let corrected = site.start(1, &[0, 1]).await;
+        assert_eq!((corrected.hits_when_ready().await, stale.hits_when_ready().await), (0, 0));
+    });
+}

@@ -52,7 +52,7 @@ impl Hub {
             let has_rejected = links.is_rejected_at(target);
             // A member that has stopped or is evicted does not settle its address, because it may run there behind a partition.
             let is_settled = name.is_some_and(|name| relayed.contains(name) || retired.contains(name));
-            if has_rejected || !is_settled && !self.has_responded(&links, target) {
+            if has_rejected || !is_settled && !self.is_local(target) && !links.is_connected(target) {
                 let is_postponed =
                     self.few_links && target.phase == DialPhase::Idle && target.failure.is_none();
                 awaited.push(AwaitedAddress {
@@ -75,10 +75,12 @@ impl Hub {
         running.map(|member| member.name).collect()
     }
 
-    fn has_responded(&self, links: &Links, target: &DialTarget) -> bool {
+    pub(in crate::net) fn lists_itself(&self, links: &Links) -> bool {
+        links.peers.numbered().any(|(_, target)| self.is_local(target))
+    }
+
+    fn is_local(&self, target: &DialTarget) -> bool {
         // The phase changes whenever the node checks its own address again.
-        let is_local = target.phase == DialPhase::Local
-            || !target.is_name_stale && target.name.as_ref() == Some(&self.name);
-        is_local || links.is_connected(target)
+        target.phase == DialPhase::Local || !target.is_name_stale && target.name.as_ref() == Some(&self.name)
     }
 }

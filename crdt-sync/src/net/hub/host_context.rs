@@ -11,6 +11,7 @@ use crate::net::link::substreams::Substream;
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::replica_hosts::completeness::Completeness;
 use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::replica_hosts::join::Unanswered;
@@ -132,8 +133,10 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let lacks_member_list = lacks_donor && self.read(Machine::lacks_member_list);
         let unanswered = self.unanswered();
         let join = self.placement.join.lock();
-        let (awaits_root, is_root_held_back) = (join.is_waiting(), join.is_held_back());
+        let (awaits_root, root_blocker) = (join.is_waiting(), join.blocker());
         drop(join);
+        let dial_blocker =
+            if unanswered == Unanswered::Dialled { JoinBlocker::Address } else { JoinBlocker::None };
         let links = self.links();
         let unlinked = || {
             links
@@ -162,7 +165,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
             awaits_addresses: unanswered != Unanswered::None,
-            is_held_back: unanswered == Unanswered::Dialled || is_root_held_back,
+            blocker: dial_blocker.max(root_blocker),
+            lists_itself: self.lists_itself(&links),
             awaits_root,
             awaits_peers: has_untried_peer || has_untried_address || awaits_member || awaits_member_list,
             is_rejected: links.is_rejected(),

@@ -67,9 +67,10 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
     let unanswered = hub.unanswered();
     let mut held_back = BTreeSet::new();
     if hub.placement.join.lock().is_new() {
+        let lists_itself = hub.lists_itself(&hub.links());
         hub.each_link(|link| {
-            if link.substreams.mux().notes.status.as_ref().is_none_or(|(theirs, _)| theirs.trust.is_held_back)
-            {
+            let blocker = link.substreams.mux().notes.status.as_ref().map(|(theirs, _)| theirs.trust.blocker);
+            if blocker.is_none_or(|blocker| blocker.holds_back(lists_itself)) {
                 held_back.insert(link.peer);
             }
         });

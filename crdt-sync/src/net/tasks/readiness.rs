@@ -20,6 +20,7 @@ use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::machine::Machine;
+use crate::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::replica_hosts::bootstrap::HostState;
 use crate::proto::replica_hosts::review::Review;
 
@@ -120,7 +121,7 @@ fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
         obstacles.lacks_peers =
             review.view.links().next().is_none() && hub.placement.completeness.read().must_join;
     }
-    if hub.placement.completeness.read().is_held_back {
+    if hub.placement.completeness.read().blocker == JoinBlocker::Data {
         let unreachable = hub.read(Machine::unreachable_members).into_iter();
         let completeness = hub.placement.completeness.read();
         obstacles.members = unreachable.filter(|name| !completeness.has_data_of(name)).collect();

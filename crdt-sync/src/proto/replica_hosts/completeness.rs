@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::bootstrap::{Bootstrap, Certainty, Event, HostState};
 use super::origin::StoreOrigin;
 use crate::proto::digest::Key;
-use crate::proto::multidoc::mux::notes::{Notes, Trust, prefix_hash};
+use crate::proto::multidoc::mux::notes::{JoinBlocker, Notes, Trust, prefix_hash};
 use crate::proto::placement::Placement;
 
 /// The key under which the store's tombstone table has the placement history.
@@ -42,8 +42,8 @@ pub(crate) struct Completeness {
     pub(super) has_fixed_peers: bool,
     /// Whether the host must join an existing cluster, and may not form a new one.
     pub(crate) must_join: bool,
-    /// Whether the host announces that it is [held back](super::origin).
-    pub(crate) is_held_back: bool,
+    /// The blocker that the host announces.
+    pub(crate) blocker: JoinBlocker,
     current: Arc<Placement>,
     /// The earlier placements, oldest first. Cleared when all members have the same placement and nothing to hand over.
     earlier: Vec<Placement>,
@@ -88,7 +88,7 @@ impl Completeness {
             few_links: start.few_links,
             has_fixed_peers: start.has_fixed_peers,
             must_join: start.origin.must_join && start.origin.needs_responses(start.keeps_all),
-            is_held_back: false,
+            blocker: JoinBlocker::None,
             current: Arc::new(earlier.pop().unwrap_or_default()),
             earlier,
             incomplete: BTreeSet::new(),
@@ -234,7 +234,7 @@ impl Completeness {
             is_in_doubt: self.is_in_doubt(),
             roster_in_doubt: self.bootstrap.roster_in_doubt(),
             has_fixed_peers: self.has_fixed_peers,
-            is_held_back: self.is_held_back,
+            blocker: self.blocker,
             retired: self.admission.retired,
             incomplete: self.incomplete.iter().map(|prefix| prefix_hash(prefix)).collect(),
         }

@@ -8,6 +8,7 @@ use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::Mux;
+use crate::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::time::Now;
 use crate::proto::tombstones::{HostRecord, Tombstones};
 
@@ -73,8 +74,10 @@ pub(crate) struct DialStatus {
     /// Whether a silent or rejecting address keeps a new member from assuming that its cluster is new. Unlike `unreached`, this
     /// covers each address of a host name, and ends with the join.
     pub(crate) awaits_addresses: bool,
-    /// Whether one of those addresses is being dialled or has failed, or the join of the unnamed document lacks announced data.
-    pub(crate) is_held_back: bool,
+    /// The blocker of the dials to those addresses, or of the unnamed document's join.
+    pub(crate) blocker: JoinBlocker,
+    /// Whether a configured address leads to the host itself.
+    pub(crate) lists_itself: bool,
     /// Whether the join of the unnamed document keeps the member from being ready.
     pub(crate) awaits_root: bool,
     /// Whether known peers are neither linked nor found to be down.

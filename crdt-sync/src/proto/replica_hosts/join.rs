@@ -35,6 +35,7 @@ use crdt_core::clock::CausalContext;
 
 use super::origin::StoreOrigin;
 use crate::proto::machine::{Machine, Source};
+use crate::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::peer_id::PeerId;
 
 /// How long a join waits for the remaining members (N5). This is above the default idle timeout, so a dead link closes
@@ -61,8 +62,8 @@ pub(crate) struct Wait {
     is_new: bool,
     /// Whether clause 3 needs a link.
     must_join: bool,
-    /// Whether the node announces that it is held back.
-    is_held_back: bool,
+    /// The blocker that the node announces.
+    blocker: JoinBlocker,
     /// The linked members that were held back, until this node has the updates that they had afterwards.
     outdated: BTreeSet<PeerId>,
     /// Those of them that are no longer held back.
@@ -128,7 +129,7 @@ impl Join {
         Self::Waiting(Wait {
             is_new,
             must_join: origin.must_join,
-            is_held_back: true,
+            blocker: JoinBlocker::Data,
             from_lost_links: engine.unfinished_join().cloned().unwrap_or_default(), // N8
             ..Wait::default()
         })
@@ -165,10 +166,9 @@ impl Join {
         matches!(self, Self::Waiting(wait) if wait.is_new)
     }
 
-    /// Returns whether the node lacks announced data, or the response of an address.
     #[cfg(feature = "quic")]
-    pub(crate) fn is_held_back(&self) -> bool {
-        matches!(self, Self::Waiting(wait) if wait.is_held_back)
+    pub(crate) fn blocker(&self) -> JoinBlocker {
+        if let Self::Waiting(wait) = self { wait.blocker } else { JoinBlocker::None }
     }
 
     /// Makes the transition for the current state of the links. Returns whether the node must wait.
@@ -181,7 +181,7 @@ impl Join {
             // The node has followed its cluster from the first write on. A further member can have older data.
             Self::Empty(known) if !is_empty && known.is_superset(&linked) => {}
             Self::Alone | Self::Empty(_) => {
-                let mut wait = Wait { is_held_back: true, ..Wait::default() };
+                let mut wait = Wait { blocker: JoinBlocker::Data, ..Wait::default() };
                 if wait.lacks_data(engine, now) {
                     *self = Self::Waiting(wait); // N6
                     return true;
@@ -191,9 +191,12 @@ impl Join {
                 wait.track_held_back(engine, dials);
                 let lacks_data = wait.lacks_data(engine, now);
                 // A link without a hello can lead to a donor.
-                let is_uninformed = dials.unanswered == Unanswered::Dialled || linked.len() < dials.links;
-                wait.is_held_back =
-                    wait.delivered_at.is_none() && (lacks_data || wait.is_new && is_uninformed);
+                let expects_data = lacks_data || wait.is_new && linked.len() < dials.links;
+                wait.blocker = if expects_data && wait.delivered_at.is_none() {
+                    JoinBlocker::Data
+                } else {
+                    JoinBlocker::None
+                };
                 if lacks_data || wait.lacks_responses(engine, dials) || wait.lacks_peers(engine, dials, now) {
                     return true;
                 }

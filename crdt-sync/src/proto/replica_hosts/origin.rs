@@ -11,8 +11,8 @@
 //! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster
 //! is not awaited, because it may never return. With `must_join`, clause 3 also needs a link.
 //!
-//! A member that is not ready announces that it is held back while one of its own addresses is silent, or while it lacks
-//! announced data. It does not pass on that flag of another member, so no two members wait for each other.
+//! A member that is not ready announces its [blocker](crate::proto::multidoc::mux::notes::JoinBlocker), by which its peers know
+//! whether it is held back. It does not pass on the blocker of another member, so no two members wait for each other.
 //!
 //! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](super::bootstrap) to named documents.
 //! Readiness does not imply completeness, which guards escrow rights, request keys and placement.

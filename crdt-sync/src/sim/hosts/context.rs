@@ -11,6 +11,7 @@ use crate::proto::host_tasks::moves::MoveTask;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::replica_hosts::completeness::{Completeness, HISTORY_KEY, Startup};
 use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
 use crate::proto::replica_hosts::origin::StoreOrigin;
@@ -120,7 +121,8 @@ impl<T: Wire> HostContext for Host<T> {
             unreached: unreached.copied().map(host_name).collect(),
             unlinked: self.disconnected.keys().copied().map(host_name).collect(),
             awaits_addresses,
-            is_held_back: awaits_addresses,
+            blocker: if awaits_addresses { JoinBlocker::Address } else { JoinBlocker::None },
+            lists_itself: false,
             awaits_root: false,
             awaits_peers: self.now.mono < HANDSHAKE_TIMEOUT && self.links.len() < peers.len(),
             is_rejected: self.tasks.is_rejected,

@@ -59,13 +59,31 @@ pub(crate) struct Trust {
     pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
-    /// Whether the host is not ready, because it lacks announced data or the response of an address. Version 0.1.9 ignores this
-    /// flag, and never sets it.
-    pub(crate) is_held_back: bool,
+    /// Version 0.1.9 ignores this field, and announces none.
+    pub(crate) blocker: JoinBlocker,
     /// A hash of the retired hosts, from which it accepts no more data.
     pub(crate) retired: u32,
     /// The [hashes](prefix_hash) of the host's placement rules whose documents it may lack.
     pub(crate) incomplete: BTreeSet<u32>,
+}
+
+/// What a member that is not ready waits for, apart from the obstacles of other members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JoinBlocker {
+    #[default]
+    None,
+    /// The response of one of its listed addresses.
+    Address,
+    /// Data that another member has announced.
+    Data,
+}
+
+impl JoinBlocker {
+    /// Returns whether a new member must wait for a peer with this blocker. A member that lists itself has a list of all
+    /// members, and not only seeds. An address that it lacks is then a former one, which the peer has yet to remove.
+    pub(crate) fn holds_back(self, lists_itself: bool) -> bool {
+        self == Self::Data || self == Self::Address && !lists_itself
+    }
 }
 
 /// The notes of one link.
@@ -129,7 +147,7 @@ impl Notes {
             Note::Status(theirs) => {
                 let compared = self.compared.get_or_insert_with(|| theirs.trust.clone());
                 // The peer can get its data after the comparison.
-                compared.is_held_back |= theirs.trust.is_held_back;
+                compared.blocker = compared.blocker.max(theirs.trust.blocker);
                 let clock = offset(theirs.wall_ms, now);
                 self.status = Some((theirs, clock));
             }
@@ -137,14 +155,14 @@ impl Notes {
     }
 
     /// Returns whether the caller must start another comparison: this side is not complete, and since the last one the
-    /// peer has become so or is no longer held back; or the peer has retired a host.
+    /// peer has become so or has overcome a blocker; or the peer has retired a host.
     pub(crate) fn take_new_trust(&mut self) -> bool {
         let is_incomplete =
             self.announced.as_ref().is_some_and(|(ours, _)| !ours.is_complete || !ours.incomplete.is_empty());
         let Some((theirs, _)) = &self.status else { return false };
         let Some(compared) = &mut self.compared else { return false };
-        let is_new = (theirs.trust.is_complete, &theirs.trust.incomplete, theirs.trust.is_held_back)
-            != (compared.is_complete, &compared.incomplete, compared.is_held_back);
+        let is_new = (theirs.trust.is_complete, &theirs.trust.incomplete, theirs.trust.blocker)
+            != (compared.is_complete, &compared.incomplete, compared.blocker);
         let is_due = is_incomplete && is_new || theirs.trust.retired != compared.retired;
         if is_due {
             compared.clone_from(&theirs.trust);
@@ -201,7 +219,7 @@ impl StatusNote {
             is_in_doubt,
             roster_in_doubt,
             has_fixed_peers,
-            is_held_back,
+            blocker,
             retired,
             incomplete,
         } = &self.trust;
@@ -212,7 +230,8 @@ impl StatusNote {
             has_fixed_peers,
             &self.accepts_early_data,
             &self.takes_shares,
-            is_held_back,
+            &(*blocker == JoinBlocker::Address),
+            &(*blocker == JoinBlocker::Data),
         ];
         let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum::<u64>();
         let flags = flags | u64::from(*retired) << 32;
@@ -226,8 +245,13 @@ impl StatusNote {
         let (numbers, hashes) = bytes.split_at_checked(6 * 8)?;
         let numbers: [[u8; 8]; 6] = numbers.as_chunks().0.try_into().ok()?;
         let [wall_ms, agreed_ms, covered_ms, purged_ms, roster, flags] = numbers.map(u64::from_le_bytes);
-        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, is_held_back] =
-            [1, 2, 4, 8, 64].map(|bit| flags & bit != 0);
+        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers] =
+            [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let blocker = match flags >> 6 & 3 {
+            0 => JoinBlocker::None,
+            1 => JoinBlocker::Address,
+            _ => JoinBlocker::Data,
+        };
         let hashes = hashes.as_chunks().0.iter().map(|hash| u32::from_le_bytes(*hash));
         let incomplete = hashes.filter(|hash| *hash != 0).collect();
         let retired = (flags >> 32) as u32;
@@ -236,7 +260,7 @@ impl StatusNote {
             is_in_doubt,
             roster_in_doubt,
             has_fixed_peers,
-            is_held_back,
+            blocker,
             retired,
             incomplete,
         };
@@ -259,7 +283,7 @@ mod tests {
     fn notes_round_trip() {
         let trust = Trust {
             roster_in_doubt: true,
-            is_held_back: true,
+            blocker: JoinBlocker::Address,
             retired: 7,
             incomplete: [prefix_hash("eu/")].into(),
             ..Trust::default()
