@@ -5,7 +5,7 @@
 //!
 //! An input is a byte for the type, a byte of [`Knobs`], and the bytes to decode.
 
-use crdt_core::codec::{DecodeError, Limits, cross_schema};
+use crdt_core::codec::{Checks, DecodeError, Limits, cross_schema};
 use crdt_core::{
     BoundedCounter, Delta, Digest, Doc, InsufficientRights, OrMap, OrSet, PnCounter, Replica, ReplicaId,
 };
@@ -152,8 +152,8 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     }
 
     let envelope = Envelope::read(bytes).expect("what is decoded keeps the rules of the envelope");
-    let canonical =
-        [false, true].map(|is_measured| cross_schema::encode_within(&delta, is_measured, usize::MAX));
+    let canonical = [false, true]
+        .map(|is_measured| cross_schema::encode_within(&delta, is_measured, usize::MAX, Checks::Strict));
     let canonical = canonical.map(|bytes| bytes.ok().flatten().expect("what was decoded has bytes"));
     let [plain, compact] = &canonical;
     let own = if bytes[0] == 2 { compact } else { plain };

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use super::{EncodeError, Wire};
+use super::{Checks, EncodeError, Wire};
 use crate::doc::{Delta, Doc};
 
 /// Encodes a delta.
@@ -25,8 +25,9 @@ pub fn encode_within<T: Wire>(
     delta: &Delta<T>,
     is_measured: bool,
     max_bytes: usize,
+    checks: Checks,
 ) -> Result<Option<Vec<u8>>, EncodeError> {
-    delta.encode_without_v6_within(is_measured, max_bytes)
+    delta.encode_without_v6_within(is_measured, max_bytes, checks)
 }
 
 /// Encodes a whole document. Saved files have these versions too, so the tests of their readers need this writer.

@@ -28,7 +28,7 @@ use super::header::{
 use super::hidden::HiddenRecords;
 use super::shape::decode_named;
 use super::v6::{MIN_STEM_DEPTH, Tree, V6};
-use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
+use super::{Checks, DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, DocBuilder};
 use crate::dot::Dot;
@@ -39,7 +39,7 @@ impl<T: Wire> Delta<T> {
     /// Encodes the delta. Equal deltas have equal bytes. The [module](crate::codec) describes the format.
     ///
     /// # Errors
-    /// If a user's key or value cannot be serialised.
+    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
     ///
     /// ```
     /// use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId, codec::Limits};
@@ -54,13 +54,28 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.needs_v6() { self.encode_v6() } else { self.encode_plain() }
+        self.encode_with(false, Checks::Strict)
+    }
+
+    /// Works like [`encode`](Delta::encode), or with `is_compact` like [`encode_compact`](Delta::encode_compact).
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised, or fails the checks.
+    #[doc(hidden)]
+    pub fn encode_with(&self, is_compact: bool, checks: Checks) -> Result<Vec<u8>, EncodeError> {
+        if self.needs_v6() {
+            self.encode_v6(checks)
+        } else if is_compact {
+            Ok(self.encode_front_coded(usize::MAX, checks)?.unwrap_or_default())
+        } else {
+            self.encode_plain(checks)
+        }
     }
 
     /// Encodes the delta without version 6, so each character repeats its keys and its path.
     pub(super) fn encode_without_v6(&self) -> Result<Vec<u8>, EncodeError> {
         // Without a limit, there always is a result.
-        Ok(self.encode_without_v6_within(false, usize::MAX)?.unwrap_or_default())
+        Ok(self.encode_without_v6_within(false, usize::MAX, Checks::Strict)?.unwrap_or_default())
     }
 
     /// See [`encode_within`](super::cross_schema::encode_within).
@@ -68,11 +83,15 @@ impl<T: Wire> Delta<T> {
         &self,
         is_measured: bool,
         max_bytes: usize,
+        checks: Checks,
     ) -> Result<Option<Vec<u8>>, EncodeError> {
         // In version 1, each character would repeat its whole path.
         let is_front_coded = is_measured || (T::SHARES_PATHS && self.has_several_dots());
-        let bytes =
-            if is_front_coded { self.encode_front_coded(max_bytes)? } else { Some(self.encode_plain()?) };
+        let bytes = if is_front_coded {
+            self.encode_front_coded(max_bytes, checks)?
+        } else {
+            Some(self.encode_plain(checks)?)
+        };
         Ok(bytes.filter(|bytes| bytes.len() <= max_bytes))
     }
 
@@ -83,7 +102,7 @@ impl<T: Wire> Delta<T> {
     /// [`encode`](Delta::encode). The cost is one comparison per entry.
     ///
     /// # Errors
-    /// If a user's key or value cannot be serialised.
+    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
     ///
     /// ```
     /// use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId, codec::Limits};
@@ -98,10 +117,7 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        if self.needs_v6() {
-            return self.encode_v6();
-        }
-        Ok(self.encode_front_coded(usize::MAX)?.unwrap_or_default())
+        self.encode_with(true, Checks::Strict)
     }
 
     /// Returns whether there are several live dots.
@@ -124,8 +140,8 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Writes version 1. No entry is a run.
-    fn encode_plain(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_header(PLAIN);
+    fn encode_plain(&self, checks: Checks) -> Result<Vec<u8>, EncodeError> {
+        let mut out = self.encode_header(PLAIN).with_checks(checks);
         // Only a delta with kept entries has a carrier. The usual delta needs no merge of its lists.
         if self.entries.carrier().is_some() {
             self.try_for_each(|_, entry| entry.write(&mut out))?;
@@ -138,9 +154,9 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Writes version 2. Returns `None` if the expanded entries exceed `max_bytes`.
-    fn encode_front_coded(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
+    fn encode_front_coded(&self, max_bytes: usize, checks: Checks) -> Result<Option<Vec<u8>>, EncodeError> {
         let mut out = self.encode_header(FRONT_CODED);
-        let mut encoder = FrontEncoder::default();
+        let mut encoder = FrontEncoder::new(checks);
         // The callback of `runs::cut` cannot fail or stop the iteration. So an error or an exceeded limit sets this
         // flag, and all later entries are skipped. Otherwise a later success would overwrite the error.
         let mut result = Ok(());
@@ -170,8 +186,8 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Writes version 6.
-    fn encode_v6(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut tree = Tree::with_capacity(self.entries.len());
+    fn encode_v6(&self, checks: Checks) -> Result<Vec<u8>, EncodeError> {
+        let mut tree = Tree::with_capacity(self.entries.len(), checks);
         self.try_for_each(|dot, entry| match entry {
             EntryRef::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
             EntryRef::Kept(kept) => {
@@ -320,7 +336,7 @@ impl<T: Wire> Doc<T> {
     /// The bytes have no type name and no checksum. For a file, prefer [`encode_named`](Doc::encode_named).
     ///
     /// # Errors
-    /// If a user's key or value cannot be serialised.
+    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
     #[doc(alias = "to_bytes")]
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         // Version 6 gains nothing without shared paths, and texts alone load faster from version 4.
@@ -331,7 +347,7 @@ impl<T: Wire> Doc<T> {
         if self.has_kept_bytes() || self.live_len() <= 1 {
             return self.to_delta().encode();
         }
-        let mut tree = Tree::new();
+        let mut tree = Tree::new(Checks::Strict);
         self.try_for_each_run(|(dot, entry)| {
             T::encode_part(entry, tree.begin(*dot, runs::span::<T>(entry)))
         })?;
@@ -370,7 +386,7 @@ impl<T: Wire> Doc<T> {
     /// key, the bytes are those of [`encode`](Doc::encode). Otherwise they are those of [`Delta::encode_compact`].
     ///
     /// # Errors
-    /// If a user's key or value cannot be serialised.
+    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
         if self.has_kept_bytes() {
             return self.to_delta().encode_compact();
@@ -387,7 +403,7 @@ impl<T: Wire> Doc<T> {
     /// Writes version 2.
     fn encode_front_coded(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_header(FRONT_CODED);
-        let mut encoder = FrontEncoder::default();
+        let mut encoder = FrontEncoder::new(Checks::Strict);
         self.try_for_each_slot(|at, dot, slot| {
             encoder.write_entry::<T>(&mut out, |out| T::encode_slot(self, at, dot, slot, out))
         })?;

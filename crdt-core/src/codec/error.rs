@@ -1,6 +1,5 @@
 //! Errors of the codec, and the limits of a decoder.
 
-use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
 use core::fmt;
@@ -142,11 +141,13 @@ impl serde::de::Error for DecodeError {
     }
 }
 
-/// A user's key or value cannot be serialised, or cannot be read back from its own bytes. The failed attempt
-/// changed nothing.
+/// A user's key or value cannot be serialised, or does not survive its encoding. The message names its type. The failed
+/// attempt changed nothing.
 ///
-/// The second case has two causes. `Serialize` and `Deserialize` do not match, for example because of
-/// `skip_serializing_if` without `default`. Or a value nests deeper than 64 levels.
+/// - `Serialize` and `Deserialize` do not match, for example because of `skip_serializing_if` without `default`.
+/// - A value nests deeper than 64 levels.
+/// - A value would [lose a part](super#keys-and-values-that-change), as `Some(None)` does.
+/// - A key, or an element of a set, differs from its decoded form.
 ///
 /// A document with such a value cannot be saved until the value is replaced. [`checked_update`](super::checked_update)
 /// rejects the write instead, as a node does.
@@ -172,19 +173,37 @@ pub struct EncodeError {
 }
 
 impl EncodeError {
-    pub(super) fn serialize_failed(reason: &impl fmt::Display) -> Self {
-        Self { reason: format!("a key or value cannot be serialised: {reason}") }
+    pub(super) fn serialize_failed(type_name: &str, reason: &impl fmt::Display) -> Self {
+        Self { reason: format!("a key or value of the type `{type_name}` cannot be serialised: {reason}") }
     }
 
     /// Converts the error from reading back newly written bytes.
     #[cold]
-    pub(super) fn round_trip_failed(error: &DecodeError) -> Self {
-        let reason = match error {
-            DecodeError::Value { reason } => reason.clone(),
-            DecodeError::TooLarge { .. } => "the value nests deeper than 64 levels".to_owned(),
-            error => error.to_string(),
-        };
-        Self { reason: format!("a key or value cannot be read back from its own bytes: {reason}") }
+    pub(super) fn round_trip_failed(type_name: &str, error: &DecodeError) -> Self {
+        match error {
+            DecodeError::Value { reason } => Self::not_read_back(type_name, reason),
+            DecodeError::TooLarge { .. } => {
+                Self::not_read_back(type_name, "the value nests deeper than 64 levels")
+            }
+            error => Self::not_read_back(type_name, &error.to_string()),
+        }
+    }
+
+    pub(super) fn key_changed(type_name: &str) -> Self {
+        let reason =
+            "other replicas would read another key; give its enums a tag, and normalise it before the write";
+        Self::not_read_back(type_name, reason)
+    }
+
+    pub(super) fn value_changed(type_name: &str) -> Self {
+        let reason = "other replicas would read `None` in place of a `Some`, or another variant of an untagged enum; \
+            use an enum with a tag";
+        Self::not_read_back(type_name, reason)
+    }
+
+    fn not_read_back(type_name: &str, reason: &str) -> Self {
+        let subject = format!("a key or value of the type `{type_name}`");
+        Self { reason: format!("{subject} cannot be read back from its own bytes: {reason}") }
     }
 }
 

@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::mem;
 
-use super::{DecodeError, EncodeError, Reader, Wire, Writer};
+use super::{Checks, DecodeError, EncodeError, Reader, Wire, Writer};
 
 /// The maximum number of bytes that an entry can share with the previous one.
 ///
@@ -21,13 +21,12 @@ pub(super) struct FrontEncoder {
     expanded_len: usize,
 }
 
-impl Default for FrontEncoder {
-    fn default() -> Self {
-        Self { previous: Writer::verifying(), current: Writer::verifying(), expanded_len: 0 }
-    }
-}
-
 impl FrontEncoder {
+    pub(super) fn new(checks: Checks) -> Self {
+        let buffer = || Writer::default().with_checks(checks);
+        Self { previous: buffer(), current: buffer(), expanded_len: 0 }
+    }
+
     /// Writes the entry that `encode` produces.
     pub(super) fn write_entry<T: Wire>(
         &mut self,

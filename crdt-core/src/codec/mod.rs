@@ -147,9 +147,21 @@
 //! - **A removal** with `remove` or `clear` deletes it, on any build. `retain` keeps it, because the closure cannot see
 //!   it. Removing a key of an [`OrMap`](crate::OrMap) deletes all entries under the key.
 //!
-//! Some data does not survive serialisation. Serde omits skipped fields, and MessagePack writes `Some(None)`
-//! and `Some(())` like `None`. Only the writer then has the original value. The documents are equal, but show
-//! different data. So use types that deserialise to the value that was serialised.
+//! # Keys and values that change
+//! A node applies each write as its peers decode it, and so does [`checked_update`]. So all show the same value, even if
+//! the type skips a field, or normalises its values while it deserialises them. Such a write fails with an
+//! [`EncodeError`] in these cases:
+//!
+//! - A key, or an element of a set, is not equal to its decoded form. Two keys could otherwise become one.
+//! - A `Some` would become `None`, because MessagePack writes `Some(None)` and `Some(())` like `None`.
+//! - A type that reads with `deserialize_any`, such as an untagged enum or a flattened struct, would lose a field or a
+//!   key, or change the kind of a part. For example, an integer would become a float.
+//!
+//! Untagged variants with the same bytes look alike to serde. As a value, the later one becomes the earlier one, and so
+//! does a variant whose fields are all among those of an earlier one that accepts it.
+//!
+//! [`Doc::update`](crate::Doc::update) encodes nothing, so that document keeps the value as it was written. The same cases
+//! then fail when the delta or the document is encoded.
 
 mod bytes;
 mod checked;
@@ -165,10 +177,12 @@ mod grouped;
 mod header;
 mod hidden;
 mod initial;
+mod loss;
 mod migration;
 pub mod named;
 mod path;
 mod pieces;
+mod probe;
 mod serde_impls;
 mod shape;
 mod texts;
@@ -180,7 +194,7 @@ mod v6;
 mod value;
 
 pub use bytes::{Reader, Writer};
-pub use checked::checked_update;
+pub use checked::{Checks, checked_update};
 pub use error::{DecodeError, EncodeError, Limits};
 pub use group::Group;
 pub use hidden::HiddenRecords;

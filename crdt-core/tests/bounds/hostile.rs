@@ -2,7 +2,7 @@
 
 use std::fmt::{Debug, Write};
 
-use crdt_core::codec::{DecodeError, Limits, Wire, cross_schema};
+use crdt_core::codec::{Checks, DecodeError, Limits, Wire, cross_schema};
 use crdt_core::{Delta, Doc, Dot};
 
 use super::allocated_bytes;
@@ -23,7 +23,7 @@ struct Hostile;
 
 impl Visit for Hostile {
     fn visit<T: Wire + Debug>(&mut self, name: &str, one: &Delta<T>) {
-        let compact = cross_schema::encode_within(one, true, usize::MAX).unwrap().unwrap();
+        let compact = cross_schema::encode_within(one, true, usize::MAX, Checks::Strict).unwrap().unwrap();
         let whole = Doc::from(one.clone()).encode().unwrap();
         // Only documents with texts have a separate format.
         let whole = Some(whole).filter(|whole| whole[0] == 4);

@@ -53,13 +53,13 @@ impl<'a> Texts<'a> {
     ///
     /// # Errors
     /// If the key cannot be serialised, and as `inner`.
-    pub fn key<K: Serialize + DeserializeOwned + 'static>(
+    pub fn key<K: PartialEq + Serialize + DeserializeOwned + 'static>(
         &mut self,
         key: &K,
         inner: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let mut bytes = Writer::verifying();
-        bytes.checked_value(key)?;
+        bytes.checked_key(key)?;
         let mut step = Writer::with_capacity(bytes.len() + 2);
         // The length lets a decoder skip the key without knowing its type.
         step.number(bytes.len() as u64 * 2 + KEY);

@@ -17,7 +17,7 @@ use super::read::{Parser, Purpose};
 use super::route::{Hop, Leaf};
 use super::write::Tree;
 use crate::codec::unread::NO_LIMITS;
-use crate::codec::{EncodeError, Wire};
+use crate::codec::{Checks, EncodeError, Wire};
 use crate::doc::Doc;
 use crate::dot::Dot;
 use crate::sequence::Path;
@@ -48,7 +48,7 @@ impl<T: Wire> Doc<T> {
     /// read.
     pub(in crate::codec) fn encode_with_source(&self, loaded: &[u8]) -> Result<Vec<u8>, EncodeError> {
         let pieces = collect_pieces(loaded);
-        let mut tree = Tree::new();
+        let mut tree = Tree::new(Checks::Strict);
         self.try_for_each_run(|(dot, entry)| {
             let span = runs::span::<T>(entry);
             let tree = tree.begin(*dot, span);

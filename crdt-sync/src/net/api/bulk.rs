@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crdt_core::codec::cross_schema;
+use crdt_core::codec::{Checks, cross_schema};
 use crdt_core::{Delta, Doc};
 
 use super::node::Node;
@@ -130,7 +130,7 @@ impl<T: Replicated> Node<T> {
             let max_bytes = MAX_BATCH_BYTES.min(engine.erased().config().max_update_bytes / 2);
             // `TooLarge` leaves a gap in the writer's dots, which ends the reuse of its id. A rule's rejection leaves none.
             let fits = |delta: &Delta<T>, _: &Doc<T>| {
-                match cross_schema::encode_within(delta, false, max_bytes) {
+                match cross_schema::encode_within(delta, false, max_bytes, Checks::Off) {
                     Ok(Some(bytes)) => fitting = batch.len() * (max_bytes / 4 * 3) / bytes.len(),
                     _ if batch.len() == 1 => fitting = 1,
                     _ => return Err(Oversized),

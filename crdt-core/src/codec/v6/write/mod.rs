@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 use super::{POSITIONS, STEP_BYTES, TEXT};
 use crate::clock::{CausalContext, Stamp};
-use crate::codec::{EncodeError, Wire, Writer};
+use crate::codec::{Checks, EncodeError, Wire, Writer};
 use crate::dot::{Dot, ReplicaId};
 use crate::growth::push_from_one;
 use crate::sequence::{Branches, Path, Piece, Writer as Author};
@@ -98,13 +98,13 @@ impl fmt::Debug for Tree {
 }
 
 impl Tree {
-    pub(in crate::codec) fn new() -> Self {
+    pub(in crate::codec) fn new(checks: Checks) -> Self {
         let root = Part { label: Label::Field(0), parent: NONE, first: NONE, last: NONE, next: NONE };
         Self {
             parts: vec![root],
             table: HashTable::new(),
             hasher: RandomState::default(),
-            bytes: Writer::verifying(),
+            bytes: Writer::default().with_checks(checks),
             sequences: Vec::new(),
             live: CausalContext::default(),
             item_replicas: BTreeSet::new(),
@@ -120,8 +120,8 @@ impl Tree {
     }
 
     /// Creates a tree with capacity for this many entries, because growing a large one would double its peak memory.
-    pub(in crate::codec) fn with_capacity(entries: usize) -> Self {
-        let mut tree = Self::new();
+    pub(in crate::codec) fn with_capacity(entries: usize, checks: Checks) -> Self {
+        let mut tree = Self::new(checks);
         // Most entries of a large tree have a key, a field and a leaf. If the reservation fails, the tree grows on
         // demand.
         let _ = tree.parts.try_reserve(if entries > 1024 { entries.saturating_mul(3) } else { 0 });
@@ -130,7 +130,7 @@ impl Tree {
 
     /// Returns a tree that only counts the elements of texts and lists.
     pub(super) fn without_positions() -> Self {
-        Self { has_positions: false, ..Self::new() }
+        Self { has_positions: false, ..Self::new(Checks::Stored) }
     }
 
     pub(super) fn content_bytes(&self) -> usize {
@@ -164,12 +164,12 @@ impl Tree {
     }
 
     /// Enters the value of a key.
-    pub(crate) fn key<K: Serialize + DeserializeOwned + 'static>(
+    pub(crate) fn key<K: PartialEq + Serialize + DeserializeOwned + 'static>(
         &mut self,
         key: &K,
     ) -> Result<(), EncodeError> {
         let start = self.bytes.len();
-        self.bytes.checked_value(key)?;
+        self.bytes.checked_key(key)?;
         self.enter_key(start);
         Ok(())
     }
