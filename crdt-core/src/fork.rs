@@ -6,7 +6,7 @@ use core::{fmt, mem};
 use std::sync::{Mutex, PoisonError};
 
 use crate::clock::Intervals;
-use crate::doc::{Delta, Doc};
+use crate::doc::{Delta, Doc, NotAResult};
 use crate::dot::ReplicaId;
 use crate::replica::Replica;
 use crate::view::Crdt;
@@ -69,7 +69,10 @@ impl<T: Crdt> Fork<T> {
     }
 
     /// Edits the copy, like [`Doc::update`]. Returns the result of the closure.
-    pub fn update<R>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) -> R {
+    pub fn update<R, M>(&mut self, edit: impl FnOnce(T::Editor<'_>) -> R) -> R
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
         let Ok(result) = self.try_update(|editor| Ok::<_, core::convert::Infallible>(edit(editor)));
         result
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
+use crdt_core::editor::NotAResult;
 use crdt_sync::proto::{
     Config, Engine, Event, GuestKey, Now, PeerError, PeerId, PeerState, RecoverError, Token, TryUpdateError,
     UpdateError,
@@ -206,7 +207,10 @@ impl<T: Wire> Client<T> {
     ///
     /// # Errors
     /// If the update is too large or cannot be encoded. Nothing was written.
-    pub fn update<R>(&mut self, now: Now, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<R, UpdateError> {
+    pub fn update<R, M>(&mut self, now: Now, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<R, UpdateError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
         let now = self.engine_time(now);
         let written = self.engine.update(now, edit)?;
         self.write_token = self.engine.token();

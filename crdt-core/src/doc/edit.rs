@@ -12,7 +12,7 @@
 //! document (I6). So a closure that fails or panics needs no rollback, and the writer applies the same delta
 //! as all other replicas.
 
-use super::{Delta, Doc, Observed};
+use super::{Delta, Doc, NotAResult, Observed};
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::Dot;
 use crate::replica::Replica;
@@ -32,12 +32,12 @@ impl<T: Crdt> Doc<T> {
     /// Edits the document and returns the changes as a delta for the other replicas.
     ///
     /// The closure gets the type's editor, which sees the document and its own changes. All changes of one
-    /// closure travel in one delta. The return value of the closure is dropped, even if it is an error. The compiler
-    /// cannot warn about this, because a closure may return any type. Use [`try_update`](Doc::try_update) to get that
-    /// value, and to discard the changes on an error. If the closure panics, the document is unchanged.
+    /// closure travel in one delta. The return value of the closure is dropped, and [must not be a
+    /// `Result`](NotAResult). Use [`try_update`](Doc::try_update) to get that value, and to discard the changes on an
+    /// error. If the closure panics, the document is unchanged.
     ///
-    /// This method accepts any value, even one that serde cannot read back. `codec::checked_update` rejects such a
-    /// value immediately.
+    /// This method accepts any value, even one that does not survive its encoding. Encoding the delta or the document
+    /// then fails. `codec::checked_update` rejects such a value immediately.
     ///
     /// ```
     /// use crdt_core::{Doc, OrSet, Replica, ReplicaId};
@@ -55,7 +55,10 @@ impl<T: Crdt> Doc<T> {
     // A search for one of these methods in rustdoc finds `update`.
     #[doc(alias("transact", "mutate", "add", "clear", "entry", "insert", "push", "remove", "set"))]
     #[doc(alias("inc", "inc_many", "dec", "dec_many", "increment", "rm", "write", "read_ctx"))]
-    pub fn update<R>(&mut self, me: &mut Replica, edit: impl FnOnce(T::Editor<'_>) -> R) -> Delta<T> {
+    pub fn update<R, M>(&mut self, me: &mut Replica, edit: impl FnOnce(T::Editor<'_>) -> R) -> Delta<T>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
         self.update_with(me, None, edit)
     }
 
@@ -154,12 +157,15 @@ impl<T: Crdt> Doc<T> {
     /// cart.update_observed(&mut me, &screen, |cart| cart.clear());
     /// assert!(cart.contains("pear") && !cart.contains("apple"));
     /// ```
-    pub fn update_observed<R>(
+    pub fn update_observed<R, M>(
         &mut self,
         me: &mut Replica,
         observed: &Observed,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Delta<T> {
+    ) -> Delta<T>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update_observed`.
+    {
         self.update_with(me, Some(observed), edit)
     }
 

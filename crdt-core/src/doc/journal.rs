@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::fmt;
 
-use super::{Delta, Doc};
+use super::{Delta, Doc, NotAResult};
 use crate::clock::CausalContext;
 use crate::dot::Dot;
 use crate::replica::Replica;
@@ -73,15 +73,32 @@ impl<T: Crdt> Journal<T> {
     }
 
     /// Edits a document as [`Doc::update`] does, and records the change.
-    pub fn update<R>(
+    pub fn update<R, M>(
         &mut self,
         doc: &mut Doc<T>,
         me: &mut Replica,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Delta<T> {
-        let Ok((_, delta)) = doc.stage(me, |editor| Ok::<_, Infallible>(edit(editor)));
-        self.merge(doc, delta.clone());
+    ) -> Delta<T>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
+        let Ok((_, delta)) = self.try_update(doc, me, |editor| Ok::<_, Infallible>(edit(editor)));
         delta
+    }
+
+    /// Edits a document as [`Doc::try_update`] does, and records the change.
+    ///
+    /// # Errors
+    /// If the closure returns an error. The document and the journal are then unchanged.
+    pub fn try_update<R, E>(
+        &mut self,
+        doc: &mut Doc<T>,
+        me: &mut Replica,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<(R, Delta<T>), E> {
+        let (result, delta) = doc.stage(me, edit)?;
+        self.merge(doc, delta.clone());
+        Ok((result, delta))
     }
 }
 

@@ -122,12 +122,12 @@ fn a_redo_brings_back_an_item_whose_json_an_undo_has_emptied() {
 #[test]
 fn a_count_comes_back_once_if_it_has_grown_since_the_first_undo() {
     let (mut laptop, mut ann, mut ann_log) = (Doc::<Json>::new(), replica(1), UndoLog::new());
-    let _ = laptop.update(&mut ann, |root| root.at("/n").unwrap().add(2));
+    let _ = laptop.update(&mut ann, |root| root.at("/n").unwrap().add(2).unwrap());
     let (mut phone, mut bob, mut bob_log) = (laptop.clone(), replica(2), UndoLog::new());
     let _ = ann_log.update(&mut laptop, &mut ann, |root| root.remove("n"));
     let _ = bob_log.update(&mut phone, &mut bob, |root| root.remove("n"));
     ann_log.undo(&mut laptop, &mut ann);
-    let _ = ann_log.update(&mut laptop, &mut ann, |root| root.at("/n").unwrap().add(1));
+    let _ = ann_log.update(&mut laptop, &mut ann, |root| root.at("/n").unwrap().add(1).unwrap());
     phone.merge_from(&laptop);
     bob_log.undo(&mut phone, &mut bob);
     assert_eq!(json!(*phone), json!({"n": 3}));

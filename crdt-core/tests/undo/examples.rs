@@ -193,12 +193,12 @@ fn the_undo_of_a_bounded_counter_edit_is_limited_by_the_local_rights() {
     let (mut me, mut other) = (replica(1), replica(2));
     let (mut stock, mut undo) = (Doc::<BoundedCounter>::default(), UndoLog::default());
     let _ = undo.update(&mut stock, &mut me, |stock| stock.add(100));
-    let _ = undo.update(&mut stock, &mut me, |stock| stock.sub(30));
+    let _ = undo.update(&mut stock, &mut me, |stock| stock.sub(30).unwrap());
     undo.undo(&mut stock, &mut me);
     assert_eq!(stock.value(), 100);
     let to = other.id();
-    let _ = stock.update(&mut me, |stock| stock.transfer(to, 40));
-    let _ = stock.update(&mut other, |stock| stock.sub(25));
+    let _ = stock.update(&mut me, |stock| stock.transfer(to, 40).unwrap());
+    let _ = stock.update(&mut other, |stock| stock.sub(25).unwrap());
     undo.undo(&mut stock, &mut me);
     assert_eq!((stock.value(), stock.rights(to)), (15, 15), "the rights of others are theirs");
 }

@@ -52,7 +52,7 @@ fn a_restored_card_has_the_concurrent_edits_whenever_they_arrive() {
 fn a_host_accepts_the_undo_of_a_client() {
     let (mut host, mut client) = board();
     let before = (host.json(), host.doc.id(0));
-    let removal = client.log.update(&mut client.doc, &mut client.me, |list| list.remove_item(0));
+    let removal = client.log.update(&mut client.doc, &mut client.me, |list| list.remove_item(0).unwrap());
     for change in [removal, client.log.undo(&mut client.doc, &mut client.me).unwrap()] {
         let screened = host.doc.screen(change.clone(), &[client.me.id()], Stamp::from_bits(u64::MAX), &mut 0);
         assert!(screened.unwrap().is_whole());

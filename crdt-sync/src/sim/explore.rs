@@ -25,8 +25,8 @@ use super::shrink::shrink;
 /// random values from its generator, with the methods of [`rand::RngExt`]. The same seed then gives the same
 /// run.
 ///
-/// The simulator commits the changes of `write` even if it returns an error, like `Node::update` and unlike
-/// `Node::try_update`. So check each condition before the first change, for example the stock before a `sub`.
+/// The simulator commits the changes of `write` even if it returns an error, unlike `Node::try_update`. So check each
+/// condition before the first change, for example the stock before a `sub`.
 ///
 /// # Errors
 ///

@@ -56,7 +56,7 @@ fn a_long_change_does_not_stall_other_documents() {
     });
     add(&busy, "waits for the store");
     let ((done, is_done), reader) = (mpsc::channel(), busy.clone());
-    let change = busy.update(|_| {
+    let change = busy.try_update(|_| {
         runtime.spawn(async move { reader.read(|set| set.len()) });
         runtime.spawn(async move {
             let token = other.update(|set| set.insert("x".to_owned())).unwrap().token;
@@ -64,7 +64,7 @@ fn a_long_change_does_not_stall_other_documents() {
         });
         is_done.recv_timeout(LIMIT)
     });
-    assert!(matches!(change.unwrap().value, Ok(Ok(()))));
+    assert!(matches!(change.unwrap().value, Ok(())));
     runtime.block_on(host.shutdown());
 }
 
@@ -113,7 +113,7 @@ fn a_long_change_that_begins_during_a_commit_does_not_stall_the_store() {
     has_begun.recv_timeout(LIMIT).unwrap();
 
     let ((done, is_done), same_host) = (mpsc::channel(), host.clone());
-    let change = busy.update(|_| {
+    let change = busy.try_update(|_| {
         drop(gate_guard);
         runtime.spawn(async move {
             let other = same_host.open::<Set>("other").await.unwrap();
@@ -121,7 +121,7 @@ fn a_long_change_that_begins_during_a_commit_does_not_stall_the_store() {
         });
         is_done.recv_timeout(LIMIT)
     });
-    assert_eq!(change.unwrap().value, Ok(Ok(())));
+    assert_eq!(change.unwrap().value, Ok(()));
     assert_eq!(runtime.block_on(busy.durable(&first, LIMIT)), Ok(()));
     runtime.block_on(host.shutdown());
 }

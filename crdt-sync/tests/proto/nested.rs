@@ -56,8 +56,8 @@ fn an_undo_of_a_delivery_waits_for_the_units_that_have_spread() {
     [("a", "b"), ("a", "c"), ("b", "c")].into_iter().for_each(|(one, other)| lab.link(one, other));
     let (kinds, now) = (Kinds::default().with("/units", Kind::Stock).unwrap(), lab.now);
     let add = |json: JsonEditor<'_>, units: i64| json.with_kinds(&kinds).at("/units")?.add(units);
-    lab.engine("a").update(now, |json| add(json, 3)).unwrap().value.unwrap();
-    lab.engine("a").update_undoable(now, &mut log, |json| add(json, 87)).unwrap().value.unwrap();
+    lab.engine("a").try_update(now, |json| add(json, 3)).unwrap();
+    lab.engine("a").try_update_undoable(now, &mut log, |json| add(json, 87)).unwrap();
     lab.run_for(Duration::from_secs(10));
 
     let now = lab.now;

@@ -226,7 +226,7 @@ fn a_client_cannot_change_receipts_bounded_counters_or_host_metadata() {
     before.merge(change);
     let receipt = world.doc(A).difference(&before).entries()[0].0;
     // Any entry under the dot of the receipt gives a removal of that dot.
-    let _ = before.update(&mut Replica::new(receipt.replica), |doc| doc.set_at("/y", 1));
+    let _ = before.update(&mut Replica::new(receipt.replica), |doc| doc.set_at("/y", 1).unwrap());
     let removal = forge(&before, &mut mallory(), &|doc| doc.remove_at("/y"));
     assert!(removal.dead().contains(receipt));
     assert_rejected(world.offer(A, &[KEY], &removal), "a field that the server does not know");
@@ -282,7 +282,7 @@ fn a_client_without_keys_is_read_only_and_cannot_force_updates() {
     let (mut world, link) = (world(), PeerId(1000));
     let (host, now) = (&mut world.hosts[A].engine, world.now);
     let mut old = Engine::<Json>::new(Config::new("shop"), [1; 32], now).unwrap();
-    old.update(now, |doc| doc.set_at("/x", 1)).unwrap();
+    old.try_update(now, |doc| doc.set_at("/x", 1)).unwrap();
     host.connected_checked(link, "old", checks(), now);
     old.connected(link, "a", now);
     for _ in 0..5 {

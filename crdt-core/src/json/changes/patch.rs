@@ -66,10 +66,11 @@ impl Doc<Json> {
     /// use crdt_core::{Doc, Json, Replica};
     ///
     /// let (mut me, mut here, mut there) = (Replica::random(), Doc::<Json>::new(), Doc::<Json>::new());
-    /// there.merge(here.update(&mut me, |doc| doc.at("/user")?.set([("name", "Ann"), ("city", "Oslo")])));
-    /// let delta = here.update(&mut me, |doc| doc.remove_at("/user/city"));
+    /// there.merge(here.try_update(&mut me, |doc| doc.at("/user")?.set([("name", "Ann"), ("city", "Oslo")]))?.1);
+    /// let (_, delta) = here.try_update(&mut me, |doc| doc.remove_at("/user/city"))?;
     /// let patches = there.merge_with_patches(delta, &["/user", "/other"]);
     /// assert_eq!(patches, [vec![Patch::Remove { at: "/city".to_owned() }], vec![]]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn merge_with_patches(&mut self, delta: Delta<Json>, pointers: &[&str]) -> Vec<Vec<Patch>> {
         let mut root = Touched::new(&self.entries_of(delta.dead()).entries, &delta.entries);

@@ -51,8 +51,8 @@ impl Doc<Json> {
     /// use crdt_core::{Doc, Journal, Json, Replica};
     ///
     /// let (mut me, mut here, mut there) = (Replica::random(), Doc::<Json>::new(), Doc::<Json>::new());
-    /// there.merge(here.update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.push_str("the cat"))));
-    /// let delta = here.update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.replace(4..7, "dog")));
+    /// there.merge(here.try_update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.push_str("the cat")))?.1);
+    /// let (_, delta) = here.try_update(&mut me, |doc| doc.at("/note")?.text().map(|note| note.replace(4..7, "dog")))?;
     ///
     /// let mut journal = Journal::default();
     /// journal.note(&there, &delta);
@@ -61,6 +61,7 @@ impl Doc<Json> {
     /// let (key, note) = touched.keys().next().expect("a key has changed");
     /// let changes = note.text_changes(there.get(key).and_then(Json::as_text).expect("it is a text"));
     /// assert_eq!((key, changes[0].at, changes[0].removed, changes[0].inserted.as_str()), ("note", 4, 3, "dog"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
     pub fn touched(&self, journal: &Journal<Json>) -> Touched {

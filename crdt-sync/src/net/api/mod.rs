@@ -35,6 +35,8 @@ pub(super) mod watch;
 
 pub(super) mod admin;
 pub(super) mod bulk;
+#[cfg(doctest)]
+mod compile_tests;
 pub(super) mod host;
 pub(super) mod imports;
 pub(super) mod ready;

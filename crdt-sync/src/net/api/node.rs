@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crdt_core::editor::NotAResult;
 use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
@@ -87,17 +88,22 @@ impl<T: Replicated> Node<T> {
     /// All changes of one closure become visible together: here at once, and on other nodes when they arrive.
     /// If the closure panics, nothing is written.
     ///
-    /// [`Written::value`](crate::Written::value) is the return value of the closure. If that value is an
-    /// error, the changes are still written, and the compiler cannot warn if you ignore it. Use
-    /// [`try_update`](Node::try_update) for a closure that can fail, and [`update_each`](Node::update_each) for very many items.
+    /// [`Written::value`](crate::Written::value) is the return value of the closure, which [must not be a
+    /// `Result`](NotAResult). Use [`try_update`](Node::try_update) for a closure that can fail, and
+    /// [`update_each`](Node::update_each) for very many items.
+    ///
+    /// This node then shows each value as its peers decode it, for example without the fields that serde skips.
     ///
     /// # Errors
-    /// If the update cannot be encoded or is larger than [`max_update_bytes`](crate::Config::max_update_bytes). If
-    /// the node is frozen, retired or shut down, or its runtime is gone. If the call comes from within the node's own
-    /// `update` or `read`. Nothing was written.
+    /// If a key or value [does not survive](crdt_core::codec::EncodeError) its encoding, or the update is larger than
+    /// [`max_update_bytes`](crate::Config::max_update_bytes). If the node is frozen, retired or shut down, or its runtime
+    /// is gone. If the call comes from within the node's own `update` or `read`. Nothing was written.
     // The aliases serve the search of rustdoc. The compiler does not suggest them in other crates.
     #[doc(alias("transact", "write", "add", "clear", "entry", "insert", "push", "remove", "set"))]
-    pub fn update<R>(&self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<Written<R>, NodeError> {
+    pub fn update<R, M>(&self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<Written<R>, NodeError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
         self.write(|engine, now| engine.update(now, None, edit))?.map_err(NodeError::Update)
     }
 
@@ -170,11 +176,14 @@ impl<T: Replicated> Node<T> {
     ///
     /// # Errors
     /// As [`update`](Node::update).
-    pub fn update_observed<R>(
+    pub fn update_observed<R, M>(
         &self,
         observed: &Observed,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, NodeError> {
+    ) -> Result<Written<R>, NodeError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update_observed`.
+    {
         self.write(|engine, now| engine.update(now, Some(observed), edit))?.map_err(NodeError::Update)
     }
 

@@ -1,9 +1,10 @@
 //! Undo and redo on a node.
 
 use crdt_core::UndoLog;
+use crdt_core::editor::NotAResult;
 
 use super::node::Node;
-use crate::net::error::NodeError;
+use crate::net::error::{NodeError, TryError};
 use crate::net::replicated::Replicated;
 use crate::proto::Written;
 
@@ -35,12 +36,27 @@ impl<T: Replicated> Node<T> {
     ///
     /// # Errors
     /// As [`update`](Node::update). The log is then unchanged.
-    pub fn update_undoable<R>(
+    pub fn update_undoable<R, M>(
         &self,
         log: &mut UndoLog<T>,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, NodeError> {
+    ) -> Result<Written<R>, NodeError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update_undoable`.
+    {
         self.write(|engine, now| engine.update_undoable(now, log, edit))?.map_err(NodeError::Update)
+    }
+
+    /// Edits the document like [`try_update`](Node::try_update), and records the change in `log`.
+    ///
+    /// # Errors
+    /// As [`try_update`](Node::try_update). The log is then unchanged.
+    pub fn try_update_undoable<R, E>(
+        &self,
+        log: &mut UndoLog<T>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<Written<R>, TryError<E>> {
+        Ok(self.write(|engine, now| engine.try_update_undoable(now, log, edit))??)
     }
 
     /// Undoes the last change in `log`, and preserves all other writers' changes. Returns `None` if there is nothing to

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::{InitialError, Wire};
+use crdt_core::editor::NotAResult;
 use crdt_core::{Delta, Doc, Dot, Fork, Journal, Observed, Offered};
 
 pub use self::retire::GoneForGood;
@@ -238,11 +239,14 @@ impl<T: Wire> Engine<T> {
     ///
     /// [`UpdateError`] if the update is too large or cannot be encoded, or if the node is
     /// [frozen](Self::freeze). Nothing was written.
-    pub fn update<R>(
+    pub fn update<R, M>(
         &mut self,
         now: Now,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, UpdateError> {
+    ) -> Result<Written<R>, UpdateError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
         self.machine.update(now, None, edit)
     }
 
@@ -275,12 +279,15 @@ impl<T: Wire> Engine<T> {
     /// # Errors
     ///
     /// As [`update`](Self::update).
-    pub fn update_observed<R>(
+    pub fn update_observed<R, M>(
         &mut self,
         now: Now,
         observed: &Observed,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, UpdateError> {
+    ) -> Result<Written<R>, UpdateError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update_observed`.
+    {
         self.machine.update(now, Some(observed), edit)
     }
 

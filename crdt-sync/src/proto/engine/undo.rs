@@ -1,10 +1,11 @@
 //! Undo and redo on an engine.
 
 use crdt_core::codec::Wire;
+use crdt_core::editor::NotAResult;
 use crdt_core::{UndoLog, UndoStep};
 
 use super::Engine;
-use crate::proto::error::UpdateError;
+use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::time::Now;
 use crate::proto::token::Written;
 
@@ -15,13 +16,30 @@ impl<T: Wire> Engine<T> {
     /// # Errors
     ///
     /// As [`update`](Self::update). The log is then unchanged.
-    pub fn update_undoable<R>(
+    pub fn update_undoable<R, M>(
         &mut self,
         now: Now,
         log: &mut UndoLog<T>,
         edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Result<Written<R>, UpdateError> {
+    ) -> Result<Written<R>, UpdateError>
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update_undoable`.
+    {
         self.machine.update_undoable(now, log, edit)
+    }
+
+    /// Edits the document like [`try_update`](Self::try_update), and keeps the change in `log`.
+    ///
+    /// # Errors
+    ///
+    /// As [`try_update`](Self::try_update). The log is then unchanged.
+    pub fn try_update_undoable<R, E>(
+        &mut self,
+        now: Now,
+        log: &mut UndoLog<T>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
+        self.machine.try_update_undoable(now, log, edit)
     }
 
     /// Edits the document and returns the undo step, for a user with several logs. `edit` returns false to cancel the

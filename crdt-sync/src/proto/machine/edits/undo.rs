@@ -1,11 +1,13 @@
 //! Writes that the user can undo.
 
+use std::convert::Infallible;
+
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Dot, ReplicaId, UndoLog, UndoStep};
 
 use super::EditKind;
 use crate::proto::document::Typed;
-use crate::proto::error::UpdateError;
+use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::machine::Machine;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
@@ -17,14 +19,28 @@ impl<T: Wire> Machine<Typed<T>> {
         log: &mut UndoLog<T>,
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, UpdateError> {
+        let written = self.try_update_undoable(now, log, |editor| Ok::<_, Infallible>(edit(editor)));
+        written.map_err(|error| match error {
+            TryUpdateError::Closure(never) => match never {},
+            TryUpdateError::Update(error) => error,
+        })
+    }
+
+    pub(crate) fn try_update_undoable<R, E>(
+        &mut self,
+        now: Now,
+        log: &mut UndoLog<T>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<Written<R>, TryUpdateError<E>> {
         let mut edit = Some(edit);
-        let mut value = None;
+        let mut result = None;
         let (step, update) = self.write_step(now, false, &mut |editor| {
-            value = edit.take().map(|edit| edit(editor));
-            true
+            result = edit.take().map(|edit| edit(editor));
+            matches!(result, Some(Ok(_)))
         })?;
+        let value = result.expect("the closure of an edit runs once").map_err(TryUpdateError::Closure)?;
         log.record(step);
-        Ok(Written::new(value.expect("the closure of an edit runs once"), self.erased().token(), update))
+        Ok(Written::new(value, self.erased().token(), update))
     }
 
     pub(crate) fn undo(
