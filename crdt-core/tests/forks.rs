@@ -86,7 +86,7 @@ fn ten_thousand_saved_forms_share_one_id() {
         doc.merge(fork.into_delta());
     }
     assert_eq!((doc.name.get().unwrap().as_str(), doc.context().replicas()), ("9999", 1));
-    assert!(doc.encode().unwrap().len() < 100);
+    assert!(doc.encode_content().unwrap().len() < 100);
 }
 
 #[test]

@@ -47,7 +47,8 @@ fn a_removed_key_stays_removed_despite_a_concurrent_edit_until_the_undo() {
     assert!(tasks.is_empty() && tasks.get(&1).is_none() && tasks.iter().count() == 0);
     assert!(tasks.leftovers().map(|(key, task)| (*key, task.done.is_enabled())).eq([(1, true)]));
     let _ = tasks.update(&mut replica(4), |tasks| assert!(tasks.is_empty() && !tasks.contains_key(&1)));
-    let old = Doc::<OrMap<u8, OldTask>>::decode(&tasks.encode().unwrap(), &Limits::default()).unwrap();
+    let old =
+        Doc::<OrMap<u8, OldTask>>::decode(&tasks.encode_content().unwrap(), &Limits::default()).unwrap();
     assert!(old[&1].done.is_enabled() && old[&1].author.is_empty(), "the bytes are the same");
 
     log.undo(&mut tasks, &mut replica(4));

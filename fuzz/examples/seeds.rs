@@ -163,7 +163,7 @@ impl Visit for Honest {
         if state.encode().expect("it has bytes")[0] == 6 {
             seeds.extend([("many", bytes(many)), ("old-document", old)]);
         }
-        let document = known.encode().expect("it has bytes");
+        let document = known.encode_content().expect("it has bytes");
         // Add the format versions that only whole documents use: for entries with the same key, and for texts.
         seeds.extend((document[0] > 2).then_some(("document", document)));
         seeds

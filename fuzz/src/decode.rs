@@ -140,7 +140,7 @@ fn delta<T: Shape>(bytes: &[u8], knobs: Knobs) {
     let merged = || {
         let mut doc = Doc::<T>::default();
         doc.merge(delta.clone());
-        (doc.reading(), doc.encode())
+        (doc.reading(), doc.encode_content())
     };
     assert_eq!(merged(), crdt_core::laws::without_small_forms(merged), "both forms of JSON nodes agree");
     if bytes[0] >= 4 {
@@ -180,7 +180,7 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
     assert_eq!(doc.context(), delta.context());
     assert!(delta.entries().iter().all(|(dot, _)| doc.is_live(*dot)));
     assert_eq!(&doc.to_delta(), delta, "a view gives back what it took in");
-    let whole = [doc.encode(), doc.encode_compact(), cross_schema::encode_doc(&doc)]
+    let whole = [doc.encode_content(), doc.encode_compact_content(), cross_schema::encode_doc(&doc)]
         .map(|bytes| bytes.expect("it has bytes"));
     let parts = [delta.encode(), delta.encode_compact()].map(|bytes| bytes.expect("it has bytes"));
     let reading = doc.reading();
@@ -195,13 +195,13 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
         assert!(back == doc && back.fingerprint() == fingerprint);
         assert!(doc.difference(&back).is_empty() && doc.delta_since(&doc.digest()).is_empty());
         assert_eq!(back.reading(), reading);
-        assert_eq!(back.encode().as_ref(), Ok(&whole[0]), "equal documents have equal bytes");
+        assert_eq!(back.encode_content().as_ref(), Ok(&whole[0]), "equal documents have equal bytes");
     }
     let mut backwards = Doc::<T>::default();
     for chunk in history::chunks(&doc, &backwards.context(), knobs.chunk()).into_iter().rev() {
         backwards.merge(chunk);
     }
-    assert_eq!(backwards.encode().as_ref(), Ok(&whole[0]), "equal documents have equal bytes");
+    assert_eq!(backwards.encode_content().as_ref(), Ok(&whole[0]), "equal documents have equal bytes");
     assert_eq!(backwards.reading(), reading, "a view is a function of its entries");
 }
 
@@ -212,7 +212,7 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
     assert_eq!(changed, doc.fingerprint() != base.fingerprint());
     assert!(!doc.merge(delta.clone()) && !doc.merge_from(base), "merging again changes nothing");
 
-    let bytes = doc.encode().expect("it has bytes");
+    let bytes = doc.encode_content().expect("it has bytes");
     let dots = |doc: &Doc<T>| {
         Envelope::read(&cross_schema::encode(&doc.to_delta()).expect("it has bytes"))
             .expect("own bytes keep the rules")
@@ -238,7 +238,7 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
     let live = delta.context().difference(delta.dead());
     if live.intersection(&base.context()).is_empty() {
         assert_eq!(other.reading(), doc.reading());
-        assert_eq!(grown.encode().expect("it has bytes"), bytes);
+        assert_eq!(grown.encode_content().expect("it has bytes"), bytes);
     }
 }
 
@@ -317,7 +317,7 @@ fn structs(bytes: &[u8], knobs: Knobs) {
         return;
     }
     let old = Doc::from(old);
-    let relayed = old.encode().expect("it has bytes");
+    let relayed = old.encode_content().expect("it has bytes");
     let back = Delta::<Shop>::decode(&relayed, &Limits::TRUSTED).expect("it was relayed whole");
     assert_eq!(back, new);
     assert_eq!(back.encode(), new.encode(), "an old build relays what it does not know");
@@ -326,8 +326,8 @@ fn structs(bytes: &[u8], knobs: Knobs) {
     if doc.unreadable_len() > 0 {
         return; // The document may look like one of another type.
     }
-    let whole = doc.encode().expect("it has bytes");
+    let whole = doc.encode_content().expect("it has bytes");
     let old = Doc::<OldShop>::decode(&whole, &Limits::TRUSTED).expect("an old build takes a whole document");
-    let back = Doc::<Shop>::decode(&old.encode().expect("it has bytes"), &Limits::TRUSTED);
-    assert_eq!(back.expect("it was relayed whole").encode().as_ref(), Ok(&whole));
+    let back = Doc::<Shop>::decode(&old.encode_content().expect("it has bytes"), &Limits::TRUSTED);
+    assert_eq!(back.expect("it was relayed whole").encode_content().as_ref(), Ok(&whole));
 }

@@ -8,7 +8,7 @@
 //! | 2 | front-coded | `encode_compact`, and [`cross_schema`](super::cross_schema) for a type that shares paths |
 //! | 3 | grouped | documents with several entries under one key |
 //! | 4 | texts | documents that consist of texts |
-//! | 5 | named | a document of another version, prefixed with the shape of its type |
+//! | 5 | named | whole documents: the shape of the type and a checksum, then one of the other versions |
 //! | 6 | v6 | several entries of a type that [shares paths](Wire::SHARES_PATHS), such as a text |
 //!
 //! - The choice depends only on the content and the type, so equal deltas have equal bytes.
@@ -28,7 +28,7 @@ use super::header::{
 use super::hidden::HiddenRecords;
 use super::shape::decode_named;
 use super::v6::{MIN_STEM_DEPTH, Tree, V6};
-use super::{Checks, DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
+use super::{Checks, DecodeError, EncodeError, Limits, Reader, Shape, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, DocBuilder};
 use crate::dot::Dot;
@@ -325,7 +325,51 @@ impl<T: Wire> EntryRef<'_, T> {
 
 /// # Saving and loading
 impl<T: Wire> Doc<T> {
-    /// Encodes the whole document as a delta. Equal documents have equal bytes.
+    /// Encodes the whole document with its [`Shape`] and a checksum, for a file, a database or another replica.
+    ///
+    /// [`Doc::decode`] and [`Delta::decode`] reject these bytes if they are corrupt, belong to another type, or belong to
+    /// a struct whose fields have moved.
+    ///
+    /// Equal documents have equal bytes, unless one was loaded from another version of its struct. Texts in unknown fields
+    /// then stay as compact as they were in the loaded file, and [hidden records](HiddenRecords) stay protected.
+    ///
+    /// ```
+    /// use crdt_core::codec::{DecodeError, Limits};
+    /// use crdt_core::{Doc, MvRegister, OrSet, Replica};
+    ///
+    /// let mut cart = Doc::<OrSet<String>>::default();
+    /// let _ = cart.update(&mut Replica::random(), |cart| cart.insert("apple".to_owned()));
+    /// let file = cart.encode()?;
+    ///
+    /// assert_eq!(Doc::decode(&file, &Limits::default()), Ok(cart));
+    /// let register = Doc::<MvRegister<String>>::decode(&file, &Limits::default());
+    /// assert!(matches!(register, Err(DecodeError::OtherType { .. })));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
+    #[doc(alias("save", "to_bytes"))]
+    pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+        let loaded = self.source().and_then(|source| source.v6_bytes.as_deref());
+        let content = match loaded {
+            Some(loaded) if self.live_len() > 1 && !self.has_kept_bytes() => {
+                self.encode_with_source(loaded)?
+            }
+            _ => self.encode_content()?,
+        };
+        Ok(Shape::of(self).to_file(&content))
+    }
+
+    /// Returns the same bytes as [`encode`](Doc::encode).
+    ///
+    /// # Errors
+    /// As `encode`.
+    pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
+        self.encode()
+    }
+
+    /// Encodes the document without its shape and its checksum. Equal documents have equal bytes.
     ///
     /// If the type can contain texts or lists, the document is written in version 4 or 6 of the [format](crate::codec),
     /// with little more than a byte for each character. Otherwise, if a map has several entries under one key, it is
@@ -333,12 +377,10 @@ impl<T: Wire> Doc<T> {
     /// [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable),
     /// or reads only in part.
     ///
-    /// The bytes have no type name and no checksum. For a file, prefer [`encode_named`](Doc::encode_named).
-    ///
     /// # Errors
-    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
-    #[doc(alias = "to_bytes")]
-    pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+    /// As [`encode`](Doc::encode).
+    #[doc(hidden)]
+    pub fn encode_content(&self) -> Result<Vec<u8>, EncodeError> {
         // Version 6 gains nothing without shared paths, and texts alone load faster from version 4.
         if !T::SHARES_PATHS || (self.live_len() > 0 && self.has_only_texts()) {
             return self.encode_without_v6();
@@ -382,17 +424,26 @@ impl<T: Wire> Doc<T> {
         Ok(out.into_bytes())
     }
 
-    /// Encodes the whole document in fewer bytes. If it can contain texts or lists, or a map has several entries under one
-    /// key, the bytes are those of [`encode`](Doc::encode). Otherwise they are those of [`Delta::encode_compact`].
+    /// Works like [`encode`](Doc::encode), but omits the prefixes that entries share, as [`Delta::encode_compact`] does.
+    /// `encode` already does so if the type can contain texts or lists, or a map has several entries under one key.
     ///
     /// # Errors
-    /// If a user's key or value cannot be serialised, or [does not survive](EncodeError) its encoding.
+    /// As `encode`.
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
+        Ok(Shape::of(self).to_file(&self.encode_compact_content()?))
+    }
+
+    /// Works like [`encode_compact`](Doc::encode_compact), without the shape and the checksum.
+    ///
+    /// # Errors
+    /// As [`encode`](Doc::encode).
+    #[doc(hidden)]
+    pub fn encode_compact_content(&self) -> Result<Vec<u8>, EncodeError> {
         if self.has_kept_bytes() {
             return self.to_delta().encode_compact();
         }
         if T::SHARES_PATHS {
-            return self.encode();
+            return self.encode_content();
         }
         match Groups::from_doc(self) {
             Some(groups) => self.encode_grouped(&groups),
@@ -433,7 +484,7 @@ impl<T: Wire> Doc<T> {
     /// let path = std::env::temp_dir().join(format!("cart-{}.crdt", std::process::id()));
     /// let (mut me, mut cart) = (Replica::random(), Doc::<OrSet<String>>::default());
     /// let _ = cart.update(&mut me, |cart| cart.insert("apple".to_owned()));
-    /// std::fs::write(&path, cart.encode_named()?)?;
+    /// std::fs::write(&path, cart.encode()?)?;
     ///
     /// // The next start of the program. Use `Limits::default()` for files from other people.
     /// let cart = Doc::<OrSet<String>>::decode(&std::fs::read(&path)?, &Limits::TRUSTED)?;
@@ -444,8 +495,8 @@ impl<T: Wire> Doc<T> {
     ///
     /// # Errors
     /// As [`Delta::decode`]. If entries do not match the type, the error is [`DecodeError::OtherType`]. The
-    /// document then has another type, or an older version of the struct. Only the bytes of
-    /// [`encode_named`](Doc::encode_named) always show this.
+    /// document then has another type, or an older version of the struct. Bytes without a shape, such as those of a
+    /// delta, show this only if their entries do not fit.
     #[doc(alias("load", "from_bytes"))]
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&V6) {

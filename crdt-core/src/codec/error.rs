@@ -82,7 +82,7 @@ pub enum DecodeError {
         /// A description of the mismatch.
         reason: String,
     },
-    /// The bytes from [`Doc::encode_named`](crate::Doc::encode_named) are corrupt or truncated. Load a backup, or fetch
+    /// The bytes from [`Doc::encode`](crate::Doc::encode) are corrupt or truncated. Load a backup, or fetch
     /// the document from another replica.
     Checksum,
 }

@@ -14,7 +14,7 @@ use crate::doc::Doc;
 /// field](derive@crate::Crdt#required-fields).
 ///
 /// They look like the [leftovers](crate::OrMap::leftovers) of removed records. Only the stored [`Shape`] tells them apart, so
-/// save files with [`Doc::encode_named`]. After a load that finds such records, maps drop no leftovers until the next load.
+/// save files with [`Doc::encode`]. After a load that finds such records, maps drop no leftovers until the next load.
 /// Write the field to bring a record back, or `remove` its key. `Display` writes one line for a log.
 ///
 /// ```
@@ -34,7 +34,7 @@ use crate::doc::Doc;
 ///
 /// let (mut me, mut old) = (Replica::random(), Doc::<OrMap<u32, OldCard>>::default());
 /// let _ = old.update(&mut me, |cards| cards.entry(&1).title.push_str("Dig"));
-/// let mut cards = Doc::<OrMap<u32, Card>>::decode(&old.encode_named()?, &Limits::default())?;
+/// let mut cards = Doc::<OrMap<u32, Card>>::decode(&old.encode()?, &Limits::default())?;
 /// assert_eq!(HiddenRecords::of(&cards).map(|hidden| hidden.records), Some(1));
 ///
 /// let keys: Vec<u32> = cards.leftovers().map(|(key, _)| *key).collect();
@@ -62,7 +62,7 @@ impl HiddenRecords {
 
     /// Finds hidden records after a load, and protects them from being dropped as leftovers. `stored` is the [encoded
     /// shape](Shape::to_bytes) that was saved with the data. [`Doc::decode`] calls this for the bytes of
-    /// [`Doc::encode_named`].
+    /// [`Doc::encode`].
     ///
     /// It reads entries only if the type has a new required field.
     pub fn protect<T: Wire>(doc: &mut Doc<T>, stored: &[u8]) -> Option<Self> {

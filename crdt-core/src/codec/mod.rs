@@ -67,7 +67,8 @@
 //! character as a version 1 entry.
 //!
 //! # Format, version 5
-//! Version 5 names the type of a document. Only [`Doc::encode_named`](crate::Doc::encode_named) writes it.
+//! Version 5 names the type of a document. [`Doc::encode`](crate::Doc::encode) writes it around each document. A document
+//! or a delta without it loads too, but its type is then not checked.
 //! ```text
 //! version   1 byte, 0x05
 //! shape     its length, then the bytes of a `Shape`

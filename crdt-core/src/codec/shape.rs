@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::{DecodeError, EncodeError, HiddenRecords, Limits, Reader, Wire, Writer};
+use super::{DecodeError, HiddenRecords, Limits, Reader, Wire, Writer};
 use crate::doc::Doc;
 use crate::view::LEDGER_TAG;
 
@@ -156,7 +156,7 @@ impl Shape {
     }
 
     /// Returns the bytes of version 5 for an encoded document.
-    fn to_file(&self, document: &[u8]) -> Vec<u8> {
+    pub(super) fn to_file(&self, document: &[u8]) -> Vec<u8> {
         let mut shape = self.encode_with_extra(1);
         shape.extend(CHECKSUM_HEADER);
         shape.extend(checksum(&shape, document));
@@ -233,45 +233,6 @@ impl Shape {
             }
         }
         input.finish().map(|()| None)
-    }
-}
-
-/// # Saving with the names of fields
-impl<T: Wire> Doc<T> {
-    /// Encodes the whole document together with its [`Shape`] and a checksum. Use it for files.
-    ///
-    /// [`decode`](Doc::decode) rejects these bytes if they are corrupt, belong to another type, or belong to a struct
-    /// whose fields have moved. With the bytes of [`encode`](Doc::encode), it detects these cases only heuristically.
-    ///
-    /// Texts in unknown fields stay as compact as they were in the loaded file. `encode` writes each of their characters
-    /// as an entry.
-    ///
-    /// ```
-    /// use crdt_core::codec::{DecodeError, Limits};
-    /// use crdt_core::{Doc, MvRegister, OrSet, Replica};
-    ///
-    /// let mut cart = Doc::<OrSet<String>>::default();
-    /// let _ = cart.update(&mut Replica::random(), |cart| cart.insert("apple".to_owned()));
-    /// let file = cart.encode_named()?;
-    ///
-    /// assert_eq!(Doc::decode(&file, &Limits::default()), Ok(cart));
-    /// let register = Doc::<MvRegister<String>>::decode(&file, &Limits::default());
-    /// assert!(matches!(register, Err(DecodeError::OtherType { .. })));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// If a user's key or value cannot be serialised.
-    #[doc(alias = "save")]
-    pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
-        let loaded = self.source().and_then(|source| source.v6_bytes.as_deref());
-        let document = match loaded {
-            Some(loaded) if self.live_len() > 1 && !self.has_kept_bytes() => {
-                self.encode_with_source(loaded)?
-            }
-            _ => self.encode()?,
-        };
-        Ok(Shape::of(self).to_file(&document))
     }
 }
 

@@ -212,7 +212,7 @@ fn a_context_of_everything_costs_its_bytes() {
     let mut doc = Doc::<OrSet<String>>::default();
     doc.merge(decode(&delta).unwrap());
     assert_eq!(doc.context().len(), 1 << 62);
-    assert_eq!(doc.encode().unwrap(), delta);
+    assert_eq!(doc.encode_content().unwrap(), delta);
 }
 
 #[test]

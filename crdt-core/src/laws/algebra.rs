@@ -30,7 +30,7 @@ pub(super) fn ensure_same<S: Subject>(label: &str, left: &DocOf<S>, right: &DocO
             "must be equal: {label}; they show the same, but their entries are {left:?} and {right:?}"
         ));
     }
-    let equal_bytes = left.encode().ok() == right.encode().ok();
+    let equal_bytes = left.encode_content().ok() == right.encode_content().ok();
     if !equal_bytes || left.fingerprint() != right.fingerprint() || left.live_len() != right.live_len() {
         let part = if equal_bytes { "fingerprints" } else { "bytes" };
         return Err(format!(

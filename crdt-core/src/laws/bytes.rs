@@ -133,7 +133,7 @@ impl<S: Subject> Observer<S> for FingerprintCheck<S> {
     fn on_step(&mut self, world: &World<'_, S>, at: usize) -> Check {
         let doc = &world.nodes[at].doc;
         let fingerprint = doc.fingerprint();
-        let bytes = doc.encode().map_err(|error| format!("{error}"))?;
+        let bytes = doc.encode_content().map_err(|error| format!("{error}"))?;
         for (other_fingerprint, other_bytes, other) in &self.0 {
             let equal = [fingerprint == *other_fingerprint, bytes == *other_bytes, doc == other];
             let agree = equal == [true; 3] || equal == [false; 3];

@@ -45,7 +45,7 @@ fn time_lifecycle<T: Wire>(encoded: &[u8], removal: &[u8], size: usize) -> Durat
 /// keys, but must decode to an equal document.
 fn assert_round_trip<T: Wire>(doc: &Doc<T>, original: &[u8]) {
     assert_eq!(doc.to_delta().encode().unwrap(), original);
-    let bytes = doc.encode().unwrap();
+    let bytes = doc.encode_content().unwrap();
     let limits = Limits { max_bytes: usize::MAX, ..Limits::default() };
     let decoded = Doc::<T>::decode(&bytes, &limits).unwrap();
     assert!(decoded == *doc && decoded.fingerprint() == doc.fingerprint());
@@ -61,7 +61,7 @@ fn time_gradual_removal<T: Wire + Debug>(entries: &[Vec<u8>], check: impl Fn(&T,
         assert_round_trip(&doc, &encoded);
         let mut copy = Doc::<T>::default();
         copy.merge_from(&doc);
-        assert_eq!(copy.encode().unwrap(), doc.encode().unwrap());
+        assert_eq!(copy.encode_content().unwrap(), doc.encode_content().unwrap());
         for first in 1..=entries.len() {
             check(&doc, first);
             let removal = [&encoded[..18], &[0, 1], &number(first - 1), &[0]].concat();

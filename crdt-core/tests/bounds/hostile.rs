@@ -24,7 +24,7 @@ struct Hostile;
 impl Visit for Hostile {
     fn visit<T: Wire + Debug>(&mut self, name: &str, one: &Delta<T>) {
         let compact = cross_schema::encode_within(one, true, usize::MAX, Checks::Strict).unwrap().unwrap();
-        let whole = Doc::from(one.clone()).encode().unwrap();
+        let whole = Doc::from(one.clone()).encode_content().unwrap();
         // Only documents with texts have a separate format.
         let whole = Some(whole).filter(|whole| whole[0] == 4);
         // Several entries with paths are a tree.
@@ -76,7 +76,11 @@ fn assert_decodes_safely<T: Wire + Debug>(name: &str, bytes: &[u8]) {
     assert_eq!(doc.unreadable().len(), delta.unreadable_len(), "{name}: {bytes:?}");
     let mut printed = String::new();
     write!(printed, "{doc:?} {:?} {:?}", doc.stats(), doc.find_conflicts().len()).unwrap();
-    assert_eq!(Doc::<T>::decode(&doc.encode().unwrap(), &limits).as_ref(), Ok(&doc), "{name}: {bytes:?}");
+    assert_eq!(
+        Doc::<T>::decode(&doc.encode_content().unwrap(), &limits).as_ref(),
+        Ok(&doc),
+        "{name}: {bytes:?}"
+    );
 }
 
 #[test]

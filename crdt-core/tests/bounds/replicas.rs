@@ -45,7 +45,7 @@ fn documents_of_many_replicas_take_linear_time_in_any_order() {
         (0..size * SCALE).rev().for_each(|n| _ = doc.merge(removal_delta(n)));
         time(|| {
             assert_eq!(doc.context().replicas(), size * SCALE);
-            assert!(doc.encode().unwrap().len() > 16 * size * SCALE);
+            assert!(doc.encode_content().unwrap().len() > 16 * size * SCALE);
         })
     });
     assert_linear("in a state transfer", |size| {

@@ -153,12 +153,15 @@ fn a_mass_removal_does_not_change_the_remaining_entries() {
     let concurrent =
         there.update(&mut b, |doc| (0..10).for_each(|n| doc.names.entry(&n).insert(0, 1_000 + n)));
     here.merge(concurrent);
-    let mut old = Doc::<Old>::decode(&here.encode().unwrap(), &Limits::default()).unwrap();
+    let mut old = Doc::<Old>::decode(&here.encode_content().unwrap(), &Limits::default()).unwrap();
     assert_eq!(old.live_len(), 3_610);
 
     let removal = old.update(&mut b, |doc| doc.names.retain(|n, _| *n < 20));
     here.merge(Delta::decode(&removal.encode().unwrap(), &Limits::default()).unwrap());
-    assert_eq!((old.fingerprint(), old.encode().unwrap()), (here.fingerprint(), here.encode().unwrap()));
+    assert_eq!(
+        (old.fingerprint(), old.encode_content().unwrap()),
+        (here.fingerprint(), here.encode_content().unwrap())
+    );
     assert_eq!((old.names.len(), here.names.len(), here.tags.len()), (20, 20, 600));
     assert_eq!((old.find_conflicts().len(), here.find_conflicts().len()), (10, 10));
     assert!(here.names.iter().all(|(n, names)| names.siblings(&0).count() == if *n < 10 { 2 } else { 1 }));
@@ -170,7 +173,10 @@ fn a_mass_removal_does_not_change_the_remaining_entries() {
         doc.tags.insert(9_999);
     });
     old.merge(Delta::decode(&last.encode().unwrap(), &Limits::default()).unwrap());
-    assert_eq!((old.fingerprint(), old.encode().unwrap()), (here.fingerprint(), here.encode().unwrap()));
+    assert_eq!(
+        (old.fingerprint(), old.encode_content().unwrap()),
+        (here.fingerprint(), here.encode_content().unwrap())
+    );
     assert_eq!(here.names.get(&5).map(|names| names.siblings(&0).count()), Some(1));
     assert_eq!((old.names.len(), here.tags.sorted()), (6, vec![&0, &1, &2, &9_999]));
 }

@@ -33,13 +33,18 @@ fn chunks<T: Wire>(doc: &Doc<T>) -> Vec<Delta<T>> {
 /// Passes a document through an older build, in each format and by each way. Returns it as that build has it.
 fn relay<N: Wire + PartialEq, O: Wire + Clone>(doc: &Doc<N>) -> Doc<O> {
     let forms = |doc: &Doc<O>| {
-        [doc.encode(), cross_schema::encode_doc(doc), doc.encode_compact(), doc.encode_named()]
+        [
+            doc.encode_content(),
+            cross_schema::encode_doc(doc),
+            doc.encode_compact_content(),
+            doc.encode_named(),
+        ]
     };
     let whole = doc.to_delta();
     for bytes in [
         doc.encode_named(),
         cross_schema::encode_doc(doc),
-        doc.encode_compact(),
+        doc.encode_compact_content(),
         whole.encode(),
         cross_schema::encode(&whole),
     ] {
@@ -57,7 +62,7 @@ fn relay<N: Wire + PartialEq, O: Wire + Clone>(doc: &Doc<N>) -> Doc<O> {
             assert!(*load::<N>(&bytes.expect("it has bytes")) == **doc);
         }
     }
-    load(&doc.encode().expect("it has bytes"))
+    load(&doc.encode_content().expect("it has bytes"))
 }
 
 #[test]
@@ -100,7 +105,7 @@ fn the_bytes_follow_their_entry_into_a_transfer_and_an_undo_log_and_go_with_it()
     let mut map = Doc::<LwwMap<u16, New>>::default();
     let _ = map.update(&mut replica(1), |map| map.insert(0, new(0)));
     let _ = map.update(&mut replica(2), |map| (1..3000).for_each(|key| map.insert(key, new(1))));
-    let (mut old, mut log) = (load::<LwwMap<u16, Old>>(&map.encode().unwrap()), UndoLog::new());
+    let (mut old, mut log) = (load::<LwwMap<u16, Old>>(&map.encode_content().unwrap()), UndoLog::new());
     let (before, mut walk) = (old.clone(), old.walk(&CausalContext::default(), usize::MAX));
     let removal = log.update(&mut old, &mut replica(3), |map| map.retain(|key, _| *key == 7));
     walk.before_merge(&before, &removal).unwrap();
@@ -114,10 +119,10 @@ fn the_bytes_follow_their_entry_into_a_transfer_and_an_undo_log_and_go_with_it()
 
     old.merge(old.collect_tombstones(&old.context()));
     assert!(old.live_len() == 1 && old.stats().bytes < before.stats().bytes / 10);
-    let mut upgraded = load::<LwwMap<u16, New>>(&old.encode().unwrap());
+    let mut upgraded = load::<LwwMap<u16, New>>(&old.encode_content().unwrap());
     assert_eq!(upgraded.get(&7), Some(&new(1)));
 
-    let (mut old, mut log) = (load::<LwwMap<u16, Old>>(&upgraded.encode().unwrap()), UndoLog::new());
+    let (mut old, mut log) = (load::<LwwMap<u16, Old>>(&upgraded.encode_content().unwrap()), UndoLog::new());
     upgraded.merge(pass(&log.update(&mut old, &mut replica(4), |map| map.remove(&7))));
     let mut log: UndoLog<LwwMap<u16, New>> =
         rmp_serde::from_slice(&rmp_serde::to_vec(&log).unwrap()).unwrap();
@@ -129,8 +134,9 @@ fn the_bytes_follow_their_entry_into_a_transfer_and_an_undo_log_and_go_with_it()
 fn an_added_field_and_another_order_need_no_copy() {
     let mut old = Doc::<LwwMap<u8, Old>>::default();
     let _ = old.update(&mut replica(1), |map| map.insert(1, Old { rate: 1 }));
-    let (bytes, upgraded) = (old.encode().unwrap(), load::<LwwMap<u8, New>>(&old.encode().unwrap()));
-    assert!(upgraded.encode().unwrap().len() > bytes.len(), "it is written with the new field");
+    let (bytes, upgraded) =
+        (old.encode_content().unwrap(), load::<LwwMap<u8, New>>(&old.encode_content().unwrap()));
+    assert!(upgraded.encode_content().unwrap().len() > bytes.len(), "it is written with the new field");
 
     let mut doc = Doc::<LwwRegister<HashMap<u8, u8>>>::default();
     let delta = doc.update(&mut replica(1), |register| register.set((0..50).map(|key| (key, key)).collect()));

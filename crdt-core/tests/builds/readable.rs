@@ -39,9 +39,9 @@ fn saved<V: Clone + std::fmt::Debug + PartialEq + Serialize + DeserializeOwned +
 ) -> Vec<u8> {
     let mut doc = Doc::<LwwRegister<V>>::default();
     let _ = doc.update(&mut replica(1), |register| register.set(value.clone()));
-    let bytes = doc.encode().expect("it has bytes");
+    let bytes = doc.encode_content().expect("it has bytes");
     let back = load::<LwwRegister<V>>(&bytes);
-    assert_eq!((back.get(), back.encode().as_ref()), (Some(value), Ok(&bytes)));
+    assert_eq!((back.get(), back.encode_content().as_ref()), (Some(value), Ok(&bytes)));
     bytes
 }
 
@@ -77,7 +77,7 @@ fn other_values_keep_their_binary_form() {
 fn such_a_value_can_be_a_key() {
     let (mut doc, key) = (Doc::<OrMap<Tagged, Text>>::default(), Tagged::Tcp { ip: IP });
     let delta = doc.update(&mut replica(1), |texts| texts.entry(&key).push_str("up"));
-    for back in [load::<OrMap<Tagged, Text>>(&doc.encode().unwrap()), Doc::from(pass(&delta))] {
+    for back in [load::<OrMap<Tagged, Text>>(&doc.encode_content().unwrap()), Doc::from(pass(&delta))] {
         assert!(back[&key] == "up");
     }
 }

@@ -36,7 +36,8 @@ pub(crate) fn assert_convergence<T: Subject>(docs: &[&Doc<T>], deltas: &[Delta<T
     }
     let all: Vec<&Delta<T>> = deltas.iter().collect();
     docs.iter().for_each(|doc| assert_same(&one_by_one(doc, &all), "deltas on top of a replica's state"));
-    let bytes = [first.encode(), first.encode_compact()].map(|bytes| bytes.expect("small documents encode"));
+    let bytes = [first.encode_content(), first.encode_compact_content()]
+        .map(|bytes| bytes.expect("small documents encode"));
     for bytes in bytes {
         assert_same(
             &Doc::decode(&bytes, &Limits::default()).expect("own bytes decode"),

@@ -34,7 +34,7 @@ proptest! {
             let bytes = kept.to_delta().encode()?;
             for copy in copies {
                 prop_assert_eq!((copy.fingerprint(), copy.context()), (kept.fingerprint(), kept.context()));
-                prop_assert_eq!(&copy.encode()?, &bytes);
+                prop_assert_eq!(&copy.encode_content()?, &bytes);
             }
             loaded = Doc::decode(&bytes, &Limits::default())?;
         }
@@ -47,7 +47,7 @@ fn a_load_takes_little_memory_for_replicas_without_entries() {
     for id in 0..1_000 {
         let _ = row.update(&mut Replica::new(ReplicaId::from_u128(id)), |set| set.insert(0));
     }
-    let bytes = row.encode().unwrap();
+    let bytes = row.encode_content().unwrap();
     let heap = allocation_counter::measure(|| row = Doc::decode(&bytes, &Limits::default()).unwrap());
     assert!(heap.bytes_total <= 200_000, "{heap:?}");
     assert!(row.stats().bytes <= 25_000);

@@ -145,7 +145,8 @@ fn a_generic_struct_nests_its_type_argument() {
         shelf.count.add(1);
         shelf.items.entry("top").items.entry("left").insert(5);
     });
-    let back = Doc::<Shelf<Shelf<OrSet<u8>>>>::decode(&shelf.encode().unwrap(), &Limits::default()).unwrap();
+    let back =
+        Doc::<Shelf<Shelf<OrSet<u8>>>>::decode(&shelf.encode_content().unwrap(), &Limits::default()).unwrap();
     assert!(back.items.get("top").unwrap().items.get("left").unwrap().contains(&5));
     assert_eq!(back.count.value(), 1);
 }
@@ -165,11 +166,11 @@ fn an_older_build_keeps_and_forwards_unknown_fields() {
     let mut old = Doc::<Old>::default();
     old.merge(pass(&delta));
     assert_eq!(old.fingerprint(), new.fingerprint());
-    assert_eq!(old.encode().unwrap(), new.encode().unwrap(), "byte by byte");
+    assert_eq!(old.encode_content().unwrap(), new.encode_content().unwrap(), "byte by byte");
     assert!(old.contains_key("ann"), "there is something under the key");
     assert_eq!(old.len(), 2);
 
-    let upgraded = Doc::<New>::decode(&old.encode().unwrap(), &Limits::default()).unwrap();
+    let upgraded = Doc::<New>::decode(&old.encode_content().unwrap(), &Limits::default()).unwrap();
     assert_eq!(upgraded.get("ann").unwrap().address.city.get(), Some(&text("Tokyo")));
     assert_eq!(upgraded.get("ann").unwrap().name.get(), Some(&text("Ann")));
 }
@@ -239,7 +240,7 @@ fn documents_of_an_older_build_merge_with_unknown_fields() {
     // The newer build has met the replicas in another order.
     new.merge(pass(&here.update(&mut b, |users| users.entry("bob").tags.insert(text("old")))));
     assert!(here.merge_from(&there));
-    assert_eq!(here.encode().unwrap(), new.encode().unwrap());
+    assert_eq!(here.encode_content().unwrap(), new.encode_content().unwrap());
     assert!(here.get("bob").is_some_and(|bob| bob.tags.contains("vip") && bob.tags.contains("old")));
     assert!(!here.merge_from(&there), "it has all of it");
 }
@@ -262,7 +263,7 @@ fn unknown_fields_at_the_root_are_kept_too() {
     assert_eq!(new.fingerprint(), old.fingerprint());
     // The newer build changes the field that the older one cannot read.
     old.merge(pass(&new.update(&mut me, |user| user.name.set(text("Anna")))));
-    assert_eq!(old.encode().unwrap(), new.encode().unwrap());
+    assert_eq!(old.encode_content().unwrap(), new.encode_content().unwrap());
 }
 
 #[test]
@@ -303,7 +304,7 @@ fn nested_unknown_fields_are_kept_and_removed_with_their_key() {
     old.merge(pass(&first));
     assert_eq!(old.get("red").unwrap().get("bob").unwrap().address.kind.get(), Some(&7));
     assert_eq!(old.to_delta().encode().unwrap(), new.to_delta().encode().unwrap());
-    for bytes in [old.encode().unwrap(), new.encode().unwrap()] {
+    for bytes in [old.encode_content().unwrap(), new.encode_content().unwrap()] {
         assert!(old == Doc::decode(&bytes, &Limits::default()).unwrap());
         assert!(new == Doc::decode(&bytes, &Limits::default()).unwrap());
     }
@@ -320,7 +321,7 @@ fn nested_unknown_fields_are_kept_and_removed_with_their_key() {
     assert!(!new.get("red").unwrap().contains_key("bob"));
     assert_eq!((new.live_len(), old.live_len()), (2, 2));
     assert_eq!(old.fingerprint(), new.fingerprint());
-    assert_eq!(old.encode().unwrap(), new.encode().unwrap());
+    assert_eq!(old.encode_content().unwrap(), new.encode_content().unwrap());
 }
 
 /// A struct without serde, and so without bytes. Two names differ only in an underscore, and there are all
@@ -509,7 +510,7 @@ fn a_tuple_struct_reads_the_data_of_a_named_one_with_the_same_tags() {
         named.elements.insert(3);
         named.renamed.sub(2);
     });
-    let pair = Doc::<Pair<PnCounter>>::decode(&named.encode().unwrap(), &Limits::default()).unwrap();
+    let pair = Doc::<Pair<PnCounter>>::decode(&named.encode_content().unwrap(), &Limits::default()).unwrap();
     assert_eq!((pair.0.sorted(), pair.1.value()), (vec![&3], -2));
 }
 

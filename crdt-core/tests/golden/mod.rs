@@ -41,13 +41,17 @@ fn written<T: Crdt>(first: impl Fn(T::Editor<'_>, u8), second: impl Fn(T::Editor
 }
 
 fn check<T: Wire>(name: &str, doc: &Doc<T>) {
-    check_bytes(name, doc, &doc.encode().expect("plain values have bytes"));
+    check_bytes(name, doc, &doc.encode_content().expect("plain values have bytes"));
 }
 
 /// Checks a type whose entries begin alike, in both versions.
 fn check_both<T: Wire>(name: &str, doc: &Doc<T>) {
     check(name, doc);
-    check_bytes(&format!("{name}-compact"), doc, &doc.encode_compact().expect("plain values have bytes"));
+    check_bytes(
+        &format!("{name}-compact"),
+        doc,
+        &doc.encode_compact_content().expect("plain values have bytes"),
+    );
 }
 
 /// Checks a type with several entries per key, in all three versions.

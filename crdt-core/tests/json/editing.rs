@@ -70,7 +70,7 @@ fn nested(levels: usize) -> Value {
 fn values_nest_up_to_the_limit_and_no_deeper() {
     let mut person = Person::new(1);
     person.edit(|json| json.set(nested(MAX_DEPTH)).unwrap());
-    let bytes = person.doc.encode().unwrap();
+    let bytes = person.doc.encode_content().unwrap();
     let decoded = Doc::<Json>::decode(&bytes, &Limits::default()).unwrap();
     assert_eq!(decoded.value(), nested(MAX_DEPTH));
     let lower = Limits { max_depth: MAX_DEPTH - 1, ..Limits::default() };
@@ -119,13 +119,13 @@ fn removed_paths_release_their_memory() {
 fn a_kind_of_a_newer_build_is_kept_and_can_be_removed() {
     let mut person = Person::new(1);
     person.edit(|json| json.set(plain(json!({ "a": { "b": [], "c": 1 } }))).unwrap());
-    let mut bytes = person.doc.encode().unwrap();
+    let mut bytes = person.doc.encode_content().unwrap();
     let list = bytes.windows(3).position(|bytes| bytes == [0xc4, 1, 1]).unwrap();
     bytes[list + 2] = 9;
 
     person.doc = Doc::decode(&bytes, &Limits::default()).unwrap();
     assert_eq!(person.doc.unreadable_len(), 1);
-    let again = person.doc.encode().unwrap();
+    let again = person.doc.encode_content().unwrap();
     assert!(again.windows(3).any(|bytes| bytes == [0xc4, 1, 9]), "it is passed on");
     assert_eq!(person.json(), json!({ "a": { "b": null, "c": 1 } }));
     let unread = person.doc.unreadable()[0].to_string();

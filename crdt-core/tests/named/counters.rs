@@ -42,7 +42,7 @@ fn a_run_of_increments_is_one_live_entry() {
     }
     assert_eq!((set.doc.live_len(), counter.doc.live_len()), (1_000, 1));
     assert_eq!((counter.doc.value(), counter.doc.context().runs()), (1_000, 1));
-    assert!(counter.doc.encode().unwrap().len() < 40);
+    assert!(counter.doc.encode_content().unwrap().len() < 40);
 }
 
 /// Runs three sites that count, remove and merge at random.

@@ -70,7 +70,7 @@ fn notes(seed: u64) -> Doc<OrMap<u8, Note>> {
 fn a_document_with_texts_is_read_as_it_was_written() {
     for (seed, version) in (0..8).zip([4, 6].into_iter().cycle()) {
         let doc = notes(seed);
-        let encode = if version == 4 { cross_schema::encode_doc } else { Doc::encode };
+        let encode = if version == 4 { cross_schema::encode_doc } else { Doc::encode_content };
         let bytes = encode(&doc).expect("notes have bytes");
         assert_eq!(bytes[0], version);
         let decoded = load::<OrMap<u8, Note>>(&bytes);
@@ -89,7 +89,7 @@ fn a_document_with_texts_is_read_as_it_was_written() {
 fn an_older_build_keeps_texts_that_it_does_not_know() {
     for seed in 0..8 {
         let doc = notes(seed);
-        let bytes = if seed % 2 == 0 { doc.encode() } else { cross_schema::encode_doc(&doc) };
+        let bytes = if seed % 2 == 0 { doc.encode_content() } else { cross_schema::encode_doc(&doc) };
         let old = load::<OrMap<u8, OldNote>>(&bytes.expect("notes have bytes"));
         assert_eq!((old.live_len(), old.fingerprint()), (doc.live_len(), doc.fingerprint()));
         let firsts = |note: &Note| note.drafts.get(&Name::First).map(ToString::to_string);
@@ -97,8 +97,13 @@ fn an_older_build_keeps_texts_that_it_does_not_know() {
         for key in 0..3 {
             assert_eq!(old.get(&key).and_then(old_firsts), doc.get(&key).and_then(firsts));
         }
-        let decoded = load::<OrMap<u8, Note>>(&old.encode().expect("entries that were read have bytes"));
-        assert_eq!(decoded.encode(), doc.encode(), "a new build finds all that the old one kept");
+        let decoded =
+            load::<OrMap<u8, Note>>(&old.encode_content().expect("entries that were read have bytes"));
+        assert_eq!(
+            decoded.encode_content(),
+            doc.encode_content(),
+            "a new build finds all that the old one kept"
+        );
         assert_eq!(cross_schema::encode(&old.to_delta()), cross_schema::encode(&doc.to_delta()));
     }
 }
@@ -114,7 +119,7 @@ fn a_text_takes_little_more_than_its_characters() {
             text.replace(at..at + 3, "new");
         });
     }
-    let bytes = ann.doc.encode().expect("text has bytes");
+    let bytes = ann.doc.encode_content().expect("text has bytes");
     let ratio = bytes.len() as f64 / ann.doc.len() as f64;
     assert!((1.0..1.25).contains(&ratio), "{ratio}");
 }
@@ -129,7 +134,7 @@ fn a_corrupted_text_is_rejected_or_canonical() {
         let _ = people[at].edit(|text| text.remove(..1));
         sync_all(&mut people);
     }
-    let bytes = people[0].doc.encode().expect("text has bytes");
+    let bytes = people[0].doc.encode_content().expect("text has bytes");
     let mut accepted = 0;
     for at in 0..bytes.len() {
         assert!(Doc::<Text>::decode(&bytes[..at], &Limits::default()).is_err());
@@ -137,7 +142,7 @@ fn a_corrupted_text_is_rejected_or_canonical() {
             let mut other = bytes.clone();
             other[at] = byte;
             if let Ok(doc) = Doc::<Text>::decode(&other, &Limits::default()) {
-                assert_eq!(doc.encode(), Ok(other));
+                assert_eq!(doc.encode_content(), Ok(other));
                 accepted += 1;
             }
         }

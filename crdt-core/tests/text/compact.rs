@@ -15,8 +15,8 @@ type Cards = List<LwwRegister<u32>>;
 const NOTE: &str = "/notes/3f2b8c1e-0000-4000-8000-5a6b7c8d9e0f/body";
 
 fn round_trip<T: Wire>(doc: &Doc<T>) -> Doc<T> {
-    let decoded = Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap();
-    assert!(decoded == *doc && decoded.encode().unwrap() == doc.encode().unwrap());
+    let decoded = Doc::decode(&doc.encode_content().unwrap(), &Limits::default()).unwrap();
+    assert!(decoded == *doc && decoded.encode_content().unwrap() == doc.encode_content().unwrap());
     decoded
 }
 
@@ -97,7 +97,7 @@ fn a_to_do_list_grows_with_its_items_and_not_with_their_paths() {
             model[from..=open].rotate_left(1);
         }
     }
-    let bytes = doc.encode().unwrap().len();
+    let bytes = doc.encode_content().unwrap().len();
     assert!(bytes < 12 * edits as usize, "{bytes} bytes");
     let shown = |doc: &Doc<Cards>| doc.iter().map(|card| *card.get().unwrap()).collect::<Vec<_>>();
     assert_eq!(shown(&round_trip(&doc)), model);
@@ -180,7 +180,7 @@ fn many_entries_under_long_keys_need_padding_to_load_untrusted() {
     let _ = doc.update(&mut replica(1), |doc| doc.at(&path).unwrap().set(value(&zeros)).unwrap());
     assert_eq!(round_trip(&doc).pointer(&path).map(Json::value), Some(value(&zeros)));
 
-    let bytes = doc.encode().unwrap();
+    let bytes = doc.encode_content().unwrap();
     let unpadded = &bytes[..bytes.iter().rposition(|byte| *byte != 0).unwrap() + 8];
     let error = Delta::<Json>::decode(unpadded, &Limits::default()).unwrap_err();
     assert!(matches!(error, DecodeError::Malformed { rule } if rule.contains("long keys")), "{error}");

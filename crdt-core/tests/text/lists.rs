@@ -179,7 +179,7 @@ fn a_list_reads_like_a_vec() {
                 assert_eq!(doc.iter().filter_map(|item| item.get().copied()).collect::<Vec<_>>(), model);
             }
         }
-        let bytes = bob.encode().expect("numbers have bytes");
+        let bytes = bob.encode_content().expect("numbers have bytes");
         assert_eq!(Doc::decode(&bytes, &Limits::default()).as_ref(), Ok(&ann.doc));
     }
 }
@@ -293,7 +293,7 @@ fn an_item_with_a_value_that_this_build_cannot_read_stays() {
         list.push().set(Status::Open);
         list.push().set(Status::Waiting);
     });
-    let bytes = ann.doc.encode().expect("a status has bytes");
+    let bytes = ann.doc.encode_content().expect("a status has bytes");
     let mut old =
         Doc::<List<LwwRegister<OldStatus>>>::decode(&bytes, &Limits::default()).expect("it is kept");
     assert_eq!(old.iter().map(LwwRegister::get).collect::<Vec<_>>(), [Some(&OldStatus::Open), None]);

@@ -93,7 +93,8 @@ fn assert_round_trip<T: Wire + Debug>(edit: impl Fn(T::Editor<'_>, u8)) {
         let _ = doc.update(&mut me, |editor| edit(editor, number));
     }
     let delta = doc.to_delta();
-    for bytes in [delta.encode(), delta.encode_compact(), doc.encode(), doc.encode_compact()] {
+    for bytes in [delta.encode(), delta.encode_compact(), doc.encode_content(), doc.encode_compact_content()]
+    {
         let bytes = bytes.expect("strings and numbers have bytes");
         let limits = Limits::default();
         let whole = Doc::<T>::decode(&bytes, &limits);
@@ -152,10 +153,13 @@ fn maps_of_several_fields_are_written_key_by_key_and_read_by_builds_that_know_fe
             }
         });
     }
-    let bytes = new.encode().unwrap();
+    let bytes = new.encode_content().unwrap();
     assert_eq!(bytes[0], 3);
     let decoded = Doc::<Depot>::decode(&bytes, &Limits::default()).unwrap();
-    assert_eq!((format!("{decoded:?}"), decoded.encode().unwrap()), (format!("{new:?}"), bytes.clone()));
+    assert_eq!(
+        (format!("{decoded:?}"), decoded.encode_content().unwrap()),
+        (format!("{new:?}"), bytes.clone())
+    );
 
     let mut old = Doc::<OldDepot>::decode(&bytes, &Limits::default()).unwrap();
     assert_eq!(old.fingerprint(), new.fingerprint());
@@ -163,11 +167,11 @@ fn maps_of_several_fields_are_written_key_by_key_and_read_by_builds_that_know_fe
     let removal = old.update(&mut other, |depot| depot.shelves.remove("a"));
     new.merge(Delta::decode(&removal.encode().unwrap(), &Limits::default()).unwrap());
     // The older build writes the unknown entries in the order of dots. A newer build can read them.
-    let relayed = Doc::<Depot>::decode(&old.encode().unwrap(), &Limits::default()).unwrap();
+    let relayed = Doc::<Depot>::decode(&old.encode_content().unwrap(), &Limits::default()).unwrap();
     assert_eq!(relayed, new);
     for map in [&relayed.orders, &relayed.inner.orders] {
         assert_eq!(map.get("a").unwrap().sorted(), [&1, &2, &3]);
         assert_eq!(map.get("b").unwrap().sorted(), [&11, &12, &13]);
     }
-    assert_eq!(relayed.encode().unwrap(), new.encode().unwrap());
+    assert_eq!(relayed.encode_content().unwrap(), new.encode_content().unwrap());
 }

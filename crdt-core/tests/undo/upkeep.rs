@@ -114,14 +114,14 @@ struct OldCard {
 fn undone_by_the_newer_build<Old: Wire + crdt_core::view::Reset, New: Wire>(
     mut new: Doc<OrMap<u8, New>>,
 ) -> Doc<OrMap<u8, New>> {
-    let mut old = Doc::<OrMap<u8, Old>>::decode(&new.encode().unwrap(), &Limits::default()).unwrap();
+    let mut old = Doc::<OrMap<u8, Old>>::decode(&new.encode_content().unwrap(), &Limits::default()).unwrap();
     let (mut log, mut me) = (UndoLog::new(), replica(2));
     let _ = log.update(&mut old, &mut me, |map| map.remove(&2));
     assert!(log.can_undo() && log.undoes_all());
     let _ = log.update(&mut old, &mut me, |map| map.remove(&1));
     assert!(!log.undoes_all());
     let mut log: UndoLog<OrMap<u8, New>> = rmp_serde::from_slice(&rmp_serde::to_vec(&log).unwrap()).unwrap();
-    new = Doc::decode(&old.encode().unwrap(), &Limits::default()).unwrap();
+    new = Doc::decode(&old.encode_content().unwrap(), &Limits::default()).unwrap();
     assert!(new.is_empty() && log.undoes_all() && log.undo(&mut new, &mut me).is_some());
     new
 }

@@ -35,5 +35,5 @@ pub(crate) fn refunded() -> New {
 
 /// Loads the document as another build does from a file.
 pub(crate) fn load<A: Wire, B: Wire>(doc: &Doc<A>) -> Doc<B> {
-    Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap()
+    Doc::decode(&doc.encode_content().unwrap(), &Limits::default()).unwrap()
 }

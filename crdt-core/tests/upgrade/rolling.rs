@@ -26,7 +26,7 @@ fn transfer_all_ways<A: Wire, B: Wire>(from: &Doc<A>) -> Vec<(&'static str, Doc<
     copied.merge_from(&load(from));
     vec![
         ("a file", load(from)),
-        ("a compact file", decode(from.encode_compact().unwrap())),
+        ("a compact file", decode(from.encode_compact_content().unwrap())),
         ("a delta", pass::<A, B>(&whole).into()),
         ("a compact delta", decode(whole.encode_compact().unwrap())),
         ("a walk", transferred),

@@ -115,7 +115,7 @@ mod another_type {
     fn assert_rejected<A: Wire, B: Wire>(edit: impl FnOnce(A::Editor<'_>)) {
         let mut doc = Doc::<A>::default();
         let _ = doc.update(&mut replica(1), edit);
-        for bytes in [doc.encode().unwrap(), doc.encode_compact().unwrap()] {
+        for bytes in [doc.encode_content().unwrap(), doc.encode_compact_content().unwrap()] {
             let read = Doc::<B>::decode(&bytes, &Limits::default());
             let error = read.err().expect("another type");
             assert!(matches!(error, DecodeError::OtherType { .. }), "{error}");
@@ -179,7 +179,7 @@ mod another_type {
         let tagged: Doc<Tagged> = super::load(&first);
         assert_eq!((tagged.sold.value(), tagged.stars.get(), tagged.tags.len()), (1, Some(&5), 0));
         assert_eq!(tagged.name.get().map(String::as_str), Some("a"));
-        let moved: Result<Doc<Moved>, _> = Doc::decode(&first.encode().unwrap(), &Limits::default());
+        let moved: Result<Doc<Moved>, _> = Doc::decode(&first.encode_content().unwrap(), &Limits::default());
         assert!(moved.is_err());
     }
 }

@@ -194,6 +194,6 @@ impl App {
 /// Returns the larger of the JSON size and the encoded size. Either can be too small: JSON omits removed and concurrent
 /// values, and the encoding can be compressed.
 fn size_of_document(doc: &Doc<Json>) -> u64 {
-    let encoded = doc.encode().map_or(usize::MAX >> 1, |bytes| bytes.len());
+    let encoded = doc.encode_content().map_or(usize::MAX >> 1, |bytes| bytes.len());
     json_at(doc, "").map_or(0, |json| json.len()).max(encoded) as u64
 }

@@ -176,8 +176,8 @@ fn a_garbage_collected_map_is_about_as_small_as_a_new_one() {
     for name in ["a", "b"] {
         let doc = lab.engine(name).doc();
         assert_eq!(doc.sorted(), fresh.sorted());
-        let (memory, bytes) = (doc.stats().bytes, doc.encode().expect("numbers").len());
-        let (new_memory, new_bytes) = (fresh.stats().bytes, fresh.encode().expect("numbers").len());
+        let (memory, bytes) = (doc.stats().bytes, doc.encode_content().expect("numbers").len());
+        let (new_memory, new_bytes) = (fresh.stats().bytes, fresh.encode_content().expect("numbers").len());
         assert!(memory * 5 <= new_memory * 6, "{name}: {memory} bytes of memory, {new_memory} for a new map");
         assert!(bytes * 5 <= new_bytes * 6, "{name}: {bytes} bytes, {new_bytes} for a new map");
     }

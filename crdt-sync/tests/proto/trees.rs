@@ -166,7 +166,7 @@ fn a_new_member_and_a_store_get_about_one_state() {
         lab.edit("a", |doc| tasks.edit(doc));
         lab.save("a", &mut stored);
     }
-    let state = lab.engine("a").doc().encode().unwrap().len();
+    let state = lab.engine("a").doc().encode_content().unwrap().len();
     lab.link("a", "b");
     let join = lab.traffic("a", "b");
     assert!(

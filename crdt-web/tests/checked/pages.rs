@@ -357,7 +357,7 @@ fn receipts_are_garbage_collected_once_stable() {
         }
         world.run(30);
         assert_eq!(world.doc(B).get("text").unwrap().size(), 5_000);
-        world.doc(B).encode().unwrap().len()
+        world.doc(B).encode_content().unwrap().len()
     });
     assert!(sizes[1] < sizes[0] + 200, "{sizes:?}");
 }

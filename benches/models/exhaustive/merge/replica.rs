@@ -81,7 +81,7 @@ impl RunningReplica {
     }
 
     pub(super) fn bytes(&self) -> Vec<u8> {
-        self.doc.encode().expect("numbers can be encoded")
+        self.doc.encode_content().expect("numbers can be encoded")
     }
 }
 

@@ -47,20 +47,20 @@ fn the_entries_of_a_key_are_written_together() {
     // The step, twice the number of shared bytes plus one if the lengths are equal, the length if they
     // differ, and the rest.
     let expected = grouped(3, &[&[0, 0, 3, 0xa1, b'a', 1], &[2, 2 * 2 + 1, 3], &[0, 2 + 1, b'b', 2]]);
-    assert_eq!(doc.encode().unwrap(), expected);
-    assert_eq!(doc.encode_compact().unwrap(), expected);
+    assert_eq!(doc.encode_content().unwrap(), expected);
+    assert_eq!(doc.encode_compact_content().unwrap(), expected);
     let back = decode(&expected).unwrap();
     assert_eq!(back, doc);
     assert_eq!(contents(&back), [("a".to_owned(), vec![1, 3]), ("b".to_owned(), vec![2])]);
     // Without two entries under one key, the versions are 1 and 2.
-    assert_eq!(carts(&[("a", 1), ("b", 2)]).encode().unwrap()[0], 1);
-    assert_eq!(carts(&[("a", 1), ("b", 2)]).encode_compact().unwrap()[0], 2);
+    assert_eq!(carts(&[("a", 1), ("b", 2)]).encode_content().unwrap()[0], 1);
+    assert_eq!(carts(&[("a", 1), ("b", 2)]).encode_compact_content().unwrap()[0], 2);
 }
 
 #[test]
 fn a_decoded_document_can_be_edited() {
     let doc = carts(&[("a", 1), ("b", 2), ("a", 3), ("b", 4), ("c", 5)]);
-    let mut back = decode(&doc.encode().unwrap()).unwrap();
+    let mut back = decode(&doc.encode_content().unwrap()).unwrap();
     assert_eq!((back.len(), back.live_len()), (3, 5));
     let _ = back.update(&mut Replica::new(ReplicaId::from_u128(8)), |carts| {
         carts.remove("b");
@@ -86,7 +86,7 @@ fn each_dot_has_one_entry() {
 
 #[test]
 fn truncated_or_longer_input_is_refused() {
-    let bytes = carts(&[("a", 1), ("b", 2), ("a", 3)]).encode().unwrap();
+    let bytes = carts(&[("a", 1), ("b", 2), ("a", 3)]).encode_content().unwrap();
     for len in 0..bytes.len() {
         assert_eq!(decode(&bytes[..len]), Err(DecodeError::Truncated), "cut to {len}");
     }
@@ -107,7 +107,7 @@ fn truncated_or_longer_input_is_refused() {
 fn keys_in_full_count_against_the_limit() {
     let key = "k".repeat(50);
     let writes: Vec<_> = (0..100).map(|element| (key.as_str(), element)).collect();
-    let bytes = carts(&writes).encode().unwrap();
+    let bytes = carts(&writes).encode_content().unwrap();
     assert!(bytes.len() < 500, "{}", bytes.len());
     let decode_within = |max_bytes| Doc::<Carts>::decode(&bytes, &Limits { max_bytes, ..Limits::default() });
     // A marker with a length, the key, the element.
@@ -122,7 +122,7 @@ fn keys_that_begin_alike_stay_apart() {
     let long = |end: &str| format!("{}{end}", "x".repeat(70));
     let keys = [long("a"), long("b"), long("a"), "xx".to_owned(), "x".to_owned(), "xx".to_owned()];
     let writes: Vec<_> = keys.iter().map(String::as_str).zip(1..).collect();
-    let back = decode(&carts(&writes).encode().unwrap()).unwrap();
+    let back = decode(&carts(&writes).encode_content().unwrap()).unwrap();
     let expected = [("x", vec![5]), ("xx", vec![4, 6]), (&keys[0], vec![1, 3]), (&keys[1], vec![2])];
     assert_eq!(contents(&back), expected.map(|(key, cart)| (key.to_owned(), cart)));
 }
@@ -197,15 +197,15 @@ proptest! {
         let back = decode(&reference_encode(&writes, &order(writes.len(), &choices)))?;
         prop_assert_eq!(&back, &doc);
         prop_assert_eq!(contents(&back), contents(&doc));
-        prop_assert_eq!(back.encode(), doc.encode(), "equal documents have equal bytes");
+        prop_assert_eq!(back.encode_content(), doc.encode_content(), "equal documents have equal bytes");
         // Keys in the order of their first dots, and the dots of each key in order.
         let first = |key: &str| writes.iter().position(|(other, _)| other == key);
         let mut own: Vec<usize> = (0..writes.len()).collect();
         own.sort_by_key(|&number| (first(&writes[number].0), number));
         let has_several = own.windows(2).any(|pair| writes[pair[0]].0 == writes[pair[1]].0);
-        prop_assert_eq!(doc.encode()?[0], if has_several { 3 } else { 1 });
+        prop_assert_eq!(doc.encode_content()?[0], if has_several { 3 } else { 1 });
         if has_several {
-            prop_assert_eq!(doc.encode()?, reference_encode(&writes, &own));
+            prop_assert_eq!(doc.encode_content()?, reference_encode(&writes, &own));
         }
     }
 }
