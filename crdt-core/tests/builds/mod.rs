@@ -1,5 +1,6 @@
 //! Data that passes between builds with different types.
 
+mod changed;
 mod in_part;
 mod new_fields;
 mod readable;

@@ -39,6 +39,7 @@ mod transfers;
 mod trees;
 mod unreadable;
 mod upgrade;
+mod values;
 mod vectors;
 mod visits;
 mod writes;

@@ -25,6 +25,7 @@
 //! - `pipe`: links to client replicas
 //! - `stream`: a client link over a byte stream
 //! - `presence`: the presence of client replicas
+//! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
 pub(super) mod builder;
