@@ -68,7 +68,7 @@ fn first_edits() -> Doc<Board> {
 fn save(board: &Doc<Board>, path: &Path) -> Result {
     let new = path.with_extension("new");
     let mut file = fs::File::create(&new)?;
-    file.write_all(&board.encode_named()?)?;
+    file.write_all(&board.encode()?)?;
     file.sync_all()?;
     Ok(fs::rename(new, path)?)
 }
@@ -293,7 +293,7 @@ async fn undo(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
 }
 
 async fn restore_a_version(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
-    let saved = laptop.read(Doc::encode_named)??;
+    let saved = laptop.read(Doc::encode)??;
     laptop.update(|board| board.tasks.entry(&1).title.set("Sell the house".into()))?;
 
     // View the version, and compare it with the present.
@@ -411,7 +411,7 @@ async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: 
     laptop.update(|board| board.tasks.entry(&1).details.set("Ten tiles.".into()))?;
     laptop.update(|board| board.tasks.entry(&3).done.enable())?;
     meet(&laptop, &phone).await?;
-    let version = laptop.read(Doc::encode_named)??;
+    let version = laptop.read(Doc::encode)??;
 
     // The laptop upgrades first. The old phone follows its removal of a task with seconds.
     laptop.shutdown().await;

@@ -89,7 +89,7 @@ impl Person {
     }
 
     fn save(&self) -> Result<(), Failed> {
-        Ok(fs::write(&self.file, self.todos.encode_named()?)?)
+        Ok(fs::write(&self.file, self.todos.encode()?)?)
     }
 
     fn lines(&self) -> Vec<String> {
