@@ -16,6 +16,21 @@ tests:
       - { alertname: HostDown, eval_time: 90m }
   - interval: 1m
     input_series:
+      - series: up{job="crdt-host"}
+        values: 1x4 stale _x19 1x200
+      - series: up{job="another service"}
+        values: 1x225
+    alert_rule_test:
+      - { alertname: NoHosts, eval_time: 4m }
+      - alertname: NoHosts
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { job: "crdt-host" }
+            exp_annotations:
+              summary: Service discovery finds no host. Check the pods, and the name of the job.
+      - { alertname: NoHosts, eval_time: 90m }
+  - interval: 1m
+    input_series:
       - series: crdt_sync_ready{node="tokyo"}
         values: 1x4 0x19 1x200
     alert_rule_test:
@@ -110,6 +125,8 @@ tests:
       - series: crdt_sync_members_here{job="crdt-host",node="tokyo"}
         values: 2x4 1x19 2x200
       - series: crdt_sync_members_here{job="crdt-host",node="oslo"}
+        values: 2x4 1x19 2x200
+      - series: crdt_sync_members_here{job="crdt-host",node="oslo",service="a second scrape"}
         values: 2x4 1x19 2x200
       - series: crdt_sync_members_here{job="another cluster",node="lima"}
         values: 1x225
@@ -245,3 +262,60 @@ tests:
             exp_annotations:
               summary: One in a hundred requests takes more than a second. Check the disk and the peers.
       - { alertname: RequestsSlow, eval_time: 90m }
+  # A counter whose first sample is above zero fires its alert. A later gap in the scrapes does not fire it again.
+  - interval: 1m
+    input_series:
+      - series: crdt_sync_divergences_total{node="tokyo"}
+        values: _x5 3x94 stale _x2 3x100
+    alert_rule_test:
+      - { alertname: ReplicasDiverged, eval_time: 4m }
+      - alertname: ReplicasDiverged
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: Two hosts had the same updates and different data, or one was reverted to a memory snapshot. Read their logs.
+      - { alertname: ReplicasDiverged, eval_time: 90m }
+      - { alertname: ReplicasDiverged, eval_time: 161m }
+  - interval: 1m
+    input_series:
+      - series: crdt_sync_duplicate_names_total{node="tokyo"}
+        values: _x5 3x94 stale _x2 3x100
+    alert_rule_test:
+      - { alertname: DuplicateName, eval_time: 4m }
+      - alertname: DuplicateName
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: Two running hosts have the same name. Give one of them its own certificate.
+      - { alertname: DuplicateName, eval_time: 90m }
+      - { alertname: DuplicateName, eval_time: 106m }
+  - interval: 1m
+    input_series:
+      - series: crdt_sync_drifts_total{node="tokyo"}
+        values: _x5 3x94 stale _x2 3x100
+    alert_rule_test:
+      - { alertname: ClockAhead, eval_time: 4m }
+      - alertname: ClockAhead
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { node: "tokyo" }
+            exp_annotations:
+              summary: A clock is more than one minute ahead. Check NTP on all machines.
+      - { alertname: ClockAhead, eval_time: 90m }
+      - { alertname: ClockAhead, eval_time: 111m }
+  - interval: 1m
+    input_series:
+      - series: crdt_host_http_requests_total{node="tokyo",route="batch",status="503"}
+        values: _x5 3x94 stale _x2 3x100
+    alert_rule_test:
+      - { alertname: RequestsFailing, eval_time: 4m }
+      - alertname: RequestsFailing
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: { node: "tokyo", route: "batch", status: "503" }
+            exp_annotations:
+              summary: The host answers requests with an error. Read its log.
+      - { alertname: RequestsFailing, eval_time: 90m }
+      - { alertname: RequestsFailing, eval_time: 111m }

@@ -1,4 +1,7 @@
 # Alert rules for Prometheus. Scrape /metrics of each host in a job with the name crdt-host.
+#
+# `increase` ignores the first sample of a series, for example of a new pod. So each such rule also fires for a counter
+# that is above zero, unless it had that value before the window.
 groups:
   - name: crdt-host
     rules:
@@ -7,6 +10,11 @@ groups:
         for: 2m
         annotations:
           summary: Prometheus cannot read the metrics. Check the service and the token.
+      - alert: NoHosts
+        expr: absent(up{job="crdt-host"})
+        for: 5m
+        annotations:
+          summary: Service discovery finds no host. Check the pods, and the name of the job.
       - alert: HostNotReady
         expr: crdt_sync_ready == 0
         for: 5m
@@ -36,9 +44,9 @@ groups:
         for: 10m
         annotations:
           summary: No host reaches a member. Start it, or retire it.
-      # It compares all nodes of a job, so give each cluster its own job.
+      # It compares all nodes of a job, so give each cluster its own job. A node that is scraped twice counts once.
       - alert: ClusterSplit
-        expr: min by (job) (crdt_sync_members_here) < count by (job) (crdt_sync_members_here)
+        expr: min by (job) (crdt_sync_members_here) < count by (job) (count by (job, node) (crdt_sync_members_here))
         for: 10m
         annotations:
           summary: Some running nodes do not reach each other. Check the network and their credentials.
@@ -54,14 +62,17 @@ groups:
           summary: The stock of a lost store cannot be sold. Run `crdt-host reclaim --gone-for-good` on {{ $labels.node }}.
       - alert: ReplicasDiverged
         expr: increase(crdt_sync_divergences_total[1h]) > 0
+          or (crdt_sync_divergences_total > 0 unless crdt_sync_divergences_total == last_over_time(crdt_sync_divergences_total[1d] offset 1h))
         annotations:
           summary: Two hosts had the same updates and different data, or one was reverted to a memory snapshot. Read their logs.
       - alert: DuplicateName
         expr: increase(crdt_sync_duplicate_names_total[5m]) > 0
+          or (crdt_sync_duplicate_names_total > 0 unless crdt_sync_duplicate_names_total == last_over_time(crdt_sync_duplicate_names_total[1d] offset 5m))
         annotations:
           summary: Two running hosts have the same name. Give one of them its own certificate.
       - alert: ClockAhead
         expr: increase(crdt_sync_drifts_total[10m]) > 0
+          or (crdt_sync_drifts_total > 0 unless crdt_sync_drifts_total == last_over_time(crdt_sync_drifts_total[1d] offset 10m))
         annotations:
           summary: A clock is more than one minute ahead. Check NTP on all machines.
       - alert: ReplicationLimitNear
@@ -81,6 +92,8 @@ groups:
           summary: The host cannot read --jwt-keys, so tokens with a new key fail. Read its log.
       - alert: RequestsFailing
         expr: increase(crdt_host_http_requests_total{route!~"ready|live",status=~"5.."}[10m]) > 0
+          or (crdt_host_http_requests_total{route!~"ready|live",status=~"5.."} > 0
+          unless crdt_host_http_requests_total == last_over_time(crdt_host_http_requests_total{route!~"ready|live",status=~"5.."}[1d] offset 10m))
         for: 5m
         annotations:
           summary: The host answers requests with an error. Read its log.

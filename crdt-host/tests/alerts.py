@@ -74,6 +74,7 @@ def stopped_host():
     yield ["HostNotReady"], calm, host.scrape()
     host.kill()
     yield ["HostDown"], calm, host.scrape()
+    yield ["NoHosts"], calm, {}
 
 
 def full_disk():

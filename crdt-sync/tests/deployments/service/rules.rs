@@ -36,6 +36,10 @@ enum Condition {
         window: Duration,
         amount: f64,
     },
+    /// The counter has grown within the window, or its first sample is in the window and above zero.
+    Counts {
+        window: Duration,
+    },
     /// The lowest value of all nodes is less than their number.
     MinBelowCount,
 }
@@ -64,7 +68,11 @@ impl Alerts {
                 let min = values.iter().map(|(_, value)| *value).reduce(f64::min);
                 values = Vec::from_iter(min.map(|min| (JOB.to_owned(), min)));
             }
-            rule.series.retain(|label, _| values.iter().any(|(scraped, _)| scraped == label));
+            for (label, series) in &mut rule.series {
+                if !values.iter().any(|(scraped, _)| scraped == label) {
+                    series.holds_since = None;
+                }
+            }
             for (label, value) in values {
                 rule.series.entry(label).or_default().add(value, rule.condition, count);
             }
@@ -106,7 +114,10 @@ impl Rule {
         if !expression.contains("crdt_sync_") || expression.contains("time()") {
             return None;
         }
-        let (metric, condition) = parse_expression(expression).expect(expression);
+        let (metric, mut condition) = parse_expression(expression).expect(expression);
+        if let Some(alternative) = field("or ") {
+            condition = parse_first_sample(alternative, metric, condition).expect(alternative);
+        }
         Some(Self {
             name: text.lines().next().unwrap(),
             metric,
@@ -128,6 +139,16 @@ impl Series {
                 self.samples.retain(|(time, _)| time.elapsed() <= window);
                 value - self.samples[0].1 > amount
             }
+            Condition::Counts { window } => {
+                self.samples.push_back((Instant::now(), value));
+                // The last sample before the window stays.
+                while self.samples.get(1).is_some_and(|(time, _)| time.elapsed() >= window) {
+                    self.samples.pop_front();
+                }
+                let (time, oldest) = self.samples[0];
+                let before = if time.elapsed() >= window { oldest } else { 0.0 };
+                value > 0.0 && value != before
+            }
         };
         self.holds_since = holds.then(|| self.holds_since.unwrap_or_else(Instant::now));
     }
@@ -135,7 +156,8 @@ impl Series {
 
 fn parse_expression(expression: &str) -> Option<(&str, Condition)> {
     if let Some(rest) = expression.strip_prefix("min by (job) (") {
-        let (metric, counted) = rest.strip_suffix(')')?.split_once(") < count by (job) (")?;
+        let (metric, counted) =
+            rest.strip_suffix("))")?.split_once(") < count by (job) (count by (job, node) (")?;
         return (metric == counted).then_some((metric, Condition::MinBelowCount));
     }
     let (left, rest) = expression.split_once(' ')?;
@@ -151,6 +173,16 @@ fn parse_expression(expression: &str) -> Option<(&str, Condition)> {
         _ => return None,
     };
     Some((left, condition))
+}
+
+/// Parses the second line of a rule with `increase`, which must have the same metric and window as the first one.
+fn parse_first_sample(expression: &str, metric: &str, first_line: Condition) -> Option<Condition> {
+    let start = format!("({metric} > 0 unless {metric} == last_over_time({metric}[1d] offset ");
+    let offset = parse_duration(expression.strip_prefix(&start)?.strip_suffix("))")?);
+    match first_line {
+        Condition::Grows { window, amount: 0.0 } if window == offset => Some(Condition::Counts { window }),
+        _ => None,
+    }
 }
 
 fn parse_duration(text: &str) -> Duration {
