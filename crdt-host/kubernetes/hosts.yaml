@@ -1,6 +1,6 @@
 # Three hosts. docs/running/kubernetes.md makes the image and the Secrets.
 
-# The hosts find each other through this name. It has the address of each pod.
+# This Service gives each pod a DNS name, such as crdt-host-0.crdt-host-peers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,6 +29,8 @@ metadata:
   name: crdt-host
 spec:
   maxUnavailable: 1
+  # Otherwise a pod that cannot become ready can block the drain of its machine.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app.kubernetes.io/name: crdt-host }
 ---
@@ -39,7 +41,8 @@ metadata:
 spec:
   replicas: 3
   serviceName: crdt-host-peers
-  # The first pod is not ready without a second one. Updates still replace one pod at a time.
+  # On the first start, no pod is ready without the others. With this policy, an update can delete a healthy pod although
+  # another one is down, so update only while all pods are ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: crdt-host }
@@ -72,9 +75,10 @@ spec:
             - name: CRDT_HOST_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
-            - { name: CRDT_HOST_PEER, value: "crdt-host-peers:4433" }
-            # A pod with a new volume must not answer as if there were no documents.
-            - { name: CRDT_HOST_MUST_JOIN, value: "true" }
+            # List each pod, and edit this list together with `replicas`. An empty pod then waits for the data of the others,
+            # even if they are pending. The name of the Service would omit those.
+            - name: CRDT_HOST_PEER
+              value: crdt-host-0.crdt-host-peers:4433,crdt-host-1.crdt-host-peers:4433,crdt-host-2.crdt-host-peers:4433
             - { name: CRDT_HOST_DATA, value: /data/host }
             - { name: CRDT_HOST_CERTS, value: /etc/crdt-host/certs }
             - { name: CRDT_HOST_TOKENS, value: /etc/crdt-host/tokens/tokens.txt }

@@ -70,7 +70,7 @@ class Story:
         def waits_for_a_peer(pod):
             if len(self.cluster.pods) == 1:
                 until("the startup probe", lambda: pod.probe("startup") == 200)
-                # Without --must-join, an empty host is ready after five seconds.
+                # The other names have no address yet. A host that lists only itself would be ready after five seconds.
                 time.sleep(6)
                 assert (pod.probe("liveness"), pod.probe("readiness")) == (200, 503)
 
@@ -131,6 +131,22 @@ class Story:
         assert status == 200, answer
         self.write_and_read_everywhere()
 
+    def scale_out(self):
+        """A new cluster has one pod. That pod keeps its list of peers until the other two are ready."""
+        self.cluster.stop(list(self.cluster.pods))
+        self.cluster.kubectl(["delete", "pvc", *(f"data-crdt-host-{number}" for number in range(3))], self.own)
+        self.documents.clear()
+        manifest = self.own / "crdt-host/kubernetes/hosts.yaml"
+        single = re.sub(r",crdt-host-1\..*", "", manifest.read_text()).replace("replicas: 3", "replicas: 1")
+        (self.own / "single.yaml").write_text(single)
+        for file in ["single.yaml", str(manifest)]:
+            self.cluster.kubectl(["apply", "-f", file], self.own)
+            self.cluster.wait_until_ready()
+            assert all(map(self.has_all, self.cluster.pods.values())), "a ready host has all documents"
+            self.write(self.cluster.pods["crdt-host-0"], copies=0)
+        self.cluster.kubectl(["rollout", "restart", "statefulset/crdt-host"], self.own)
+        self.write_and_read_everywhere()
+
 
 def run(folder, program):
     os.umask(0o022)
@@ -140,6 +156,7 @@ def run(folder, program):
         story.rolling_restart()
         story.new_volume()
         story.backup_and_restore()
+        story.scale_out()
     except BaseException:
         for log in sorted(folder.glob("*.log")):
             print(f"--- {log.name}\n{log.read_text()[-3000:]}", file=sys.stderr)

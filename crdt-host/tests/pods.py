@@ -175,6 +175,8 @@ class Cluster:
                 assert all(port["port"] == pod.port(port["targetPort"]) for port in spec["ports"])
                 if spec.get("publishNotReadyAddresses") or pod.is_ready():
                     lines.append(f"{pod.address} {service['metadata']['name']}.{DOMAIN}\n")
+                    if spec.get("clusterIP") == "None":
+                        lines.append(f"{pod.address} {pod.name}.{service['metadata']['name']}.{DOMAIN}\n")
         Path("/run/names").write_text("".join(lines))
         reads = self.dns_reads()
         self.dns.send_signal(signal.SIGHUP)
@@ -263,8 +265,6 @@ class Cluster:
             case ["create", "job", source, name]:
                 cron = self.objects["CronJob", source.removeprefix("--from=cronjob/")]
                 self.start_job(name, cron["spec"]["jobTemplate"]["spec"])
-            case ["wait", "--for=jsonpath={.status.phase}=Running", _, pod]:
-                assert pod.removeprefix("pod/") in self.pods
             case ["wait", "--for=condition=complete", _, job]:
                 self.jobs[job.removeprefix("job/")].wait()
             case ["exec", "-i", name, "--", *command, "<", file]:
