@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs or updates a host as a systemd service: `sh install.sh NAME`, as root. It moves the files below from the current
-# folder to their places. docs/running/cluster.md shows how to make them. `sh install.sh NAME --first` starts a new cluster.
+# folder to their places. docs/running/cluster.md shows how to make them. `sh install.sh NAME --first` starts the first
+# host of a new cluster, without peers.
 set -eu
 
 fail() {
@@ -97,8 +98,8 @@ $settings
 END
 if $is_first; then
     # Only this start may find no cluster. A later one with an empty disk must wait for its peers.
-    echo CRDT_HOST_MUST_JOIN=false >>/etc/crdt-host/settings
-    trap "sed -i '\$ d' /etc/crdt-host/settings" EXIT # removes that line
+    printf '%s\n' CRDT_HOST_PEER= CRDT_HOST_MUST_JOIN=false >>/etc/crdt-host/settings
+    trap "sed -i '\$ d' /etc/crdt-host/settings; sed -i '\$ d' /etc/crdt-host/settings" EXIT # removes these two lines
 fi
 chown -R crdt-host /etc/crdt-host
 rm crdt-host crdt-host.service settings secret tokens.txt admin.token

@@ -318,7 +318,7 @@ def check_new_cluster(cluster):
     cluster.follow("Start")
     for name in HOSTS:
         assert cluster.shell("systemctl stop crdt-host; rm -r /var/lib/crdt-host", name, False).wait() == 0
-    # Without --must-join, an empty host is ready after five seconds.
+    # A host that lists only itself would be ready after five seconds.
     script = """
         systemctl start crdt-host
         until crdt-host status 2>/dev/null | grep -q ready; do sleep 1; done
