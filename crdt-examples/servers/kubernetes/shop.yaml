@@ -3,19 +3,14 @@
 #   kubectl create secret generic shop --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f shop.yaml
 #
-# An empty pod is ready when it has the data of a member, or when all pods with an address have responded. So the
-# first start needs no switch if all pods run. To start a new cluster without some of them, or with only one:
+# To change the number of pods, edit `replicas` and SHOP_PEERS together, and apply the file again. A single pod lists only itself.
 #
-#   kubectl set env statefulset/shop SHOP_FIRST_START="$(date +%s)"
-#   kubectl delete pods -l app.kubernetes.io/name=shop    # an update does not replace pods that are not ready
+# To retire a member that has stopped permanently, run the second command while the first one runs:
 #
-# Never do that in a cluster with data: an empty pod that reaches no peer would serve an empty shop. The switch applies
-# only to pods that start within 15 minutes of that time, so it is harmless if you forget it.
-#
-# A single pod has no peer to wait for. With `replicas: 1`, remove SHOP_PEERS and SHOP_SECRET. To scale out later, add
-# them again, and raise the number.
+#   kubectl port-forward shop-0 8081
+#   curl -X DELETE http://127.0.0.1:8081/members/shop-2
 
-# The pods find each other through this name. It has the address of each pod.
+# This Service gives each pod a DNS name, such as shop-0.shop-peers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,6 +39,8 @@ metadata:
   name: shop
 spec:
   maxUnavailable: 1
+  # Otherwise a pod that cannot become ready can block the drain of its machine.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app.kubernetes.io/name: shop }
 ---
@@ -54,7 +51,8 @@ metadata:
 spec:
   replicas: 3
   serviceName: shop-peers
-  # The first pod is not ready without the others. Updates still replace one pod at a time.
+  # On the first start, no pod is ready without the others. With this policy, an update can delete a healthy pod although
+  # another one is down, so update only while all pods are ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: shop }
@@ -90,9 +88,12 @@ spec:
             - name: SHOP_SECRET
               valueFrom:
                 secretKeyRef: { name: shop, key: secret }
-            - { name: SHOP_PEERS, value: "shop-peers:4433" }
+            # An empty pod waits for the data of these pods, even if they are pending. The name of the Service would omit those.
+            - { name: SHOP_PEERS, value: "shop-0.shop-peers:4433,shop-1.shop-peers:4433,shop-2.shop-peers:4433" }
+            # The daily backups are in /data/shop.redb.backups. Copy them to storage outside the cluster.
             - { name: SHOP_STORE, value: /data/shop.redb }
             - { name: SHOP_HTTP, value: "0.0.0.0:8080" }
+            - { name: SHOP_ADMIN_PORT, value: "8081" }
             # Requests arrive until all nodes have removed the pod from the Service.
             - { name: SHOP_STOP_NOTICE, value: "5" }
           ports:

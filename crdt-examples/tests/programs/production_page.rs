@@ -2,8 +2,10 @@
 
 const PAGE: &str = include_str!("../../../docs/start/production.md");
 const MANIFEST: &str = include_str!("../../servers/kubernetes/shop.yaml");
-const SERVICE: [&str; 4] = [
+const SERVICE: [&str; 6] = [
     include_str!("../../servers/src/shop/main.rs"),
+    include_str!("../../servers/src/shop/admin.rs"),
+    include_str!("../../servers/src/shop/backups.rs"),
     include_str!("../../servers/src/shop/document.rs"),
     include_str!("../../servers/src/shop/http.rs"),
     include_str!("../../servers/src/shop/settings.rs"),

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use crdt_core::Until;
-use crdt_sync::{Node, NodeError, Token, TryError, Written};
+use crdt_sync::{Node, NodeError, Token, TryError, WaitError, Written};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -23,6 +23,8 @@ use super::document::{Shop, ShopEditor, now_ms};
 const MAX_BODY_BYTES: usize = 1024;
 /// How long a request waits for the last write of its client.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a write waits for the store.
+const DURABLE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELETE_COOKIE: HeaderValue = HeaderValue::from_static("shop_token=; Path=/; Max-Age=0");
 
 #[derive(Clone)]
@@ -62,6 +64,7 @@ async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
         shop.banner.set(text);
         Ok(())
     })
+    .await
 }
 
 /// Sends the banner and its changes as server-sent events. The stream ends when the sender is dropped.
@@ -76,15 +79,15 @@ async fn follow_banner(State(mut app): State<App>) -> impl IntoResponse {
 }
 
 async fn set_price(State(app): State<App>, Path(item): Path<String>, Json(cents): Json<u32>) -> Reply {
-    write(&app.node, |shop| shop.set_price(item, cents))
+    write(&app.node, |shop| shop.set_price(item, cents)).await
 }
 
 async fn remove_item(State(app): State<App>, Path(item): Path<String>) -> Reply {
-    write(&app.node, |shop| Ok(shop.remove_item(&item)))
+    write(&app.node, |shop| Ok(shop.remove_item(&item))).await
 }
 
 async fn sell(State(app): State<App>, Path(item): Path<String>, Json(coupon): Json<Option<String>>) -> Reply {
-    write(&app.node, |shop| shop.sell(&item, coupon.as_deref(), now_ms()))
+    write(&app.node, |shop| shop.sell(&item, coupon.as_deref(), now_ms())).await
 }
 
 async fn restock(State(app): State<App>, Json(change): Json<i32>) -> Reply {
@@ -92,10 +95,11 @@ async fn restock(State(app): State<App>, Json(change): Json<i32>) -> Reply {
         shop.stock.add_signed(change.into());
         Ok(())
     })
+    .await
 }
 
 async fn set_coupon(State(app): State<App>, Path(code): Path<String>, Json(off): Json<Until<u32>>) -> Reply {
-    write(&app.node, |shop| shop.set_coupon(&code, off))
+    write(&app.node, |shop| shop.set_coupon(&code, off)).await
 }
 
 async fn ready(State(app): State<App>) -> (StatusCode, String) {
@@ -112,12 +116,21 @@ fn probe(passes: bool, text: String) -> (StatusCode, String) {
     (if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }
 
-/// Applies all changes of `edit`, or none if it fails. The response does not wait for the store or a peer, so a crash
-/// can lose the last writes. For a write that must survive, await `Node::durable` or `Node::replicated` here.
-fn write<R: Serialize>(node: &Node<Shop>, edit: impl FnOnce(ShopEditor<'_>) -> anyhow::Result<R>) -> Reply {
+/// Applies all changes of `edit`, or none if it fails. Responds with 200 once they are in the store, so they survive a crash.
+/// For a write that must also survive the loss of the disk, await `Node::replicated` here.
+pub(super) async fn write<R: Serialize>(
+    node: &Node<Shop>,
+    edit: impl FnOnce(ShopEditor<'_>) -> anyhow::Result<R>,
+) -> Reply {
     let written = node.try_update(edit).map_err(TryError::flatten).map_err(failure)?;
+    let status = match node.durable(&written.token, DURABLE_TIMEOUT).await {
+        // Only a trial outside a cluster has no store, and it keeps nothing anyway.
+        Ok(()) | Err(WaitError::Volatile) => StatusCode::OK,
+        // The write is applied, and still spreads. After an error status, the client would repeat it and buy twice.
+        Err(_) => StatusCode::ACCEPTED,
+    };
     let header = cookie(&written).map(|cookie| [(SET_COOKIE, cookie)]);
-    Ok((header, Json(written.value)).into_response())
+    Ok((status, header, Json(written.value)).into_response())
 }
 
 /// Converts the error of a rule or of the node. Nothing was written.

@@ -3,10 +3,13 @@
 //! `cargo run --bin shop-service` starts one node on loopback. The variables of [`settings`] make it a member of a
 //! cluster. The service authenticates no client and limits no connections, so run it behind a proxy that does.
 
+mod admin;
+mod backups;
 mod document;
 mod http;
 mod settings;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,7 +31,7 @@ use self::settings::var;
 
 /// Longer than the longest network partition, and shorter than the lifetime of a pod.
 const EVICT_AFTER: Duration = Duration::from_secs(60 * 60);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 const JOIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long open requests can delay a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +48,12 @@ async fn main() -> Result<()> {
     let listener = listener.with_context(|| format!("cannot listen on {address}; set SHOP_HTTP"))?;
     tracing::info!(http = %listener.local_addr()?, "listening");
 
-    let node = start_node().await?;
+    let admin_port = var("SHOP_ADMIN_PORT")?;
+    let store = var::<PathBuf>("SHOP_STORE")?;
+    let node = start_node(store.as_deref()).await?;
+    if let Some(port) = admin_port {
+        admin::spawn(node.clone(), port).await?;
+    }
     let (publisher, banner) = watch::channel(None);
     let app = App { node: node.clone(), has_joined: Arc::default(), banner };
     let (drain, draining) = oneshot::channel::<()>();
@@ -54,7 +62,7 @@ async fn main() -> Result<()> {
 
     // The first result cancels the other branch. That drops `publisher`, which ends the event streams.
     let result = tokio::select! {
-        result = run_until(stop, app, stop_notice) => result,
+        result = run_until(stop, app, store, stop_notice) => result,
         () = publish_banner(&node, publisher) => Ok(()),
     };
 
@@ -71,42 +79,40 @@ async fn main() -> Result<()> {
     result
 }
 
-async fn start_node() -> Result<Node<Shop>> {
+async fn start_node(store: Option<&Path>) -> Result<Node<Shop>> {
     let name = var("SHOP_NAME")?.unwrap_or_else(|| "local".to_owned());
     let secret = var("SHOP_SECRET")?.unwrap_or_else(Identity::new_secret);
+    let peers = var::<String>("SHOP_PEERS")?;
+    let default_address = if peers.is_some() { "0.0.0.0:4433" } else { "127.0.0.1:0" };
     let mut builder = Node::builder()
+        .listen(var("SHOP_LISTEN")?.unwrap_or(default_address.parse()?))
         .identity(Identity::from_secret("shop", &name, &secret).context("invalid SHOP_NAME or SHOP_SECRET")?)
-        .evict_after(EVICT_AFTER) // a crashed pod does not block garbage collection
-        .reuse_replica_ids(); // counters do not grow with each deployment
-    if let Some(peers) = var::<String>("SHOP_PEERS")? {
-        let address = var("SHOP_LISTEN")?.unwrap_or("0.0.0.0:4433".parse()?);
-        builder = builder.listen(address).peers(peers.split(',').map(str::trim));
-        if !settings::is_first_start(now_ms())? {
-            builder = builder.must_join(); // an empty node does not serve without its cluster
-        }
-    } else {
-        builder = builder.listen("127.0.0.1:0".parse()?);
-    }
-    if let Some(path) = var::<String>("SHOP_STORE")? {
-        let options = RedbStore::options().journal(true); // under load, a write takes one fsync, not two
-        builder = builder.store(options.open(path).context("cannot open SHOP_STORE")?);
+        .peers(peers.iter().flat_map(|list| list.split(',')).map(str::trim))
+        .evict_after(EVICT_AFTER); // a lost pod does not block garbage collection
+    if let Some(path) = store {
+        builder = builder.store(RedbStore::open(path).context("cannot open SHOP_STORE")?);
     }
     Ok(builder.start().await?)
 }
 
 /// Runs until the signal or an error, and then leaves the load balancer.
-async fn run_until(stop: JoinHandle<Result<()>>, app: App, notice: Duration) -> Result<()> {
+async fn run_until(
+    stop: JoinHandle<Result<()>>,
+    app: App,
+    store: Option<PathBuf>,
+    notice: Duration,
+) -> Result<()> {
     let result = tokio::select! {
         result = stop => result?,
-        result = join_and_sweep(&app) => result,
+        result = join_and_maintain(&app, store.as_deref()) => result,
     };
     app.node.host().announce_stop(); // `/ready` fails, but requests still succeed
     sleep(notice).await; // the load balancer removes this node
     result
 }
 
-/// Opens the shop's routes once the node has the data of its cluster, and then removes expired keys forever.
-async fn join_and_sweep(app: &App) -> Result<()> {
+/// Opens the shop's routes once the node has the data of its cluster, and then sweeps and backs up forever.
+async fn join_and_maintain(app: &App, store: Option<&Path>) -> Result<()> {
     // There is no time limit, because a restart would only interrupt the state transfer.
     while let Err(error) = app.node.wait_ready(JOIN_LOG_INTERVAL).await {
         ensure!(matches!(error, ReadyError::Timeout { .. }), error);
@@ -116,7 +122,12 @@ async fn join_and_sweep(app: &App) -> Result<()> {
     tracing::info!("serving");
     loop {
         document::sweep(&app.node)?;
-        sleep(SWEEP_INTERVAL).await;
+        if let Some(store) = store
+            && let Err(error) = backups::take_daily(&app.node, store, now_ms()).await
+        {
+            tracing::error!(%error, "daily backup failed, retrying");
+        }
+        sleep(MAINTENANCE_INTERVAL).await;
     }
 }
 

@@ -3,13 +3,15 @@
 //! | variable | meaning | default |
 //! |---|---|---|
 //! | `SHOP_HTTP` | the TCP address for clients, probes and metrics | `127.0.0.1:8080` |
+//! | `SHOP_ADMIN_PORT` | the TCP port on 127.0.0.1 for [operators](super::admin) | none |
 //! | `SHOP_NAME` | the unique name of this node; required in a cluster | `local` |
-//! | `SHOP_STORE` | the file for the data; required in a cluster | memory only |
+//! | `SHOP_STORE` | the file for the data, beside its [backups](super::backups); required in a cluster | memory only |
 //! | `SHOP_STOP_NOTICE` | the seconds from SIGTERM until new connections are rejected | 0 |
-//! | `SHOP_PEERS` | a DNS name of all nodes, or their list: `host:port,host:port` | no cluster |
+//! | `SHOP_PEERS` | the list of all nodes: `host:port,host:port` | none |
 //! | `SHOP_SECRET` | the cluster's 64 hexadecimal digits; required in a cluster | |
-//! | `SHOP_LISTEN` | the UDP address for peers | `0.0.0.0:4433` in a cluster |
-//! | `SHOP_FIRST_START` | the output of `date +%s`; lets a new cluster start without some of its nodes | |
+//! | `SHOP_LISTEN` | the UDP address for peers | `0.0.0.0:4433` with `SHOP_PEERS` |
+//!
+//! A new cluster becomes ready once all listed nodes run. To start one node before the others, give it `SHOP_LISTEN` and no peers.
 
 use std::env;
 use std::error::Error;
@@ -18,9 +20,7 @@ use std::str::FromStr;
 use anyhow::{Context, Result, ensure};
 
 /// The variables, without their prefix `SHOP_`.
-const NAMES: &[&str] = &["HTTP", "NAME", "STORE", "STOP_NOTICE", "PEERS", "SECRET", "LISTEN", "FIRST_START"];
-/// Without `must_join`, an empty node that reaches no peer serves an empty shop. So the switch expires by itself.
-const FIRST_START_SECONDS: u64 = 15 * 60;
+const NAMES: &[&str] = &["HTTP", "ADMIN_PORT", "NAME", "STORE", "STOP_NOTICE", "PEERS", "SECRET", "LISTEN"];
 
 /// Rejects a misspelt variable or a part of a cluster's settings, because the node would run alone or forget its data.
 pub(super) fn check() -> Result<()> {
@@ -30,19 +30,18 @@ pub(super) fn check() -> Result<()> {
             ensure!(NAMES.contains(&name), "unknown variable SHOP_{name}; correct or unset it");
         }
     }
-    let has_peers = env::var_os("SHOP_PEERS").is_some();
-    for name in ["SHOP_SECRET", "SHOP_NAME", "SHOP_STORE"] {
-        ensure!(!has_peers || env::var_os(name).is_some(), "SHOP_PEERS is set, so set {name} too");
-    }
-    for name in ["SHOP_SECRET", "SHOP_LISTEN", "SHOP_FIRST_START"] {
-        ensure!(has_peers || env::var_os(name).is_none(), "{name} is set, so set SHOP_PEERS too");
+    let is_set = |name: &str| env::var_os(name).is_some();
+    if let Some(given) = ["SHOP_PEERS", "SHOP_LISTEN"].into_iter().find(|name| is_set(name)) {
+        for name in ["SHOP_SECRET", "SHOP_NAME", "SHOP_STORE"] {
+            ensure!(is_set(name), "{given} is set, so set {name} too");
+        }
+    } else {
+        ensure!(
+            !is_set("SHOP_SECRET"),
+            "SHOP_SECRET is set, so set SHOP_PEERS too, or SHOP_LISTEN on a first node"
+        );
     }
     Ok(())
-}
-
-pub(super) fn is_first_start(now_ms: u64) -> Result<bool> {
-    let set_at = var::<u64>("SHOP_FIRST_START").context("expected the output of `date +%s`")?;
-    Ok(set_at.is_some_and(|at| at.abs_diff(now_ms / 1000) < FIRST_START_SECONDS))
 }
 
 pub(super) fn var<T: FromStr<Err: Error + Send + Sync + 'static>>(name: &str) -> Result<Option<T>> {

@@ -43,8 +43,8 @@ fn a_bad_or_partial_setting_is_an_error_that_names_it() {
         (&[peers, secret], "set SHOP_NAME too"),
         (&[peers, secret, name], "set SHOP_STORE too"),
         (&[secret], "set SHOP_PEERS too"),
-        (&[("SHOP_FIRST_START", "1")], "set SHOP_PEERS too"),
-        (&[peers, secret, name, store, ("SHOP_FIRST_START", "true")], "date +%s"),
+        (&[("SHOP_LISTEN", ANY_PORT)], "SHOP_LISTEN is set, so set SHOP_SECRET too"),
+        (&[("SHOP_ADMIN_PORT", "0.0.0.0:8081")], "invalid SHOP_ADMIN_PORT"),
         (&[peers, name, store, ("SHOP_SECRET", "hunter2")], "invalid SHOP_NAME or SHOP_SECRET"),
         (&[store], "cannot open SHOP_STORE"),
         (&[("SHOP_PEER", "a:1")], "unknown variable SHOP_PEER"),
@@ -139,6 +139,32 @@ fn an_event_stream_follows_the_banner_and_ends_with_the_service() {
     assert_eq!(events.next(), None);
     drop(pod);
     assert_eq!(start(&store).get("/shop").json()["banner"], "two\r\nlines");
+}
+
+#[test]
+fn each_confirmed_sale_survives_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("shop.redb");
+    let store = [("SHOP_STORE", store.to_str().unwrap())];
+    let pod = start(&store);
+    pod.send("PUT /items/pen", b"", "3").json();
+    pod.send("POST /stock", b"", "50").json();
+    for _ in 0..20 {
+        pod.send("POST /items/pen/sales", b"", "null").json();
+    }
+    drop(pod);
+    let shop = start(&store).get("/shop").json();
+    assert_eq!((&shop["revenue"], &shop["stock"]), (&json!(60), &json!(30)));
+}
+
+#[test]
+fn a_failed_backup_does_not_stop_the_service() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("shop.redb.backups"), "not a folder").unwrap();
+    let pod = start(&[("SHOP_STORE", folder.path().join("shop.redb").to_str().unwrap())]);
+    pod.expect_log("daily backup failed");
+    pod.send("PUT /banner", b"", r#""open""#).json();
+    pod.stop();
 }
 
 #[test]

@@ -1,14 +1,13 @@
-//! Several processes: joins, a crash and a rolling deployment.
+//! Several processes: joins, a crash, a rolling deployment, a scale-out and a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::UdpSocket;
 use std::path::Path;
 use std::process::Command;
-use std::time::SystemTime;
 
 use serde_json::{Value, json};
 
-use super::pod::{ANY_PORT, Pod, SECRET, until};
+use super::pod::{ANY_PORT, Pod, Reply, SECRET, open, until};
 
 /// A client with a cookie. It predicts the shop from its own requests, without any CRDT.
 #[derive(Default)]
@@ -22,6 +21,13 @@ struct Client {
 }
 
 impl Client {
+    /// Creates the coupon that `trade` uses.
+    fn new(pod: &Pod) -> Self {
+        let mut client = Self::default();
+        client.write(pod, "PUT /coupons/valid", json!({ "deadline_ms": u64::MAX, "value": 30 }));
+        client
+    }
+
     /// Writes each type, and sends each request to the next pod.
     fn trade(&mut self, pods: &[Pod]) {
         self.rounds += 1;
@@ -86,12 +92,11 @@ impl Client {
     }
 }
 
-fn start(folder: &Path, name: &str, peers: &str, extra: &[(&str, &str)]) -> Pod {
+fn start(folder: &Path, name: &str, extra: &[(&str, &str)]) -> Pod {
     let store = folder.join(name);
     let variables = [
         ("SHOP_NAME", name),
         ("SHOP_SECRET", SECRET),
-        ("SHOP_PEERS", peers),
         ("SHOP_STORE", store.to_str().expect("UTF-8")),
         ("SHOP_HTTP", ANY_PORT),
         ("SHOP_LISTEN", ANY_PORT),
@@ -101,24 +106,28 @@ fn start(folder: &Path, name: &str, peers: &str, extra: &[(&str, &str)]) -> Pod 
 
 fn join(folder: &Path, name: &str, pods: &mut Vec<Pod>) {
     let peers: Vec<&str> = pods.iter().map(|pod| pod.udp.as_str()).collect();
-    let pod = start(folder, name, &peers.join(","), &[]);
+    let pod = start(folder, name, &[("SHOP_PEERS", &peers.join(","))]);
     pod.wait_ready();
     pods.push(pod);
 }
 
-/// Starts a pod whose only peer never responds, with a switch that was set this long ago.
-fn start_first(folder: &Path, silent: &UdpSocket, seconds_ago: u64, stop_notice: &str) -> Pod {
-    let set_at = SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs() - seconds_ago;
-    let peer = silent.local_addr().expect("an address").to_string();
-    start(folder, "a", &peer, &[("SHOP_FIRST_START", &set_at.to_string()), ("SHOP_STOP_NOTICE", stop_notice)])
+/// Starts the pod `shop-N` at the address with that index. As in the manifest, it lists all pods, including itself.
+fn start_listed(folder: &Path, number: usize, addresses: &[String]) -> Pod {
+    let peers = addresses.join(",");
+    let variables = [("SHOP_LISTEN", &*addresses[number]), ("SHOP_PEERS", &peers), ("SHOP_ADMIN_PORT", "0")];
+    start(folder, &format!("shop-{number}"), &variables)
+}
+
+fn free_addresses<const N: usize>() -> [String; N] {
+    let sockets = [(); N].map(|()| UdpSocket::bind(ANY_PORT).expect("a free port"));
+    sockets.map(|socket| socket.local_addr().expect("an address").to_string())
 }
 
 #[test]
 fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    let silent = UdpSocket::bind(ANY_PORT).unwrap();
-    let mut pods = vec![start_first(folder, &silent, 0, "0")];
+    let mut pods = vec![start(folder, "a", &[])];
     pods[0].wait_ready();
     let mut client = Client::default();
     let valid = json!({ "deadline_ms": u64::MAX, "value": 30 });
@@ -150,6 +159,67 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     }
 }
 
+/// Kubernetes starts the new pods at once, and gives the first one its new list only after they are ready.
+#[test]
+fn one_pod_grows_to_three_and_then_survives_the_loss_of_its_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let addresses = free_addresses::<3>();
+    let mut pods = vec![start_listed(folder, 0, &addresses[..1])];
+    pods[0].wait_ready();
+    let mut client = Client::new(&pods[0]);
+    client.trade(&pods);
+
+    pods.extend([1, 2].map(|number| start_listed(folder, number, &addresses)));
+    for pod in &pods {
+        pod.wait_ready();
+        assert_eq!(pod.get("/shop").json()["revenue"], client.revenue, "a ready pod has the data");
+    }
+    pods.remove(0).stop();
+    client.trade(&pods);
+
+    let new_disk = tempfile::tempdir().unwrap();
+    pods.push(start_listed(new_disk.path(), 0, &addresses));
+    pods[2].wait_ready();
+    assert_eq!(pods[2].get("/shop").json()["revenue"], client.revenue, "a ready pod has the data");
+    client.trade(&pods);
+    client.check(&pods);
+}
+
+#[test]
+fn a_restored_cluster_serves_without_a_former_member_and_can_retire_it() {
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let addresses = free_addresses::<4>();
+    let mut pods = Vec::from([0, 1, 2, 3].map(|number| start_listed(old.path(), number, &addresses)));
+    pods.iter().for_each(Pod::wait_ready);
+    let mut client = Client::new(&pods[0]);
+    client.trade(&pods);
+    client.check(&pods);
+
+    // Without today's file, the next start takes a backup. It lists `shop-3`, which the new cluster lacks.
+    pods.remove(0).stop();
+    drop(pods);
+    std::fs::remove_dir_all(old.path().join("shop-0.backups")).unwrap();
+    let backup = start_listed(old.path(), 0, &addresses).expect_log("backup written file=");
+
+    std::fs::copy(backup, new.path().join("shop-0")).unwrap();
+    let pods = [2, 1, 0].map(|number| start_listed(new.path(), number, &addresses[..3]));
+    for pod in &pods {
+        pod.wait_ready();
+        assert_eq!(pod.get("/shop").json()["revenue"], client.revenue, "a ready pod has the backup");
+    }
+    client.trade(&pods);
+    client.check(&pods);
+
+    let admin = pods[2].expect_log("listening admin=");
+    assert!(admin.starts_with("127.0.0.1:"), "{admin}");
+    let retire = |name: &str| Reply::read(open(&admin, &format!("DELETE /members/{name}"), b"", "")).status;
+    assert_eq!(pods[2].send("DELETE /members/shop-3", b"", "").status, 404, "clients lack the route");
+    assert_eq!(["shop-1", "unknown", "shop-3"].map(retire), [409, 409, 200]);
+    let former = start_listed(old.path(), 3, &addresses);
+    until("the former member is rejected", || former.get("/ready").body.contains("retired"));
+}
+
 /// Runs the manual's commands, but only records the variables of each `cargo run`, because their ports may be in use.
 fn variables_in_the_manual(folder: &Path) -> [String; 3] {
     let page = include_str!("../../../../../docs/start/production.md");
@@ -167,8 +237,7 @@ fn variables_in_the_manual(folder: &Path) -> [String; 3] {
 fn the_commands_of_the_manual_start_a_cluster_of_three() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = variables_in_the_manual(folder.path());
-    let free = [(); 3].map(|()| UdpSocket::bind(ANY_PORT).unwrap());
-    let free = free.map(|socket| socket.local_addr().unwrap().to_string());
+    let free = free_addresses::<3>();
     let mut pods = Vec::new();
     for (n, text) in (1..).zip(nodes) {
         let mut text = text.replace(&format!("127.0.0.1:808{n}\n"), &format!("{ANY_PORT}\n"));
@@ -185,18 +254,18 @@ fn the_commands_of_the_manual_start_a_cluster_of_three() {
     for pod in &pods {
         pod.wait_ready();
     }
-    let mut client = Client::default();
-    client.write(&pods[0], "PUT /coupons/valid", json!({ "deadline_ms": u64::MAX, "value": 30 }));
+    let mut client = Client::new(&pods[0]);
     client.trade(&pods);
     client.check(&pods);
 }
 
 #[test]
-fn an_empty_pod_waits_for_its_cluster_despite_a_forgotten_first_start_switch() {
+fn an_empty_pod_waits_for_its_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let silent = UdpSocket::bind(ANY_PORT).unwrap();
     // `wait_ready` fails during the notice, which must not turn the shutdown into an error.
-    let pod = start_first(folder.path(), &silent, 16 * 60, "1");
+    let peer = silent.local_addr().unwrap().to_string();
+    let pod = start(folder.path(), "a", &[("SHOP_PEERS", &peer), ("SHOP_STOP_NOTICE", "1")]);
     assert!(pod.expect_log("waiting for the cluster").contains("not ready"));
     assert_eq!([pod.get("/ready").status, pod.get("/shop").status, pod.get("/live").status], [503, 503, 200]);
     assert_eq!(pod.send("PUT /banner", b"", r#""early""#).status, 503);

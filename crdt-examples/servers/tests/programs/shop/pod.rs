@@ -78,26 +78,11 @@ impl Pod {
 
     /// Sends a request such as `PUT /banner`, and reads the whole response.
     pub(super) fn send(&self, request: &str, cookies: &[u8], body: &str) -> Reply {
-        let mut response = String::new();
-        self.open(request, cookies, body).read_to_string(&mut response).expect("a response");
-        let (head, body) = response.split_once("\r\n\r\n").expect("a head");
-        let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
-        Reply {
-            status: head[9..12].parse().expect("a status"),
-            cookie: cookie.map(str::to_owned),
-            body: body.to_owned(),
-        }
+        Reply::read(self.open(request, cookies, body))
     }
 
     pub(super) fn open(&self, request: &str, cookies: &[u8], body: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(&self.http).expect("the pod listens");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
-        let length = body.len();
-        let head =
-            format!("{request} HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: {length}");
-        let message = [head.as_bytes(), b"\r\ncookie: ", cookies, b"\r\n\r\n", body.as_bytes()].concat();
-        stream.write_all(&message).expect("the pod reads");
-        stream
+        open(&self.http, request, cookies, body)
     }
 
     fn find_log(&self, text: &str) -> Result<String, String> {
@@ -123,6 +108,18 @@ impl Drop for Pod {
 }
 
 impl Reply {
+    pub(super) fn read(mut stream: TcpStream) -> Self {
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("a response");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head");
+        let cookie = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+        Self {
+            status: head[9..12].parse().expect("a status"),
+            cookie: cookie.map(str::to_owned),
+            body: body.to_owned(),
+        }
+    }
+
     pub(super) fn json(&self) -> Value {
         assert_eq!(self.status, 200, "{self:?}");
         serde_json::from_str(&self.body).expect("JSON")
@@ -131,6 +128,16 @@ impl Reply {
     pub(super) fn deletes_cookie(&self) -> bool {
         self.cookie.as_deref() == Some("shop_token=")
     }
+}
+
+pub(super) fn open(address: &str, request: &str, cookies: &[u8], body: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).expect("the pod listens");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
+    let length = body.len();
+    let head = format!("{request} HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: {length}");
+    let message = [head.as_bytes(), b"\r\ncookie: ", cookies, b"\r\n\r\n", body.as_bytes()].concat();
+    stream.write_all(&message).expect("the pod reads");
+    stream
 }
 
 pub(super) fn until(claim: &str, mut holds: impl FnMut() -> bool) {
