@@ -150,8 +150,8 @@ fn run_history(seed: u64, ids: &[ReplicaId], steps: usize, is_exact: bool) {
     for doc in &mut docs {
         sent.iter().for_each(|delta| _ = doc.merge(delta.clone()));
         assert_eq!(doc.to_string(), all.to_string(), "seed {seed}");
-        assert_eq!(doc.encode_content(), all.encode());
-        assert_eq!(doc.encode_compact_content(), all.encode_compact());
+        assert_eq!(doc.encode(), all.encode());
+        assert_eq!(doc.encode_compact(), all.encode_compact());
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 use crate::disk::{Disk, Fault, try_open};
 use crate::model::App;
 use crate::network::{SERVICE, simulate};
-use crate::pod::{address, builder, identity, pass, unseeded, until_ready};
+use crate::pod::{address, builder, identity, pass, unseeded};
 
 const KEYS: usize = 5_000;
 
@@ -87,7 +87,8 @@ fn a_job_whose_first_link_is_late_waits_for_the_store_of_its_peer() {
 fn a_node_without_a_reachable_peer_reports_its_loss_in_time() {
     simulate(1, async |_| {
         let lone = builder::<App>(1).start().await.unwrap();
-        until_ready(&lone).await;
+        // The first dial of this node has failed, and that of the next one is still running.
+        pass(6).await;
         let job = builder::<App>(2).start().await.unwrap();
         for node in [job, lone] {
             node.update(|app| app.hits.add(1)).unwrap();

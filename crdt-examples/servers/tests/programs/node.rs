@@ -47,7 +47,10 @@ impl Terminal {
     fn start_from(dir: &Path, name: &str, extra_args: &[&str], input: Stdio) -> Self {
         let file = |file: &str| dir.join(file).into_os_string();
         let mut command = gossip_node();
-        command.args(["--name", name, "--listen", "127.0.0.1:0"]);
+        command.args(["--name", name]);
+        if !extra_args.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
         command.arg("--ca").arg(file("ca.pem"));
         command.arg("--cert").arg(file(&format!("{name}.pem")));
         command.arg("--key").arg(file(&format!("{name}.key")));
@@ -334,7 +337,12 @@ fn http_endpoints_report_readiness_liveness_status_and_metrics() {
         "{joining}"
     );
     assert_eq!(get(http, "/live"), (200, "alive\n".to_owned()));
-    let alone = get_until(http, "/ready", |status, _| status == 200);
+    // The peer runs for a moment, and the node stays ready without it.
+    drop(silent);
+    let b = Terminal::start_with(dir, "b", &["--listen", &unreachable_peer]);
+    get_until(http, "/ready", |status, _| status == 200);
+    drop(b);
+    let alone = get_until(http, "/ready", |status, body| status == 200 && body.contains("isolated"));
     assert!(alone.starts_with("ready\nwarning isolated: no peer has been linked for "), "{alone}");
 
     a.enter("add alice apple");

@@ -85,7 +85,7 @@ fn the_cookie_stays_small_after_1000_crashed_pods() {
         pods.restart(0).unwrap();
     }
     let written = pods.write(0, |shop| shop.banner.set("new".to_owned())).unwrap();
-    assert!(written.token.updates().replicas() > 1_000, "each crash uses up an id");
+    assert!(pods.engine(0).unwrap().token().updates().replicas() > 1_000, "each crash uses up an id");
     let cookie = cookie(&written).unwrap();
     assert!(cookie.len() < 100, "{cookie}");
 
