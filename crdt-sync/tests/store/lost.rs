@@ -44,8 +44,10 @@ async fn an_idle_host_reports_nothing_as_durable_while_its_file_is_missing() {
     let (host, visits) = start(&file).await;
     let token = visits.token().unwrap();
 
+    // A commit of the startup can still be due, and fail with another error before the loss is noticed.
+    let notices = visits.subscribe();
     fs::rename(&file, &elsewhere).unwrap();
-    until("the loss is noticed", || host.health() != Health::Healthy).await;
+    until_replaced(notices).await;
     let error = visits.durable(&token, Duration::ZERO).await.expect_err("no start would find the write");
     assert!(matches!(error, WaitError::NotDurable { missing: 1, .. }), "{error}");
 

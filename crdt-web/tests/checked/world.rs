@@ -382,7 +382,7 @@ impl Tab {
         while !self.is_inbound_blocked
             && let Some(mut message) = host.poll_message(link, 16 << 10, now)
         {
-            if self.has_old_hosts && message.starts_with(&[1, 1, 1]) {
+            if self.has_old_hosts && message.starts_with(&[1, 1, 2]) {
                 // Clears feature bit 19 in the hello, which announces support for groups.
                 message[5] &= !32;
             }

@@ -231,9 +231,17 @@ fn a_host_regains_its_escrow_share_after_a_graceful_restart() {
 #[test]
 fn a_host_that_starts_without_a_link_sells_and_counts_a_retry_once() {
     let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(3), 0).unwrap();
+    // A first start needs all listed hosts, so each side of the partition begins with its own list.
+    for (host, peers) in [(0, &[1][..]), (1, &[0]), (2, &[])] {
+        hosts.set_peers(host, peers);
+    }
     let mut client = Client::new(&mut hosts, vec![0, 1, 2], 0);
     client.partitioned.insert(2);
-    client.wait(7_000);
+    client.wait(2_000);
+    for host in 0..3 {
+        client.hosts.set_peers(host, &[0, 1, 2]);
+    }
+    client.wait(5_000);
     [0, 2].into_iter().for_each(|host| client.deliver(host, STOCKS[0], 1, 10));
     assert_eq!(client.sell(2, STOCKS[0], 4), Response::Done);
     client.partitioned.clear();
