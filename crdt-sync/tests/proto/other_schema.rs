@@ -121,8 +121,8 @@ fn a_peer_with_another_struct_gets_small_updates_in_its_format_and_large_ones_by
     nodes.run_for(5);
     assert_eq!(nodes.wider.status().counters.walks_in, 1);
     let expected = format!("one two {long} end");
-    assert!(nodes.wider.doc().body.to_string() == expected);
-    assert!(nodes.lab.engine("b").doc().body.to_string() == expected);
+    assert_eq!(nodes.wider.doc().body.to_string(), expected);
+    assert_eq!(nodes.lab.engine("b").doc().body.to_string(), expected);
 }
 
 #[test]

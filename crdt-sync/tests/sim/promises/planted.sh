@@ -105,7 +105,7 @@ switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let key = if ' 'let k
 # P4
 switch probe $PROTO/replica_hosts/barrier.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
 switch running-exchanges $PROTO/replica_hosts/barrier.rs 'if !self.is_about_all' 'if OFF || !self.is_about_all'
-fails ready-when-sure $BOOTSTRAP 'is_incomplete && self.evidence != Evidence::None'
+switch ready-when-sure $BOOTSTRAP '|| awaits_donor' '|| !OFF && awaits_donor'
 fails stored-join $BOOTSTRAP 'origin.is_joining'
 fails discovery $BOOTSTRAP 'self.started_empty()'
 fails document-before-digest $PROTO/multidoc/policy.rs 'link.name_of(&key).is_none()'
