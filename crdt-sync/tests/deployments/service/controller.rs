@@ -20,7 +20,8 @@ pub(super) struct Desired {
     pub(super) is_first_start: bool,
     /// Pods without stores lose their data if they stop together and reach no pod that stays.
     pub(super) stops_one_at_a_time: bool,
-    pods_created: usize,
+    /// Makes the names of the pods unique.
+    pub(super) pods_created: usize,
 }
 
 impl Desired {

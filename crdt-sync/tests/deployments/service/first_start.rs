@@ -20,6 +20,10 @@ impl History {
         self.cluster.desired.is_first_start = false;
         self.cluster.run(self.settings.dns_cache()).await;
         self.converge(10_000).await;
+        // A scenario needs a cluster without lost members.
+        if self.cluster.ledger.awaited_members.iter().any(|name| !self.cluster.pods.contains_key(name)) {
+            self.recover().await;
+        }
     }
 
     /// Silences one listed address. With a static list, that takes the last replica away.

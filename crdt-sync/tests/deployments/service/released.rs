@@ -29,6 +29,7 @@ impl History {
         };
         let program = if self.settings.program == Program::Host { "host" } else { "node" };
         self.cluster.ledger.inherit_origin();
+        self.cluster.desired.pods_created = members;
         self.silence_one_address(true);
         self.cluster.desired.replicas = self.cluster.desired.replicas.min(members);
         for number in 0..members {
