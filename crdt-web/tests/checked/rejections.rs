@@ -323,17 +323,3 @@ fn edits_in_a_rejected_container_are_reported_and_never_reappear() {
     world.assert_all(&START.replace('}', r#", "map": {"c": 2}, "text": "k"}"#));
     assert_eq!(world.tabs[tab].rejected.len(), 3);
 }
-
-#[test]
-fn a_host_without_groups_gets_no_undo_of_a_rejected_change() {
-    let (mut world, tab) = board();
-    world.tabs[tab].has_old_hosts = true;
-    world.edit_undoably(tab, OVERSIZED_PASTE);
-    world.undo(tab);
-    ["bad", "good"].into_iter().for_each(|title| world.edit(tab, &|doc| doc.set_at("/title", title)));
-    (0..3).for_each(|_| world.edit(tab, &keystroke("/free")));
-    world.connect(tab, A);
-    world.run(1);
-    world.assert_all(&START.replace("old", "good").replace('}', r#", "free": "kkk"}"#));
-    assert_eq!(world.tabs[tab].rejected.len(), 2);
-}

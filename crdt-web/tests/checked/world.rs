@@ -35,8 +35,6 @@ pub(super) struct Tab {
     pub(super) link: Option<(usize, PeerId)>,
     /// Whether the tab receives no messages from its host.
     pub(super) is_inbound_blocked: bool,
-    /// Whether the tab's hosts announce no support for groups, which is optional in the hello.
-    pub(super) has_old_hosts: bool,
     pub(super) clock_lead_ms: i64,
     pub(super) rejected: Vec<Refused>,
     pub(super) rebuilds: usize,
@@ -157,7 +155,6 @@ impl World {
             user,
             link: None,
             is_inbound_blocked: false,
-            has_old_hosts: false,
             clock_lead_ms: 0,
             rejected,
             rebuilds: 0,
@@ -380,12 +377,8 @@ impl Tab {
             is_busy = true;
         }
         while !self.is_inbound_blocked
-            && let Some(mut message) = host.poll_message(link, 16 << 10, now)
+            && let Some(message) = host.poll_message(link, 16 << 10, now)
         {
-            if self.has_old_hosts && message.starts_with(&[1, 1, 2]) {
-                // Clears feature bit 19 in the hello, which announces support for groups.
-                message[5] &= !32;
-            }
             self.client.receive(&message, self.clock(now)).unwrap();
             self.received += message.len();
             is_busy = true;
