@@ -217,7 +217,7 @@ fn a_restored_cluster_serves_without_a_former_member_and_can_retire_it() {
     assert_eq!(pods[2].send("DELETE /members/shop-3", b"", "").status, 404, "clients lack the route");
     assert_eq!(["shop-1", "unknown", "shop-3"].map(retire), [409, 409, 200]);
     let former = start_listed(old.path(), 3, &addresses);
-    until("the former member is rejected", || former.get("/ready").body.contains("retired"));
+    former.expect_log("retired");
 }
 
 /// Runs the manual's commands, but only records the variables of each `cargo run`, because their ports may be in use.
