@@ -84,7 +84,9 @@ impl Ledger {
         }
         if exit != Exit::Crash {
             for joining in others.values_mut().filter(|other| other.is_running() && other.node().is_none()) {
-                joining.may_hold.extend(&only_here);
+                if joining.may_have_met(&pod.name) {
+                    joining.may_hold.extend(&only_here);
+                }
             }
         }
         if exit == Exit::DeliveredToHealthyPeer && pod.disk.is_none() {

@@ -116,6 +116,12 @@ impl Pod {
         self.fate == Fate::Stay && matches!(self.phase, Phase::Serving(_))
     }
 
+    /// Returns `false` for a joining pod that has never learned of this member, and so has none of its last writes.
+    pub(super) fn may_have_met(&self, name: &str) -> bool {
+        let Phase::Joining(join) = &self.phase else { return true };
+        join.host.get().is_some_and(|host| host.members().iter().any(|member| member.name == name))
+    }
+
     pub(super) fn is_linked_to(&self, peer: &Self) -> bool {
         self.node().is_some_and(|node| node.host().status().links.iter().any(|link| link.name == peer.name))
     }
