@@ -325,3 +325,27 @@ fn a_single_pod_that_must_join_names_the_option() {
         });
     }
 }
+
+#[test]
+fn new_nodes_wait_for_members_that_a_cached_dns_result_lists_two_seconds_late() {
+    for (count, has_wrong_secret) in [(1, false), (1, true), (2, true)] {
+        simulate(1, async |network| {
+            let settings = Settings { must_join: false, ..MUST_JOIN };
+            let _old = settings.establish(&network).await;
+            list(&network, 2..2 + count);
+            if !has_wrong_secret {
+                network.routes().far_side = [address(2)].into();
+            }
+            let new = Settings { has_wrong_secret, ..settings }.start_all(2..2 + count).await;
+            pass(2).await;
+            list(&network, 0..2 + count);
+            if count > 1 {
+                // A node with a link would repeat its lookup too late.
+                for pod in &new {
+                    pod.host.add_peer(address(0)).unwrap();
+                }
+            }
+            assert_unready(&new, 20, Settings { has_wrong_secret, ..settings }).await;
+        });
+    }
+}

@@ -40,7 +40,11 @@ impl Hub {
 
     /// Returns the addresses that the join waits for. There are none after the join, so a stale DNS record blocks nothing then.
     pub(in crate::net) fn awaited_addresses(&self) -> Vec<AwaitedAddress> {
-        if !self.needs_responses() {
+        let needs_responses = self.needs_responses();
+        // New nodes can be complete among themselves before a DNS name lists a member that rejects them.
+        let is_new_node = self.placement.join.lock().is_new();
+        let may_wait = needs_responses || is_new_node && self.links().is_rejected();
+        if !may_wait {
             return Vec::new();
         }
 
@@ -52,7 +56,8 @@ impl Hub {
             let has_rejected = links.is_rejected_at(target);
             // A member that has stopped or is evicted does not settle its address, because it may run there behind a partition.
             let is_settled = name.is_some_and(|name| relayed.contains(name) || retired.contains(name));
-            if has_rejected || !is_settled && !self.is_local(target) && !links.is_connected(target) {
+            let is_silent = !is_settled && !self.is_local(target) && !links.is_connected(target);
+            if has_rejected || needs_responses && is_silent {
                 let is_postponed =
                     self.few_links && target.phase == DialPhase::Idle && target.failure.is_none();
                 awaited.push(AwaitedAddress {
