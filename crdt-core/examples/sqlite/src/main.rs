@@ -59,7 +59,7 @@ fn save(db: &mut Connection, id: i64, loaded_epoch: i64, change: Delta<Post>) ->
     if is_new && !(epoch - 1..=epoch).contains(&loaded_epoch) {
         return Err("not saved: the copy has expired; load and edit the post again".into());
     }
-    transaction.execute("UPDATE posts SET doc = ? WHERE id = ?", (post.encode_named()?, id))?;
+    transaction.execute("UPDATE posts SET doc = ? WHERE id = ?", (post.encode()?, id))?;
     Ok(transaction.commit()?)
 }
 
@@ -74,7 +74,7 @@ fn collect_garbage(db: &mut Connection, id: i64) -> Result {
         post.merge(post.collect_tombstones(&stable.context()));
     }
     let update = "UPDATE posts SET doc = ?1, stable = ?1, epoch = epoch + 1 WHERE id = ?2";
-    transaction.execute(update, (post.encode_named()?, id))?;
+    transaction.execute(update, (post.encode()?, id))?;
     Ok(transaction.commit()?)
 }
 
@@ -96,7 +96,7 @@ fn main() -> Result {
     let file = folder.path().join("posts.db");
     let mut db = Connection::open(&file)?;
     db.execute_batch(&format!("PRAGMA journal_mode = WAL; {TABLE}"))?;
-    db.execute("INSERT INTO posts (id, doc) VALUES (1, ?)", [Doc::<Post>::new().encode_named()?])?;
+    db.execute("INSERT INTO posts (id, doc) VALUES (1, ?)", [Doc::<Post>::new().encode()?])?;
 
     let writers = Mutex::default();
     let visit = |reader| {

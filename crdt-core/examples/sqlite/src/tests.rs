@@ -10,7 +10,7 @@ fn database(rows: i64) -> Result<Connection> {
     let db = Connection::open_in_memory()?;
     db.execute_batch(TABLE)?;
     for id in 0..rows {
-        db.execute("INSERT INTO posts (id, doc) VALUES (?, ?)", (id, Doc::<Post>::new().encode_named()?))?;
+        db.execute("INSERT INTO posts (id, doc) VALUES (?, ?)", (id, Doc::<Post>::new().encode()?))?;
     }
     Ok(db)
 }
@@ -102,7 +102,7 @@ fn a_row_with_an_undecodable_value_does_not_load() -> Result {
         post.bookmarks.insert("Bob".into(), u64::MAX);
     });
     let db = database(1)?;
-    db.execute("UPDATE posts SET doc = ?", [post.encode_named()?])?;
+    db.execute("UPDATE posts SET doc = ?", [post.encode()?])?;
     assert!(load(&db, 0).is_err_and(|error| error.to_string().contains("some of its values")));
     Ok(())
 }
