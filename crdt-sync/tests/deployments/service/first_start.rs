@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cluster::Cluster;
 use super::history::History;
-use super::pod::{Fate, Pod};
+use super::pod::Fate;
 use super::settings::{Discovery, FirstStart, Workload};
 
 impl History {
@@ -65,15 +65,15 @@ impl History {
         self.roll_out().await;
     }
 
+    /// The pods crash, because each graceful stop of a history includes a write.
     async fn restart_before_first_write(&mut self) {
         self.start_together().await;
-        self.silence_one_address(true);
-        self.cluster.run(self.settings.dns_cache() + Duration::from_secs(1)).await;
-        for name in self.available_pods() {
-            self.cluster.stop(&name, Fate::Restart(Duration::from_secs(10)));
+        self.cluster.run(Duration::from_secs(1)).await;
+        for (index, name) in self.available_pods().into_iter().enumerate() {
+            // The others must be ready without the first one, whose address stays listed.
+            let pause = if index == 0 { 80 } else { 10 };
+            self.cluster.crash(&name, Duration::from_secs(pause));
         }
-        self.cluster.until("the pods stop", |cluster| !cluster.pods.values().any(Pod::is_running)).await;
         self.roll_out().await;
-        self.silence_one_address(false);
     }
 }
