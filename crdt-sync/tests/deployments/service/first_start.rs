@@ -21,7 +21,11 @@ impl History {
         self.cluster.run(self.settings.dns_cache()).await;
         self.converge(10_000).await;
         // A scenario needs a cluster without lost members.
-        if self.cluster.ledger.awaited_members.iter().any(|name| !self.cluster.pods.contains_key(name)) {
+        let mut lost = self.cluster.ledger.awaited_members.clone();
+        lost.retain(|name| !self.cluster.pods.contains_key(name));
+        if !lost.is_empty() {
+            // With few links, an evicted member still keeps the others from becoming complete.
+            self.retire(lost).await;
             self.recover().await;
         }
     }

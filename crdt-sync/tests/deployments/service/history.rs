@@ -132,6 +132,10 @@ impl History {
         if names.is_empty() || self.settings.evicts_soon() && self.cluster.pods.len() > 1 {
             return;
         }
+        self.retire(names).await;
+    }
+
+    pub(super) async fn retire(&mut self, names: BTreeSet<String>) {
         // A member cannot be retired until its links have timed out.
         self.cluster.run(Duration::from_secs(15)).await;
         let host = self.cluster.nodes().next().unwrap().host();
