@@ -8,8 +8,9 @@
 //! robot   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  *=read operator
 //! ```
 //!
-//! A document permission is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` or `START` matches all
-//! names with this prefix, and `exact:NAME` matches one name. An exact match takes precedence, then the longest prefix.
+//! A document permission is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` matches all names with
+//! this prefix, and `exact:NAME` matches one name. The `*` is optional after a `/`, and any other pattern is rejected.
+//! An exact match takes precedence, then the longest prefix.
 //! `operator` grants access to `/status` and `/metrics`. `admin` also permits the commands under `/admin`.
 //!
 //! `{user}` in a pattern stands for the name of the user. `role:NAME` gives a role for the [rules](crate::rules), and
@@ -155,7 +156,7 @@ impl Tokens {
                 if word.contains(char::REPLACEMENT_CHARACTER) {
                     return Err(line_error("save the file as UTF-8"));
                 }
-                rights.add_lenient(word).map_err(line_error)?;
+                rights.add_lenient(word).map_err(|error| line_error(&error))?;
             }
             rights.check_patterns(&format!("line {number} of the tokens"));
             if rights.has_contradiction() {
@@ -300,7 +301,7 @@ mod tests {
 
     #[test]
     fn the_longest_beginning_decides() {
-        let rights = ["boards/=write", "boards/secret=none", "*=read"].map(str::to_owned);
+        let rights = ["boards/=write", "boards/secret*=none", "*=read"].map(str::to_owned);
         let (token, line) = make_token("alice", &rights).unwrap();
         let tokens = Tokens::parse(&format!("# a comment\n\n{line}")).unwrap();
         let alice = tokens.user(&token).unwrap();
@@ -312,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_last_star_matches_any_rest_and_an_exact_name_matches_no_other() {
-        let rights = ["*=read", "secret/*=none", "exact:todo=write", "todo=none"].map(str::to_owned);
+        let rights = ["*=read", "secret/*=none", "exact:todo=write", "todo*=none"].map(str::to_owned);
         let (token, line) = make_token("alice", &rights).unwrap();
         let alice = Tokens::parse(&line).unwrap().user(&token).unwrap();
         let access = ["secret/pay", "secrets", "todo", "todo-private"].map(|name| alice.right(name));
@@ -326,7 +327,7 @@ mod tests {
     fn a_token_file_works_as_editors_save_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("tokens");
-        let rights = ["ä=read".to_owned()];
+        let rights = ["exact:ä=read".to_owned()];
         let (ann, line) = make_token("ann", &rights).unwrap();
         let text = format!("\u{feff}# users\r\n{}\r\n# bob has left", line.trim());
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -341,12 +342,12 @@ mod tests {
     #[test]
     fn a_line_has_roles_and_the_name_of_its_user_and_an_old_pattern_stays_text() {
         let hash = to_hex(digest(&SHA256, b"token").as_ref());
-        let line = format!("ann {hash} users/{{user}}/=write old{{user}}=read role:editor role:x=read");
+        let line = format!("ann {hash} users/{{user}}/=write old{{user}}*=read role:editor role:x*=read");
         let ann = Tokens::parse(&line).unwrap().user("token").unwrap();
         let access =
             ["users/ann/a", "users/bob/a", "oldann", "old{user}", "role:x"].map(|name| ann.right(name));
         assert_eq!(access, [Right::Write, Right::None, Right::None, Right::Read, Right::Read]);
-        assert_eq!(["editor", "x", "x=read"].map(|role| ann.has_role(role)), [true, false, false]);
+        assert_eq!(["editor", "x", "x*=read"].map(|role| ann.has_role(role)), [true, false, false]);
         assert_eq!(make_token("ann", &["old{user}=read".to_owned()]), Err(OPEN_END_ERROR.to_owned()));
     }
 

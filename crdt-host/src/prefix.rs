@@ -1,4 +1,21 @@
-//! Finds prefixes of names that are valid, but probably a mistake. Such a prefix would silently match nothing.
+//! Finds prefixes of names that are valid, but probably a mistake. Such a prefix would silently match nothing,
+//! or too much.
+
+/// Rejects a pattern that can be read as one name or as a prefix. As a prefix, `boards/4` would also match `boards/42`.
+/// `suffix` follows the pattern in the spellings that the error suggests.
+pub(crate) fn check_end(pattern: &str, suffix: &str) -> Result<(), String> {
+    if pattern.starts_with("exact:") || pattern.ends_with(['/', '*']) {
+        return Ok(());
+    }
+    if pattern.is_empty() {
+        return Err(format!("the pattern is empty; write `*{suffix}` for all names"));
+    }
+    let pattern = pattern.escape_debug();
+    Err(format!(
+        "`{pattern}{suffix}` is ambiguous; write `exact:{pattern}{suffix}` for this one name, or \
+         `{pattern}*{suffix}` for all names that begin with it"
+    ))
+}
 
 /// Logs a warning if a prefix looks like a mistake. `place` names its file or option.
 pub(crate) fn check(place: &str, prefix: &str) {

@@ -1,6 +1,7 @@
 //! A set of document names.
 
 use super::rights::{Right, Rights};
+use crate::prefix;
 
 /// The document names that match any of a list of patterns. The syntax is that of permissions, without `{user}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,15 +16,17 @@ impl Names {
     pub fn parse(option: &str, patterns: &[String]) -> Result<Self, String> {
         let mut rights = Rights::default();
         for pattern in patterns {
-            if pattern.is_empty()
-                || pattern.contains("{user}")
-                || rights.add(&format!("{pattern}=read")).is_err()
-            {
-                return Err(format!(
+            let syntax_error = || {
+                format!(
                     "{option} {pattern:?}: a pattern must be `START*` or `exact:NAME`, with no other `*` \
                      and no `{{user}}`"
-                ));
+                )
+            };
+            if pattern.is_empty() || pattern.contains("{user}") {
+                return Err(syntax_error());
             }
+            prefix::check_end(pattern, "").map_err(|error| format!("{option}: {error}"))?;
+            rights.add(&format!("{pattern}=read")).map_err(|_| syntax_error())?;
         }
         rights.check_patterns(option);
         Ok(Self(rights))

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use crate::prefix;
 
 pub(super) const SYNTAX_ERROR: &str = "a permission must be `operator`, `admin`, `unlimited`, `role:NAME`, or a \
-    pattern with `=read`, `=write` or `=none`; a pattern is `START*` or `exact:NAME`, and has no other `*`";
+    pattern with `=read`, `=write` or `=none`; a pattern is `START/`, `START*` or `exact:NAME`, and has no \
+    other `*`";
 pub(super) const OPEN_END_ERROR: &str = "a `/` must follow `{user}`, as in `users/{user}/=write`, unless the pattern is \
                                    `exact:NAME`; otherwise `al` would get the documents of `alice`";
 const USER_PLACEHOLDER: &str = "{user}";
@@ -55,16 +56,18 @@ impl Rights {
     }
 
     /// Parses and adds one permission.
-    pub(crate) fn add(&mut self, word: &str) -> Result<(), &'static str> {
-        self.add_lenient(word)?;
-        if self.has_open_end() { Err(OPEN_END_ERROR) } else { Ok(()) }
+    pub(crate) fn add(&mut self, word: &str) -> Result<(), String> {
+        if parse(word).is_some_and(|(pattern, _)| pattern.has_open_end()) {
+            return Err(OPEN_END_ERROR.to_owned());
+        }
+        self.add_lenient(word)
     }
 
     /// Adds the permissions of a claim that may also hold the identity provider's scopes, such as `offline_access`.
     ///
     /// Such scopes are skipped. If there are any, `admin`, `operator` and `unlimited` are treated as the provider's
     /// scopes too, and grant nothing. An error includes the invalid word.
-    pub(crate) fn add_from_claim<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, &'static str)> {
+    pub(crate) fn add_from_claim<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, String)> {
         let before = (self.rank, self.is_unlimited);
         let mut has_other_scopes = false;
         for word in words {
@@ -91,13 +94,18 @@ impl Rights {
     }
 
     /// Like [`add`](Self::add), but accepts a pattern with an [open end](Self::has_open_end).
-    pub(super) fn add_lenient(&mut self, word: &str) -> Result<(), &'static str> {
+    pub(super) fn add_lenient(&mut self, word: &str) -> Result<(), String> {
         match (word, word.strip_prefix("role:")) {
             ("operator", _) => self.rank = self.rank.max(Privilege::Operator),
             ("admin", _) => self.rank = Privilege::Admin,
             ("unlimited", _) => self.is_unlimited = true,
             (_, Some(role)) if !role.is_empty() && !role.contains('=') => self.roles.push(role.to_owned()),
-            _ => self.patterns.push(parse(word).ok_or(SYNTAX_ERROR)?),
+            _ => {
+                let parsed = parse(word).ok_or(SYNTAX_ERROR)?;
+                let (pattern, right) = word.split_at(word.rfind('=').unwrap_or_default());
+                prefix::check_end(pattern, right)?;
+                self.patterns.push(parsed);
+            }
         }
         Ok(())
     }
@@ -260,9 +268,29 @@ mod tests {
     }
 
     #[test]
+    fn a_pattern_says_whether_it_is_a_name_or_a_prefix() {
+        for (word, exact, start) in [
+            ("boards/4=write", "`exact:boards/4=write`", "`boards/4*=write`"),
+            ("config=none", "`exact:config=none`", "`config*=none`"),
+            ("a=b=read", "`exact:a=b=read`", "`a=b*=read`"),
+            ("{user}/inbox=read", "`exact:{user}/inbox=read`", "`{user}/inbox*=read`"),
+        ] {
+            let (_, in_claim) = Rights::default().add_from_claim(&["openid", word]).unwrap_err();
+            for error in [Rights::default().add(word).unwrap_err(), in_claim] {
+                assert!(error.contains(exact) && error.contains(start), "{error}");
+            }
+        }
+        let names = ["boards/4", "boards/42", "boards/4/cards"];
+        let access = |words| names.map(|name| rights(words, "ann").access_to(name) == Right::Write);
+        assert_eq!(access("exact:boards/4=write"), [true, false, false]);
+        assert_eq!(access("boards/4/=write"), [false, false, true]);
+        assert_eq!(access("boards/4*=write"), [true, true, true]);
+    }
+
+    #[test]
     fn a_pattern_cannot_end_inside_the_segment_of_the_name() {
         for word in ["users/{user}=write", "users/{user}*=write", "{user}-=read", "{user}/{user}=read"] {
-            assert_eq!(Rights::default().add(word), Err(OPEN_END_ERROR), "{word}");
+            assert_eq!(Rights::default().add(word), Err(OPEN_END_ERROR.to_owned()), "{word}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The name patterns that select a document's rules.
 
+use crate::prefix;
+
 const USER: &str = "{user}";
 
 /// A pattern for names, as in the permissions of a token. `{user}` matches any one segment of a name, regardless of the
@@ -13,22 +15,27 @@ pub(super) struct NamePattern {
 }
 
 impl NamePattern {
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let exact = text.strip_prefix("exact:");
         let pattern = exact.unwrap_or_else(|| text.strip_suffix('*').unwrap_or(text));
         let has_inner_star = exact.is_none() && pattern.contains('*');
         if has_inner_star || exact == Some("") {
             return Err(
-                "a document name pattern must be `START`, `START*` or `exact:NAME`, with no other `*`",
+                "a document name pattern must be `START/`, `START*` or `exact:NAME`, with no other `*`"
+                    .into(),
             );
         }
         let (start, rest) =
             pattern.split_once(USER).map_or((pattern, None), |(start, rest)| (start, Some(rest)));
         if start.contains('{') || rest.is_some_and(|rest| rest.contains('{')) {
-            return Err("a document name pattern can have one `{user}`, and no other `{`");
+            return Err("a document name pattern can have one `{user}`, and no other `{`".into());
         }
         if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
-            return Err("`{user}` must be at the end, or before a `/`");
+            return Err("`{user}` must be at the end, or before a `/`".into());
+        }
+        // A last `{user}` takes a whole segment, so it matches no longer name by accident.
+        if rest != Some("") {
+            prefix::check_end(text, "")?;
         }
         Ok(Self { prefix: start.to_owned(), suffix: rest.map(str::to_owned), is_exact: exact.is_some() })
     }
