@@ -329,17 +329,21 @@ impl Settings {
         })
     }
 
-    /// Returns whether browser clients are validated. `--rules` and `--guest-quota` require validation.
+    /// Returns whether browser clients are validated. Rules and quotas apply only to validated changes.
     pub(crate) fn guests(&self) -> Result<Guests, String> {
-        let needs_validation = self.rules.is_some() || self.guest_quota.is_some();
-        match self.guests {
-            Some(Guests::Open) if needs_validation => Err(
-                "--rules and --guest-quota need --guests checked, because --guests open does not validate \
-                    changes from browsers"
-                    .to_owned(),
-            ),
-            Some(guests) => Ok(guests),
-            None => Ok(if needs_validation || self.has_jwt() { Guests::Checked } else { Guests::Open }),
+        let options = [
+            ("--rules", self.rules.is_some()),
+            ("--guest-quota", self.guest_quota.is_some()),
+            ("--max-user-bytes", self.user_limits.bytes.is_some()),
+            ("--max-user-changes", self.user_limits.changes.is_some()),
+        ];
+        match (self.guests, options.into_iter().find(|(_, is_set)| *is_set)) {
+            (Some(Guests::Open), Some((option, _))) => Err(format!(
+                "{option} needs --guests checked, because --guests open does not validate changes from browsers"
+            )),
+            (Some(guests), _) => Ok(guests),
+            (None, None) if !self.has_jwt() => Ok(Guests::Open),
+            (None, _) => Ok(Guests::Checked),
         }
     }
 
