@@ -117,6 +117,7 @@ impl Write {
             ("content-type", "application/octet-stream"),
             ("if-none-match", "*"),
             ("idempotency-key", &self.key),
+            ("prefer", "key=short"),
         ];
         let reply = client.request(&path, &headers, Some(update.to_vec().into())).await?;
         match reply.status {
@@ -131,7 +132,7 @@ impl Write {
 }
 
 fn write_headers(key: &str, kinds: &Kinds) -> serde_json::Value {
-    let mut headers = json!({"idempotency-key": key, "prefer": "return=minimal"});
+    let mut headers = json!({"idempotency-key": key, "prefer": "return=minimal, key=short"});
     if !kinds.is_empty() {
         // JSON allows this control character, and a header does not.
         headers["crdt-kinds"] = to_raw(kinds).get().replace('\x7f', "\\u007f").into();

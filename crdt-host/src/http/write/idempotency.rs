@@ -7,13 +7,13 @@ use crdt_core::json::{Request, Value};
 use crdt_sync::Host;
 
 use crate::http::compatibility;
-use crate::http::message::conditions::{Digest, digest, etag, json_of};
+use crate::http::message::conditions::{Digest, digest, etag, json_of, preference};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::session::REPEAT;
 
 pub(crate) const KEY: &str = "idempotency-key";
-/// With the value `lasting`, the document keeps the key for days.
+/// With the value `lasting`, the document keeps the key for days. That is the default, except on a host of 0.1.9.
 pub(crate) const LIFETIME: &str = "crdt-key";
 const MAX_KEY_BYTES: usize = 255;
 /// The approximate storage cost of a key in a document.
@@ -54,8 +54,19 @@ impl RequestIdentity {
 /// The headers that qualify an idempotency key. The key itself may be inherited from a batch.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct KeyOptions {
-    is_lasting: bool,
+    /// The lifetime that the request names, if any.
+    lifetime: Option<Lifetime>,
     is_retry: bool,
+}
+
+/// How long a document keeps a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lifetime {
+    /// Days, because an application can repeat its own key much later.
+    Lasting,
+    /// Minutes, with `Prefer: key=short`. This suits a random key that only the retries of one call use. It is a
+    /// preference, because a host that does not know it must still accept the request.
+    Short,
 }
 
 impl KeyOptions {
@@ -66,7 +77,15 @@ impl KeyOptions {
                 format!("the header {LIFETIME} can only be `lasting`"),
             ));
         }
-        Ok(Self { is_lasting: headers.contains_key(LIFETIME), is_retry: headers.contains_key(REPEAT) })
+        let lifetime = match preference(headers, "key") {
+            Some(value) if value != "short" => {
+                let text = "`key` in the header Prefer can only be `short`";
+                return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+            }
+            _ if headers.contains_key(LIFETIME) => Some(Lifetime::Lasting),
+            short => short.map(|_| Lifetime::Short),
+        };
+        Ok(Self { lifetime, is_retry: headers.contains_key(REPEAT) })
     }
 
     /// Identifies a change, if it has a key.
@@ -77,11 +96,11 @@ impl KeyOptions {
         method: &Method,
         body: &[u8],
     ) -> Result<Option<RequestIdentity>, Problem> {
-        if key.is_none() && (self.is_lasting || self.is_retry) {
+        if key.is_none() && (self.lifetime == Some(Lifetime::Lasting) || self.is_retry) {
             let text = format!("a change with the header {LIFETIME} or {REPEAT} needs an Idempotency-Key");
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        Ok(key.map(|key| key.identify(call, method, body, self.is_lasting)))
+        Ok(key.map(|key| key.identify(call, method, body, self.lifetime != Some(Lifetime::Short))))
     }
 }
 
