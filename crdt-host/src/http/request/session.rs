@@ -4,6 +4,7 @@
 //! version vector stored in the document. A host satisfies a token once it has the listed updates, and then those of
 //! its floor.
 
+use std::future::pending;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -13,7 +14,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Json, ReplicaId};
 use crdt_sync::proto::Need;
-use crdt_sync::{DeletionMark, Node, Silent, Token, WaitError};
+use crdt_sync::{DeletionMark, Host, Node, Silent, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
 use super::wait::{Deadline, unless_unreachable};
@@ -35,6 +36,8 @@ pub(super) const ALL: &str = "all";
 const MAX_TOKENS: usize = 32;
 /// How long a request waits for the state of its token.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this wait, a request asks all members whether its token names lost updates. Ordinary replication is faster.
+const LOSS_CHECK_DELAY: Duration = Duration::from_millis(250);
 /// How often a request checks whether its document has arrived from a peer.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -121,10 +124,15 @@ impl SessionToken {
         BASE64.encode(bytes)
     }
 
+    /// Returns the deletions of a name that this host knows.
+    pub(crate) fn deletions(app: &App, name: &str) -> Option<DeletionMark> {
+        Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion())
+    }
+
     /// Returns a token for the document's current state on this host. `known` is a node that the request has already
     /// opened.
     pub(crate) async fn current(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
-        let deletions = Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion());
+        let deletions = Self::deletions(app, name);
         // After a deletion, the name can have another document.
         let node = match known.filter(|node| deletions.is_none() && !node.is_deleted()) {
             Some(node) => Ok(Some(node)),
@@ -140,7 +148,7 @@ impl SessionToken {
         writers.map_or(Self::All, |writers| Self::State { deletions, writers })
     }
 
-    /// Waits until this host has the state.
+    /// Waits until this host has the state, or all of it that any member still has.
     pub(crate) async fn wait(&self, app: &App, name: &str, deadline: Deadline) -> Result<(), Failure> {
         app.documents
             .host()
@@ -158,7 +166,12 @@ impl SessionToken {
                 .map_err(|error| error.into_failure(|silent| session_timed_out(&silent.to_string())));
         };
         let wait = |limit| async move {
-            match reaches_state(app, name, (*deletions, writers), Instant::now() + limit).await {
+            let reached = tokio::select! {
+                biased;
+                reached = reaches_state(app, name, (*deletions, writers), Instant::now() + limit) => reached,
+                () = has_all_that_remains(host, name, limit) => Ok(true),
+            };
+            match reached {
                 Ok(false) => Err(Silent::default()),
                 result => Ok(result),
             }
@@ -206,6 +219,16 @@ async fn reaches_state(
             _ if Instant::now() >= deadline => return Ok(false),
             _ => sleep(POLL_INTERVAL).await,
         }
+    }
+}
+
+/// Completes when this host has caught up with all members, and never otherwise. A read or an unconfirmed write can give a
+/// token with updates that a crash then loses. They will never arrive, so a longer wait would block the client for good.
+async fn has_all_that_remains(host: &Host, name: &str, limit: Duration) {
+    let delay = LOSS_CHECK_DELAY.min(limit / 2);
+    sleep(delay).await;
+    if !host.catch_up(name, limit - delay).await {
+        pending::<()>().await;
     }
 }
 

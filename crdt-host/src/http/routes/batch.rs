@@ -4,6 +4,7 @@
 //! commit.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ use crate::http::request::reuse::Reuse;
 use crate::http::request::session::{AFTER, REPEAT, SESSION};
 use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
-use crate::http::write::acknowledgement::PendingAck;
+use crate::http::write::acknowledgement::{PendingAck, PreparedAck};
 use crate::http::write::change::{self, ChangeHeader, KINDS};
 use crate::http::write::idempotency::{KEY, Key, LIFETIME};
 use crate::json_text::push_field;
@@ -481,8 +482,16 @@ fn timed_out(cause: &str) -> Problem {
 /// needs a request per document, so those waits run concurrently.
 async fn reply_to_all(changes: Vec<ItemState>, copies: usize) -> Vec<Reply> {
     let mut replies = Vec::with_capacity(changes.len());
+    // All tokens precede the first commit. A later one could name newer updates, and so need a commit of its own.
+    let mut prepared = Vec::with_capacity(changes.len());
+    for change in changes {
+        prepared.push(match change {
+            ItemState::Pending(pending) => ControlFlow::Continue(pending.prepare().await),
+            ItemState::Done(reply) => ControlFlow::Break(reply),
+        });
+    }
     let start = Instant::now();
-    let waits = changes.into_iter().map(|change| reply(change, start));
+    let waits = prepared.into_iter().map(|change| reply(change, start));
     if copies > 0 {
         return join_all(waits).await;
     }
@@ -492,10 +501,10 @@ async fn reply_to_all(changes: Vec<ItemState>, copies: usize) -> Vec<Reply> {
     replies
 }
 
-async fn reply(change: ItemState, start: Instant) -> Reply {
+async fn reply(change: ControlFlow<Reply, PreparedAck>, start: Instant) -> Reply {
     match change {
-        ItemState::Pending(pending) => pending.reply(start).await,
-        ItemState::Done(reply) => reply,
+        ControlFlow::Continue(prepared) => prepared.reply(start).await,
+        ControlFlow::Break(reply) => reply,
     }
 }
 

@@ -36,6 +36,12 @@ pub(crate) struct PendingAck {
     pub(crate) applied: Result<Option<Applied>, Failure>,
 }
 
+/// A change with its session token. The waits of its response cover all that the token names.
+pub(crate) struct PreparedAck {
+    pending: PendingAck,
+    session: SessionToken,
+}
+
 /// A change that has been applied in memory.
 #[derive(Default)]
 pub(crate) struct Applied {
@@ -79,18 +85,50 @@ impl PendingAck {
 
     /// Waits for durability and replication. The durability timeout counts from `start`.
     pub(crate) async fn reply(self, start: Instant) -> Reply {
-        let Self { call, has_key, applied } = self;
-        let (reply, update) = match applied {
-            Ok(Some(applied)) => (acknowledge(&call, &applied, has_key, start).await, applied.update),
-            Ok(None) => (Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }), None),
-            Err(failure) => (call.mark_if_missing(failure).into(), None),
+        self.prepare().await.reply(start).await
+    }
+
+    /// Builds the session token. That must precede the waits, because a later token could name updates that a crash loses.
+    pub(crate) async fn prepare(mut self) -> PreparedAck {
+        let session = match &mut self.applied {
+            Ok(Some(applied)) => applied.extend_to_session(&self.call).await,
+            _ => SessionToken::current(&self.call.app, &self.call.name, None).await,
         };
-        let state = SessionToken::current(&call.app, &call.name, update.map(|(node, _)| node)).await;
-        Reply { session: Some(state.encode(&call.name)), ..reply }
+        PreparedAck { pending: self, session }
+    }
+}
+
+impl PreparedAck {
+    /// See [`PendingAck::reply`].
+    pub(crate) async fn reply(self, start: Instant) -> Reply {
+        let PendingAck { call, has_key, applied } = self.pending;
+        let reply = match applied {
+            Ok(Some(applied)) => acknowledge(&call, &applied, has_key, start).await,
+            Ok(None) => Reply::new(StatusCode::OK, &Receipt { stored: true, ..Receipt::default() }),
+            Err(failure) => call.mark_if_missing(failure).into(),
+        };
+        Reply { session: Some(self.session.encode(&call.name)), ..reply }
     }
 }
 
 impl Applied {
+    /// Returns the session token, and extends the waits to all that it names: concurrent writes, and a raise of the floor.
+    async fn extend_to_session(&mut self, Call { app, name, .. }: &Call) -> SessionToken {
+        if let Some((node, awaited)) = &mut self.update {
+            let session = SessionToken::current(app, name, Some(node.clone())).await;
+            if !node.is_deleted() {
+                // A node that has stopped also fails the wait.
+                if let Ok(token) = node.token() {
+                    *awaited = token;
+                }
+                return session;
+            }
+        }
+        // The name can have a later document already, but nobody waits for its updates.
+        self.has_tombstone = true;
+        SessionToken::State { deletions: SessionToken::deletions(app, name), writers: Vec::new() }
+    }
+
     async fn durable(&self, host: &Host, limit: Duration) -> Result<(), WaitError> {
         let Some((node, token)) = &self.update else { return host.deletions_durable(limit).await };
         if needs_tombstone(node.durable(token, limit).await, self.has_tombstone)? {
