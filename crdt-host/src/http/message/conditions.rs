@@ -61,6 +61,11 @@ impl Conditions {
         self.if_match.is_none() && self.if_none_match.is_none()
     }
 
+    /// Returns the tags of `If-Match`, without their quotes.
+    pub(crate) fn wanted_tags(&self) -> impl Iterator<Item = &str> {
+        self.if_match.iter().flatten().map(|tag| tag.trim_matches('"'))
+    }
+
     /// Returns whether the request has `If-None-Match: *`.
     pub(crate) fn only_creates(&self) -> bool {
         self.if_none_match.iter().flatten().any(|tag| tag == "*")
