@@ -64,14 +64,15 @@ final class Crdt {
     /** Deletes the present document of a name, and never a later one. */
     public function delete(string $name): void {
         $deletions = fn ($answer) => ($token = self::bytes($answer->session)) && $token[4] === "\x0c" ? substr($token, 5, 6) : '';
-        [$end, $conflicts, $lost] = [microtime(true) + $this->timeout, 0, false];
+        [$end, $lost] = [microtime(true) + $this->timeout, false];
         $first = $read = $this->document('GET', $name, allow: 404, end: $end);
         while (strcmp($deletions($read), $deletions($first)) <= 0 && !($lost && $first->status === 404)) {
-            $condition = $read->status === 404 ? ['if-none-match' => '*'] : ['if-match' => $read->headers['etag']];
+            // The session token matches the document of the read, whatever its value.
+            $tags = ($read->headers['etag'] ?? '') . ", \"$read->session\"";
+            $condition = $read->status === 404 ? ['if-none-match' => '*'] : ['if-match' => $tags];
             try {
-                $read = $this->document('DELETE', $name, null, $conflicts < 4 ? $condition : [], [], 412, $read->session, $end);
+                $read = $this->document('DELETE', $name, null, $condition, [], 412, $read->session, $end);
                 if ($read->status === 200) return;
-                $conflicts++;
             } catch (Unavailable $error) {
                 if ($error instanceof Unconfirmed || !$error->unsure && !$lost) throw $error;
                 $lost = true;
@@ -155,6 +156,8 @@ final class Crdt {
                 $repeat = ($hasAll = $unsure && $needsAll) || $unsure && $isSale ? ['crdt-after' => 'all'] : [];
                 if ($repeat && !$hasAll) $repeat['crdt-repeat'] = $headers['crdt-after'] ?: 'none';
                 $prefer = ['prefer' => $round->prefersLinked ? 'return=minimal, host=linked' : 'return=minimal'];
+                // Only this call repeats a random key.
+                if (isset($headers['idempotency-key']) && !isset($headers['crdt-key'])) $prefer['prefer'] .= ', key=short';
                 $isBrief = !$writes && $round->prefersLinked && $round->away?->absent === 1; // this host can be the absent one
                 $seconds = min($end - microtime(true), $isBrief ? 3 : 12, 0.4 * $this->timeout);
                 $answer = $this->exchange($method, rtrim($url, '/') . $path, $body, $prefer + $repeat + $headers, $seconds);

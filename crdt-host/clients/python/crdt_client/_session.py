@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 
 COOKIE_BYTES = 2000
 COOKIE_DOCUMENTS = 16
-ATTEMPTS = 8  # of a read and a conditional write
-STRICT_ATTEMPTS = 4  # those that need the whole document unchanged, which a busy document never is
+MAX_PAUSE = 0.08  # seconds between two attempts of an update; a busy document needs many attempts
 BATCH_NAMES = 200
 
 Where = Mapping[str, Any] | Mango
@@ -151,46 +150,49 @@ class Session:
     def update(self, name: str, edit: Callable[[Any], object], **options: "Unpack[Options]") -> Any:
         """Lets `edit` change the value in place, and writes the difference. Returns the value, or `None` if missing.
 
-        If this host has a newer value in a changed place, `edit` runs again.
+        The write applies only to the value that `edit` has seen. If this host has another one, `edit` runs again. A
+        document that stays too busy for that until the timeout gives `Refused`; use `change` for it.
         """
         if options.get("key") is not None:
             raise TypeError("update takes no idempotency key, because each attempt sends a new patch; use change")
-        end, by_item = self._end(), True
-        for attempt in range(ATTEMPTS):
+        end, by_item, max_pause = self._end(), True, MAX_PAUSE / 4
+        while True:
+            begun = time.monotonic()
             read = self._send(Request("GET", address(name), end=end), name, [404])
             if read.status == 404:
                 return None
             new, patch = edited(read.body, edit, by_item)
             if not patch and options.get("expires") is None:
                 return new
-            # A patch cannot test that a key is missing, nor that the name still has the same document.
-            adds_key = any(op["op"] == "add" and op["path"][-2:] != "/-" for op in patch)
-            is_strict = attempt < (STRICT_ATTEMPTS if adds_key else 1)
-            condition = etag(read) if is_strict else "*"
-            headers = {"content-type": "application/json-patch+json", "if-match": condition}
+            # `edit` can depend on any part of the value, so tests of the changed parts would not be enough.
+            headers = {"content-type": "application/json-patch+json", "if-match": etag(read)}
             request = write("PATCH", name, patch, headers, options)
             request.end = end
-            answer = self._send(request, name, [409, 412, 413] if by_item else [409, 412], read)
+            answer = self._send(request, name, [412, 413] if by_item else [412], read)
             if answer.status == 200:
                 return new
             by_item &= answer.status != 413  # a whole list can be shorter than the edits of its items
-            time.sleep(max(0, min(random.uniform(0, 0.02 * 2**attempt), end - time.monotonic())))
-        raise Refused(f"the update of {name} failed {ATTEMPTS} times: {answer.cause}", 409)
+            pause, max_pause = random.uniform(0, max_pause), min(2 * max_pause, MAX_PAUSE)
+            # An attempt that the timeout cuts off would have an unknown result.
+            now = time.monotonic()
+            if now + pause + (now - begun) >= end - self._hosts.margin:
+                text = f"nothing was written: {name} changed during each attempt of update; use change for it"
+                raise Refused(text, 409)
+            time.sleep(pause)
 
     def delete(self, name: str, *, copies: int | None = None, commit: Literal["now", "gathered"] | None = None) -> None:
         """Deletes the present document of a name, and never a later one."""
         end, path = self._end(), address(name, copies=copies, commit=commit)
         first = read = self._send(Request("GET", address(name), end=end), name, [404])
-        conflicts, lost = 0, False
+        lost = False
         try:
             while deletions(read) <= deletions(first) and not (lost and first.status == 404):
-                condition = {"if-none-match": "*"} if read.status == 404 else {"if-match": etag(read)}
-                request = Request("DELETE", path, None, condition if conflicts < STRICT_ATTEMPTS else {}, end, True)
+                condition = {"if-none-match": "*"} if read.status == 404 else {"if-match": identity(read)}
+                request = Request("DELETE", path, None, condition, end, True)
                 try:
                     read = self._send(request, name, [412], read)
                     if read.status == 200:
                         return
-                    conflicts += 1
                 except Unavailable as error:
                     if isinstance(error, Unconfirmed) or not error.unsure:
                         raise
@@ -361,9 +363,11 @@ def write(method: str, name: str, body: Any, headers: dict[str, str], options: O
         raise TypeError(f"unknown write option {min(unknown)!r}")
     key, kinds = options.get("key"), options.get("kinds")
     headers["idempotency-key"] = uuid.uuid4().hex if key is None else quote(key, safe="!'()*")
-    if key is not None:
-        headers["crdt-key"] = "lasting"
     headers["prefer"] = "return=minimal"  # the host then need not hash the document
+    if key is None:
+        headers["prefer"] += ", key=short"  # only this call repeats a random key
+    else:
+        headers["crdt-key"] = "lasting"
     if kinds:
         headers["crdt-kinds"] = json.dumps(dict(kinds))
     parameters = {option: options.get(option) for option in ("expires", "copies", "commit")}
@@ -402,7 +406,14 @@ def cookie_of(tokens: Mapping[str, str]) -> str:
 
 def etag(read: Answer) -> str:
     """A proxy that compresses an answer marks its tag as weak."""
-    return read.headers.get("etag", "*").removeprefix("W/")
+    if "etag" not in read.headers:
+        raise Refused("nothing was written: the response to the read has no ETag; a proxy must forward it", 428)
+    return read.headers["etag"].removeprefix("W/")
+
+
+def identity(read: Answer) -> str:
+    """Returns a condition for a deletion. The session token matches the document of a read, whatever its value."""
+    return f'{etag(read)}, "{read.headers.get("crdt-session", "")}"'
 
 
 def deletions(answer: Answer) -> bytes:

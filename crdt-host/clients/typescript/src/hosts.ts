@@ -115,7 +115,7 @@ export class Hosts {
   readonly #urls: string[];
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
   readonly #failed = new Map<string, { probeAt: number; silentSince?: number }>();
-  readonly #marginMs: number;
+  readonly marginMs: number;
   /** Until then, no request looks for a linked host. */
   #aloneUntil = 0;
 
@@ -131,7 +131,7 @@ export class Hosts {
       throw new TypeError("the access token has a line break or another invalid character");
     if (!(timeoutMs > 0)) throw new TypeError("the timeout must be a positive number of milliseconds");
     this.#urls = urls.map((url) => url.replace(/\/+$/, ""));
-    this.#marginMs = Math.min(ANSWER_MS, 0.1 * timeoutMs);
+    this.marginMs = Math.min(ANSWER_MS, 0.1 * timeoutMs);
     if (token) this.#headers.authorization = `Bearer ${token}`;
   }
 
@@ -146,7 +146,7 @@ export class Hosts {
       if (answer) return answer;
       const away = having(misses, "away").at(-1);
       cause = (away ?? misses.at(-1))?.cause ?? cause;
-      lastStart = end - this.#marginMs;
+      lastStart = end - this.marginMs;
       if (away && having(misses, "busy").length === 0) {
         // A single URL can be a load balancer. Its next host can have more links, or the visitor's write.
         const hasChance = this.#urls.length === 1 && ((away.absent ?? 0) > 1 || away.lacksSession);
@@ -169,7 +169,7 @@ export class Hosts {
   async #askEach(request: Request, misses: Miss[], end: number): Promise<Answer | undefined> {
     for await (const base of this.#candidates(request, misses)) {
       request.stream?.throwIfAborted();
-      if (misses.length > 0 && performance.now() >= end - this.#marginMs) break;
+      if (misses.length > 0 && performance.now() >= end - this.marginMs) break;
       const isBrief = !request.writes && request.prefersLinked && misses.some((miss) => miss.absent === 1);
       const result = await this.#attempt(base, request, isBrief ? Math.min(end, performance.now() + BRIEF_MS) : end);
       if ("status" in result) {
@@ -306,7 +306,7 @@ export class Hosts {
 
   #headersOf(request: Request, end: number): Record<string, string> {
     const headers = { ...this.#headers, ...request.headers };
-    const wait = `wait=${Math.round(Math.max(0, end - performance.now() - this.#marginMs) / 10) / 100}`;
+    const wait = `wait=${Math.round(Math.max(0, end - performance.now() - this.marginMs) / 10) / 100}`;
     headers.prefer = headers.prefer ? `${headers.prefer}, ${wait}` : wait;
     if (request.prefersLinked) headers.prefer += ", host=linked";
     if (request.unsure && (request.needsAll || request.isSale)) {

@@ -8,8 +8,7 @@ import type { Json, Operation, Path, Where } from "./values.js";
 
 const COOKIE_BYTES = 2000;
 const COOKIE_DOCUMENTS = 16;
-const ATTEMPTS = 8; // of a read and a conditional write
-const STRICT_ATTEMPTS = 4; // those that need the whole document unchanged, which a busy document never is
+const MAX_PAUSE_MS = 80; // between two attempts of an update; a busy document needs many attempts
 const BATCH_NAMES = 200;
 
 /** The options of a write. */
@@ -170,7 +169,8 @@ export class Session {
 
   /**
    * Lets `edit` change the value in place, and writes the difference. Returns the value, or `null` if it is missing.
-   * If this host has a newer value in a changed place, `edit` runs again.
+   * The write applies only to the value that `edit` has seen. If this host has another one, `edit` runs again. A
+   * document that stays too busy for that until the timeout gives `Refused`; use `change` for it.
    */
   async update<T = Record<string, Json>>(
     name: string,
@@ -180,7 +180,8 @@ export class Session {
     only(options, "expires", "kinds", "copies", "commit");
     const end = this.#end();
     let byItem = true;
-    for (let attempt = 0; ; attempt++) {
+    for (let maxPause = MAX_PAUSE_MS / 4; ; maxPause = Math.min(2 * maxPause, MAX_PAUSE_MS)) {
+      const begun = performance.now();
       const read = await this.#read(name, end);
       if (read.status === 404) return null;
       const [old, draft] = [read.body ?? null, structuredClone(read.body)];
@@ -193,21 +194,21 @@ export class Session {
         throw new TypeError("the update callback must change its argument in place; its return value is ignored");
       }
       if (patch.length === 0 && options.expires === undefined) return value as T;
-      // A patch cannot test that a key is missing, nor that the name still has the same document.
-      const addsKey = patch.some(({ op, path }) => op === "add" && !path.endsWith("/-"));
-      const isStrict = attempt < (addsKey ? STRICT_ATTEMPTS : 1);
-      const headers = { "content-type": "application/json-patch+json", "if-match": isStrict ? etag(read) : "*" };
+      // `edit` can depend on any part of the value, so tests of the changed parts would not be enough.
+      const headers = { "content-type": "application/json-patch+json", "if-match": etag(read) };
       const answer = await this.#send(
         { ...write("PATCH", name, patch, headers, options), end },
         name,
-        byItem ? [409, 412, 413] : [409, 412],
+        byItem ? [412, 413] : [412],
         read,
       );
       if (answer.status === 200) return value as T;
       if (answer.status === 413) byItem = false; // a whole list can be shorter than the edits of its items
-      if (attempt + 1 === ATTEMPTS)
-        throw new Refused(`the update of ${name} failed ${ATTEMPTS} times: ${causeOf(answer)}`, 409);
-      await sleep(Math.min(Math.random() * 20 * 2 ** attempt, end - performance.now()));
+      const [pause, now] = [Math.random() * maxPause, performance.now()];
+      // An attempt that the timeout cuts off would have an unknown result.
+      if (now + pause + (now - begun) >= end - this.#hosts.marginMs)
+        throw new Refused(`nothing was written: ${name} changed during each attempt of update; use change for it`, 409);
+      await sleep(pause);
     }
   }
 
@@ -215,21 +216,15 @@ export class Session {
   async delete(name: string, options: Pick<Options, "copies" | "commit"> = {}): Promise<void> {
     const [path, end] = [address(name, only(options, "copies", "commit")), this.#end()];
     const first = await this.#read(name, end);
-    let [read, conflicts, isLost] = [first, 0, false];
+    let [read, isLost] = [first, false];
     try {
       while (deletions(read) <= deletions(first) && !(isLost && first.status === 404)) {
-        const condition = { [read.status === 404 ? "if-none-match" : "if-match"]: etag(read) };
-        const request = {
-          method: "DELETE",
-          path,
-          headers: conflicts < STRICT_ATTEMPTS ? condition : {},
-          end,
-          writes: true,
-        };
+        const headers: Record<string, string> =
+          read.status === 404 ? { "if-none-match": "*" } : { "if-match": identity(read) };
+        const request = { method: "DELETE", path, headers, end, writes: true };
         try {
           read = await this.#send(request, name, [412], read);
           if (read.status === 200) return;
-          conflicts++;
         } catch (error) {
           if (!(error instanceof Unavailable && error.unsure) || error instanceof Unconfirmed) throw error;
           isLost = true;
@@ -395,8 +390,9 @@ function write(
   const { key: given, kinds, ...parameters } = only(options, "expires", "kinds", "copies", "commit", "key");
   const key = given ?? random();
   const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
-  if (key === given) headers["crdt-key"] = "lasting";
   headers["prefer"] = "return=minimal"; // the host then need not hash the document
+  if (key === given) headers["crdt-key"] = "lasting";
+  else headers["prefer"] += ", key=short"; // only this call repeats a random key
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);
   const path = address(name, { ...parameters, ...more });
@@ -463,7 +459,14 @@ function isChangedCopy(result: unknown, old: Json): boolean {
 }
 
 /** A proxy that compresses an answer marks its tag as weak. */
-const etag = (read: Answer): string => read.headers.get("etag")?.replace(/^W\//, "") ?? "*";
+function etag(read: Answer): string {
+  const tag = read.headers.get("etag");
+  if (!tag) throw new Refused("nothing was written: the response to the read has no ETag; a proxy must forward it", 428);
+  return tag.replace(/^W\//, "");
+}
+
+/** Returns a condition for a deletion. The session token matches the document of a read, whatever its value. */
+const identity = (read: Answer): string => `${etag(read)}, "${read.headers.get("crdt-session") ?? ""}"`;
 const bytes = (text: string): Uint8Array =>
   Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (unit) => unit.charCodeAt(0));
 
