@@ -265,6 +265,18 @@ impl Parts {
     }
 }
 
+/// Returns whether the parts of a stored document have content that another part removes.
+pub(super) fn has_removed_content(doc: &Json) -> bool {
+    if doc.size() < 2 {
+        return false;
+    }
+    let mut union = Ranges::default();
+    for (part, _) in doc.entries().filter_map(|(_, part)| decode(&part.value())) {
+        union.add(union.news(&part));
+    }
+    union.has_removed_content()
+}
+
 /// Returns the keys to merge, smallest part first. As in size-tiered compaction, a part is skipped while it is more
 /// than twice as large as all smaller ones together, so each byte is rewritten only a few times.
 fn select_parts(sizes: &BTreeMap<String, usize>, merged_size: usize, scope: MergeScope) -> Vec<String> {

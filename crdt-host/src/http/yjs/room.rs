@@ -34,6 +34,8 @@ const MERGE_DELAY: Duration = Duration::from_secs(2);
 const MERGE_JITTER: Duration = Duration::from_secs(8);
 /// Each merge without a write from a local client doubles the jitter, up to this many times.
 const MAX_DOUBLINGS: u32 = 5;
+/// A room drops removed content after this time and a merge delay. Readers can fetch it as JSON until then.
+const PURGE_INTERVAL: Duration = Duration::from_secs(20);
 /// The time that one attempt waits for the store.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff of a rate-limited socket, and the minimum interval between batches of remote presence changes.
@@ -168,6 +170,7 @@ impl Room {
             end = self.follow_presence() => end,
             end = self.send_acks(epoch) => end,
             end = self.merge_parts() => end,
+            end = self.purge_periodically() => end,
         };
         if self.node.is_deleted() { deleted() } else { end }
     }
@@ -293,6 +296,13 @@ impl Room {
                 lock(&self.pending_acks).retain(|(outbox, _)| outbox.is_open());
                 self.ack_queued.notify_one();
             }
+        }
+    }
+
+    async fn purge_periodically(&self) -> Result<Infallible, Problem> {
+        loop {
+            sleep(PURGE_INTERVAL + merge_delay(0)).await;
+            self.drop_removed().await?;
         }
     }
 

@@ -39,10 +39,12 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
     if app.options.yjs.names.is_empty() {
         return Router::new();
     }
+    let rooms = Arc::new(Rooms::new(app.clone()));
+    tokio::spawn(rooms.clone().purge_stored());
     Router::new()
         .route("/yjs/{*name}", get(attach_or_read).post(write))
         .route("/hocuspocus", get(attach_hocuspocus))
-        .route_layer(Extension(Arc::new(Rooms::new(app.clone()))))
+        .route_layer(Extension(rooms))
 }
 
 async fn attach_hocuspocus(
