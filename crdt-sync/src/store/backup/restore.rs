@@ -6,7 +6,7 @@ use std::mem;
 use std::path::Path;
 
 use redb::backends::FileBackend;
-use redb::{Database, Error, WriteTransaction};
+use redb::{Database, Error, ReadableDatabase, WriteTransaction};
 
 use super::{SIGNATURE, encoding, is_backup};
 use crate::proto::membership::roster::stored::without_addresses;
@@ -27,8 +27,8 @@ impl RedbStore {
     /// version 0.1.1. `progress` gets the number of bytes read so far.
     ///
     /// The file appears at `path` only once it is complete, verified and durable. On Unix, only its owner can read it.
-    /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter). It keeps
-    /// the addresses of the members, so its node rejoins the cluster even without configured peers.
+    /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter). It has no
+    /// addresses of members, so its node dials only its configured peers.
     ///
     /// # Errors
     ///
@@ -75,7 +75,7 @@ fn restore(reader: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
     }
     let mut reader = header.as_slice().chain(reader);
     create(path, &mut |_, new| match is_backup(&header) {
-        true => import(encoding::read(&mut reader)?, new),
+        true => import_backup(&mut reader, new),
         false => copy_database(&mut reader, new),
     })
 }
@@ -93,19 +93,25 @@ pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
 /// crash, the backup is still at the path.
 pub(in crate::store) fn import_in_place(path: &Path) -> Result<(), StoreFault> {
     let fill = &mut |backup: &File, new| {
-        import(Box::new(encoding::read(backup)?.map(|entry| entry.map(forget_addresses))), new)?;
+        import_backup(backup, new)?;
         keep_backup(path).map_err(|error| StoreFault::from(&error))
     };
     file::replace(path, FileKind::Backup, fill).map(drop)
 }
 
-/// A node that only inspects a backup must not join the live cluster, whose later removals would empty it.
-fn forget_addresses(entry: Entry) -> Entry {
-    match entry {
-        // The start of a node reports a damaged roster.
-        Entry::Members(roster) => Entry::Members(without_addresses(&roster).unwrap_or(roster)),
-        entry => entry,
-    }
+fn import_backup(backup: impl Read, new: File) -> Result<(), StoreFault> {
+    let entries = encoding::read(backup)?.map(|entry| match entry? {
+        Entry::Members(roster) => Ok(Entry::Members(forget_addresses(roster))),
+        entry => Ok(entry),
+    });
+    import(Box::new(entries), new)
+}
+
+/// A node that inspects a backup or rehearses a restore must not join the live cluster. Its test writes would be real, and
+/// later removals would empty it.
+fn forget_addresses(roster: Vec<u8>) -> Vec<u8> {
+    // The start of a node reports a damaged roster.
+    without_addresses(&roster).unwrap_or(roster)
 }
 
 /// Durably gives the backup a second name: `NAME.backup`, or `NAME.backup-2` and so on if that is taken.
@@ -141,7 +147,9 @@ fn copy_database(reader: &mut dyn Read, mut new: File) -> Result<(), StoreFault>
             let reason = "it is a store file whose latest writes are in its journal file; create a backup from both files".to_owned();
             return Err(StoreFault::BadBackup { reason });
         }
-        root::write(&database, &Batch::default(), commits, incarnations::mark_as_copy)?;
+        let members = root::members(&database.begin_read().map_err(db_error)?, &Batch::default())?;
+        let batch = Batch { members: members.map(forget_addresses), ..Batch::default() };
+        root::write(&database, &batch, commits, incarnations::mark_as_copy)?;
         database.close().map_err(open_error)
     });
     result.map_err(|fault| match fault {
