@@ -4,8 +4,8 @@ use crate::proto::escrow::PredecessorRights;
 use crate::proto::machine::Machine;
 use crate::proto::state::Writer;
 
-/// The memory of a machine with a few peers and without data, in bytes.
-const BASE_MEMORY: usize = 8 << 10;
+/// The memory of a loaded document without data, in bytes: its machine, its part of the driver, and the allocator's overhead.
+const BASE_MEMORY: usize = 18 << 10;
 
 /// The replica id, and the escrow rights of earlier incarnations, while a document is evicted. Both are moved, and
 /// never copied or stored (I7).
