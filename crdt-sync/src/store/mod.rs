@@ -28,6 +28,7 @@
 // - `summaries`: the table of cached per-document summaries
 // - `feed`: the tables of changed documents
 // - `incarnations`: the incarnations that ran from one file, and whether the file is a copy
+// - `erase`: erases removed values from the file
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
 // - `file`: creates and replaces the file of a store
@@ -53,6 +54,8 @@ mod closed;
 mod database_file;
 #[cfg(feature = "redb")]
 mod entry;
+#[cfg(feature = "redb")]
+mod erase;
 mod error;
 #[cfg(feature = "redb")]
 mod faults;

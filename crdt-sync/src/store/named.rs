@@ -11,8 +11,9 @@ use redb::{Error, ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDef
 
 use super::entry::{Entries, Entry, or_fault, table};
 use super::faults::{db_error, redb_error};
-use super::root::decode;
+use super::root::{decode, encode};
 use super::{DocumentInfo, NamedBatch, StoreFault};
+use crate::proto::machine::without_removed;
 use crate::proto::{Batch, Record, Snapshot, Stored};
 
 /// By name: the number of the document, the generation of its state, its state hash, and whether its
@@ -200,6 +201,42 @@ pub(super) fn write<'a>(
         }
         let DocumentInfo { state, is_struct } = document.info;
         rows.insert(document.name.as_str(), (number, generation, state, is_struct))?;
+    }
+    Ok(())
+}
+
+/// Writes the parts of all documents again, without their removed values. `read` must show the state at the start of
+/// `write`. The table is a new one, because a page that has lost a row can keep its bytes.
+pub(super) fn rewrite(read: &ReadTransaction, write: &WriteTransaction) -> Result<(), StoreFault> {
+    let (Some(documents), Some(old)) = (table(read, DOCUMENTS)?, table(read, PARTS)?) else { return Ok(()) };
+    write.delete_table(PARTS).map_err(db_error)?;
+    let mut parts = write.open_table(PARTS).map_err(db_error)?;
+    let mut insert = |key: Key, bytes: &[u8]| parts.insert(key, bytes).map(drop).map_err(db_error);
+    let no_journal = JournalBatches::new();
+    for row in documents.iter().map_err(db_error)? {
+        let (name, row) = row.map_err(db_error)?;
+        let (number, generation, _, is_struct) = row.value();
+        let members = members(read, name.value(), &no_journal)?;
+        let mut stored = load(read, name.value(), &no_journal)?;
+        let mut is_saving = false;
+        for piece in old.range(key_range(number, PIECE, generation + 1)).map_err(db_error)? {
+            let (key, bytes) = piece.map_err(db_error)?;
+            insert(key.value(), bytes.value())?;
+            is_saving = true;
+        }
+        // An engine may still complete that snapshot, which needs the records since its start.
+        if !is_saving {
+            stored = without_removed(stored, &members, is_struct);
+        }
+        for (index, piece) in (0..).zip(&stored.state) {
+            insert((number, PIECE, generation, index), piece)?;
+        }
+        for record in &stored.records {
+            insert((number, RECORD, 0, record.index), &encode(record))?;
+        }
+        if !members.is_empty() {
+            insert((number, MEMBERS, 0, 0), &members)?;
+        }
     }
     Ok(())
 }

@@ -31,8 +31,8 @@ use super::options::RedbOptions;
 use super::root::{self, encode, register_journal};
 use super::source::Source;
 use super::{
-    Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, feed,
-    named, summaries, tombstones,
+    Backup, DeletionBatch, DocumentInfo, NamedBatch, Store, StoreError, StoreFault, TombstoneRow, erase,
+    feed, named, summaries, tombstones,
 };
 use crate::proto::{Batch, Stored};
 
@@ -168,6 +168,10 @@ impl RedbStore {
     /// several times as long as writing the content, and the next state makes the file longer again. Use it
     /// before you copy the file, and not at every start.
     ///
+    /// The call also erases the removed and overwritten values of named documents, for which it needs space for a second
+    /// copy of them. The document of a [`Node`](crate::Node) is unreadable without its type, so it loses only the values
+    /// that were removed before its last [backup](crate::Node::back_up).
+    ///
     /// ```
     /// # use crdt_sync::store::{RedbStore, Store};
     /// # let path = std::env::temp_dir().join(format!("crdt-sync-compact-{}.redb", std::process::id()));
@@ -184,7 +188,14 @@ impl RedbStore {
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
         self.flush_journal()?;
-        self.maintain(|database| database.compact().map_err(db_error))
+        let compact = |database: &mut Database| database.compact().map_err(db_error);
+        // A full disk can fail the rewrite, and then needs the compaction all the more.
+        let rewritten = self.maintain(|database| erase::rewrite_documents(database));
+        let has_moved = self.maintain(compact)?;
+        rewritten?;
+        let size = self.file.path().metadata().map_or(0, |file| file.len());
+        self.maintain(|database| erase::zero_free_pages(database, size))?;
+        self.maintain(compact).map(|_| has_moved)
     }
 
     /// Compacts the file of a stopped node, like [`compact`](Self::compact). It works in place, so the file does not

@@ -9,22 +9,25 @@ use tokio::time::sleep;
 use super::host::Host;
 use super::node::Node;
 use crate::net::document::store::panic_error;
+use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::store_health::Health;
 use crate::net::tasks::persist::deletions;
 use crate::net::tasks::wait;
+use crate::proto::machine::Machine;
 #[cfg(feature = "redb")]
 use crate::store::Backup;
 use crate::store::{StoreError, StoreFault};
 
-/// How often a backup checks whether the host has caught up with its peers.
+/// How often a backup checks whether the host has caught up with its peers, or the store has its snapshot.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// # Backups
 impl<T: Replicated> Node<T> {
     /// Writes a backup of the store to a new file while the node keeps running. The backup contains all updates that
-    /// were [durable](Node::durable) at the time of the call, and possibly later ones.
+    /// were [durable](Node::durable) at the time of the call, and possibly later ones. It has no value that was
+    /// removed or overwritten before the call. For that, the node first writes a new snapshot to its store.
     ///
     /// Commits to a `RedbStore` continue during the backup. For other destinations and for progress reporting, see
     /// `Host::begin_backup`.
@@ -161,6 +164,32 @@ fn warn_incomplete_backup(hub: &Hub) {
     );
 }
 
+/// Lets the store drop the removed values of the document without a name. A backup does that for named documents, but
+/// this one is unreadable without its type.
+async fn purge_root(hub: &Hub) {
+    if !hub.has_root {
+        return;
+    }
+    hub.root.input(hub, |engine, now| engine.purge_store(now));
+    let is_healthy = || hub.store_health.health() == Health::Healthy;
+    let mut deadline = env::instant() + hub.net.drain_timeout;
+    while !hub.read(Machine::is_store_purged) {
+        // A large snapshot can take any time.
+        if hub.read(Machine::is_writing_snapshot) && !hub.is_stopped() {
+            deadline = env::instant() + hub.net.drain_timeout;
+        }
+        if !is_healthy() || env::instant() > deadline {
+            tracing::warn!(
+                node = %hub.name,
+                hint = "the store has not written a snapshot; repair the disk, or back up another node",
+                "backup can contain removed values"
+            );
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Starts a streaming backup. Returns `None` if the store does not support one.
 #[cfg(feature = "redb")]
 async fn try_stream_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
@@ -170,6 +199,7 @@ async fn try_stream_backup(hub: &Hub) -> Result<Option<Backup>, StoreError> {
 
 #[cfg(feature = "redb")]
 async fn stream_backup(hub: &Hub) -> Result<Backup, StoreError> {
+    purge_root(hub).await;
     try_stream_backup(hub).await?.ok_or_else(|| {
         let kind = std::io::ErrorKind::Unsupported;
         let reason = "this store cannot stream a backup".to_owned();
@@ -179,6 +209,7 @@ async fn stream_backup(hub: &Hub) -> Result<Backup, StoreError> {
 
 /// Writes a backup to `file`. Falls back to `Store::copy_to` if the store cannot stream.
 async fn copy_to_file(hub: &Hub, file: &Path) -> Result<(), StoreError> {
+    purge_root(hub).await;
     let file = file.to_owned();
     #[cfg(feature = "redb")]
     if let Some(backup) = try_stream_backup(hub).await? {

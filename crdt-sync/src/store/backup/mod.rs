@@ -4,6 +4,7 @@
 mod as_new;
 mod blocks;
 mod encoding;
+mod history;
 mod restore;
 
 use std::fmt;
@@ -24,8 +25,11 @@ use super::source::Source;
 /// [`StoreFile::into_backup`](super::StoreFile::into_backup) for a closed file. All methods block, so an async
 /// program calls them in `spawn_blocking`.
 ///
-/// A backup contains only live data, with checksums. Writing it needs no temporary file, and buffers one stored update
-/// at a time. To restore it, call [`RedbStore::restore`](super::RedbStore::restore), or copy it to the path of the
+/// A backup has checksums, and no removed or overwritten values. The exception is the document of a [`Node`](crate::Node)
+/// in a closed file: only [`Node::back_up`](crate::Node::back_up) has its type. Writing a backup needs no temporary file,
+/// and loads one named document at a time.
+///
+/// To restore it, call [`RedbStore::restore`](super::RedbStore::restore), or copy it to the path of the
 /// store and open that. The result is a copy, so it inherits no escrow rights of a
 /// [`BoundedCounter`](crdt_core::BoundedCounter).
 ///
@@ -122,7 +126,7 @@ impl Backup {
     /// Writes all entries, and returns their size in bytes.
     fn write_entries(&self, writer: &mut dyn Write, location: &str) -> Result<u64, StoreError> {
         let mut size = 0;
-        for entry in self.source.entries() {
+        for entry in history::current_values(self.source.entries()) {
             let entry = entry.map_err(|fault| StoreError::new(&self.location, fault))?;
             size +=
                 encoding::write(entry, writer).map_err(|error| StoreError::new(location, (&error).into()))?;

@@ -60,6 +60,13 @@ pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     Ok(new.save().unwrap_or_default())
 }
 
+/// Returns the document type that a stored roster records. It is empty if there is none.
+#[cfg(feature = "redb")]
+pub(in crate::proto) fn recorded_shape(bytes: &[u8]) -> &[u8] {
+    let mut reader = Reader::new(bytes);
+    if reader.u8() == Ok(VERSION) { reader.bytes().unwrap_or_default() } else { &[] }
+}
+
 /// Returns a stored roster without the addresses of its members. All other bytes stay, whatever the settings of its owner were.
 #[cfg(feature = "redb")]
 pub(crate) fn without_addresses(bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
