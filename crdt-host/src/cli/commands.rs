@@ -59,7 +59,7 @@ pub(crate) const ALL: &[Command] = &[
     Command::new(Kind::Stopped, &["restore"], "FILE", "restore a backup into an empty data directory")
         .details(RESTORE_HELP)
         .options(&["as-new"]),
-    Command::new(Kind::Stopped, &["compact"], "", "shrink the store file by releasing unused space"),
+    Command::new(Kind::Stopped, &["compact"], "", "erase removed values, and shrink the store file"),
     Command::new(
         Kind::Running,
         &["status"],
@@ -156,7 +156,7 @@ output, names the member, and exits with 3.
 
 const TOKEN_HELP: &str = "\
 A RIGHT is a permission: PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that
-begin with START, and so does START alone. exact:NAME matches one name.
+begin with START, and exact:NAME matches one name. A pattern that ends in / needs no star.
 The right `operator` permits status and metrics, and `admin` also the other commands.
 {user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-* and the default of --max-rate.
 role:NAME is for --rules.
