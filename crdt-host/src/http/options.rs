@@ -65,14 +65,14 @@ pub struct Options {
     pub store_file: Option<PathBuf>,
     /// The file that persists revoked names across restarts: see [`revoked_in`](super::revoked_in). Default none.
     pub revoked_file: Option<PathBuf>,
-    /// Whether browser clients are validated. Default [`Guests::Open`]. Rules and limits apply only to validated
-    /// clients.
+    /// Whether browser clients are validated. Default [`Guests::Open`]. Rules and default limits apply only to
+    /// validated clients. An explicit [limit](super::UserLimits) on bytes or changes turns validation on.
     pub guests: Guests,
     /// The byte quota of one user's validated clients in one document. Default 16 MiB.
     pub guest_quota: u64,
     /// Whether [`Limits::rate`] also applies to users with the permission `unlimited` or `admin`. Default `true`.
     pub limits_all_rates: bool,
-    /// How long a document keeps an idempotency key. Default 10 minutes.
+    /// How long a document keeps an idempotency key with `Prefer: key=short`. Default 10 minutes.
     pub keep_keys: Duration,
     /// The Yjs documents. Default none.
     #[doc(hidden)]

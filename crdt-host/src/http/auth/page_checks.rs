@@ -11,7 +11,9 @@ use crate::http::options::Guests;
 
 /// Returns the checks for a browser client of this user and document, or `None` if validation is off.
 pub(crate) fn for_client(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {
-    if app.options.guests == Guests::Open {
+    // A program that sets one of these limits must not lose it to the default of another option.
+    let has_quota = app.quotas.limits.bytes.is_some() || app.quotas.limits.changes.is_some();
+    if app.options.guests == Guests::Open && !has_quota {
         return None;
     }
     let quota = if user.is_unlimited() { u64::MAX } else { app.options.guest_quota };
