@@ -103,7 +103,9 @@ impl Rights {
             _ => {
                 let parsed = parse(word).ok_or(SYNTAX_ERROR)?;
                 let (pattern, right) = word.split_at(word.rfind('=').unwrap_or_default());
-                prefix::check_end(pattern, right)?;
+                let is_open = parsed.0.has_open_end();
+                prefix::check_end(pattern, right)
+                    .map_err(|error| if is_open { OPEN_END_ERROR.to_owned() } else { error })?;
                 self.patterns.push(parsed);
             }
         }
