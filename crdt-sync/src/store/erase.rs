@@ -12,12 +12,12 @@ const PAGE_OVERHEAD: usize = 128;
 /// Further pages of zeros, because each transaction frees a few.
 const SPARE_PAGES: u64 = 16;
 
-/// Writes all named documents to new pages, without their removed values.
-pub(super) fn rewrite_documents(database: &Database) -> Result<(), StoreFault> {
+/// Writes all named documents to new pages, without their removed values. See [`named::rewrite`].
+pub(super) fn rewrite_documents(database: &Database, is_in_use: bool) -> Result<(), StoreFault> {
     let read = database.begin_read().map_err(db_error)?;
     let mut write = database.begin_write().map_err(db_error)?;
     write.set_two_phase_commit(true);
-    named::rewrite(&read, &write)?;
+    named::rewrite(&read, &write, is_in_use)?;
     write.commit().map_err(db_error)
 }
 

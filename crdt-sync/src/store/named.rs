@@ -206,8 +206,13 @@ pub(super) fn write<'a>(
 }
 
 /// Writes the parts of all documents again, without their removed values. `read` must show the state at the start of
-/// `write`. The table is a new one, because a page that has lost a row can keep its bytes.
-pub(super) fn rewrite(read: &ReadTransaction, write: &WriteTransaction) -> Result<(), StoreFault> {
+/// `write`. The table is a new one, because a page that has lost a row can keep its bytes. Unless the store `is_in_use`,
+/// unfinished snapshots are the remains of a crash, and are dropped.
+pub(super) fn rewrite(
+    read: &ReadTransaction,
+    write: &WriteTransaction,
+    is_in_use: bool,
+) -> Result<(), StoreFault> {
     let (Some(documents), Some(old)) = (table(read, DOCUMENTS)?, table(read, PARTS)?) else { return Ok(()) };
     write.delete_table(PARTS).map_err(db_error)?;
     let mut parts = write.open_table(PARTS).map_err(db_error)?;
@@ -219,7 +224,8 @@ pub(super) fn rewrite(read: &ReadTransaction, write: &WriteTransaction) -> Resul
         let members = members(read, name.value(), &no_journal)?;
         let mut stored = load(read, name.value(), &no_journal)?;
         let mut is_saving = false;
-        for piece in old.range(key_range(number, PIECE, generation + 1)).map_err(db_error)? {
+        let unfinished = old.range(key_range(number, PIECE, generation + 1)).map_err(db_error)?;
+        for piece in unfinished.take_while(|_| is_in_use) {
             let (key, bytes) = piece.map_err(db_error)?;
             insert(key.value(), bytes.value())?;
             is_saving = true;

@@ -96,6 +96,8 @@ pub struct RedbStore {
     recent_commits: u32,
     /// Whether this process has incremented the incarnation count of the file.
     is_registered: bool,
+    /// Whether this process has committed a named document, and so may be in the middle of a snapshot.
+    has_documents_in_use: bool,
     /// The replica ids that the next transaction registers, so that opening a document needs no separate transaction.
     pending_ids: PendingIds,
     /// The bytes of the documents that were removed since the last check of the free space.
@@ -190,7 +192,8 @@ impl RedbStore {
         self.flush_journal()?;
         let compact = |database: &mut Database| database.compact().map_err(db_error);
         // A full disk can fail the rewrite, and then needs the compaction all the more.
-        let rewritten = self.maintain(|database| erase::rewrite_documents(database));
+        let is_in_use = self.has_documents_in_use;
+        let rewritten = self.maintain(|database| erase::rewrite_documents(database, is_in_use));
         let has_moved = self.maintain(compact)?;
         rewritten?;
         let size = self.file.path().metadata().map_or(0, |file| file.len());
@@ -231,6 +234,7 @@ impl RedbStore {
             options,
             recent_commits: 0,
             is_registered: false,
+            has_documents_in_use: false,
             pending_ids: PendingIds::new(),
             freed_bytes: 0,
             last_change: None,
@@ -534,6 +538,7 @@ impl Store for RedbStore {
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
+        self.has_documents_in_use = true;
         // In the journal, the empty name stands for the unnamed document.
         if documents.iter().all(|document| !document.name.is_empty()) && self.append(documents) {
             return Ok(());
