@@ -66,6 +66,11 @@ impl Conditions {
         self.if_match.iter().flatten().map(|tag| tag.trim_matches('"'))
     }
 
+    /// Returns whether the request has `If-None-Match`.
+    pub(crate) fn has_unwanted_tags(&self) -> bool {
+        self.if_none_match.is_some()
+    }
+
     /// Returns whether the request has `If-None-Match: *`.
     pub(crate) fn only_creates(&self) -> bool {
         self.if_none_match.iter().flatten().any(|tag| tag == "*")
