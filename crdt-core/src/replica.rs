@@ -71,6 +71,9 @@ pub struct Replica {
     /// The lengths of its counter runs, so that only one copy of a document continues each. It is `None`
     /// until the replica edits a document that lacks one of its writes.
     pub(crate) run_lengths: Option<Box<RunLengths>>,
+    /// Whether a host may validate the edits. It accepts a foreign replica id only if that is a hash of the content.
+    #[doc(hidden)]
+    pub may_be_validated: bool,
     hlc: Hlc,
     /// The largest timestamp that the caller has passed to [`observe`](Self::observe). No reset of `hlc` goes
     /// below it.
@@ -115,6 +118,7 @@ impl Replica {
             runs_closed_at: 0,
             last_ended: 0,
             run_lengths: None,
+            may_be_validated: false,
             hlc: Hlc::default(),
             trusted_stamp: Stamp::default(),
             clock: None,

@@ -214,7 +214,7 @@ impl<T: Wire> Client<T> {
         let now = self.engine_time(now);
         let written = self.engine.update(now, edit)?;
         self.write_token = self.engine.token();
-        self.record_write();
+        self.record_edit();
         Ok(written.value)
     }
 
@@ -230,7 +230,7 @@ impl<T: Wire> Client<T> {
         let now = self.engine_time(now);
         let written = self.engine.try_update(now, edit)?;
         self.write_token = self.engine.token();
-        self.record_write();
+        self.record_edit();
         Ok(written.value)
     }
 

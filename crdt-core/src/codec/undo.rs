@@ -120,6 +120,7 @@ fn load_step<T: Wire>(
         preserved: spared,
         creators,
         new_dots: CausalContext::default(),
+        converted: Vec::new(),
         standings: standings.collect(),
     }
 }

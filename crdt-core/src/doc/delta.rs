@@ -18,6 +18,7 @@ use core::{fmt, mem};
 
 use once_cell::race::OnceBox;
 
+use super::conversions::Parts;
 use super::unreadable::{MixedEntries, join_kept};
 use crate::clock::{CausalContext, Intervals, Stamp};
 use crate::cold_box::ColdBox;
@@ -55,6 +56,8 @@ pub struct Delta<T: Crdt> {
     /// The cache of [`entries`](Self::entries): the same entries, with each run split into single characters. The list
     /// is empty if there is no run.
     expanded: OnceBox<Vec<(Dot, T::Entry)>>,
+    /// Set in the delta of one edit that has converted strings. It is local, and no part of the value.
+    pub(super) parts: Option<ColdBox<Parts<T>>>,
 }
 
 impl<T: Crdt> Delta<T> {
@@ -64,7 +67,7 @@ impl<T: Crdt> Delta<T> {
         entries: impl Into<Few<(Dot, T::Entry), ColdBox<MixedEntries<T>>>>,
         dead: CausalContext,
     ) -> Self {
-        Self { entries: entries.into(), dead, expanded: OnceBox::new() }
+        Self { entries: entries.into(), dead, expanded: OnceBox::new(), parts: None }
     }
 
     /// Returns whether merging the delta changes nothing in any state.
@@ -179,8 +182,9 @@ impl<T: Crdt> Delta<T> {
             append_new_part::<T>(&mut entries, entry);
         }
         self.entries = entries.into();
-        // The cache describes the old entries.
+        // The cache and the parts describe the old entries.
         self.expanded = OnceBox::new();
+        self.parts = None;
 
         // A dead dot stays even if it has just cancelled an entry, because a receiver may have that entry
         // already.
@@ -324,7 +328,7 @@ impl<T: Crdt> FromIterator<Self> for Delta<T> {
 
 impl<T: Crdt> Clone for Delta<T> {
     fn clone(&self) -> Self {
-        Self::new(self.entries.clone(), self.dead.clone())
+        Self { parts: self.parts.clone(), ..Self::new(self.entries.clone(), self.dead.clone()) }
     }
 }
 

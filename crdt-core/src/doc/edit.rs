@@ -279,6 +279,10 @@ impl<T: Crdt> Doc<T> {
 
         Self::move_new_entries(&mut scratch, &tx, delta);
         self.move_superseded_dots(&mut tx, delta);
+        #[cfg(feature = "derive")]
+        if !tx.json.conversions.get_mut().is_empty() {
+            delta.add_conversions(tx.json.conversions.take());
+        }
         if accepts(delta) {
             // The delta can reach other replicas from now on, so its dots must never be used again (I7).
             tx.finish().apply(me);
@@ -345,6 +349,8 @@ impl<T: Crdt> Doc<T> {
         // records are hidden like the leftovers of a removed value, but an edit must not drop them.
         let keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         TxStart {
+            #[cfg(feature = "derive")]
+            doc: self,
             ids: &self.ids,
             position: place,
             first_seq,

@@ -1,55 +1,37 @@
 //! Idempotent conversion of plain strings to texts, so that concurrent first edits do not duplicate the string.
 //!
-//! An edit writes only under the local replica id, so two first edits would each copy the string. A *conversion* is a
-//! separate change. Like [initial content](Delta::initial), it uses its content hash as its replica id. So all replicas
+//! If two first edits each copied the string under their own replica id, the text would have it twice. A *conversion* is
+//! a separate change. Like [initial content](Delta::initial), it uses its content hash as its replica id. So all replicas
 //! write the same characters, and a host that validates changes accepts them from any user.
 //!
-//! Browser clients and hosts cancel an edit that [has copied strings](JsonEditor::copied_strings), write the
-//! conversions, and run the edit again.
+//! [`JsonEditor::text`] adds the conversion to the delta of its edit (`edit/conversion.rs`). A browser client instead
+//! cancels an edit that [has copied strings](JsonEditor::copied_strings), writes the conversions, and runs the edit again.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::convert::Infallible;
 
+#[cfg(doc)]
+use super::JsonEditor;
 use super::creation::strong_stamp;
+use super::edit::conversion::text_delta;
 use super::node::child::ChildEntry;
 use super::node::register::Atom;
-use super::{Content, Json, JsonEditor, JsonEntry, Value, Write};
+use super::{Content, Json, JsonEntry, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
 use crate::guest::{Ledger, Screened};
 use crate::list::ListEntry;
 use crate::register::Stamped;
-use crate::replica::Replica;
 
-/// The change that makes one plain string a text.
-#[derive(Clone, Debug)]
-pub struct Conversion {
-    /// The dot of the string.
-    pub string: Dot,
-    /// The dot of the register entry that replaces the string.
-    pub kind: Dot,
-    /// The new register entry and the characters, which are identical on all replicas.
-    pub text: Delta<Json>,
-    /// Removes the string and the values that it hides. Those can differ between replicas, so the hash leaves them out.
-    pub removal: Delta<Json>,
-}
-
-impl Conversion {
-    /// Returns both parts as one delta.
-    pub fn to_delta(&self) -> Delta<Json> {
-        let mut delta = self.text.clone();
-        delta.merge(self.removal.clone());
-        delta
-    }
-}
+/// The change that makes one plain string of a JSON document a text.
+pub type Conversion = crate::doc::Conversion<Json>;
 
 /// # First edits of a plain string
 impl Doc<Json> {
-    /// Returns a delta that makes the plain string at a [pointer](Json::pointer) a text. Merge and send it before the first
-    /// [edit](JsonEditor::text), or pass it to `Node::import`. Browser clients and `crdt-host` do that automatically.
+    /// Returns a delta that makes the plain string at a [pointer](Json::pointer) a text, without an edit. Merge and send
+    /// it, or pass it to `Node::import`. The first [edit](JsonEditor::text) of the string makes the same conversion.
     ///
     /// If several replicas convert one string, the text has it once. Each converted string adds a replica id to the document.
     /// The delta is empty for an empty string, and for any other value.
@@ -89,17 +71,11 @@ impl Doc<Json> {
         if plain.is_empty() {
             return None;
         }
-        let write = |id| text_delta_at((string, entry), id, strong_stamp(*stamp), plain);
-        // The id is a hash of the content, so build the text once with a placeholder id.
-        let id = write(ReplicaId::from_u128(0)).content_id().ok()?;
+        let stamp = strong_stamp(*stamp);
+        let id = self.conversion_id(string, stamp, plain)?;
         let kind = Dot::new(id, 1);
         if self.last_seen(id) == 0 {
-            if let Some(hidden) = node.parts().and_then(|parts| parts.text.get()) {
-                for piece in hidden.sequence().order.pieces() {
-                    let (first, last) = piece.seqs();
-                    dead.insert_range(hidden.sequence().global_dot(piece.at(0)).replica, first, last);
-                }
-            }
+            node.add_character_dots(&mut dead);
         } else if !self.is_live(kind) {
             // The text was removed, and an undo or a creation has brought the string back. A merge never revives a dot.
             return None;
@@ -107,7 +83,16 @@ impl Doc<Json> {
         for dot in node.register().inner.dots().map(|dot| self.ids().dot(dot)).filter(|dot| *dot != kind) {
             dead.insert(dot);
         }
-        Some(Conversion { string, kind, text: write(id), removal: Delta::new(Vec::new(), dead) })
+        let text = text_delta_at((string, entry), id, stamp, plain);
+        Some(Conversion { string, kind, text, removal: Delta::new(Vec::new(), dead) })
+    }
+
+    /// Returns the hash of a text with this timestamp and content, at the path of the live entry `string`.
+    pub(super) fn conversion_id(&self, string: Dot, stamp: Stamp, content: &str) -> Option<ReplicaId> {
+        let found = self.entries_of(&[string].into_iter().collect());
+        let (_, entry) = found.entries.first()?;
+        // The hash cannot depend on the id, so build the text with a placeholder id.
+        text_delta_at((string, entry), ReplicaId::from_u128(0), stamp, content).content_id().ok()
     }
 }
 
@@ -136,14 +121,9 @@ impl Ledger {
     }
 }
 
-/// Returns a delta with a text at the path of `target`. The text is built in an empty document, so that no other
-/// content changes its hash.
+/// Returns a delta with a text at the path of `target`.
 fn text_delta_at(target: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &str) -> Delta<Json> {
-    let Ok(((), mut text)) = Doc::<Json>::new().stage(&mut Replica::new(id), |root: JsonEditor<'_>| {
-        root.value.inner.write(Stamped { stamp, value: Atom::Text });
-        root.text.open().push_str(content);
-        Ok::<_, Infallible>(())
-    });
+    let mut text = text_delta(id, stamp, content);
     for (_, entry) in text.entries.iter_mut() {
         *entry = with_path_of(target, entry);
     }

@@ -43,9 +43,16 @@ impl<S: Subject> Observer<S> for EditCheck<S> {
     }
 }
 
-/// Checks that a delta has only dots that its writer had seen, plus one contiguous range of new dots.
+/// Checks that a delta has only dots that its writer had seen, plus one contiguous range of new dots. Each conversion of
+/// a string adds one more range, under a new replica id.
 fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Check {
-    let seen = before.context();
+    let mut seen = before.context();
+    for conversion in update.delta.parts().0 {
+        let text = conversion.text.context();
+        let is_new = before.last_seen(conversion.kind.replica) == 0;
+        ensure("a conversion needs one range of dots of a new replica", is_new && text.runs() == 1)?;
+        seen.union_with(&text);
+    }
     let delta_dots = update.delta.context();
     let new = delta_dots.difference(&seen);
     ensure("an edit supersedes an entry that it has not seen", new.replicas() <= 1)?;

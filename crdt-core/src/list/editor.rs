@@ -73,7 +73,9 @@ impl<V: Crdt> ListScratch<V> {
         });
         self.values.drain(|item, scratch| {
             V::drain_as(scratch, in_runs, |seq, entry| {
-                out(seq, ListEntry(Kind::Content { item: reference(item), entry }));
+                // The entry of a converted string has another writer, so it must name the item's replica.
+                let item = if seq > Dot::MAX_SEQ { ItemRef::absolute(item) } else { reference(item) };
+                out(seq, ListEntry(Kind::Content { item, entry }));
             });
         });
     }

@@ -1,8 +1,9 @@
 //! Edits of a text.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::RefCell;
+use core::cell::{OnceCell, RefCell};
 use core::fmt;
 use core::ops::RangeBounds;
 
@@ -15,6 +16,8 @@ use crate::view::{Characters, Tx};
 #[derive(Default)]
 pub struct TextScratch {
     changes: RefCell<Changes>,
+    /// The characters of a plain string that the edit has converted. They replace the stored text as the base.
+    converted: OnceCell<Box<Sequence>>,
 }
 
 #[derive(Default)]
@@ -96,7 +99,19 @@ pub struct TextEditor<'a> {
 
 impl<'a> TextEditor<'a> {
     pub(super) fn new(base: &'a Sequence, scratch: &'a TextScratch, tx: &'a Tx<'a>) -> Self {
-        Self { base, scratch, tx }
+        Self { base: scratch.converted.get().map_or(base, |converted| converted), scratch, tx }
+    }
+
+    /// Makes all later editors of this text start from the characters of `run`, as if the document had only those.
+    /// Their dots begin with `first`, and belong to the replica `id`.
+    #[cfg(feature = "derive")]
+    pub(crate) fn start_from(self, run: &TextEntry, first: crate::view::LocalDot, id: crate::dot::ReplicaId) {
+        let writer = crate::sequence::Writer { index: first.replica(), id };
+        let mut sequence = Box::new(Sequence::EMPTY);
+        sequence.insert_text(writer, (&run.path, run.is_back, 0), first, &run.characters.text());
+        self.scratch.changes.take();
+        let is_first = self.scratch.converted.set(sequence).is_ok();
+        debug_assert!(is_first, "a conversion supersedes its string, so an edit converts it once");
     }
 
     /// Inserts text before the character with this index.

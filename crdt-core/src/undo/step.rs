@@ -32,6 +32,8 @@ pub struct UndoStep<T: Crdt> {
     /// For such types, all dots that the change allocated, including those that it superseded itself. The log reads
     /// them once.
     pub(crate) new_dots: CausalContext,
+    /// The dots of the plain strings that the change converted, each with its text. The log takes them.
+    pub(crate) converted: Vec<(Dot, Delta<T>)>,
 }
 
 /// A step whose entries are loaded into typed views, ready to be reverted.
@@ -54,9 +56,18 @@ impl<T: Crdt> UndoStep<T> {
     /// Call [`observe`](UndoStep::observe) after the change is merged.
     #[must_use]
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
+        // Other writers share the text of a converted string, so an undo that removed it would hide their edits.
+        let (conversions, change) = change.parts();
         let removed = before.entries_of(change.dead()).entries.into_vec();
-        let removed =
+        let mut removed =
             before.delta_of(removed, before.unreadable_among(change.dead()), CausalContext::default());
+        let mut converted = None;
+        if !conversions.is_empty() {
+            let texts: Delta<T> = conversions.iter().map(|conversion| conversion.text.clone()).collect();
+            converted = Some(view_of::<T>(texts.entries.to_vec()));
+            let kept = texts.live().difference(change.dead());
+            removed.merge(without(texts, &kept));
+        }
         // A list item that only its content keeps visible disappears with that content. Until `observe` runs, assume
         // that the change removed all of it.
         let content_only = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
@@ -71,7 +82,12 @@ impl<T: Crdt> UndoStep<T> {
                 let dots = group_mut(&mut creators, standing.shown);
                 dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
-            if standing.is_first {
+            // `before` lacks the converted texts, which also precede the change.
+            if standing.is_first
+                && converted
+                    .as_deref()
+                    .is_none_or(|texts| T::standing(Some(texts), &entry.1, entry.0).is_first)
+            {
                 firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
         }
@@ -88,6 +104,7 @@ impl<T: Crdt> UndoStep<T> {
             } else {
                 CausalContext::default()
             },
+            converted: conversions.iter().map(|it| (it.string, it.text.clone())).collect(),
         }
     }
 
@@ -239,16 +256,19 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Replaces an added entry by a container with its content.
-    pub(super) fn substitute(&mut self, old: Dot, new: &Delta<T>) {
-        if self.added.entries.iter().any(|(dot, _)| *dot == old) {
-            let mut replaced = CausalContext::default();
-            replaced.insert(old);
-            self.added = without(mem::take(&mut self.added), &replaced);
-            self.added.merge(new.clone());
-            let before = view_of::<T>(self.removed.entries.to_vec());
-            self.firsts.union_with(&first_entry_dots(new, Some(&before)));
+    /// Replaces each added entry that has one of these dots by a container with its content.
+    pub(super) fn substitute(&mut self, containers: &[(Dot, Delta<T>)]) {
+        let added = self.added.live();
+        let containers = containers.iter().filter(|(old, _)| added.contains(*old));
+        let replaced: CausalContext = containers.clone().map(|(old, _)| *old).collect();
+        if replaced.is_empty() {
+            return;
         }
+        let new: Delta<T> = containers.map(|(_, new)| new.clone()).collect();
+        let before = view_of::<T>(self.removed.entries.to_vec());
+        self.firsts.union_with(&first_entry_dots(&new, Some(&before)));
+        self.added = without(mem::take(&mut self.added), &replaced);
+        self.added.merge(new);
     }
 
     /// Copies the insertions that a later step removed, if this step added the moves that they are paired with.
@@ -329,6 +349,7 @@ impl<T: Crdt> Clone for UndoStep<T> {
             standings: self.standings.clone(),
             creators: self.creators.clone(),
             new_dots: self.new_dots.clone(),
+            converted: self.converted.clone(),
         }
     }
 }

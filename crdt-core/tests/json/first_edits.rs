@@ -13,7 +13,6 @@ impl Person {
     }
 
     fn splice(&mut self, at: &str, range: std::ops::Range<usize>, typed: &str) {
-        self.convert(at);
         self.edit(|json| json.at(at).unwrap().text().unwrap().replace(range, typed));
     }
 }
@@ -29,7 +28,7 @@ proptest! {
     #[test]
     fn first_edits_agree_with_a_plain_string(
         at in prop::sample::select(&["/note", "/named/0/note", "/inserted/0"]),
-        steps in prop::collection::vec((0..3_usize, prop::option::of(0..3_usize), any::<bool>()), 1..6),
+        steps in prop::collection::vec((0..3_usize, prop::option::of(0..3_usize), any::<[bool; 2]>()), 1..6),
     ) {
         const START: &str = "a-ö-🌱-d-e-";
         let [mut ann, bob] = Person::pair(json!({"note": START, "named": [{"note": START}]}));
@@ -37,12 +36,15 @@ proptest! {
         let mut all = ann.doc.clone();
         let mut people = [ann, bob, Person::new(3)];
         let mut expected = START.to_owned();
-        for (letter, (who, source, removes)) in START.chars().step_by(2).zip(steps) {
+        for (letter, (who, source, [removes, converts])) in START.chars().step_by(2).zip(steps) {
             let news = source.map_or(&all, |source| &people[source].doc).clone();
             people[who].doc.merge_from(&all);
             people[who].doc.merge_from(&news);
             let shown = people[who].json();
             let index = shown.pointer(at).unwrap().as_str().unwrap().chars().position(|it| it == letter).unwrap();
+            if converts {
+                people[who].convert(at);
+            }
             if removes {
                 people[who].splice(at, index..index + 1, "");
                 expected = expected.replace(letter, "");
@@ -103,7 +105,7 @@ fn a_string_that_two_replicas_have_written_is_converted_once() {
     assert_eq!(people[0].conflicts(), json!([]));
 }
 
-/// Version 0.1.5 edits without a conversion.
+/// Version 0.1.9 copies the string in a Rust program, as the first run of a browser client does.
 #[test]
 fn a_repeated_first_edit_counts_once_with_and_without_a_conversion() {
     let request = Request::new(b"key", &Value::Null);
@@ -111,10 +113,10 @@ fn a_repeated_first_edit_counts_once_with_and_without_a_conversion() {
         for converts in [[true, true], [true, false], [false, true], [false, false]] {
             let mut people = Person::pair(json!({"note": "Buy milk"}));
             for (person, converts) in people.iter_mut().zip(converts) {
-                if converts {
-                    person.convert("/note");
-                }
                 person.edit(|json| {
+                    if !converts {
+                        json.use_rules_of_page();
+                    }
                     let edit = || json.at("/note")?.text().map(|note| note.replace(range.clone(), typed));
                     json.run_once(&request, edit).unwrap();
                 });

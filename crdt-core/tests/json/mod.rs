@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod apart;
+mod converting_edits;
 mod editing;
 mod first_edits;
 mod forms;

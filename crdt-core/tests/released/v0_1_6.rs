@@ -27,7 +27,6 @@ struct Row<T: Wire>(#[serde(with = "crdt_core::codec::named")] Doc<T>);
 fn a_string_that_both_versions_convert_appears_once() {
     let mut old = Doc::<Json>::decode(CONVERTED, &Limits::default()).unwrap();
     let mut new = Doc::<Json>::decode(PLAIN, &Limits::default()).unwrap();
-    new.merge(new.text_conversion("/note"));
     let _ =
         new.update(&mut Replica::random(), |card| card.at("/note").unwrap().text().unwrap().insert(8, "!"));
     Doc::sync(&mut old, &mut new);

@@ -75,16 +75,21 @@ impl<T: Wire> User<T> {
         Self { engine, log: UndoLog::new() }
     }
 
-    /// Returns whether the edit has added or removed an entry.
+    /// Returns whether the edit has added or removed an entry, apart from converting strings to texts.
     pub(super) fn edit(&mut self, edit: &dyn Fn(T::Editor<'_>)) -> bool {
         let Self { engine, log } = self;
-        let live = engine.doc.live_len();
+        let mut live = engine.doc.live_len();
         if engine.api == UndoApi::Update {
             engine.sent.push(log.update(&mut engine.doc, &mut engine.me, edit));
         } else {
             log.record(engine.write(edit).unwrap());
         }
-        !engine.sent.last().unwrap().entries().is_empty() || engine.doc.live_len() != live
+        let (conversions, own) = engine.sent.last().unwrap().parts();
+        for conversion in conversions {
+            live += conversion.text.entries().len();
+            live -= conversion.removal.dead().len() as usize;
+        }
+        !own.entries().is_empty() || engine.doc.live_len() != live
     }
 
     /// Undoes or redoes. Returns whether there was a step to apply.

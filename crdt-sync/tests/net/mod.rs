@@ -16,6 +16,7 @@ mod embedding;
 mod eviction;
 mod exits;
 mod few;
+mod first_edits;
 mod fleet;
 mod handshake;
 mod hostile;

@@ -26,7 +26,7 @@ impl<T: Wire> Client<T> {
         let now = self.engine_time(now);
         let written = self.engine.update_as_step(now, is_undo, edit)?;
         self.write_token = self.engine.token();
-        self.record_write();
+        self.record_edit();
         Ok(written.value)
     }
 

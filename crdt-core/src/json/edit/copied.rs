@@ -1,4 +1,4 @@
-//! Tracks the plain strings that an edit has copied into texts. `json/conversion.rs` replaces these copies.
+//! Tracks the plain strings that a browser client has copied into texts. `json/conversion.rs` replaces these copies.
 
 use alloc::vec::Vec;
 

@@ -1,6 +1,7 @@
 //! Edits of a JSON document.
 
 mod access;
+pub(super) mod conversion;
 mod copied;
 mod diff;
 mod items;
@@ -75,6 +76,7 @@ pub(super) struct Context {
     pub(super) pooled: Cell<Option<PooledDelivery>>,
     kinds: RefCell<Option<Box<Kinds>>>,
     selected: RefCell<Option<Box<pointer::CachedSelection>>>,
+    converted: Cell<Option<Box<conversion::Converted>>>,
 }
 
 impl JsonScratch {
@@ -124,7 +126,7 @@ impl<'a> JsonEditor<'a> {
     }
 
     /// Applies the rules for browser clients to this edit. No other replica retries the edit, so a single new row never
-    /// merges with another user's.
+    /// merges with another user's. The edit [copies](Self::copied_strings) plain strings, and the caller converts them.
     #[doc(hidden)]
     pub fn use_rules_of_page(&self) {
         self.tx.json.is_browser.set(true);
@@ -271,20 +273,15 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the editor of a text. If this node has no value, it becomes an empty text.
     ///
-    /// A plain string becomes a text. If two replicas convert it concurrently, the text has the string twice, because
-    /// each edit writes under its own replica id. To avoid that, merge `Doc::text_conversion` first, or create the
-    /// value as a text: with this method, or by a [declaration](Kinds).
+    /// A plain string becomes a text. If several replicas convert one string concurrently, the text has it once, with
+    /// the edits of all. Each converted string adds a replica id to the document. An undo does not revert the conversion.
     ///
     /// # Errors
     /// If this node has a value of another kind.
     pub fn text(&self) -> Result<TextEditor<'a>, Error> {
         if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
-            let string = self.stored_string();
             // Keep the old timestamp, so that a concurrent write wins as it would against the string.
-            self.create_text(strong_stamp(stamp), &plain);
-            if let Some(string) = string {
-                self.record_copy(string, self.tx.next_seq());
-            }
+            self.convert_string(strong_stamp(stamp), &plain);
         } else {
             self.skip_dots_of_copy();
         }

@@ -407,7 +407,8 @@ impl Crdt for Json {
         Self::drain_as(scratch, false, out);
     }
 
-    fn drain_as(scratch: &mut JsonScratch, in_runs: bool, out: impl FnMut(u64, JsonEntry)) {
+    fn drain_as(scratch: &mut JsonScratch, in_runs: bool, mut out: impl FnMut(u64, JsonEntry)) {
+        scratch.drain_conversion(in_runs, &mut out);
         Parts::drain_as(&mut scratch.parts, in_runs, out);
     }
 

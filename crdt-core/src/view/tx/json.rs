@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
+use super::PendingConversion;
 use crate::clock::Stamp;
 use crate::dot::Dot;
 
@@ -15,9 +16,10 @@ pub(crate) struct JsonTxState {
     /// Whether the writer is a browser client. Unlike a request to a host, its edit is never retried on a second
     /// replica.
     pub(crate) is_browser: Cell<bool>,
-    /// The register entries whose string was converted to a text, each with the next sequence number after the
-    /// conversion.
+    /// The register entries whose string a browser client has copied into a text, each with the next sequence number
+    /// after the copy.
     pub(crate) copied: RefCell<Vec<(Dot, u64)>>,
+    pub(crate) conversions: RefCell<Vec<PendingConversion>>,
     /// Whether all members identify a request by its key alone, and take shares of deliveries to bounded counters.
     pub(crate) is_upgraded: Cell<bool>,
 }

@@ -1,14 +1,12 @@
 //! Imports, forks and migrations on a node.
 
-use std::cell::RefCell;
-
 use crdt_core::codec::InitialError;
-use crdt_core::{Delta, Doc, Fork, Json, JsonEditor, Offered};
+use crdt_core::{Delta, Fork};
 
 use super::node::Node;
 use crate::net::error::{NodeError, TryError};
 use crate::net::replicated::Replicated;
-use crate::proto::{TryUpdateError, Written};
+use crate::proto::Written;
 
 /// # Imports, forks and migrations
 /// Changes that were written outside the node.
@@ -62,56 +60,5 @@ impl<T: Replicated> Node<T> {
         write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
     ) -> Result<Written<()>, TryError<E>> {
         Ok(self.write(|engine, now| engine.migrate(now, name, write))??)
-    }
-}
-
-impl Node<Json> {
-    /// Like [`try_update_if`](Node::try_update_if), for an edit that may treat a plain string as a collaborative text.
-    ///
-    /// If two writers each converted that string in their own edit, they would create two separate texts. So if `edit`
-    /// converts any, its changes are discarded. The node converts those strings in a way that is equal on all writers,
-    /// and then runs `again`, which must repeat the edit. It holds the lock throughout.
-    ///
-    /// The rule validates both runs, because another writer may already have edited the shared text.
-    ///
-    /// # Errors
-    /// As [`try_update_if`](Node::try_update_if).
-    #[doc(hidden)]
-    pub fn try_update_texts<R, E>(
-        &self,
-        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
-        again: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
-        rule: Option<impl Fn(&Offered<'_, Json>, &Doc<Json>) -> Result<(), E>>,
-    ) -> Result<Written<R>, TryError<E>> {
-        let strings = RefCell::new(Vec::new());
-        let has_rule = rule.is_some();
-        // `Err(None)` rolls back a successful dry run.
-        let edit = |json: JsonEditor<'_>| {
-            let value = edit(json).map_err(Some)?;
-            strings.replace(json.copied_strings());
-            Ok(value)
-        };
-        let check = |change: &Delta<Json>, doc: &Doc<Json>| {
-            rule.as_ref().map_or(Ok(()), |rule| rule(&doc.offered(change), doc))
-        };
-        let check_first_attempt = |change: &Delta<Json>, doc: &Doc<Json>| {
-            check(change, doc).map_err(Some)?;
-            if strings.borrow().is_empty() { Ok(()) } else { Err(None) }
-        };
-        Ok(self.write(|engine, now| {
-            engine.assume_order(!has_rule);
-            match engine.write_if(now, None, edit, check_first_attempt) {
-                Ok(written) => Ok(written),
-                Err(TryUpdateError::Update(error)) => Err(TryUpdateError::Update(error)),
-                Err(TryUpdateError::Closure(Some(error))) => Err(TryUpdateError::Closure(error)),
-                Err(TryUpdateError::Closure(None)) => {
-                    for (string, _) in strings.take() {
-                        engine.convert_string(now, string);
-                    }
-                    engine.assume_order(!has_rule);
-                    engine.write_if(now, None, again, check)
-                }
-            }
-        })??)
     }
 }

@@ -1,5 +1,6 @@
 //! Converts a plain string to a collaborative text at its first edit. `crdt-core/src/json/conversion.rs` has the rule.
 
+use crdt_core::codec::Wire;
 use crdt_core::json::Conversion;
 use crdt_core::{Delta, Dot, Json};
 
@@ -8,6 +9,28 @@ use crate::proto::document::Typed;
 use crate::proto::error::UpdateError;
 use crate::proto::machine::Machine;
 use crate::proto::time::Now;
+
+/// The encoded parts of an edit that has converted strings.
+pub(in crate::proto::machine) struct ConvertingEdit {
+    /// The text of each conversion, and the removal of its string.
+    pub(in crate::proto::machine) conversions: Vec<[Vec<u8>; 2]>,
+    pub(in crate::proto::machine) edit: Vec<u8>,
+}
+
+impl ConvertingEdit {
+    /// Returns `None` if the edit has no conversion, or cannot be encoded. In the second case, its commit fails too.
+    pub(super) fn encode<T: Wire>(delta: &Delta<T>) -> Option<Self> {
+        let (all, edit) = delta.parts();
+        if all.is_empty() {
+            return None;
+        }
+        let mut conversions = Vec::new();
+        for conversion in all {
+            conversions.push([conversion.text.encode().ok()?, conversion.removal.encode().ok()?]);
+        }
+        Some(Self { conversions, edit: edit.encode().ok()? })
+    }
+}
 
 impl Machine<Typed<Json>> {
     /// Writes the conversion of a string. If that fails, the edit copies the string, and reports its own error.

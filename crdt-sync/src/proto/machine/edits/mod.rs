@@ -29,6 +29,7 @@ use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId};
 use rand::Rng;
 use rand::rngs::ChaCha12Rng;
 
+pub(super) use self::conversions::ConvertingEdit;
 use self::imports::MigrationRepair;
 use super::{Content, Machine, MemberOnly};
 use crate::proto::config::CAN_BE_MEMBER;
@@ -194,7 +195,9 @@ impl<T: Wire> Machine<Typed<T>> {
         accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Result<Option<Dot>, UpdateError> {
         self.erased_mut().begin_write(now)?;
+        let is_browser = self.clients.is_browser();
         let (doc, writer) = self.state.doc_and_replica();
+        writer.may_be_validated = is_browser;
         // A failed or rejected edit stages an empty delta, which gets no update id below.
         let demands = doc.edit(writer, observed, edit, accepts);
         // The rights of a bounded counter in `Json` are rebalanced automatically, so an undo would revert only this
@@ -207,7 +210,12 @@ impl<T: Wire> Machine<Typed<T>> {
             self.erased_mut().escrow_mut().after_write(demands, is_committed, now);
             return Err(UpdateError::UnitsElsewhere { units });
         }
-        self.erased_mut().finish_edit(demands, kind, now)
+        let parts = if is_browser { ConvertingEdit::encode(self.state.doc().staged()) } else { None };
+        let update = self.erased_mut().finish_edit(demands, kind, now)?;
+        if let Some(parts) = parts {
+            self.clients.split_last_write(parts);
+        }
+        Ok(update)
     }
 }
 
