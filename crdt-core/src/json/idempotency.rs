@@ -389,7 +389,7 @@ impl Doc<Json> {
     ///
     /// The delta removes a value of a later run that hides another value, and characters that an earlier run has
     /// inserted too. Any number of replicas may repair concurrently, because none removes the oldest value of a
-    /// register.
+    /// register. If hosts have created the document concurrently, it also makes the losing creations conflicts.
     ///
     /// Deltas can arrive in any order, so a hidden value may already have been replaced. It is therefore considered
     /// only if it is newer than every value that the run replaced, or if the run is in `stable`: see
@@ -427,7 +427,9 @@ impl Doc<Json> {
                 earlier.push(inserted);
             }
         }
-        Delta::new(Vec::new(), dead)
+        let mut repair = self.repair_creations();
+        repair.merge(Delta::new(Vec::new(), dead));
+        repair
     }
 
     /// Collects the run that begins at `claim`. Returns `None` if no `RUN` note ends it.
@@ -446,7 +448,7 @@ impl Doc<Json> {
         let claim = self.ids().dot(claim);
         let mut dots = CausalContext::default();
         let (first, replaced_up_to) = match topic {
-            // Weak timestamps already order the values of creations, so none needs removal.
+            // `repair_creations` removes the values of creations, so only their texts count here.
             CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),
             _ => (claim.seq, (!stable.contains(claim)).then_some(notes::magnitude(note))),
         };

@@ -18,6 +18,7 @@ mod kinds;
 mod node;
 mod offers;
 mod path;
+mod rival_creations;
 mod shares;
 mod stock;
 mod tree;

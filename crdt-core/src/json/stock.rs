@@ -33,7 +33,7 @@ use crate::dot::ReplicaId;
 use crate::view::{Crdt, KeyedRun, LocalDot, Place};
 
 /// The timestamp of the notes of a pooled delivery. It is constant, because the order of the runs does not matter.
-const POOLED_STAMP: Stamp = Stamp::from_bits(0);
+pub(super) const POOLED_STAMP: Stamp = Stamp::from_bits(0);
 /// The id of the request that creates a document. All replicas use it, so equal creations are one delivery.
 const CREATION_REQUEST: u64 = 0;
 /// The error for a number of units that is negative, or exceeds 64 bits.

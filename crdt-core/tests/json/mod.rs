@@ -3,6 +3,7 @@
 
 mod apart;
 mod converting_edits;
+mod creations;
 mod editing;
 mod first_edits;
 mod forms;

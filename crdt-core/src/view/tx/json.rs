@@ -12,7 +12,6 @@ use crate::dot::Dot;
 pub(crate) struct JsonTxState {
     /// If the edit creates the document: the timestamp of its values, and the sequence number of its first dot.
     pub(crate) creation: Cell<Option<(Stamp, u64)>>,
-    pub(crate) has_text: Cell<bool>,
     /// Whether the writer is a browser client. Unlike a request to a host, its edit is never retried on a second
     /// replica.
     pub(crate) is_browser: Cell<bool>,

@@ -1,0 +1,142 @@
+//! Concurrent creations of one document: one wins as a whole, and equal ones are a single creation.
+
+use crdt_core::json::{Kinds, Request};
+use serde_json::{Value, json};
+
+use super::{Person, plain, sync_pair};
+
+const NOW: u64 = 1_800_000_000_000;
+
+#[derive(Clone, Copy)]
+enum Lifetime {
+    Permanent,
+    Expiring,
+}
+
+/// Returns a replica that has created the document at this time.
+fn creator(millis: u64, lifetime: Lifetime, value: &Value) -> Person {
+    let kinds = json!({"/seats": "stock", "/note": "text", "/likes": "counter"});
+    let kinds: Kinds = serde_json::from_value(kinds).unwrap();
+    let mut person = Person::new(millis.into());
+    person.at(NOW + millis).edit(|json| {
+        json.use_rules_of_0_1_4();
+        match lifetime {
+            Lifetime::Permanent => json.begin_creation(),
+            Lifetime::Expiring => json.begin_expiring_creation(),
+        }
+        let request = Request::new(value.to_string().as_bytes(), &plain(value.clone()));
+        json.run_once(&request, || json.with_kinds(&kinds).set(plain(value.clone()))).unwrap();
+        json.end_creation();
+    });
+    person
+}
+
+fn creators(values: [&Value; 2]) -> [Person; 2] {
+    [creator(1, Lifetime::Permanent, values[0]), creator(2, Lifetime::Permanent, values[1])]
+}
+
+/// Lets both replicas repair concurrently, and returns the value. No work may remain.
+fn settle(people: &mut [Person; 2]) -> Value {
+    sync_pair(people);
+    people.iter_mut().for_each(|person| _ = person.repair());
+    let value = sync_pair(people);
+    assert!(people[0].repair().is_empty());
+    value
+}
+
+fn whole_conflict(value: &Value) -> Value {
+    json!([{"at": "", "value": value, "reason": "overwritten"}])
+}
+
+#[test]
+fn the_later_creation_is_one_conflict_until_the_next_set() {
+    let values = [
+        json!({"password": "ann", "emails": ["ann@a"], "note": "Hi", "address": {"city": "Oslo"}}),
+        json!({"password": "eve", "emails": ["eve@e"], "note": "Yo", "address": {"zip": 7}, "seats": 3}),
+        json!({"password": "bob", "emails": [{"id": 1, "at": "bob@b"}], "note": "Hi"}),
+        json!([1, {"a": 2}]),
+        json!([3]),
+        json!("plain"),
+    ];
+    for (first, second) in
+        values.iter().flat_map(|a| values.iter().map(move |b| (a, b))).filter(|(a, b)| a != b)
+    {
+        let mut people = creators([first, second]);
+        assert_eq!(settle(&mut people), *first);
+        assert_eq!(people[0].conflicts(), whole_conflict(second));
+        people[1].set("", first.clone());
+        assert_eq!((settle(&mut people), people[0].conflicts()), (first.clone(), json!([])));
+    }
+}
+
+#[test]
+fn a_permanent_creation_wins_against_an_earlier_one_that_expires() {
+    let (pending, account) = (json!({"note": "Hi", "code": 1}), json!({"note": "Hi", "credit": 5}));
+    let mut people = [creator(1, Lifetime::Expiring, &pending), creator(2, Lifetime::Permanent, &account)];
+    assert_eq!(settle(&mut people), account);
+    assert_eq!(people[0].conflicts(), whole_conflict(&pending));
+}
+
+#[test]
+fn the_first_of_three_creations_wins_in_every_order_of_repairs() {
+    let values =
+        [json!({"a": [1], "seats": 10}), json!({"b": [2], "seats": 8}), json!({"c": [3], "seats": 10})];
+    for order in [[0, 1, 2], [0, 2, 1], [1, 2, 0]] {
+        let [a, b, c] = order.map(|at| creator(at as u64 + 1, Lifetime::Permanent, &values[at]));
+        let mut pair = [a, b];
+        settle(&mut pair);
+        pair[1] = c;
+        assert_eq!(settle(&mut pair), values[0], "{order:?}");
+        assert_eq!(pair[0].doc.others().len(), 2, "{order:?}");
+    }
+}
+
+#[test]
+fn additions_on_both_sides_count_on_top_of_the_winner() {
+    let mut people = creators([&json!({"likes": 10, "paid": 100}), &json!({"likes": 20, "paid": 200})]);
+    for (person, amount) in people.iter_mut().zip([1, 2]) {
+        person.add("/likes", amount);
+        person.add("/paid", amount);
+    }
+    assert_eq!(settle(&mut people), json!({"likes": 13, "paid": 103}));
+}
+
+#[test]
+fn equal_creations_keep_the_edits_of_both_sides_without_a_conflict() {
+    let defaults = json!({"plan": "free", "theme": "light", "paid": 0, "tip": {"on": true}, "tags": ["a", "b"], "note": "Hi"});
+    for [one, other] in [[0, 1], [1, 0]] {
+        let mut people = creators([&defaults, &defaults]);
+        people[one].set("/plan", json!("pro"));
+        people[one].remove("/tip");
+        people[one].add("/paid", 5);
+        people[other].set("/theme", json!("dark"));
+        people[other].remove("/tags/0");
+        people[other].remove("/note");
+        people[other].add("/paid", 7);
+        assert_eq!(settle(&mut people), json!({"plan": "pro", "theme": "dark", "paid": 12, "tags": ["b"]}));
+        assert_eq!(people[0].conflicts(), json!([]));
+    }
+}
+
+#[test]
+fn an_emptied_creation_does_not_remove_a_later_one() {
+    for second in [json!({"a": 1}), json!({"b": 2})] {
+        let mut people = creators([&json!({"a": 1}), &second]);
+        people[0].edit(|json| json.clear());
+        assert_eq!(settle(&mut people), second);
+    }
+}
+
+#[test]
+fn only_a_claimed_value_removes_a_creation() {
+    for (is_claimed, expected) in [(true, json!({"a": 1})), (false, json!({"a": 1, "b": 2}))] {
+        let mut people = [Person::new(7), creator(1, Lifetime::Permanent, &json!({"b": 2}))];
+        people[0].at(NOW).edit(|json| {
+            json.set(plain(json!({"a": 1}))).unwrap();
+            if is_claimed {
+                json.claim_document();
+            }
+        });
+        assert_eq!(settle(&mut people), expected);
+    }
+}
