@@ -8,6 +8,7 @@ mod batches;
 mod changes;
 mod commands;
 mod conditions;
+mod creations;
 mod documents;
 mod encodings;
 mod events;

@@ -156,7 +156,8 @@ async fn write(
     let has_key = update.request.is_some();
     drop((bytes, update, memory));
     let token = node.token()?;
-    let has_tombstone = expiry::set_expiry(&call, &node, is_retry).await?;
+    let role = if only_creates { expiry::Role::Creation } else { expiry::Role::Edit };
+    let has_tombstone = expiry::set_expiry(&call, &node, role, is_retry).await?;
     let applied = Applied { update: Some((node, token)), has_tombstone, is_retry, ..Applied::default() };
     Ok(PendingAck { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }

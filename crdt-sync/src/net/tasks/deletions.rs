@@ -58,6 +58,22 @@ pub(in crate::net) fn expire<'a>(
     })
 }
 
+/// Works like [`expire`] for a document that this host has just created.
+#[inline(never)]
+pub(in crate::net) fn expire_creation<'a>(
+    hub: &'a Arc<Hub>,
+    name: &'a str,
+    after: Option<Duration>,
+) -> BoxFuture<'a, Result<bool, DeleteError>> {
+    hub.boxed(async move {
+        check_allowed(hub, name)?;
+        if after.is_some() {
+            check_clock(hub)?;
+        }
+        Ok(deletions::expire_creation(&mut Driver(hub.clone()), name, after).await)
+    })
+}
+
 /// Checks that the local clock is not behind, so that the host can set an expiry time.
 pub(in crate::net) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
     let now = hub.now();

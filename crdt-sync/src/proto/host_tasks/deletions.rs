@@ -6,6 +6,8 @@
 use std::ops::Bound;
 use std::time::Duration;
 
+use crdt_core::Json;
+
 use super::effects::{HostEffects, Outcome};
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
@@ -50,6 +52,10 @@ pub(super) async fn delete_if_due<H: HostEffects>(
     if host.is_stopping() || !host.tombstones(|table| table.is_due(&key, time_ms)) {
         return Ok(());
     }
+    // The deadline can have arrived before the permanent document.
+    if keep_if_permanent(host, &lock, name).await {
+        return Ok(());
+    }
     let had_document = delete(host, &lock, name, |host, document| host.bury(document, |_, _| true)).await?;
     if !had_document {
         // The document has not arrived here. Clear its deadline, which would otherwise expire the next document of this
@@ -75,6 +81,63 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
     is_set
 }
 
+/// Sets the expiry time of a document that this host has just created. It holds only if no other origin of the document
+/// wins. With `None`, it only voids the deadlines of other creations. Returns `false` like [`expire`].
+pub(crate) async fn expire_creation(
+    host: &mut impl HostEffects,
+    name: &str,
+    after: Option<Duration>,
+) -> bool {
+    let lock = host.lock().await;
+    let key = host.key_of(name);
+    let now = host.now();
+    let deadline = host.tombstones(|table| table.new_deadline(&key, after, now));
+    let Some(deadline) = deadline.filter(|_| host.has(name)) else { return false };
+    if after.is_some() {
+        let created_ms =
+            read_json(host, &lock, name, Json::created_ms).await.flatten().unwrap_or(now.wall_ms);
+        change_deadlines(host, name, |record| record.expire_creation(deadline, created_ms));
+    }
+    keep_if_permanent(host, &lock, name).await;
+    true
+}
+
+/// Voids the deadlines of creations if the local copy is permanent, and returns whether it is. So a permanent document
+/// needs no record until another host creates its name again.
+async fn keep_if_permanent<H: HostEffects>(host: &mut H, lock: &H::Lock, name: &str) -> bool {
+    let key = host.key_of(name);
+    let Some(created_ms) = host.tombstones(|table| table.record(&key).expiring_creation_ms()) else {
+        return false;
+    };
+    let is_permanent =
+        read_json(host, lock, name, |json| json.outlives_creation(created_ms)).await == Some(true);
+    if is_permanent {
+        change_deadlines(host, name, Tombstone::void_creation_deadlines);
+    }
+    is_permanent
+}
+
+/// Reads a document, if the host has it and it is a [`Json`].
+async fn read_json<H: HostEffects, R>(
+    host: &mut H,
+    lock: &H::Lock,
+    name: &str,
+    read: impl FnOnce(&Json) -> R,
+) -> Option<R> {
+    if !host.has(name) {
+        return None;
+    }
+    let document = host.load_locked(lock, name).await.ok()?;
+    host.read(&document, |engine| engine.json().map(read))
+}
+
+fn change_deadlines(host: &mut impl HostEffects, name: &str, edit: impl FnOnce(&mut Tombstone)) {
+    let key = host.key_of(name);
+    if host.tombstones(|table| table.update(key, edit)).is_some() {
+        publish(host, key, Some(name), TombstoneChange::Deadline);
+    }
+}
+
 /// Merges the tombstone of a peer.
 pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &TombstoneReport) {
     let key = theirs.key;
@@ -84,6 +147,10 @@ pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: 
     if is_allowed {
         let purged_ms = host.tombstones(|table| table.purged_ms());
         apply(host, &lock, key, name.as_deref(), |ours| ours.merge_remote(&theirs.record, purged_ms)).await;
+        // This precedes the ack that the peer needs before it deletes the document.
+        if let Some(name) = &name {
+            keep_if_permanent(host, &lock, name).await;
+        }
     }
     drop(lock);
     deletion::on_received(&mut host.link_context(link), theirs, is_allowed);

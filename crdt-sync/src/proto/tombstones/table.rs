@@ -343,13 +343,18 @@ impl Tombstones {
     /// because another host can then delete the document. Also rejects a new deadline while the [clock is
     /// behind](Self::is_behind).
     pub(crate) fn expire(&mut self, key: Key, after: Option<Duration>, now: Now) -> Option<Change> {
-        if self.is_due(&key, self.times.agreed_ms) || after.is_some() && self.is_behind(now) {
+        let deadline = self.new_deadline(&key, after, now)?;
+        let now_ms = self.next_timestamp(now);
+        self.update(key, |record| record.expire(deadline, now_ms))
+    }
+
+    /// Returns the deadline for a TTL, unless [`expire`](Self::expire) would reject it.
+    pub(crate) fn new_deadline(&self, key: &Key, after: Option<Duration>, now: Now) -> Option<u64> {
+        if self.is_due(key, self.times.agreed_ms) || after.is_some() && self.is_behind(now) {
             return None;
         }
-        let now_ms = self.next_timestamp(now);
         let after_ms = after.and_then(|after| u64::try_from(after.as_millis()).ok());
-        let deadline = after_ms.map_or(NEVER, |after_ms| now_ms.saturating_add(after_ms));
-        self.update(key, |record| record.expire(deadline, now_ms))
+        Some(after_ms.map_or(NEVER, |after_ms| self.next_timestamp(now).saturating_add(after_ms)))
     }
 
     /// Returns whether the only known clock is before the agreed time. A deadline computed from that clock could

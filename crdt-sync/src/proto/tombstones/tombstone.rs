@@ -24,6 +24,12 @@ const MAX_WRITERS: usize = 256;
 pub(crate) const NEVER: u64 = (1 << 48) - 1;
 /// Deadlines from this time on, such as [`NEVER`], are keyed by this offset plus the time of their write.
 const FAR_FUTURE: u64 = 1 << 47;
+/// The deadline of a creation is keyed by its time in these units. That key is below [`CREATION_KEYS_END`], which lies in
+/// 2004, so no release has used it for another deadline.
+const CREATION_KEY_MS: u64 = 4;
+const CREATION_KEYS_END: u64 = 1 << 40;
+/// The key of a creation without a deadline, which wins against all others.
+const PERMANENT_KEY: u64 = 1;
 
 /// The deletions and the expiry of one name. Two records merge in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +54,7 @@ struct Expiry {
     /// Deadlines with keys up to this value have been overwritten.
     overwritten: u64,
     /// The concurrent deadlines, of which the latest wins. Each is keyed by its own time, but at least just after
-    /// `overwritten`.
+    /// `overwritten`. The deadlines of [creations](Tombstone::expire_creation) have lower keys, and a rule of their own.
     deadlines: BTreeMap<u64, u64>,
 }
 
@@ -76,6 +82,26 @@ impl Tombstone {
         let key = if deadline_ms < FAR_FUTURE { deadline_ms } else { FAR_FUTURE + now_ms % FAR_FUTURE };
         let deadlines = BTreeMap::from([(key.clamp(next(overwritten), NEVER), deadline_ms.min(NEVER))]);
         self.expiry = Some(Expiry { after: self.latest(), overwritten, deadlines });
+        self.trim();
+    }
+
+    /// Adds the deadline of a creation at this time. It is void if the name has a document then: one with another
+    /// deadline, or one that is [permanent](Self::void_creation_deadlines).
+    pub(crate) fn expire_creation(&mut self, deadline_ms: u64, created_ms: u64) {
+        let key = (created_ms / CREATION_KEY_MS).clamp(PERMANENT_KEY + 1, CREATION_KEYS_END - 1);
+        self.add_deadline(key, deadline_ms.min(NEVER));
+    }
+
+    /// Records that the document has an origin without a deadline, which wins against the deadlines of all creations.
+    pub(crate) fn void_creation_deadlines(&mut self) {
+        self.add_deadline(PERMANENT_KEY, NEVER);
+    }
+
+    fn add_deadline(&mut self, key: u64, deadline_ms: u64) {
+        let after = self.latest();
+        let expiry = self.expiry.get_or_insert_with(|| Expiry { after, ..Expiry::default() });
+        let deadlines = BTreeMap::from([(key, deadline_ms)]);
+        expiry.merge(&Expiry { after: expiry.after, overwritten: 0, deadlines });
         self.trim();
     }
 
@@ -168,7 +194,22 @@ impl Tombstone {
     }
 
     pub(crate) fn deadline(&self) -> Option<u64> {
-        self.expiry.as_ref()?.deadlines.values().copied().max().filter(|deadline| *deadline < NEVER)
+        let deadlines = || self.expiry.iter().flat_map(|expiry| &expiry.deadlines);
+        let mut current = deadlines().filter(|entry| !is_of_creation(*entry)).map(|(_, at)| *at).max();
+        // As on a single host, a creation succeeds only if the document before it has expired.
+        for (key, deadline) in deadlines().filter(|entry| is_of_creation(*entry)) {
+            if current.is_none_or(|current| current <= key * CREATION_KEY_MS) {
+                current = Some(*deadline);
+            }
+        }
+        current.filter(|deadline| *deadline < NEVER)
+    }
+
+    /// Returns the time of the earliest creation, if only creations have set deadlines, and these are not void.
+    pub(crate) fn expiring_creation_ms(&self) -> Option<u64> {
+        let deadlines = &self.expiry.as_ref()?.deadlines;
+        let (first, _) = deadlines.first_key_value()?;
+        (*first != PERMANENT_KEY && deadlines.iter().all(is_of_creation)).then(|| first * CREATION_KEY_MS)
     }
 
     pub(crate) fn has_expiry(&self) -> bool {
@@ -177,7 +218,9 @@ impl Tombstone {
 
     /// Returns the time of the last change, or the deadline if that is later.
     pub(crate) fn changed_ms(&self) -> u64 {
-        self.latest().max(self.last_expiry() % FAR_FUTURE)
+        let deadlines = self.expiry.iter().flat_map(|expiry| &expiry.deadlines);
+        let of_creations = deadlines.filter(|entry| is_of_creation(*entry) && *entry.1 < FAR_FUTURE);
+        of_creations.map(|(_, at)| *at).fold(self.latest().max(self.last_expiry() % FAR_FUTURE), u64::max)
     }
 
     /// Returns a hash of the deletions, or 0 if there are none. The expiry has no effect on it.
@@ -289,6 +332,11 @@ impl Expiry {
             }
         }
     }
+}
+
+/// Returns whether a creation has set the deadline with this key.
+fn is_of_creation((key, deadline): (&u64, &u64)) -> bool {
+    *key < CREATION_KEYS_END.min(*deadline)
 }
 
 fn next(time_ms: u64) -> u64 {

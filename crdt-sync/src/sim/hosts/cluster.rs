@@ -181,6 +181,12 @@ impl<T: Wire> Hosts<T> {
         self.drive(host, |host| host.is_up && run(deletions::expire(host, name, after)))
     }
 
+    /// Works like [`expire`](Self::expire) for a JSON document that the host has just created.
+    #[doc(hidden)]
+    pub fn expire_creation(&mut self, host: usize, name: &str, after: Option<Duration>) -> bool {
+        self.drive(host, |host| host.is_up && run(deletions::expire_creation(host, name, after)))
+    }
+
     /// Returns whether a host hides a name because it has expired.
     pub fn is_expired(&mut self, host: usize, name: &str) -> bool {
         self.drive(host, |host| expiry::is_expired(host, name))

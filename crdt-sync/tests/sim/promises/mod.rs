@@ -12,12 +12,14 @@
 //! - `ledger`, `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
 //! - `quorum`: the calls of a majority beside a bad member, and those of a host outside a majority
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
+//! - `creations`: partitioned hosts that create one name, with and without a TTL
 //! - `written`: scripted histories for races that few seeds hit
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` or `PROMISE_SEEDS=5,17` their seeds.
 
 mod catch_up;
 mod client;
+mod creations;
 mod judge;
 mod ledger;
 mod life;

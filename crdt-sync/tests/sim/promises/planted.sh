@@ -99,7 +99,7 @@ fails move-held-units $MACHINE/named_documents/handover.rs 'json.has_held_units(
 switch write-asks $PROTO/host_tasks/expiry.rs 'acks.check_deadline(host, name, Some(&exchanged))?;' 'if !OFF { acks.check_deadline(host, name, Some(&exchanged))?; }'
 holds expiry-asks $PROTO/host_tasks/expiry.rs 'acks.check_deadline(host, &name, None).is_ok()'
 holds clocks $PROTO/tombstones/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
-fails agreed-time $PROTO/tombstones/table.rs 'self.is_due(&key, self.times.agreed_ms)'
+fails agreed-time $PROTO/tombstones/table.rs 'self.is_due(key, self.times.agreed_ms)'
 switch agreed-time $PROTO/tombstones/table.rs 'self.clocks.lower_median(now).max(self.times.agreed_ms)' 'self.clocks.lower_median(now).max(if OFF { 0 } else { self.times.agreed_ms })'
 switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let key = if ' 'let key = if OFF { now_ms } else if '
 # P4

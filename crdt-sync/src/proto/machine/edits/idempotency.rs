@@ -1,10 +1,11 @@
 //! Deduplicates JSON requests whose retries ran on several nodes: see `JsonEditor::run_once`.
 //!
 //! A member removes the writes of duplicate executions, and releases delivered units once they are causally stable.
-//! Both steps only remove entries, so any member may perform them.
+//! Both steps only remove entries, or add some whose ids are hashes, so any member may perform them.
 
 use std::num::NonZeroU64;
 
+use crdt_core::Json;
 use crdt_core::clock::CausalContext;
 
 use super::MAX_RUN_BYTES;
@@ -12,6 +13,11 @@ use crate::proto::machine::Machine;
 use crate::proto::time::Now;
 
 impl Machine {
+    /// Returns the value of the document, if it is a [`Json`].
+    pub(crate) fn json(&self) -> Option<&Json> {
+        self.state.doc().json().map(|doc| &**doc)
+    }
+
     /// Removes the writes of duplicate executions, if there is a new duplicate or conflict since the last call.
     pub(in crate::proto::machine) fn deduplicate_requests(&mut self, now: Now) {
         let Some(repeats) = self.state.doc().json().and_then(|json| NonZeroU64::new(json.repeats())) else {
