@@ -13,6 +13,7 @@
 //! - `quorum`: the calls of a majority beside a bad member, and those of a host outside a majority
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
 //! - `creations`: partitioned hosts that create one name, with and without a TTL
+//! - `sessions`: the session token of a stored write after a crash
 //! - `written`: scripted histories for races that few seeds hit
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` or `PROMISE_SEEDS=5,17` their seeds.
@@ -29,6 +30,7 @@ mod plan;
 mod quorum;
 mod regions;
 mod returns;
+mod sessions;
 mod single_host;
 mod whole;
 mod world;
