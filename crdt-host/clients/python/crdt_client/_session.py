@@ -155,7 +155,7 @@ class Session:
         """
         if options.get("key") is not None:
             raise TypeError("update takes no idempotency key, because each attempt sends a new patch; use change")
-        end, by_item, max_pause = self._end(), True, MAX_PAUSE / 4
+        end, by_item, max_pause, slowest = self._end(), True, MAX_PAUSE / 4, 0.0
         while True:
             begun = time.monotonic()
             read = self._send(Request("GET", address(name), end=end), name, [404])
@@ -174,8 +174,8 @@ class Session:
             by_item &= answer.status != 413  # a whole list can be shorter than the edits of its items
             pause, max_pause = random.uniform(0, max_pause), min(2 * max_pause, MAX_PAUSE)
             # An attempt that the timeout cuts off would have an unknown result.
-            now = time.monotonic()
-            if now + pause + (now - begun) >= end - self._hosts.margin:
+            slowest = max(slowest, time.monotonic() - begun)
+            if time.monotonic() + pause + slowest >= end - self._hosts.margin:
                 text = f"nothing was written: {name} changed during each attempt of update; use change for it"
                 raise Refused(text, 409)
             time.sleep(pause)

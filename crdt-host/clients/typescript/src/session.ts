@@ -179,7 +179,7 @@ export class Session {
   ): Promise<T | null> {
     only(options, "expires", "kinds", "copies", "commit");
     const end = this.#end();
-    let byItem = true;
+    let [byItem, slowestMs] = [true, 0];
     for (let maxPause = MAX_PAUSE_MS / 4; ; maxPause = Math.min(2 * maxPause, MAX_PAUSE_MS)) {
       const begun = performance.now();
       const read = await this.#read(name, end);
@@ -204,9 +204,10 @@ export class Session {
       );
       if (answer.status === 200) return value as T;
       if (answer.status === 413) byItem = false; // a whole list can be shorter than the edits of its items
-      const [pause, now] = [Math.random() * maxPause, performance.now()];
+      const pause = Math.random() * maxPause;
       // An attempt that the timeout cuts off would have an unknown result.
-      if (now + pause + (now - begun) >= end - this.#hosts.marginMs)
+      slowestMs = Math.max(slowestMs, performance.now() - begun);
+      if (performance.now() + pause + slowestMs >= end - this.#hosts.marginMs)
         throw new Refused(`nothing was written: ${name} changed during each attempt of update; use change for it`, 409);
       await sleep(pause);
     }
