@@ -24,7 +24,7 @@ FIELD = "?at=/list/LAST/name"
 JSON_PATCH = {"content-type": "application/json-patch+json"}
 KEY = {"idempotency-key": "key-RUN"}
 EXISTS = {"if-match": "*"}
-MINIMAL = {**EXISTS, **KEY, "prefer": "return=minimal"}
+MINIMAL = {**EXISTS, **KEY, "prefer": "return=minimal, key=short"}
 TAG = {"if-match": "etag"}
 SEEN = {"crdt-seen": "crdt-seen"}
 NEW = '{"id": LAST, "name": "nRUN", "done": false, "tags": ["a", "b"]}'
@@ -34,7 +34,7 @@ TITLE = '{"title": "tRUN"}'
 ADD = '[{"op": "add", "at": "/n", "amount": 1}]'
 APPEND = '[{"op": "insert", "at": "/list/-", "value": {"name": "new"}}]'
 SCHEMA = {"type": "object", "properties": {"list": {"type": "array", "maxItems": 10**6, "items": {"type": "object"}}}}
-RULES = {"documents": {"d": {"schema": SCHEMA, "maxBytes": 10**9}}}
+RULES = {"documents": {"exact:d": {"schema": SCHEMA, "maxBytes": 10**9}}}
 
 
 @dataclass(frozen=True)

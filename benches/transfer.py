@@ -102,7 +102,7 @@ def item(line: str) -> dict[str, object]:
     """Returns the change that an import makes for a line."""
     record = json.loads(line)
     key = hashlib.sha256(line.encode()).hexdigest()[:24]
-    headers = {"if-none-match": "*", "idempotency-key": key, "prefer": "return=minimal"}
+    headers = {"if-none-match": "*", "idempotency-key": key, "prefer": "return=minimal, key=short"}
     return {"method": "PUT", "name": record["id"], "headers": headers, "body": record}
 
 

@@ -115,7 +115,8 @@ export class Shop {
 
   /** @type {(method: string, name: string, value: unknown, headers?: Record<string, string>) => Promise<void>} */
   #change(method, name, value, headers) {
-    return this.#send(method, `/documents/${name}`, value, { ...headers, "idempotency-key": `key-${this.#keys++}` });
+    const key = { "idempotency-key": `key-${this.#keys++}`, prefer: "key=short" };
+    return this.#send(method, `/documents/${name}`, value, { ...headers, ...key });
   }
 
   /**
