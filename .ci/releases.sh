@@ -181,7 +181,9 @@ step_crossed() {
     python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
     rm -r "$folder/crdt-host/clients"
     cp -R crdt-host/clients "$folder/crdt-host"
-    python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
+    # These cases expect a client to repeat a 409, or to drop its condition long before the 99th conflict.
+    CASES='^(?!an_update_ends_after_eight|an_update_keeps_other_changes|a_delete_removes_a_busy)' \
+        python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
 }
 
 # A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a

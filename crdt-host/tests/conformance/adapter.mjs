@@ -12,6 +12,10 @@ function revive(_, value) {
   if (value?.$mango) return new library.Mango(value.$mango);
   if (value?.$operation) return library[value.$operation[0]](...value.$operation.slice(1));
   if (value?.$edit) return (document) => value.$edit.forEach((step) => edit(document, ...step));
+  if (value?.$below) {
+    const [key, limit, then] = value.$below;
+    return (document) => ((document[key].length ?? document[key]) < limit ? then(document) : undefined);
+  }
   if (value?.$copy) return (document) => ({ ...document, ...value.$copy });
   // A reviver would remove a key that becomes `undefined`.
   for (const key of value?.$undefined ?? []) value[key] = undefined;

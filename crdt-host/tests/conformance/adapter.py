@@ -17,9 +17,16 @@ def revive(value):
         return getattr(crdt_client, value["$operation"][0])(*value["$operation"][1:])
     if "$edit" in value:
         return lambda document: [edit(document, *step) for step in value["$edit"]]
+    if "$below" in value:
+        key, limit, then = value["$below"]
+        return lambda document: then(document) if size(document[key]) < limit else None
     if "$copy" in value:
         return lambda document: {**document, **value["$copy"]}
     return value
+
+
+def size(value: int | list[object]) -> int:
+    return len(value) if isinstance(value, list) else value
 
 
 def edit(document, verb, path, value=None):

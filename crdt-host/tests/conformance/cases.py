@@ -291,7 +291,7 @@ def an_update_keeps_other_changes_and_loses_none(rig):
     equal(update(view, *steps)[1:], [{"n": 2, "on": True, "views": 1, "log": [1, 2]}, 2])
     equal(update(("PATCH", "edited", {"n": 5}), ("raise", "n", 1))[1]["n"], 6)
     equal(update(("PATCH", "edited", {"new": 5}), ("raise", "new", 1))[1]["new"], 6)
-    equal(update(view, ("set", "new", None), times=99)[1]["new"], None)
+    equal(update(view, ("set", "new", None), times=12)[1]["new"], None)
     equal(update(("DELETE", "edited"), ("push", "log", 1))[:2], [None, None])
 
 
@@ -328,11 +328,11 @@ def a_stream_outlasts_an_outage_that_is_longer_than_the_timeout(rig):
 
 
 @case(php=False)
-def an_update_ends_after_eight_attempts_and_refuses_a_copy(rig):
+def an_update_ends_at_a_refusal_and_refuses_a_copy(rig):
     rig.tokyo.write("PUT", "contested", {"n": 0})
-    proxy = Proxy(rig.tokyo, PATCH=[status(409, {"error": "the test has failed"})] * 99)
+    proxy = Proxy(rig.tokyo, PATCH=[status(409, {"error": "sold out"})] * 99)
     equal(failure(rig.visitor(proxy).update, "contested", edit(("raise", "n", 1))).status, 409)
-    equal(len(proxy.seen), 16)
+    equal(len(proxy.seen), 2)
     equal(failure(rig.visitor(proxy).update, "contested", {"$copy": {"n": 1}}).error, "TypeError")
 
 

@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import absence  # noqa: F401 (it adds its cases)
+import conditions  # noqa: F401 (it adds its cases)
 import lists  # noqa: F401 (it adds its cases)
 import publishing  # noqa: F401 (it adds its case)
 from cases import ALONE, TOGETHER
