@@ -12,7 +12,7 @@ use crate::{Dir, Host, expect, header, program, run, run_command, token};
 fn a_token_grants_only_its_listed_permissions() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
-    let ann = token(&tokens, "ann", &["boards/=write", "boards/secret=none", "public/=read"]);
+    let ann = token(&tokens, "ann", &["boards/=write", "boards/secret*=none", "public/=read"]);
     let admin = token(&tokens, "admin", &["*=write", "operator"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let status_of = |token: &str, line: &str, body: &str| {
@@ -51,7 +51,7 @@ fn permission_changes_apply_to_open_streams_and_sockets() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let tokens_with = |rights: &str| std::fs::read_to_string(&tokens).unwrap().replace("a=write", rights);
-    let ann = token(&tokens, "ann", &["a=write"]);
+    let ann = token(&tokens, "ann", &["exact:a=write"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let (mut client, mut events) = (connect(&host, "a", &ann), host.events("/events/a", &ann));
     assert!(client.read().unwrap().is_text() && events.next().unwrap() == "null");

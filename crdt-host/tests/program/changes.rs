@@ -144,7 +144,7 @@ fn the_feed_is_filtered_by_prefix_and_permissions() {
     let dir = Dir::new();
     let file = dir.join("tokens");
     let all = format!("Authorization: Bearer {}\r\n", token(&file, "all", &["*=write", "operator"]));
-    let restricted = format!("&token={}", token(&file, "ann", &["a/*=read", "a/secret=none", "b=read"]));
+    let restricted = format!("&token={}", token(&file, "ann", &["a/*=read", "a/secret*=none", "b*=read"]));
     let host = Host::start(&dir.0.join("data"), &["--tokens", &file]);
     for name in ["a/1", "a/secret", "b", "c"] {
         assert_eq!(host.request_with(&format!("PUT /documents/{name}"), &all, "1").0, 200);
@@ -165,7 +165,7 @@ fn the_feed_is_filtered_by_prefix_and_permissions() {
 
     let mut waiting = host.send(&format!("GET /changes?wait=50{restricted}{}", reader.after), "", "");
     until("the request waits", || host.request_with("GET /status", &all, "").1["event_streams"] == 1);
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace("b=read", "c=read")).unwrap();
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("b*=read", "c*=read")).unwrap();
     host.signal("-HUP");
     let mut response = String::new();
     waiting.read_to_string(&mut response).unwrap();

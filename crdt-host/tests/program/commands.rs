@@ -147,9 +147,9 @@ fn variables_set_options_and_the_command_line_wins() {
 fn a_second_token_gives_a_warning_and_contradicting_rights_give_an_error() {
     let dir = Dir::new();
     let file = dir.join("tokens");
-    assert!(!expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "").contains("warning"));
-    expect(&["token", "--tokens", &file, "ann", "a=read"], 0, "older tokens of ann stay valid");
-    expect(&["token", "--tokens", &file, "bob", "a=read", "a*=write"], 1, "two different permissions");
+    assert!(!expect(&["token", "--tokens", &file, "ann", "a/=read"], 0, "").contains("warning"));
+    expect(&["token", "--tokens", &file, "ann", "a/=read"], 0, "older tokens of ann stay valid");
+    expect(&["token", "--tokens", &file, "bob", "a/=read", "a/*=write"], 1, "two different permissions");
     assert_eq!(fs::read_to_string(file).unwrap().lines().count(), 2);
 }
 

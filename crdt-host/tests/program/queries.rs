@@ -242,7 +242,7 @@ fn pages_counts_sums_and_streams_have_only_readable_documents() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
     let all = bearer(&token(&tokens, "all", &["*=write"]));
-    let ann = token(&tokens, "ann", &["p/=read", "p/secret=none", "exact:p/2=none", "exact:q=read"]);
+    let ann = token(&tokens, "ann", &["p/=read", "p/secret*=none", "exact:p/2=none", "exact:q=read"]);
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let documents = [("p/1", 1), ("p/2", 10), ("p/secret/1", 100), ("q", 1000), ("q2", 10_000)];
     host.batch(&all, documents.map(|(name, n)| put(name, &json!({ "n": n }))));

@@ -10,7 +10,7 @@ use crate::{Dir, Host, header, token};
 fn pagination_links_cover_all_readable_names_with_a_prefix() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
-    let [all, restricted] = [("all", &["*=write"][..]), ("some", &["*=read", "exact:b/3=none", "b/z=none"])]
+    let [all, restricted] = [("all", &["*=write"][..]), ("some", &["*=read", "exact:b/3=none", "b/z*=none"])]
         .map(|(name, rights)| format!("Authorization: Bearer {}\r\n", token(&tokens, name, rights)));
     let host = Host::start(&dir.0, &["--tokens", &tokens, "--commit", "gathered"]);
     for name in ["c", "b/z", "b/4", "b/3", "b/2%20%26%2B%C3%A4%3E", "b/", "b", "b/5", "a/1"] {
@@ -34,7 +34,7 @@ fn pagination_links_cover_all_readable_names_with_a_prefix() {
 #[test]
 fn openapi_lists_all_routes_and_each_rejects_an_unknown_parameter() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, if cfg!(feature = "yjs") { &["--yjs", "a"] } else { &[] });
+    let host = Host::start(&dir.0, if cfg!(feature = "yjs") { &["--yjs", "a*"] } else { &[] });
     let description = host.get("/openapi.json");
     let paths = description["paths"].as_object().unwrap();
     let routers =

@@ -159,7 +159,7 @@ describe("documents", { concurrency: true }, () => {
   });
 
   test("a merge drops removed text, except with --yjs-keep-removed, where a snapshot restores it", async (t) => {
-    const host = await startHost(t, { "yjs-keep-removed": "pages/kept" });
+    const host = await startHost(t, { "yjs-keep-removed": "exact:pages/kept" });
     const names = ["pages/kept", "pages/plain"];
     const doc = new Y.Doc({ gc: false });
     const updates = [];

@@ -106,8 +106,8 @@ const STATES = {
   "over a quota": {
     options: () => ({ "max-user-bytes": 1000, tokens: TOKENS }),
     token: true,
-    confirms: /page\/open/,
-    refuses: /^(?!.*page\/open)/,
+    guests: ["checked"], // a host with a quota does not start with open pages
+    refuses: /./,
   },
   "no holder": {
     options({ name, addresses, placement }) {
@@ -170,7 +170,7 @@ async function cross(t, state, guests) {
 
 describe("states", { concurrency: true }, () => {
   for (const [title, state] of Object.entries(STATES)) {
-    for (const guests of ["open", "checked"]) {
+    for (const guests of state.guests ?? ["open", "checked"]) {
       test(`${title}, with ${guests} pages`, (t) => cross(t, state, guests));
     }
   }

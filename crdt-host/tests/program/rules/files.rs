@@ -46,7 +46,7 @@ fn common_encodings_load_and_malformed_files_are_rejected() {
     assert_rejected(load(r#"{"documents": {"a": {}, "a": {}}}"#), r#"the key "a" appears twice at line 1"#);
     assert_rejected(load(""), "invalid JSON");
     assert_rejected(load(r#"{"boards/": {}}"#), r#"unknown key "boards/"; the keys are documents"#);
-    assert_rejected(load(r#"{"documents": {"a": {}, "a*": {}}}"#), "the same names");
+    assert_rejected(load(r#"{"documents": {"a/": {}, "a/*": {}}}"#), "the same names");
     for names in ["a/*/b", "{name}/", "{user}-x", "exact:"] {
         assert_rejected(
             load(json!({"documents": {names: {}}}).to_string()),
@@ -125,7 +125,7 @@ fn an_invalid_rule_is_reported_with_its_location() {
 
 #[test]
 fn the_longest_match_decides() {
-    let patterns = ["*", "a", "a/{user}/", "a/ann/", "a/{user}/x", "exact:a/ann/x"];
+    let patterns = ["*", "a*", "a/{user}/", "a/ann/", "a/{user}/x*", "exact:a/ann/x"];
     let documents =
         (0..).zip(patterns).map(|(rank, names)| (names.to_owned(), json!({"schema": {"const": rank}})));
     let rules = load(json!({"documents": Value::Object(documents.collect())}).to_string()).unwrap();

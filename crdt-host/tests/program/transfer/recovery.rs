@@ -63,7 +63,8 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
 
 #[test]
 fn a_yjs_document_is_recovered_even_if_it_exceeds_the_request_limit() {
-    let (old, new) = (Site::new(&["--yjs", "page"]), Site::new(&["--yjs", "page", "--max-request", "1000"]));
+    let (old, new) =
+        (Site::new(&["--yjs", "exact:page"]), Site::new(&["--yjs", "exact:page", "--max-request", "1000"]));
     // Twenty writers insert 100 characters each.
     let insertion = |writer| format!("\x01{writer}\0\x04\x01\x01t\x64{}", "x".repeat(100));
     let update = format!("\x14{}\0", ('a'..='t').rev().map(insertion).collect::<String>());
@@ -77,8 +78,8 @@ fn a_yjs_document_is_recovered_even_if_it_exceeds_the_request_limit() {
 
 #[test]
 fn an_oversized_yjs_document_is_recovered_without_its_removed_text() {
-    let old = Site::new(&["--yjs", "page", "--yjs-keep-removed", "page"]);
-    let new = Site::new(&["--yjs", "page", "--max-yjs-bytes", "1024"]);
+    let old = Site::new(&["--yjs", "exact:page", "--yjs-keep-removed", "exact:page"]);
+    let new = Site::new(&["--yjs", "exact:page", "--max-yjs-bytes", "1024"]);
     old.host.change("POST /yjs/page", UPDATE);
     for writer in 'a'..='t' {
         // Each writer inserts 100 characters, and removes them.
@@ -95,7 +96,7 @@ fn an_oversized_yjs_document_is_recovered_without_its_removed_text() {
 
 #[test]
 fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_reconnects() {
-    let site = Site::new(&["--yjs", "page", "--yjs", "old/*"]);
+    let site = Site::new(&["--yjs", "exact:page", "--yjs", "old/*"]);
     let (host, file) = (&site.host, site.dir.join("backup"));
     let erasure = "\0\x01\x01\x01\0\x02";
     host.change("POST /yjs/page?expires=3600", UPDATE);
