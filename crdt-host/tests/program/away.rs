@@ -188,6 +188,8 @@ fn invalid_prefer_and_idempotency_headers_are_rejected() {
         ("crdt-repeat: none", 400),
         ("Idempotency-Key: k\r\ncrdt-key: forever", 400),
         ("Idempotency-Key: k\r\ncrdt-repeat: x", 400),
+        ("Idempotency-Key: k\r\nPrefer: key=long", 400),
+        ("Prefer: key=short", 200),
         ("Idempotency-Key: k\r\ncrdt-key: lasting\r\nPrefer: return=minimal, wait=60.5", 200),
     ] {
         let headers = format!("{headers}\r\n");

@@ -212,7 +212,7 @@ fn a_backup_replaces_a_stale_part_file_but_not_a_locked_one() {
 }
 
 #[test]
-fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_plain_restore_joins_the_cluster() {
+fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_restored_host_dials_only_its_peers() {
     let dir = Dir::new();
     let [backup, drill_data, restored] = ["backup", "drill", "lima"].map(|name| dir.join(name));
     expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "oslo", "lima"], 0, "");
@@ -237,13 +237,20 @@ fn a_drill_changes_neither_the_backup_nor_the_cluster_and_a_plain_restore_joins_
     expect(&["add-peer", "--url", &oslo.url(), &drill.peer_addr], 0, "");
     until("the rejection", || drill.log().contains("incoming handshake failed"));
 
+    // This drill has the members and the certificate of the live cluster.
+    expect(&["restore", "--data", &dir.join("rehearsal"), &backup], 0, "2 documents,");
+    let rehearsal = Host::start(&dir.0.join("rehearsal"), &["--certs", &dir.join("certs"), "--name", "lima"]);
+    rehearsal.change("DELETE /documents/shelf", "");
+
     expect(&["restore", "--data", &restored, &backup], 0, "2 documents,");
-    let lima = start("lima", &[]);
+    let lima = start("lima", &["--peer", &tokyo.peer_addr]);
     until("the deletion reaches the restored host", || lima.request("GET /documents/a", "").0 == 404);
 
-    // The drill has run for longer than the other host needed to join.
-    let connections = &drill.get("/status")["connections"];
-    assert!(connections["made"] == 0 && connections["dials_failed"] == 0, "{connections}");
+    // The drills have run for longer than the other host needed to join.
+    for host in [&drill, &rehearsal] {
+        let connections = &host.get("/status")["connections"];
+        assert!(connections["made"] == 0 && connections["dials_failed"] == 0, "{connections}");
+    }
     assert_eq!(drill.get("/documents"), json!(["a", "shelf", "test"]));
     assert_eq!(drill.get("/documents/shelf"), json!({"pens": 10}));
     assert_eq!(oslo.get("/documents"), json!(["shelf"]));

@@ -252,3 +252,26 @@ fn operations_with_crdt_seen_run_together_if_each_runs_alone() {
         r#"[{"op": "set", "at": "/title", "value": "new"}, {"op": "add", "at": "/card/no", "amount": 1}]"#;
     assert_eq!(stale_write(&host, (PATCH, r#"{"card": null}"#), (POST, revives)).0, 409);
 }
+
+#[test]
+fn a_session_token_in_if_match_deletes_its_document_with_any_value_and_no_later_one() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let delete = |headers: &str| host.request_with("DELETE /documents/d", headers, "").0;
+    let condition = || {
+        let (head, _) = host.exchange("GET /documents/d", "", "");
+        let [etag, session] = ["etag", "crdt-session"].map(|name| crate::header(&head, name).unwrap());
+        format!("If-Match: {etag}, \"{session}\"\r\n")
+    };
+    for _ in 0..2 {
+        host.change("PUT /documents/d", r#"{"n": 1}"#);
+        let first = condition();
+        host.change("PUT /documents/d", r#"{"n": 2}"#);
+        assert_eq!(host.request_with("PUT /documents/d", &first, "3").0, 412);
+        assert_eq!(host.request_with("DELETE /documents/d?at=/n", &first, "").0, 412);
+        assert_eq!(delete(&format!("{first}If-None-Match: *\r\n")), 412);
+        assert_eq!([delete(&first), delete(&first)], [200, 412]);
+        host.change("PUT /documents/d", r#"{"n": 1}"#);
+        assert_eq!((delete(&first), host.get("/documents/d")), (412, json!({ "n": 1 })));
+    }
+}

@@ -1,5 +1,7 @@
 //! Retries with an `Idempotency-Key`, on one host or on both sides of a partition.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use crate::regions::cluster;
@@ -103,4 +105,50 @@ fn requests_that_run_on_both_sides_of_a_partition_count_once() {
         let sell = |units: i64| far.request(&format!("POST /documents/{name}"), &add("/seats", -units)).0;
         assert_eq!([sell(seats + 1), sell(seats), sell(1)], [409, 200, 409], "{name}");
     }
+}
+
+#[test]
+fn a_key_lasts_unless_its_request_prefers_a_short_one() {
+    const SHORT: &str = "Prefer: return=minimal, key=short\r\n";
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--keep-keys", "1", "--commit", "gathered", "--max-rate", "100000"]);
+    let item = |at: &str, headers: Value| {
+        let body: Value = add(at, 1).parse().unwrap();
+        json!({ "method": "POST", "name": "d", "body": body, "headers": headers })
+    };
+    let batch = |key: &str, headers: &str, items: Vec<Value>| {
+        let headers = format!("Idempotency-Key: {key}\r\n{headers}");
+        assert_eq!(host.request_with("POST /batch", &headers, &json!(items).to_string()).0, 200);
+    };
+    let pay_in_each_way = |kind: &str, headers: &str| {
+        let key = format!("Idempotency-Key: {kind}\r\n");
+        send(&host, ("POST", "d"), &[&key, headers], &add(&format!("/{kind}/single"), 1));
+        let items = vec![
+            item(&format!("/{kind}/first"), json!({})),
+            item(&format!("/{kind}/later"), json!({})),
+            item(&format!("/{kind}/own"), json!({ "idempotency-key": format!("{kind}-item") })),
+        ];
+        batch(&format!("{kind}-batch"), headers, items);
+    };
+    let pay_all = || {
+        pay_in_each_way("plain", "");
+        pay_in_each_way("marked", &format!("{SHORT}crdt-key: lasting\r\n"));
+        pay_in_each_way("short", SHORT);
+    };
+    let once = json!({ "single": 1, "first": 1, "later": 1, "own": 1 });
+    pay_all();
+    pay_all();
+    assert_eq!(host.get("/documents/d?at=/short"), once);
+
+    std::thread::sleep(Duration::from_millis(1100));
+    // A document keeps its latest keys regardless of their age, and drops the others at random times.
+    let mut round = 0;
+    until("the end of the short keys", || {
+        round += 1;
+        batch(&format!("views-{round}"), SHORT, vec![item("/views", json!({})); 300]);
+        pay_all();
+        host.get("/documents/d?at=/short").as_object().unwrap().values().all(|count| count != 1)
+    });
+    let found = ["plain", "marked"].map(|kind| host.get(&format!("/documents/d?at=/{kind}")));
+    assert_eq!(found, [once.clone(), once]);
 }

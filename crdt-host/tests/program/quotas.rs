@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
+use crdt_web::Client;
 use serde_json::{Value, json};
 
-use crate::replicas::{close_frame, connect, open};
+use crate::replicas::{close_frame, connect, open, synchronise};
 use crate::sign_in::{signed, start};
-use crate::{Dir, Host, token, until};
+use crate::{Dir, Host, expect, token, until};
 
 const OK: (u16, &str) = (200, "");
 const OVER_DOCUMENT_QUOTA: (u16, &str) = (403, "--max-user-documents");
@@ -261,4 +262,27 @@ fn an_idempotency_key_or_expiry_needs_quota_if_its_change_removes_nothing() {
         (0..300).map(|n| json!({ "method": "DELETE", "name": format!("absent/{n}") })).collect();
     assert_eq!(send("4", "POST /batch", "", &json!(absent).to_string()), 200);
     assert!(backup_bytes() < before + 300, "the deletion of an absent name stores nothing");
+}
+
+#[test]
+fn a_limit_of_bytes_or_changes_validates_browsers_or_fails_the_start() {
+    for (limit, is_checked) in
+        [("--max-user-bytes", true), ("--max-user-changes", true), ("--max-user-documents", false)]
+    {
+        let dir = Dir::new();
+        let tokens = dir.join("tokens");
+        let ann = token(&tokens, "ann", &["*=write"]);
+        let options = ["--tokens", &tokens, limit, "10000"];
+        let host = Host::start(&dir.0, &options);
+        let client = synchronise(connect(&host, "a", &ann), |cluster, now| {
+            Client::open(cluster, [1; 32], now, Vec::new()).unwrap()
+        });
+        assert_eq!(client.is_checked(), is_checked, "{limit}");
+        if is_checked {
+            let open = ["--data", &dir.join("open"), "--http", "127.0.0.1:0", "--guests", "open"];
+            for command in [&["doctor"][..], &[]] {
+                expect(&[command, &options, &open].concat(), 1, &format!("{limit} needs --guests checked"));
+            }
+        }
+    }
 }

@@ -20,7 +20,7 @@ use crate::replicas::{close_code, close_frame, connect};
 use crate::{Dir, Host, expect, token, until};
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
-const CLAIMS: [&str; 6] =
+pub(crate) const CLAIMS: [&str; 6] =
     ["--jwt-issuer", "login", "--jwt-audience", "notes", "--jwt-rights", "users/{user}/=write"];
 
 fn now() -> f64 {

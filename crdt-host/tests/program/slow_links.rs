@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::time::{advance, sleep};
 
 /// Runs `client` against a new host. The blocking task prevents the paused clock from advancing automatically.
-async fn with_host(client: fn(SocketAddr)) {
+pub(crate) async fn with_host(client: fn(SocketAddr)) {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let identity = Ca::generate("shop").unwrap().issue("tokyo").unwrap();
     let host = crdt_sync::Host::builder().identity(identity).listen(any).keep_all_as::<Json>();
@@ -40,7 +40,7 @@ async fn with_host(client: fn(SocketAddr)) {
 }
 
 /// Yields to the host, and then advances the clock by one second.
-fn tick() {
+pub(crate) fn tick() {
     let second = tokio::spawn(async {
         for _ in 0..50 {
             tokio::task::yield_now().await;
@@ -50,7 +50,7 @@ fn tick() {
     Handle::current().block_on(second).unwrap();
 }
 
-fn connect(host: SocketAddr) -> TcpStream {
+pub(crate) fn connect(host: SocketAddr) -> TcpStream {
     let link = TcpStream::connect(host).unwrap();
     link.set_nodelay(true).unwrap();
     link.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
