@@ -92,7 +92,10 @@ impl Doc<Json> {
             *kind != Kind::Value
                 && winner.is_none_or(|winner| winner.claim != creation.claim && !winner.is_equal_to(creation))
         });
-        let losers: Vec<_> = losers.map(|(loser, _)| *loser).collect();
+        // Version 0.1.9 has merged its own creations by field, and their users can have relied on all fields ever since.
+        let is_merged =
+            |loser: &Creation| loser.hash.is_none() && winner.is_some_and(|first| first.hash.is_none());
+        let losers: Vec<_> = losers.map(|(loser, _)| *loser).filter(|loser| !is_merged(loser)).collect();
         let mut repair: Delta<Json> =
             losers.iter().map(|loser| self.withdraw(loser, winner, &creations)).collect();
         if !repair.is_empty() {
