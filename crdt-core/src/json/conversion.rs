@@ -7,7 +7,6 @@
 //! [`JsonEditor::text`] adds the conversion to the delta of its edit (`edit/conversion.rs`). A browser client instead
 //! cancels an edit that [has copied strings](JsonEditor::copied_strings), writes the conversions, and runs the edit again.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -15,14 +14,13 @@ use alloc::vec::Vec;
 use super::JsonEditor;
 use super::creation::strong_stamp;
 use super::edit::conversion::text_delta;
-use super::node::child::ChildEntry;
 use super::node::register::Atom;
+use super::rival_creations::with_path_of;
 use super::{Content, Json, JsonEntry, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
 use crate::guest::{Ledger, Screened};
-use crate::list::ListEntry;
 use crate::register::Stamped;
 
 /// The change that makes one plain string of a JSON document a text.
@@ -128,17 +126,4 @@ fn text_delta_at(target: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content
         *entry = with_path_of(target, entry);
     }
     text
-}
-
-/// Returns a copy of the root-level `entry`, moved to the path of `target`.
-fn with_path_of((dot, target): (Dot, &JsonEntry), entry: &JsonEntry) -> JsonEntry {
-    let child = |below: &ChildEntry| ChildEntry(Box::new(with_path_of((dot, &below.0), entry)));
-    match target {
-        JsonEntry::Map((key, below)) => JsonEntry::Map((key.clone(), child(below))),
-        JsonEntry::List(item) => {
-            let below = item.content().expect("the path of a value leads through the content of items");
-            JsonEntry::List(ListEntry::in_item(item.item(dot), child(below)))
-        }
-        _ => entry.clone(),
-    }
 }

@@ -50,7 +50,7 @@ impl ItemRef {
 
 impl<E> ListEntry<E> {
     /// Creates a part of the content of an item that another replica has inserted.
-    #[cfg(all(feature = "codec", feature = "derive"))]
+    #[cfg(feature = "derive")]
     pub(crate) fn in_item(item: Dot, entry: E) -> Self {
         Self(Kind::Content { item: ItemRef::absolute(item), entry })
     }
