@@ -1,4 +1,7 @@
 //! The memory of nodes, measured by a counting allocator.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
+
+mod budget;
 
 use std::alloc::System;
 use std::process::Command;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crdt_core::LwwRegister;
-use crdt_sync::Host;
 use crdt_sync::certs::Ca;
-use crdt_sync::store::FaultyStore;
+use crdt_sync::store::{DiskFault, FaultyStore};
+use crdt_sync::{Host, OpenError};
 
 use crate::net::documents::builder;
 use crate::net::support::{Set, add, fast_net, has, pace, until};
@@ -15,7 +15,7 @@ const DOCUMENT_BYTES: usize = 100_000;
 /// Returns a host with memory for at most ten documents.
 async fn small_host() -> Host {
     let mut net = fast_net();
-    (net.rest_after, net.awake_bytes) = (Duration::from_secs(3_600), 10 * DOCUMENT_BYTES);
+    (net.rest_after, net.awake_bytes) = (Duration::from_secs(3_600), 11 * DOCUMENT_BYTES);
     builder(&Ca::generate("test").unwrap(), "a", &[])
         .net(net)
         .store(FaultyStore::default())
@@ -48,6 +48,36 @@ async fn a_scan_stays_near_the_limit_and_documents_in_constant_use_stay_loaded()
     assert_eq!(loaded(&host), 20);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!((3..=10).contains(&loaded(&host)), "{} after a pause", loaded(&host));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_store_limits_new_documents_and_loses_no_accepted_one() {
+    let (disk, mut net) = (FaultyStore::default(), fast_net());
+    net.awake_bytes = 20 * DOCUMENT_BYTES;
+    let host = builder(&Ca::generate("test").unwrap(), "a", &[]).net(net).store(disk.clone());
+    let host = host.start().await.unwrap();
+    add(&host.open::<Set>("old").await.unwrap(), "tea");
+    until("it is evicted", || host.resting() == 1).await;
+
+    disk.fail(Some(DiskFault::Full));
+    let (content, mut accepted) = ("x".repeat(DOCUMENT_BYTES), 0);
+    let error = loop {
+        match host.open::<Set>(&accepted.to_string()).await {
+            Ok(node) => drop(add(&node, &content)),
+            Err(error) => break error,
+        }
+        accepted += 1;
+        assert!(accepted <= 25, "the documents exceed the budget");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    };
+    assert!(accepted >= 5 && matches!(error, OpenError::Store(_)), "{accepted}: {error}");
+    assert!(has(&host.open::<Set>("old").await.unwrap(), "tea"));
+
+    disk.fail(None);
+    until("all are stored and evicted", || host.resting() == accepted + 1).await;
+    for number in 0..=accepted {
+        assert_eq!(has(&host.open::<Set>(&number.to_string()).await.unwrap(), &content), number < accepted);
+    }
 }
 
 #[tokio::test(start_paused = true)]

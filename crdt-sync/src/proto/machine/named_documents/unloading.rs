@@ -6,6 +6,8 @@ use crate::proto::state::Writer;
 
 /// The memory of a loaded document without data, in bytes: its machine, its part of the driver, and the allocator's overhead.
 const BASE_MEMORY: usize = 18 << 10;
+/// The further memory for each peer with which the document is open.
+const PEER_MEMORY: usize = 2_560;
 
 /// The replica id, and the escrow rights of earlier incarnations, while a document is evicted. Both are moved, and
 /// never copied or stored (I7).
@@ -32,7 +34,8 @@ impl Machine {
     /// Returns the part of [`memory`](Self::memory) that is known without reading entries. A document does not count the
     /// content of its strings, so its size in the store stands for that.
     pub(crate) fn rough_memory(&self) -> usize {
-        self.state.log().bytes() + self.state.doc().pending_bytes() + self.storage.stored_bytes()
+        let data = self.state.log().bytes() + self.state.doc().pending_bytes() + self.storage.stored_bytes();
+        data + PEER_MEMORY * self.peers.len()
     }
 
     /// Takes the replica id out of a machine that is being evicted.
