@@ -8,7 +8,7 @@ mod compression;
 mod costs;
 mod deletions;
 mod distance;
-mod documents;
+pub(crate) mod documents;
 mod donor;
 mod drains;
 mod durable;

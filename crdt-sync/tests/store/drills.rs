@@ -62,15 +62,21 @@ async fn a_backup_that_is_opened_as_a_store_survives_and_its_node_dials_only_con
     let [tokyo, oslo] = cleared_cluster(folder.path(), &secret).await;
     let bytes = fs::read(at("backup")).unwrap();
     fs::write(at("backup.backup"), "an earlier backup").unwrap();
-    RedbStore::restore(&bytes[..], at("restored"), |_| {}).unwrap();
+    for name in ["restored", "rehearsal"] {
+        RedbStore::restore(&bytes[..], at(name), |_| {}).unwrap();
+    }
 
     let opened = builder("lima", &secret, &at("backup")).start().await.unwrap();
     add(&opened, "test write");
-    // An explicit restore keeps the addresses. Meanwhile, the other node has had the time to join too.
-    let restored = builder("rome", &secret, &at("restored")).start().await.unwrap();
+    let rehearsal = builder("kyiv", &secret, &at("rehearsal")).start().await.unwrap();
+    // While this node joins, the other two have the time to do so too.
+    let restored =
+        builder("rome", &secret, &at("restored")).peers([oslo.local_addr()]).start().await.unwrap();
     until("the removal reaches the restored node", || !has(&restored, "apple")).await;
-    assert_eq!(opened.status().unwrap().connections.dialled, 0);
-    assert!(has(&opened, "apple") && !has(&oslo, "test write"));
+    for node in [&opened, &rehearsal] {
+        assert_eq!(node.status().unwrap().connections.dialled, 0);
+        assert!(has(node, "apple") && !has(&oslo, "test write"));
+    }
 
     opened.add_peer(tokyo.local_addr()).unwrap();
     until("the node has joined", || has(&oslo, "test write") && !has(&opened, "apple")).await;

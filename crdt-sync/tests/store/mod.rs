@@ -24,6 +24,7 @@ mod preload;
 mod reads;
 mod relative;
 mod released;
+mod removed;
 mod restart_log;
 mod restore;
 mod rights;
