@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
 use crate::slow_links::{connect, tick, with_host};
-use crate::{Dir, Host, until};
+use crate::{Dir, Host, run, until};
 
 /// Writer 1 types eleven characters.
 const TYPING: &str = "\x01\x01\x01\0\x04\x01\x01t\x0bhunter2kept\0";
@@ -37,6 +37,25 @@ fn a_restart_drops_removed_text_although_nobody_opens_the_document() {
     let host = Host::start(&dir.0, &options);
     until("the purge", || traces(&host.get("/documents/pages/plain")) == [false, true]);
     assert_eq!(traces(&host.get("/documents/pages/history")), [true, true]);
+}
+
+#[test]
+fn a_peer_drops_removed_text_if_the_host_of_the_writer_crashes() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    assert!(run(&["certs", "--dir", &certs, "tokyo", "oslo"]).status.success());
+    let start = |name: &str, peer: &[&str]| {
+        let options = ["--certs", &certs, "--name", name, "--yjs", "pages/"];
+        Host::start(&dir.0.join(name), &[&options, peer].concat())
+    };
+    let tokyo = start("tokyo", &[]);
+    let oslo = start("oslo", &["--peer", &tokyo.peer_addr]);
+    until("both are linked", || tokyo.request("PUT /documents/linked?copies=1", "1").0 == 200);
+    tokyo.change("POST /yjs/pages/1?copies=1", TYPING);
+    tokyo.change("POST /yjs/pages/1?copies=1", ERASURE);
+    drop(tokyo);
+    assert_eq!(traces(&oslo.get("/documents/pages/1")), [true, true]);
+    until("the purge", || traces(&oslo.get("/documents/pages/1")) == [false, true]);
 }
 
 /// Sends a request to a host in this process. Returns the JSON of its successful response.

@@ -15,6 +15,7 @@
 // - `parts`: the stored parts of a document, their union and their compaction
 // - `room`: one loaded document, with its acks and timers
 // - `rooms`: all rooms of a host
+// - `orphans`: purges the documents whose room has crashed
 // - `admission`: authorizes a socket for a document
 // - `admission_queue`: the documents of a socket that await admission
 // - `session`: one admitted document on one socket
@@ -27,6 +28,7 @@ mod audience;
 mod handshake;
 mod inbox;
 mod messages;
+mod orphans;
 mod outbox;
 mod parts;
 mod room;

@@ -6,15 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::extract::ws::close_code;
-use crdt_core::Json;
 use crdt_web::server::Refusal;
 use tokio::time::{Instant, sleep};
 
-use super::parts::has_removed_content;
 use super::room::Room;
 use super::stats::YjsMetrics;
 use crate::http::app::App;
-use crate::http::limits::heavy;
 use crate::http::limits::quotas::lock;
 use crate::http::message::problem::Problem;
 
@@ -47,33 +44,6 @@ impl Rooms {
         });
         open.insert(name.to_owned(), (room.clone(), Instant::now()));
         Ok(room)
-    }
-
-    /// Drops the removed content that a crash has left behind. Nobody may ever open those documents again.
-    pub(super) async fn purge_stored(self: Arc<Self>) {
-        let (host, yjs) = (self.app.documents.host(), &self.app.options.yjs);
-        let mut names = host.documents();
-        names.retain(|name| yjs.names.has(name) && !yjs.keep_removed.has(name));
-        let purge = async {
-            for name in names {
-                let copy = host.resting_copies([&name]).await.pop().flatten();
-                let is_stale = copy.and_then(|copy| {
-                    let is_large = copy.bytes() > heavy::BYTES;
-                    heavy::run(is_large, || copy.read::<Json, _>(|doc, _| has_removed_content(doc)))
-                });
-                // A loaded document has no resting copy. After a failure, the next room tries again.
-                if is_stale != Some(false) {
-                    let _single_use = host.use_once(&name);
-                    if let Ok(room) = self.open(&name).await {
-                        drop(room.drop_removed().await);
-                    }
-                }
-            }
-        };
-        tokio::select! {
-            () = self.app.stopped() => {}
-            () = purge => {}
-        }
     }
 
     async fn run_room(self: Arc<Self>, room: Arc<Room>) {

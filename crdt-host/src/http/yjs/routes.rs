@@ -13,6 +13,7 @@ use crdt_web::server::{Refusal, refuse};
 use tokio::time::Instant;
 
 use super::admission::wait_for_document;
+use super::orphans;
 use super::parts::too_large;
 use super::room::Update;
 use super::rooms::Rooms;
@@ -40,7 +41,7 @@ pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {
         return Router::new();
     }
     let rooms = Arc::new(Rooms::new(app.clone()));
-    tokio::spawn(rooms.clone().purge_stored());
+    tokio::spawn(orphans::purge(rooms.clone()));
     Router::new()
         .route("/yjs/{*name}", get(attach_or_read).post(write))
         .route("/hocuspocus", get(attach_hocuspocus))
