@@ -13,6 +13,7 @@ use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
+use crate::net::status::store_health::Health;
 use crate::net::status::totals::IdleStats;
 use crate::proto::digest::Key;
 use crate::proto::host_tasks::idle;
@@ -98,7 +99,14 @@ pub(in crate::net) fn enforce_memory_budget<'a>(hub: &'a Arc<Hub>, opened: &'a s
 }
 
 fn victims(hub: &Hub) -> Vec<Key> {
-    Overflow::victims(hub.documents.eviction_candidates(), hub.documents.bytes(), hub.net.awake_bytes)
+    let mut candidates = hub.documents.eviction_candidates();
+    // Unstored documents must stay while the store fails. As the oldest ones, they would shield all others.
+    if hub.store_health.health() != Health::Healthy {
+        candidates.retain(|(_, key, _)| {
+            hub.documents.find(key).is_some_and(|found| found.read(Machine::is_stored))
+        });
+    }
+    Overflow::victims(candidates, hub.documents.bytes(), hub.net.awake_bytes)
 }
 
 /// Evicts a document without handles immediately, or else requests urgent local and remote commits. Returns whether a
