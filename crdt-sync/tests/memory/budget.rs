@@ -68,8 +68,6 @@ async fn compare(size: usize) {
     }
     // Eviction begins an eighth above the budget, and memory must stay within a quarter above it.
     assert!(ratios.iter().all(|(.., ratio)| (0.4..=1.1).contains(ratio)), "{ratios:.2?}");
-        panic!("{ratios:.2?}")
-    }
 }
 
 #[tokio::test]
