@@ -75,7 +75,8 @@ fn no_power_failure_loses_acknowledged_data() {
             (disk, store) = open_after_failures(disk, incarnation, &mut rng, &mut failed_in_opening);
             let mut engine = recover(&store.load().expect("whole"), seed * 10 + incarnation);
             assert!(acknowledged.iter().all(|element| engine.doc().contains(element)), "seed {seed}");
-            disk.fail_after(rng.random_range(0..120));
+            // A compaction has several transactions.
+            disk.fail_after(rng.random_range(0..if incarnation == 2 { 360 } else { 120 }));
             if incarnation == 2 {
                 failed_in_compacting += u64::from(store.compact().is_err());
             }
