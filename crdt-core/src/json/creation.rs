@@ -8,7 +8,6 @@
 //! A creation ends with three notes under consecutive dots: [`CREATION`], [`EXTENT`] and [`SUMMARY`].
 
 use core::hash::Hasher;
-use core::time::Duration;
 
 use super::node::notes::{self, CLAIM, RESPONSE, RUN, Topic};
 use super::{Json, JsonEditor, Kind, Step};
@@ -122,12 +121,10 @@ impl JsonEditor<'_> {
         self.tx.json.creation.set(Some((weak_stamp(self.tx.stamp(None)), self.tx.next_seq())));
     }
 
-    /// Works like [`begin_creation`](Self::begin_creation) for a document that expires after `ttl`. Among such
-    /// creations, the one that expires last wins. So an expired value never replaces a live one.
+    /// Works like [`begin_creation`](Self::begin_creation) for a document that gets an expiry time.
     #[doc(hidden)]
-    pub fn begin_expiring_creation(&self, ttl: Duration) {
-        let deadline_ms = u128::from(self.tx.stamp(None).millis()) + ttl.as_millis();
-        let weak = Stamp::from_bits(WEAKEST.to_bits() + 1 + deadline_ms.min((WEAK_HALF - 2).into()) as u64);
+    pub fn begin_expiring_creation(&self) {
+        let weak = Stamp::from_bits(weak_stamp(self.tx.stamp(None)).to_bits() - WEAK_HALF);
         self.tx.json.creation.set(Some((weak, self.tx.next_seq())));
     }
 

@@ -22,7 +22,7 @@ fn creator(millis: u64, lifetime: Lifetime, value: &Value) -> Person {
         json.use_rules_of_0_1_4();
         match lifetime {
             Lifetime::Permanent => json.begin_creation(),
-            Lifetime::Expiring => json.begin_expiring_creation(std::time::Duration::from_secs(600)),
+            Lifetime::Expiring => json.begin_expiring_creation(),
         }
         let request = Request::new(value.to_string().as_bytes(), &plain(value.clone()));
         json.run_once(&request, || json.with_kinds(&kinds).set(plain(value.clone()))).unwrap();

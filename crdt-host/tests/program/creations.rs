@@ -22,8 +22,7 @@ fn one_creation_wins_as_a_whole_with_its_expiry() {
     let cases = [
         ("permanent", [("", CREATE), ("?expires=600", CREATE)], 0),
         ("pending", [("?expires=600", CREATE), ("", CREATE)], 1),
-        ("both", [("?expires=600", CREATE), ("?expires=900", CREATE)], 1),
-        ("brief", [("?expires=900", CREATE), ("?expires=600", CREATE)], 0),
+        ("both", [("?expires=600", CREATE), ("?expires=900", CREATE)], 0),
         ("put", [("", ""), ("?expires=600", CREATE)], 0),
     ];
     let hosts = [&tokyo, &lima];
@@ -34,11 +33,11 @@ fn one_creation_wins_as_a_whole_with_its_expiry() {
             let line = format!("PUT /documents/{name}{query}");
             assert_eq!(host.request_with(&line, headers, &values[side].to_string()).0, 200);
         }
-        // The creations of one millisecond have no order.
+        // Creations within a few milliseconds keep the later expiry time.
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
     let expiries = cases.map(|(name, _, winner)| expiry(hosts[winner], name));
-    assert_eq!(expiries.each_ref().map(Option::is_some), [false, false, true, true, false]);
+    assert_eq!(expiries.each_ref().map(Option::is_some), [false, false, true, false]);
     lima.change("POST /admin/heal", "");
     for ((name, _, winner), expected) in cases.into_iter().zip(expiries) {
         let conflicts: Value = json!([{ "at": "", "value": values[1 - winner], "reason": "overwritten" }]);

@@ -85,8 +85,8 @@ impl Tombstone {
         self.trim();
     }
 
-    /// Adds the deadline of a creation at this time. It is void if the name has a document then: one with the
-    /// deadline of an ordinary write, or one that is [permanent](Self::void_creation_deadlines).
+    /// Adds the deadline of a creation at this time. It is void if the name has a document then: one with another
+    /// deadline, or one that is [permanent](Self::void_creation_deadlines).
     pub(crate) fn expire_creation(&mut self, deadline_ms: u64, created_ms: u64) {
         let key = (created_ms / CREATION_KEY_MS).clamp(PERMANENT_KEY + 1, CREATION_KEYS_END - 1);
         self.add_deadline(key, deadline_ms.min(NEVER));
@@ -195,12 +195,14 @@ impl Tombstone {
 
     pub(crate) fn deadline(&self) -> Option<u64> {
         let deadlines = || self.expiry.iter().flat_map(|expiry| &expiry.deadlines);
-        let of_edits = deadlines().filter(|entry| !is_of_creation(*entry)).map(|(_, at)| *at).max();
+        let mut current = deadlines().filter(|entry| !is_of_creation(*entry)).map(|(_, at)| *at).max();
         // As on a single host, a creation succeeds only if the document before it has expired.
-        let succeeds = |key: u64| of_edits.is_none_or(|deadline| deadline <= key * CREATION_KEY_MS);
-        // The creation that expires last also has the winning value.
-        let creations = deadlines().filter(|entry| is_of_creation(*entry) && succeeds(*entry.0));
-        creations.map(|(_, at)| *at).max().or(of_edits).filter(|deadline| *deadline < NEVER)
+        for (key, deadline) in deadlines().filter(|entry| is_of_creation(*entry)) {
+            if current.is_none_or(|current| current <= key * CREATION_KEY_MS) {
+                current = Some(*deadline);
+            }
+        }
+        current.filter(|deadline| *deadline < NEVER)
     }
 
     /// Returns the time of the earliest creation, if only creations have set deadlines, and these are not void.
