@@ -17,13 +17,14 @@ use alloc::vec::Vec;
 
 use siphasher::sip128::SipHasher24;
 
-use super::creation::{CREATION, weak_stamp};
+use super::creation::{CREATION, WEAKEST, weak_stamp};
 use super::node::notes::{self, CLAIM, Claim, Identity, LASTING, Note, RESPONSE, RUN, Topic};
+use super::node::register::Atom;
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
-use crate::register::Latest;
+use crate::register::{Latest, Stamped};
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
@@ -538,9 +539,12 @@ impl Doc<Json> {
         let Some((_, written)) = values.next() else { return false };
         let is_retry =
             !is_first || run.other_run_ms.is_some_and(|other_ms| written.stamp.millis() > other_ms);
-        is_retry
-            && values.any(|(_, other)| {
-                other.value != written.value && Some(other.stamp.to_bits()) > run.replaced_up_to
-            })
+        // The weakest value is a creation that has lost. A retry can be the winner, if only the first run expires.
+        let is_hidden = |other: &Stamped<Atom>| {
+            other.value != written.value
+                && other.stamp != WEAKEST
+                && Some(other.stamp.to_bits()) > run.replaced_up_to
+        };
+        is_retry && values.any(|(_, other)| is_hidden(other)) && !self.is_of_ranked_creation(dot)
     }
 }

@@ -92,10 +92,12 @@ impl Doc<Json> {
             *kind != Kind::Value
                 && winner.is_none_or(|winner| winner.claim != creation.claim && !winner.is_equal_to(creation))
         });
-        // Version 0.1.9 has merged its own creations by field, and their users can have relied on all fields ever since.
-        let is_merged =
-            |loser: &Creation| loser.hash.is_none() && winner.is_some_and(|first| first.hash.is_none());
-        let losers: Vec<_> = losers.map(|(loser, _)| *loser).filter(|loser| !is_merged(loser)).collect();
+        // A winner of version 0.1.9 merges by field. Users can have relied on those fields ever since, and its rank says nothing
+        // about its expiry.
+        if winner.is_some_and(|winner| winner.hash.is_none()) {
+            return Delta::default();
+        }
+        let losers: Vec<_> = losers.map(|(loser, _)| *loser).collect();
         let mut repair: Delta<Json> =
             losers.iter().map(|loser| self.withdraw(loser, winner, &creations)).collect();
         if !repair.is_empty() {
@@ -106,6 +108,11 @@ impl Doc<Json> {
             repair = self.share_removals(&creations);
         }
         repair
+    }
+
+    /// Returns whether a creation with a rank of its own has written this dot.
+    pub(super) fn is_of_ranked_creation(&self, dot: Dot) -> bool {
+        self.creations().iter().any(|creation| creation.hash.is_some() && creation.contains(dot))
     }
 
     fn creations(&self) -> Vec<Creation> {
@@ -137,10 +144,12 @@ impl Doc<Json> {
             })
         };
         let entries = loser.entries(self);
-        let removed = select(&entries, |_, Write { path, content, .. }| match content {
+        let removed = select(&entries, |dot, Write { path, content, .. }| match content {
             // The loser's counter stays a part of the winner's stock, so that its sales are charged.
             Content::Container(Kind::Stock) => !has_winning_stock(path.steps()),
-            Content::Characters(_) => {
+            // A text takes its note along. Otherwise an equal text of a later winner would count as its copy.
+            Content::Note if !self.has_original_note(path.steps(), dot) => false,
+            Content::Characters(_) | Content::Note => {
                 !winner.is_some_and(|winner| self.is_copied(path.steps(), loser, winner))
             }
             // The start value of a counter stays, because reads subtract it from the total of its writer.
@@ -150,6 +159,13 @@ impl Doc<Json> {
         let stocks = select(&entries, |_, write| write.content == Content::Container(Kind::Stock));
         delta.extend(stocks.entries.iter().map(|(dot, entry)| self.void_units(loser, (*dot, entry))));
         delta
+    }
+
+    fn has_original_note(&self, path: &[Step<'_>], dot: Dot) -> bool {
+        let notes = self.stored_descendant(path).into_iter().flat_map(Json::notes);
+        notes
+            .filter(|(topic, _)| notes::subject(**topic) == ORIGINAL)
+            .any(|(_, cell)| cell.dots().any(|note| self.ids().dot(note) == dot))
     }
 
     /// Returns whether the winner's text at a path is a [later copy](Self::has_original) of the loser's. The copy is then

@@ -15,6 +15,10 @@ enum Lifetime {
 
 /// Returns a replica that has created the document at this time.
 fn creator(millis: u64, lifetime: Lifetime, value: &Value) -> Person {
+    creator_with_key(millis, lifetime, value, &value.to_string())
+}
+
+fn creator_with_key(millis: u64, lifetime: Lifetime, value: &Value, key: &str) -> Person {
     let kinds = json!({"/seats": "stock", "/note": "text", "/likes": "counter"});
     let kinds: Kinds = serde_json::from_value(kinds).unwrap();
     let mut person = Person::new(millis.into());
@@ -24,7 +28,7 @@ fn creator(millis: u64, lifetime: Lifetime, value: &Value) -> Person {
             Lifetime::Permanent => json.begin_creation(),
             Lifetime::Expiring => json.begin_expiring_creation(),
         }
-        let request = Request::new(value.to_string().as_bytes(), &plain(value.clone()));
+        let request = Request::new(key.as_bytes(), &plain(value.clone()));
         json.run_once(&request, || json.with_kinds(&kinds).set(plain(value.clone()))).unwrap();
         json.end_creation();
     });
@@ -75,6 +79,27 @@ fn a_permanent_creation_wins_against_an_earlier_one_that_expires() {
     let mut people = [creator(1, Lifetime::Expiring, &pending), creator(2, Lifetime::Permanent, &account)];
     assert_eq!(settle(&mut people), account);
     assert_eq!(people[0].conflicts(), whole_conflict(&pending));
+}
+
+#[test]
+fn a_permanent_creation_wins_although_it_reuses_the_key_of_an_earlier_one() {
+    let (pending, account) = (json!({"user": "ann", "seats": 3}), json!({"user": "eve", "seats": 5}));
+    let mut people = [
+        creator_with_key(1, Lifetime::Expiring, &pending, "key"),
+        creator_with_key(2, Lifetime::Permanent, &account, "key"),
+    ];
+    assert_eq!(settle(&mut people), account);
+    let seats = people[0].doc.get("seats").and_then(crdt_core::Json::kind);
+    assert_eq!(seats, Some(crdt_core::json::Kind::Stock));
+}
+
+#[test]
+fn a_winner_keeps_a_text_that_equals_that_of_an_earlier_loser() {
+    let values = [json!({"note": "Yo"}), json!({"note": "Hi"}), json!({"note": "Hi", "credit": 5})];
+    let mut people = [creator(1, Lifetime::Expiring, &values[0]), creator(2, Lifetime::Expiring, &values[1])];
+    assert_eq!(settle(&mut people), values[0]);
+    people[1] = creator(3, Lifetime::Permanent, &values[2]);
+    assert_eq!(settle(&mut people), values[2]);
 }
 
 #[test]
