@@ -227,3 +227,21 @@ fn a_new_bounded_counter_is_spendable_after_a_scale_in_with_retire_after() {
     until("all seats sell", || host.request("POST /documents/event", &add(-100)).0 == 200);
     assert_eq!(host.get("/documents/event"), json!({ "n": 0 }));
 }
+
+/// Behind a NAT, a member connects from another address than its listed one.
+#[test]
+fn a_silent_address_is_not_away_right_after_an_unlisted_member_has_connected() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    assert!(run(&["certs", "--dir", &certs, "tokyo", "oslo"]).status.success());
+    let start = |name: &str, peer: &str| {
+        Host::start(&dir.0.join(name), &["--certs", &certs, "--name", name, "--peer", peer])
+    };
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    let tokyo = start("tokyo", &address);
+    let outcome = || error_summary(tokyo.request_with("GET /documents/d", &format!("{ALL}{NO_WAIT}"), ""));
+    until("the address is away", || outcome() == json!([503, "away", [address]]));
+    let _oslo = start("oslo", &tokyo.peer_addr);
+    until("the address can be that of oslo", || outcome() == json!([503, "busy", null]));
+}

@@ -80,6 +80,16 @@ impl Hub {
         running.map(|member| member.name).collect()
     }
 
+    /// Returns whether a member has connected recently that is at no configured address, as far as this node knows.
+    pub(in crate::net) fn has_new_unlisted_link(&self, links: &Links) -> bool {
+        let is_listed = |name: &str| {
+            links.peers.numbered().any(|(_, target)| links.peers.last_name_at(target) == Some(name))
+        };
+        // A dial that has begun before the link can time out first.
+        let max_age = 2 * self.net.handshake_timeout;
+        links.live.iter().any(|(name, link)| link.since.elapsed() < max_age && !is_listed(name))
+    }
+
     pub(in crate::net) fn lists_itself(&self, links: &Links) -> bool {
         links.peers.numbered().any(|(_, target)| self.is_local(target))
     }

@@ -165,6 +165,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
             awaits_addresses: unanswered != Unanswered::None,
+            may_reach_addresses: unanswered != Unanswered::None && self.has_new_unlisted_link(&links),
             blocker: dial_blocker.max(root_blocker),
             lists_itself: self.lists_itself(&links),
             awaits_root,

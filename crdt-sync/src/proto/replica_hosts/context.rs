@@ -74,6 +74,9 @@ pub(crate) struct DialStatus {
     /// Whether a silent or rejecting address keeps a new member from assuming that its cluster is new. Unlike `unreached`, this
     /// covers each address of a host name, and ends with the join.
     pub(crate) awaits_addresses: bool,
+    /// Whether such an address can lead to a member that has just connected by another route, as behind a NAT. The next
+    /// dial shows that, so the address does not count as unreachable.
+    pub(crate) may_reach_addresses: bool,
     /// The blocker of the dials to those addresses, or of the unnamed document's join.
     pub(crate) blocker: JoinBlocker,
     /// Whether a configured address leads to the host itself.

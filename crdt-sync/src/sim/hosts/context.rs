@@ -121,6 +121,7 @@ impl<T: Wire> HostContext for Host<T> {
             unreached: unreached.copied().map(host_name).collect(),
             unlinked: self.disconnected.keys().copied().map(host_name).collect(),
             awaits_addresses,
+            may_reach_addresses: false,
             blocker: if awaits_addresses { JoinBlocker::Address } else { JoinBlocker::None },
             lists_itself: false,
             awaits_root: false,
