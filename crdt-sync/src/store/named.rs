@@ -220,7 +220,7 @@ pub(super) fn rewrite(
     let no_journal = JournalBatches::new();
     for row in documents.iter().map_err(db_error)? {
         let (name, row) = row.map_err(db_error)?;
-        let (number, generation, _, is_struct) = row.value();
+        let (number, generation, state_hash, is_struct) = row.value();
         let members = members(read, name.value(), &no_journal)?;
         let mut stored = load(read, name.value(), &no_journal)?;
         let mut is_saving = false;
@@ -232,7 +232,7 @@ pub(super) fn rewrite(
         }
         // An engine may still complete that snapshot, which needs the records since its start.
         if !is_saving {
-            stored = without_removed(stored, &members, is_struct);
+            stored = without_removed(stored, &members, is_struct, state_hash);
         }
         for (index, piece) in (0..).zip(&stored.state) {
             insert((number, PIECE, generation, index), piece)?;

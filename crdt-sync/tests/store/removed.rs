@@ -121,3 +121,24 @@ async fn backups_and_compacted_files_have_no_removed_value_of_a_named_document()
         assert_values(&ca, &file).await;
     }
 }
+
+#[tokio::test]
+async fn a_text_that_a_host_has_only_received_stays_compact_in_its_backup() {
+    const CHARACTERS: usize = 20_000;
+    let ca = Ca::generate("test").unwrap();
+    let store = RedbStore::open(path("store")).unwrap();
+    let keeper = documents::builder(&ca, "keeper", &[]).keep_all_as::<Json>().store(store);
+    let keeper = keeper.start().await.unwrap();
+    let writer = documents::host(&ca, "writer", &[&keeper]).await;
+    let page = writer.open::<Json>("page").await.unwrap();
+    page.try_update(|json| json.entry("body")?.text().map(|body| body.insert(0, &"x".repeat(CHARACTERS))))
+        .unwrap();
+    for value in [REMOVED, KEPT] {
+        let written = page.try_update(|json| json.entry("email")?.set(value)).unwrap();
+        page.replicated(&written.token, 1, LIMIT).await.unwrap();
+    }
+    keeper.back_up(path("backup")).await.unwrap();
+    assert_clean(&path("backup"));
+    let bytes = path("backup").metadata().unwrap().len();
+    assert!(bytes < 2 * CHARACTERS as u64, "{bytes} bytes");
+}

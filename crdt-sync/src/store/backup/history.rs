@@ -4,6 +4,7 @@ use std::iter::{self, Peekable};
 
 use crate::proto::Stored;
 use crate::proto::machine::without_removed;
+use crate::store::DocumentInfo;
 use crate::store::entry::{Entries, Entry};
 
 /// Returns the same documents without their removed values. It buffers one named document at a time.
@@ -18,14 +19,14 @@ pub(super) fn current_values(entries: Entries<'_>) -> Entries<'_> {
         if let Ok(Entry::Document { name, info }) = &entry
             && !name.is_empty()
         {
-            parts = take_parts(&mut entries, info.is_struct).into_iter();
+            parts = take_parts(&mut entries, *info).into_iter();
         }
         Some(entry)
     }))
 }
 
 /// Takes the entries of the current document. An error stays in `entries`, and later fails the backup.
-fn take_parts(entries: &mut Peekable<Entries<'_>>, is_struct: bool) -> Vec<Entry> {
+fn take_parts(entries: &mut Peekable<Entries<'_>>, info: DocumentInfo) -> Vec<Entry> {
     let is_part = |entry: &_| matches!(entry, Ok(Entry::Piece(_) | Entry::Record(_) | Entry::Members(_)));
     let mut stored = Stored::default();
     let mut members = None;
@@ -38,7 +39,7 @@ fn take_parts(entries: &mut Peekable<Entries<'_>>, is_struct: bool) -> Vec<Entry
         }
     }
     let Stored { state, records, .. } =
-        without_removed(stored, members.as_deref().unwrap_or_default(), is_struct);
+        without_removed(stored, members.as_deref().unwrap_or_default(), info.is_struct, info.state);
     let parts = state.into_iter().map(Entry::Piece).chain(records.into_iter().map(Entry::Record));
     parts.chain(members.map(Entry::Members)).collect()
 }

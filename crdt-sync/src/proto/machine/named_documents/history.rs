@@ -12,35 +12,49 @@ use crate::proto::persist::Stored;
 use crate::proto::persist::snapshot::SnapshotStep;
 use crate::proto::time::Now;
 
-/// Returns the same document without its removed and overwritten values. `roster` is its stored list of members.
+/// Returns the same document without its removed and overwritten values. `roster` is its stored list of members, and
+/// `state_hash` is its stored hash.
 ///
 /// A damaged document stays as it is, because its bytes can be all that is left of it.
-pub(crate) fn without_removed(stored: Stored, roster: &[u8], is_struct: bool) -> Stored {
+pub(crate) fn without_removed(stored: Stored, roster: &[u8], is_struct: bool, state_hash: u64) -> Stored {
     // Only a later update can have removed a value from a snapshot, or from the first update.
     let has_only_header = stored.state.len() == 1;
     if stored.records.len() <= usize::from(has_only_header) {
         return stored;
     }
     let state = if !is_struct {
-        snapshot::<UntypedBytes>(&stored, true)
-    } else if recorded_shape(roster) == Json::shape().to_bytes() {
-        // Without the type, a text would lose its compact format.
-        snapshot::<Json>(&stored, false)
+        load::<UntypedBytes>(&stored).and_then(|mut machine| snapshot(machine.erased_mut()))
+    } else if let Some(mut machine) = load_json(&stored, recorded_shape(roster), state_hash) {
+        snapshot(machine.erased_mut())
     } else {
-        snapshot::<UntypedStruct>(&stored, false)
+        load::<UntypedStruct>(&stored).and_then(|mut machine| snapshot(machine.erased_mut()))
     };
     state.map_or(stored, |state| Stored { state, ..Stored::default() })
 }
 
-/// Returns the pieces of a snapshot, or `None` if the document is damaged or has never removed anything.
-fn snapshot<T: Wire>(stored: &Stored, is_opaque: bool) -> Option<Vec<Vec<u8>>> {
+/// Loads a document if it is a [`Json`]. Without the type, a text would lose its compact format, and take ten times the space.
+fn load_json(stored: &Stored, shape: &[u8], state_hash: u64) -> Option<Machine<Typed<Json>>> {
+    if shape.is_empty() {
+        // A host records no type for a document that it has only received. The hash proves that each entry was read right.
+        let mut machine = load::<Json>(stored)?;
+        return (machine.erased_mut().state_hash() == state_hash).then_some(machine);
+    }
+    (shape == Json::shape().to_bytes()).then(|| load(stored))?
+}
+
+/// Returns `None` if the document is damaged, or has another type.
+fn load<T: Wire>(stored: &Stored) -> Option<Machine<Typed<T>>> {
     // This also rejects a gap in the records, which `recover` would accept.
     stored.updates().ok()?;
     let config = Config::new(stored.cluster().ok()??);
     // Nothing is written, so the machine draws no replica id from the seed.
-    let mut machine = Machine::<Typed<T>>::named(config, [0; 32], Now::default(), is_opaque).ok()?;
-    let machine = machine.erased_mut();
-    machine.recover(Now::default(), stored).ok()?;
+    let mut machine = Machine::<Typed<T>>::named(config, [0; 32], Now::default(), !T::IS_STRUCT).ok()?;
+    machine.erased_mut().recover(Now::default(), stored).ok()?;
+    Some(machine)
+}
+
+/// Returns the pieces of a snapshot, or `None` if the document has never removed anything.
+fn snapshot(machine: &mut Machine) -> Option<Vec<Vec<u8>>> {
     if machine.state.doc().context().len() == machine.state.doc().live_len() as u64 {
         return None;
     }
