@@ -29,8 +29,9 @@ async fn cluster(size: usize, folder: &std::path::Path) -> Vec<Host> {
     for number in 0..size {
         let mut net = NetConfig::default();
         net.rest_after = Duration::from_secs(3_600);
-        // The cache of the store has its own limit.
-        let store = RedbStore::options().cache_bytes(0).open(folder.join(number.to_string())).unwrap();
+        // The cache and the journal of the store have their own limits.
+        let store =
+            RedbStore::options().cache_bytes(0).journal(false).open(folder.join(number.to_string())).unwrap();
         let builder = Host::builder().listen("127.0.0.1:0".parse().unwrap()).net(net).store(store);
         let builder = builder.identity(ca.issue(&format!("host-{number}")).unwrap()).keep_all_as::<Json>();
         hosts.push(builder.peers(hosts.iter().map(Host::local_addr)).start().await.unwrap());
