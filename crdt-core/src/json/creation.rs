@@ -107,9 +107,12 @@ impl Doc<Json> {
     /// since.
     pub(super) fn has_original(&self, path: &[Step<'_>], text: &str, writer: ReplicaId) -> bool {
         let node = self.stored_descendant(path);
-        let notes = node.and_then(|node| node.note_cell(notes::original_topic(text)));
-        let writers = notes.into_iter().flat_map(|notes| notes.dots()).map(|dot| self.ids().dot(dot).replica);
-        writers.skip_while(|other| *other != writer).nth(1).is_some()
+        [false, true].into_iter().any(|expires| {
+            let notes = node.and_then(|node| node.note_cell(notes::original_topic(text, expires)));
+            let writers =
+                notes.into_iter().flat_map(|notes| notes.dots()).map(|dot| self.ids().dot(dot).replica);
+            writers.skip_while(|other| *other != writer).nth(1).is_some()
+        })
     }
 }
 
@@ -137,10 +140,11 @@ impl JsonEditor<'_> {
 
     /// Records the initial content of a text during a creation, so that duplicates can be detected.
     pub(super) fn record_original(&self, text: &str) {
-        if self.tx.json.creation.get().is_some() && !text.is_empty() {
+        if let Some((weak, _)) = self.tx.json.creation.get().filter(|_| !text.is_empty()) {
+            let expires = Origin::of(weak) == Origin::ExpiringCreation;
             // Use the timestamp of an idempotent request, because its deduplication must keep the same copy.
             let stamp = self.tx.run.get().map_or_else(|| self.tx.stamp(None), |run| run.stamp);
-            self.write_note(notes::original_topic(text), stamp, 0);
+            self.write_note(notes::original_topic(text, expires), stamp, 0);
         }
     }
 

@@ -490,7 +490,11 @@ impl Doc<Json> {
         for (path, (text, dots)) in &inserted {
             let is_copy = match run.creator {
                 Some(writer) => self.has_original(path, text, writer),
-                None => earlier.iter().any(|earlier| earlier.get(path).is_some_and(|(same, _)| same == text)),
+                None => {
+                    let mut last_dots = dots.iter().map(|(writer, _)| Dot::new(writer, dots.max(writer)));
+                    earlier.iter().any(|earlier| earlier.get(path).is_some_and(|(same, _)| same == text))
+                        && !last_dots.any(|dot| self.is_of_ranked_creation(dot))
+                }
             };
             if is_copy {
                 dead.union_with(dots);

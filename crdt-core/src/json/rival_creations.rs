@@ -31,8 +31,8 @@ struct Creation {
     /// The dot of the claim, which follows the dots of the content.
     claim: Dot,
     first_seq: u64,
-    /// The hash of the content. The creations of version 0.1.9 have none.
-    hash: Option<u64>,
+    /// The hash of the content, negated if the creation expires. The creations of version 0.1.9 have none.
+    hash: Option<i128>,
 }
 
 impl Creation {
@@ -110,9 +110,11 @@ impl Doc<Json> {
         repair
     }
 
-    /// Returns whether a creation with a rank of its own has written this dot.
+    /// Returns whether a creation has written this dot, and the ranks alone decide between the creations.
     pub(super) fn is_of_ranked_creation(&self, dot: Dot) -> bool {
-        self.creations().iter().any(|creation| creation.hash.is_some() && creation.contains(dot))
+        let creations = self.creations();
+        creations.iter().any(|creation| creation.contains(dot))
+            && creations.iter().all(|creation| creation.hash.is_some())
     }
 
     fn creations(&self) -> Vec<Creation> {
@@ -120,11 +122,11 @@ impl Doc<Json> {
             let cell = self.note_cell(topic)?;
             let wanted = Dot::new(claim.replica, claim.seq + offset);
             let (_, note) = cell.dots().zip(cell.iter()).find(|(dot, _)| self.ids().dot(*dot) == wanted)?;
-            Some(notes::magnitude(note))
+            Some(notes::number(note))
         };
         let claims = self.note_cell(CREATION).into_iter().flat_map(|claims| claims.dots());
         let creations = claims.map(|dot| self.ids().dot(dot)).filter_map(|claim| {
-            let first_seq = number_at(EXTENT, claim, 1)?.clamp(1, claim.seq);
+            let first_seq = number_at(EXTENT, claim, 1)?.clamp(1, claim.seq.into()) as u64;
             Some(Creation { claim, first_seq, hash: number_at(SUMMARY, claim, 2) })
         });
         creations.collect()
@@ -144,12 +146,10 @@ impl Doc<Json> {
             })
         };
         let entries = loser.entries(self);
-        let removed = select(&entries, |dot, Write { path, content, .. }| match content {
+        let removed = select(&entries, |_, Write { path, content, .. }| match content {
             // The loser's counter stays a part of the winner's stock, so that its sales are charged.
             Content::Container(Kind::Stock) => !has_winning_stock(path.steps()),
-            // A text takes its note along. Otherwise an equal text of a later winner would count as its copy.
-            Content::Note if !self.has_original_note(path.steps(), dot) => false,
-            Content::Characters(_) | Content::Note => {
+            Content::Characters(_) => {
                 !winner.is_some_and(|winner| self.is_copied(path.steps(), loser, winner))
             }
             // The start value of a counter stays, because reads subtract it from the total of its writer.
@@ -159,13 +159,6 @@ impl Doc<Json> {
         let stocks = select(&entries, |_, write| write.content == Content::Container(Kind::Stock));
         delta.extend(stocks.entries.iter().map(|(dot, entry)| self.void_units(loser, (*dot, entry))));
         delta
-    }
-
-    fn has_original_note(&self, path: &[Step<'_>], dot: Dot) -> bool {
-        let notes = self.stored_descendant(path).into_iter().flat_map(Json::notes);
-        notes
-            .filter(|(topic, _)| notes::subject(**topic) == ORIGINAL)
-            .any(|(_, cell)| cell.dots().any(|note| self.ids().dot(note) == dot))
     }
 
     /// Returns whether the winner's text at a path is a [later copy](Self::has_original) of the loser's. The copy is then

@@ -83,7 +83,7 @@ fn a_permanent_creation_wins_against_an_earlier_one_that_expires() {
 
 #[test]
 fn a_permanent_creation_wins_although_it_reuses_the_key_of_an_earlier_one() {
-    let (pending, account) = (json!({"user": "ann", "seats": 3}), json!({"user": "eve", "seats": 5}));
+    let (pending, account) = (json!({"note": "Hi", "seats": 3}), json!({"note": "Hi", "seats": 5}));
     let mut people = [
         creator_with_key(1, Lifetime::Expiring, &pending, "key"),
         creator_with_key(2, Lifetime::Permanent, &account, "key"),
@@ -100,6 +100,19 @@ fn a_winner_keeps_a_text_that_equals_that_of_an_earlier_loser() {
     assert_eq!(settle(&mut people), values[0]);
     people[1] = creator(3, Lifetime::Permanent, &values[2]);
     assert_eq!(settle(&mut people), values[2]);
+}
+
+#[test]
+fn a_winner_keeps_its_text_although_a_concurrent_repair_withdraws_an_equal_one() {
+    let values = [json!({"note": "Hi"}), json!({"note": "Hi", "credit": 5}), json!({"note": "Yo"})];
+    let pending = creator(1, Lifetime::Expiring, &values[0]);
+    let mut people =
+        [creator(2, Lifetime::Permanent, &values[1]), creator(3, Lifetime::Permanent, &values[2])];
+    for person in &mut people {
+        person.doc.merge_from(&pending.doc);
+        _ = person.repair();
+    }
+    assert_eq!(settle(&mut people), values[1]);
 }
 
 #[test]

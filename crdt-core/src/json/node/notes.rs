@@ -82,9 +82,10 @@ pub(in crate::json) fn receipt_topic(step: u64) -> Topic {
     (RECEIPT, step, 0)
 }
 
-/// Returns the topic of the note [`ORIGINAL`] for a text with this content.
-pub(in crate::json) fn original_topic(text: &str) -> Topic {
-    (ORIGINAL, hash(|hasher| hasher.write(text.as_bytes())), 0)
+/// Returns the topic of the note [`ORIGINAL`] for a text with this content. Creations that expire have their own topic, because
+/// the earliest of equal texts stays, and a permanent creation wins even if it is later.
+pub(in crate::json) fn original_topic(text: &str, expires: bool) -> Topic {
+    (ORIGINAL, hash(|hasher| hasher.write(text.as_bytes())), expires.into())
 }
 
 /// The key of the notes [`UNITS`], [`HOLD`] and [`OPEN`]. Runs of a step that move the same number of units share a
