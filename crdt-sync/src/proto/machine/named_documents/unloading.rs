@@ -35,7 +35,9 @@ impl Machine {
     /// content of its strings, so its size in the store stands for that.
     pub(crate) fn rough_memory(&self) -> usize {
         let data = self.state.log().bytes() + self.state.doc().pending_bytes() + self.storage.stored_bytes();
-        data + PEER_MEMORY * self.peers.len()
+        // With peers, the measured heap is larger by about one copy of the log.
+        let in_transit = if self.peers.is_empty() { 0 } else { self.state.log().bytes() };
+        data + in_transit + PEER_MEMORY * self.peers.len()
     }
 
     /// Takes the replica id out of a machine that is being evicted.
