@@ -123,7 +123,7 @@ fn backup(blocks: &[u8]) {
         if let Ok(mut engine) =
             Engine::<Json>::recover(Config::new(CLUSTER), [1; 32], Now::default(), &stored)
         {
-            let _ = engine.update(Now::default(), |json| json.set(1));
+            let _ = engine.try_update(Now::default(), |json| json.set(1));
             let _ = engine.poll_persist();
         }
     }
@@ -139,7 +139,7 @@ fn page(parts: &[&[u8]]) {
     let entries = parts.as_chunks().0.iter().map(entry).collect();
     if let Ok(mut page) = Client::<Json>::open(CLUSTER, [1; 32], Now::default(), entries) {
         serde_json::to_vec(&**page.doc()).expect("a document has JSON");
-        let _ = page.update(Now::default(), |json| json.set(1));
+        let _ = page.try_update(Now::default(), |json| json.set(1));
         page.next_changes();
     }
 }
