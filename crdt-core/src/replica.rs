@@ -162,6 +162,13 @@ impl Replica {
         self.hlc.observe(stamp);
     }
 
+    /// Returns the physical time by which this replica's keys [expire](crate::ExpiringMap::at). Without a clock, as
+    /// after [`new`](Replica::new), the time stays at 0 and no key expires.
+    #[must_use]
+    pub fn now(&mut self) -> Stamp {
+        Stamp::from_millis(self.now_millis())
+    }
+
     /// Returns the state of the clock.
     pub(crate) const fn hlc(&self) -> Hlc {
         self.hlc

@@ -231,6 +231,7 @@ fn impl_crdt(input: &Struct) -> TokenStream {
             const HAS_GROW_ONLY: bool = false #(|| #calls::HAS_GROW_ONLY)*;
             const HAS_STAMPS: bool = false #(|| #calls::HAS_STAMPS)*;
             const HAS_RUNS: bool = false #(|| #calls::HAS_RUNS)*;
+            const HAS_EXPIRY: bool = false #(|| #calls::HAS_EXPIRY)*;
 
             #(#methods)*
         }
@@ -368,6 +369,17 @@ fn lookup_methods(input: &Struct) -> TokenStream {
                 #(#slot::#variants(slot) => #calls::siblings(&self.#names, dot, slot, each),)*
                 // The rest of the path is in bytes that this build cannot read.
                 #slot::Unknown => each(dot),
+            }
+        }
+
+        fn lifetimes<'crdt>(
+            &'crdt self,
+            slot: Self::Slot,
+            each: &mut dyn ::core::ops::FnMut(&'crdt #krate::view::Lifetime),
+        ) {
+            match slot {
+                #(#slot::#variants(slot) => #calls::lifetimes(&self.#names, slot, each),)*
+                #slot::Unknown => {}
             }
         }
 

@@ -7,6 +7,7 @@
 //! The physical time is an argument (I11). All arithmetic saturates, because a peer can send any timestamp.
 
 use core::fmt;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,13 @@ impl Stamp {
         Self(self.0.saturating_add(1))
     }
 
+    /// Returns the first timestamp of the millisecond that is `duration` later, saturating at [`Stamp::MAX`].
+    #[must_use]
+    pub fn after(self, duration: Duration) -> Self {
+        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        Self::from_millis(self.millis().saturating_add(millis))
+    }
+
     /// Creates a timestamp from 64 bits: 48 bits of milliseconds, then 16 bits of counter.
     #[must_use]
     pub const fn from_bits(bits: u64) -> Self {
@@ -74,6 +82,14 @@ impl Stamp {
     #[must_use]
     pub const fn to_bits(self) -> u64 {
         self.0
+    }
+}
+
+/// A time before 1970 becomes the first timestamp.
+#[cfg(feature = "std")]
+impl From<std::time::SystemTime> for Stamp {
+    fn from(time: std::time::SystemTime) -> Self {
+        Self::default().after(time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default())
     }
 }
 

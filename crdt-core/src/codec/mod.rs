@@ -172,6 +172,8 @@ mod digest;
 mod entries;
 mod envelope;
 mod error;
+#[cfg(feature = "derive")]
+mod expiring;
 mod front;
 mod group;
 mod grouped;

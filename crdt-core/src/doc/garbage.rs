@@ -2,8 +2,9 @@
 
 use alloc::vec::{IntoIter, Vec};
 
+use super::expiry::EndedRecords;
 use super::{Delta, Doc};
-use crate::clock::{BLOCK, CausalContext};
+use crate::clock::{BLOCK, CausalContext, Stamp};
 use crate::dot::Dot;
 use crate::few::Few;
 use crate::sort;
@@ -22,11 +23,14 @@ pub struct Garbage {
     pub writers: Option<CausalContext>,
     /// The remaining tombstones, or `None` before the search.
     found: Option<IntoIter<Few<Dot>>>,
+    /// A time that the clocks of all replicas have passed. Keys that have expired by then are garbage.
+    pub horizon: Stamp,
+    ended: EndedRecords,
 }
 
 impl From<CausalContext> for Garbage {
     fn from(stable: CausalContext) -> Self {
-        Self { stable, writers: None, found: None }
+        Self { stable, writers: None, found: None, horizon: Stamp::default(), ended: EndedRecords::default() }
     }
 }
 
@@ -50,15 +54,25 @@ impl<T: Crdt> Doc<T> {
         !self.collect(stable, 1, |dot| self.is_removed_key(dot, writers)).is_empty()
     }
 
+    /// Searches about `page` more dots for expired keys. Returns whether the search is complete.
+    #[doc(hidden)]
+    pub fn search_expired(&self, garbage: &mut Garbage, page: usize) -> bool {
+        self.find_ended(&mut garbage.ended, &garbage.stable, garbage.horizon, page)
+    }
+
     /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
-    /// batches.
+    /// batches. It also removes the keys of a complete [`search_expired`](Doc::search_expired).
     ///
     /// Using a stale scan is safe. It is equivalent to a delayed delta from a replica that collected at the time of the
     /// scan.
     #[doc(hidden)]
-    pub fn collect_next(&self, Garbage { stable, writers, found }: &mut Garbage, most: usize) -> Delta<T> {
-        let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
+    pub fn collect_next(&self, garbage: &mut Garbage, most: usize) -> Delta<T> {
+        let Garbage { stable, writers, found, horizon, ended } = garbage;
         let mut dots = Vec::new();
+        if T::HAS_EXPIRY {
+            self.take_ended(ended, (stable, *horizon), most, &mut dots);
+        }
+        let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
         while dots.len() < most
             && !self.is_collection_blocked()
             && let Some(group) = found.next()

@@ -26,8 +26,8 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{LocalPosition, Writer, key_of};
 use crate::view::{
-    At, Change, Characters, Container, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights,
-    Standing, Tx, Vetting, has_gained_rights,
+    At, Change, Characters, Container, Crdt, Flaw, Lifetime, LocalDot, Look, Positioned, Renames, Reset,
+    Rights, Standing, Tx, Vetting, has_gained_rights,
 };
 use entry::{ItemRef, Kind, Part, Position};
 use items::{Item, Items};
@@ -247,6 +247,7 @@ impl<V: Crdt> Crdt for List<V> {
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const HAS_GROW_ONLY: bool = V::HAS_GROW_ONLY;
     const HAS_RUNS: bool = V::HAS_RUNS;
+    const HAS_EXPIRY: bool = V::HAS_EXPIRY;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ListEntry(entry): Self::Entry) -> Self::Slot {
         let global_dot = at.ids().dot(dot);
@@ -424,6 +425,12 @@ impl<V: Crdt> Crdt for List<V> {
                 let is_contested = moves.len() > 1 && !id.is_name() && self.is_move(dot, branch);
                 if is_contested { self.moves(item).next_back() } else { None }
             }
+        }
+    }
+
+    fn lifetimes<'a>(&'a self, ListSlot { item, part }: Self::Slot, each: &mut dyn FnMut(&'a Lifetime)) {
+        if let Part::Content(slot) = part {
+            self.items.all.get(item).1.value.lifetimes(slot, each);
         }
     }
 

@@ -1,8 +1,14 @@
-//! Map CRDTs (last-write-wins and observed-remove), and the trait implementations that they share.
+//! Map CRDTs (last-write-wins, observed-remove and expiring), and the trait implementations that they share.
 
+#[cfg(feature = "derive")]
+mod expiring;
 mod lww;
 mod or;
 
+#[cfg(all(feature = "derive", feature = "codec"))]
+pub(crate) use expiring::Expiring;
+#[cfg(feature = "derive")]
+pub use expiring::{ExpiringEntry, ExpiringMap, ExpiringMapEditor, LiveKeys};
 pub use lww::{LwwMap, LwwMapEditor};
 pub use or::{OrMap, OrMapEditor};
 

@@ -90,6 +90,11 @@ impl<E, O> Place<E, O> {
         self.siblings.first().map(|(_, entry)| entry)
     }
 
+    /// Returns the dot of the first entry.
+    pub(crate) fn first_dot(&self) -> Option<LocalDot> {
+        self.siblings.first().map(|(dot, _)| *dot)
+    }
+
     /// Returns the entry under `dot`, if it is live here.
     #[cfg(feature = "derive")]
     pub(crate) fn get(&self, dot: LocalDot) -> Option<&E> {

@@ -1,0 +1,230 @@
+//! Garbage collection of expired and removed keys (I59).
+//!
+//! A *record* is all that is stored under one key of an [`ExpiringMap`](crate::ExpiringMap). It is garbage if all its dots
+//! are stable, and its lifetime has ended on the slowest clock. No replica can then extend or edit it.
+//!
+//! The searches visit the dots of the document, and ask the view for the lifetime of each. So they find all entries of
+//! any type of value, including those of unknown fields. They run in pages, and the document may change in between.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::{Delta, Doc};
+use crate::clock::{BLOCK, CausalContext, Stamp};
+use crate::dot::{Dot, ReplicaId};
+use crate::sort;
+use crate::view::{Crdt, Lifetime};
+
+/// The position of a search in pages.
+#[derive(Clone, Copy, Debug)]
+enum Cursor {
+    /// The next page begins at this dot.
+    At(Dot),
+    Done,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self::At(Dot::new(ReplicaId::from_u128(0), 0))
+    }
+}
+
+/// A count of the records that are no longer live, from [`Doc::continue_census`].
+#[derive(Debug, Default)]
+pub struct Census {
+    cursor: Cursor,
+    /// The number of records that have expired or were removed.
+    pub records: usize,
+    /// The number of their entries.
+    pub entries: usize,
+    /// The earliest end of any lifetime, even in the future.
+    pub first_end: Option<Stamp>,
+    /// The same among the watched dots.
+    pub first_watched_end: Option<Stamp>,
+}
+
+impl Census {
+    /// Returns whether the count has visited the whole document.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        matches!(self.cursor, Cursor::Done)
+    }
+}
+
+/// The progress of one collection of records.
+#[derive(Debug, Default)]
+pub(super) struct EndedRecords {
+    cursor: Cursor,
+    /// By the [name](Doc::record_name) of each record.
+    found: BTreeMap<Dot, Record>,
+}
+
+#[derive(Debug)]
+enum Record {
+    /// All dots so far are stable. The list lacks the dot that names the record.
+    Stable(Vec<Dot>),
+    /// Some replica may lack a dot. Its insertion of the key would not replace that entry, but would lose the entries
+    /// that hide it.
+    Unstable,
+}
+
+/// # Expiry
+impl<T: Crdt> Doc<T> {
+    /// Returns a delta that frees the expired and removed keys of all [`ExpiringMap`](crate::ExpiringMap)s. A `Node` does this
+    /// by itself.
+    ///
+    /// - The clocks of all copies must have passed `horizon`, and this copy must have all their writes up to then.
+    /// - `stable` are the dots that all copies have merged, as for [`collect_tombstones`](Doc::collect_tombstones). A
+    ///   removal must stay until then, or a concurrent write could undo it.
+    ///
+    /// A document without other copies passes its own context and the current time:
+    ///
+    /// ```
+    /// use crdt_core::{Doc, ExpiringMap, LwwRegister, Replica};
+    /// use std::time::Duration;
+    ///
+    /// let (mut me, mut cache) = (Replica::random(), Doc::<ExpiringMap<u32, LwwRegister<u32>>>::new());
+    /// let _ = cache.update(&mut me, |cache| cache.insert(1, Duration::from_secs(60)).set(5));
+    /// cache.merge(cache.collect_expired(&cache.context(), me.now()));
+    /// assert!(cache.at(me.now()).contains_key(&1));
+    ///
+    /// let an_hour_later = me.now().after(Duration::from_secs(3600));
+    /// cache.merge(cache.collect_expired(&cache.context(), an_hour_later));
+    /// assert_eq!(cache.live_len(), 0);
+    /// ```
+    #[doc(alias("sweep", "purge", "remove_expired"))]
+    pub fn collect_expired(&self, stable: &CausalContext, horizon: Stamp) -> Delta<T> {
+        let (mut ended, mut dots) = (EndedRecords::default(), Vec::new());
+        self.find_ended(&mut ended, stable, horizon, usize::MAX);
+        self.take_ended(&mut ended, (stable, horizon), usize::MAX, &mut dots);
+        sort::ascending(&mut dots);
+        Delta::new(Vec::new(), dots.into_iter().collect())
+    }
+
+    /// Adds about `page` dots to the count of the records that have ended at `now`.
+    #[doc(hidden)]
+    pub fn continue_census(
+        &self,
+        census: &mut Census,
+        now: Stamp,
+        watched: Option<&CausalContext>,
+        page: usize,
+    ) {
+        let earlier = |first: Option<Stamp>, end: Stamp| Some(first.map_or(end, |first| first.min(end)));
+        census.cursor = self.visit_page(census.cursor, page, &mut |dot, slot| {
+            let mut has_ended = false;
+            self.root.lifetimes(slot, &mut |lifetime| {
+                let end = lifetime.end();
+                has_ended |= end <= now;
+                if self.record_name(dot, lifetime) != dot {
+                    return;
+                }
+                census.records += usize::from(end <= now);
+                census.first_end = earlier(census.first_end, end);
+                if census.first_watched_end.is_none_or(|first| end < first)
+                    && watched.is_some_and(|watched| watched.contains(dot))
+                {
+                    census.first_watched_end = Some(end);
+                }
+            });
+            census.entries += usize::from(has_ended);
+        });
+    }
+
+    /// Searches about `page` dots for records that have ended at `horizon`. Returns whether the search is complete.
+    pub(super) fn find_ended(
+        &self,
+        ended: &mut EndedRecords,
+        stable: &CausalContext,
+        horizon: Stamp,
+        page: usize,
+    ) -> bool {
+        let EndedRecords { cursor, found } = ended;
+        *cursor = self.visit_page(*cursor, page, &mut |dot, slot| {
+            let Some(lifetime) = self.ended_lifetime(slot, horizon) else { return };
+            let name = self.record_name(dot, lifetime);
+            match found.entry(name).or_insert(Record::Stable(Vec::new())) {
+                record if !stable.contains(dot) => *record = Record::Unstable,
+                Record::Stable(dots) if dot != name => dots.push(dot),
+                Record::Stable(_) | Record::Unstable => {}
+            }
+        });
+        matches!(cursor, Cursor::Done)
+    }
+
+    /// Moves the dots of found records to `out`, until it has about `most`. A record goes as a whole, unless it is larger.
+    pub(super) fn take_ended(
+        &self,
+        ended: &mut EndedRecords,
+        (stable, horizon): (&CausalContext, Stamp),
+        most: usize,
+        out: &mut Vec<Dot>,
+    ) {
+        debug_assert!(
+            matches!(ended.cursor, Cursor::Done),
+            "only a complete search knows all dots of a record"
+        );
+        while out.len() < most
+            && let Some((name, record)) = ended.found.pop_first()
+        {
+            // The key may have been inserted again since the search.
+            let lifetime = self.slot(name).and_then(|slot| self.ended_lifetime(slot, horizon));
+            let (Record::Stable(mut dots), Some(lifetime)) = (record, lifetime) else { continue };
+            let lifetime_dots = || lifetime.inner.dots().map(|dot| self.ids.dot(dot));
+            if !lifetime_dots().all(|dot| stable.contains(dot)) {
+                continue;
+            }
+            if dots.len() > most {
+                // The name goes last, so the record stays hidden in between: it is the removal or the latest deadline.
+                out.extend(dots.drain(dots.len() - most..));
+                ended.found.insert(name, Record::Stable(dots));
+            } else {
+                out.extend(dots);
+                out.push(name);
+            }
+        }
+    }
+
+    /// Returns the outermost lifetime above an entry that has ended at `horizon`.
+    fn ended_lifetime(&self, slot: T::Slot, horizon: Stamp) -> Option<&Lifetime> {
+        let mut outermost = None;
+        self.root.lifetimes(slot, &mut |lifetime| {
+            if lifetime.end() <= horizon {
+                outermost.get_or_insert(lifetime);
+            }
+        });
+        outermost
+    }
+
+    /// Returns the dot that identifies the record of an entry: the winner of its lifetime. An entry without a lifetime
+    /// is a record of its own.
+    fn record_name(&self, dot: Dot, lifetime: &Lifetime) -> Dot {
+        lifetime.inner.first_dot().map_or(dot, |first| self.ids.dot(first))
+    }
+
+    /// Visits about `page` readable entries in the order of their dots, which no repack changes.
+    fn visit_page(&self, cursor: Cursor, page: usize, visit: &mut dyn FnMut(Dot, T::Slot)) -> Cursor {
+        let Cursor::At(start) = cursor else { return Cursor::Done };
+        if !T::HAS_EXPIRY || self.is_collection_blocked() {
+            return Cursor::Done;
+        }
+        let remaining = self.index.replicas().iter().filter(|replica| replica.id >= start.replica);
+        let mut replicas: Vec<_> = remaining.filter(|replica| replica.has_live_dots()).collect();
+        sort::by_key(&mut replicas, |replica| replica.id);
+
+        let mut visited = 0;
+        for replica in replicas {
+            let first = if replica.id == start.replica { start.seq } else { 0 };
+            for (base, bits) in replica.bits_in(first, u64::MAX) {
+                if visited >= page {
+                    return Cursor::At(Dot::new(replica.id, base));
+                }
+                visited += bits.len();
+                replica
+                    .slots(base / BLOCK, bits)
+                    .for_each(|(seq, slot)| visit(Dot::new(replica.id, seq), slot));
+            }
+        }
+        Cursor::Done
+    }
+}
