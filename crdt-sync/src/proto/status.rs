@@ -27,6 +27,9 @@ pub struct Status {
     pub log_bytes: usize,
     /// Live entries with a key or value that this build cannot read. An upgrade of the program makes them visible.
     pub unreadable: usize,
+    /// Expired and removed keys of an [`ExpiringMap`](crdt_core::ExpiringMap) that wait for garbage collection. The node
+    /// counts them every 10 to 25 seconds.
+    pub expired: usize,
     /// Stored records that a [new required field](crdt_core::codec::HiddenRecords) hid when the node loaded the document.
     pub hidden_records: usize,
     /// Whether a state transfer is bringing new updates, or the document [has a fragment](super::Engine::is_partial). Reads
@@ -97,6 +100,12 @@ pub enum Blocker {
     /// their tombstones stay. See [`Config::free_beside_guests`](super::Config::free_beside_guests). This does not
     /// block the takeover of a retired member's rights.
     Guests,
+    /// The member's clock is more than a minute behind this node's. It can still extend keys that have expired here, so they
+    /// stay. This blocks nothing else.
+    SlowClock {
+        /// The member's name.
+        name: String,
+    },
 }
 
 impl Blocker {
@@ -108,6 +117,7 @@ impl Blocker {
                 "call `retire_unlisted` if a store had data but no list, or else raise `max_members`"
             }
             Self::Guests => "consider `free_beside_guests`",
+            Self::SlowClock { .. } => "correct the clock that is wrong",
         }
     }
 }
@@ -119,6 +129,7 @@ impl fmt::Display for Blocker {
             Self::OldVersion { name } => write!(f, "{name:?} keeps no list of members"),
             Self::Unlisted => f.write_str("there may be members that are not listed"),
             Self::Guests => f.write_str("client replicas may still send older writes to removed keys"),
+            Self::SlowClock { name } => write!(f, "the clock of {name:?} is behind this node's"),
         }
     }
 }

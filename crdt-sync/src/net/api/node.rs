@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crdt_core::clock::Stamp;
 use crdt_core::editor::NotAResult;
 use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
@@ -23,6 +24,7 @@ use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::loaded::{Loaded, Unlock};
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::registry::DocumentGuard;
+use crate::net::env;
 use crate::net::document::typed::Document;
 use crate::net::error::{NodeError, TryError, WaitError};
 use crate::net::hub::Hub;
@@ -156,6 +158,13 @@ impl<T: Replicated> Node<T> {
     /// If the call comes from within the node's own `update` or `read`.
     pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
         self.read_engine(|engine| read(engine.doc()))
+    }
+
+    /// Returns the time by this node's clock, for [`ExpiringMap::at`](crdt_core::ExpiringMap::at). You can call it
+    /// inside `read` and `update`.
+    #[must_use]
+    pub fn now(&self) -> Stamp {
+        Stamp::from_millis(env::wall_ms())
     }
 
     /// Like [`read`](Self::read), but also passes whether the document contains an incomplete state transfer merged by

@@ -247,7 +247,8 @@ pub enum Reason {
         /// An estimate of the entries of these counters.
         entries: usize,
     },
-    /// Most entries of a loaded document with at least 10,000 are tombstones, and garbage collection cannot run.
+    /// Most entries of a loaded document with at least 10,000 are tombstones or belong to expired keys, and garbage
+    /// collection cannot run.
     GcBlocked {
         /// The name of one such document. It is empty for the document of a [`Node`](crate::Node).
         document: String,
@@ -425,7 +426,11 @@ fn fmt_gc_blocked(
     obstacles: &[String],
 ) -> fmt::Result {
     let causes = obstacles.join("; ");
-    write!(f, "about {tombstones} tombstones{} wait for garbage collection: {causes}", in_document(document))
+    write!(
+        f,
+        "about {tombstones} tombstones or expired entries{} wait for garbage collection: {causes}",
+        in_document(document)
+    )
 }
 
 /// Writes `text`, followed by up to 20 names.

@@ -12,6 +12,7 @@ pub(in crate::net) struct Totals {
     pub(in crate::net) conflicts: ConflictCounts,
     pub(in crate::net) updates: u64,
     pub(in crate::net) unreadable: usize,
+    pub(in crate::net) expired: usize,
     /// The highest use of each limit.
     pub(in crate::net) limits: Vec<LimitUse>,
     pub(in crate::net) store_cloned: bool,
@@ -43,12 +44,13 @@ pub(in crate::net) fn warnings_of(name: &str, engine: &Machine) -> Vec<Reason> {
 
 impl Totals {
     pub(in crate::net) fn of(status: &Status, conflicts: ConflictCounts) -> Self {
-        let Status { counters, updates, unreadable, store_cloned, .. } = *status;
+        let Status { counters, updates, unreadable, expired, store_cloned, .. } = *status;
         Self {
             counters,
             conflicts,
             updates,
             unreadable,
+            expired,
             limits: status.limits.clone(),
             store_cloned,
             stranded_rights: status.stranded_rights.into(),
@@ -61,6 +63,7 @@ impl Totals {
         self.conflicts.add(&other.conflicts);
         self.updates += other.updates;
         self.unreadable += other.unreadable;
+        self.expired += other.expired;
         self.store_cloned |= other.store_cloned;
         self.stranded_rights += other.stranded_rights;
         self.add_warnings(&other.warnings);
@@ -83,6 +86,7 @@ impl Totals {
         status.counters = self.counters;
         status.updates = self.updates;
         status.unreadable = self.unreadable;
+        status.expired = self.expired;
         status.limits.clone_from(&self.limits);
         status.store_cloned = self.store_cloned;
         status.stranded_rights = u64::try_from(self.stranded_rights).unwrap_or(u64::MAX);

@@ -221,6 +221,7 @@ fn gauge_values(status: &NodeStatus, readiness: &Readiness, members: &MemberCoun
         ("crdt_sync_frozen", "1 if the node is frozen", f64::from(u8::from(engine.frozen))),
         ("crdt_sync_partial", "1 if a state transfer is incomplete", f64::from(u8::from(engine.partial))),
         ("crdt_sync_unreadable_entries", "Live entries that this build cannot read", engine.unreadable as f64),
+        ("crdt_sync_expired_keys", "Expired and removed keys that wait for garbage collection", engine.expired as f64),
         ("crdt_sync_stranded_units", "Units of stock that no node can sell until an operator reclaims them", engine.stranded_rights as f64),
         ("crdt_sync_walks_being_given", "State transfers being sent", engine.donor_walks as f64),
         ("crdt_sync_connections", "Peers that are linked", status.connections.open as f64),

@@ -46,6 +46,7 @@ pub(in crate::proto) enum Kind {
     Pull = 38,
     Pulled = 39,
     Handoff = 40,
+    Clock = 41,
 }
 
 impl Kind {
@@ -91,6 +92,7 @@ impl Kind {
             Self::Pull => "pull",
             Self::Pulled => "pulled",
             Self::Handoff => "handoff",
+            Self::Clock => "clock",
         }
     }
 
@@ -135,6 +137,7 @@ impl Kind {
             38 => Self::Pull,
             39 => Self::Pulled,
             40 => Self::Handoff,
+            41 => Self::Clock,
             other => return Err(FrameError::Kind(other)),
         })
     }

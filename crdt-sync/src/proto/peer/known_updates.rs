@@ -14,6 +14,7 @@
 
 use crdt_core::clock::CausalContext;
 
+use crate::proto::time::Now;
 use crate::proto::wire::vector::{self, Run};
 
 /// The updates that one peer has acknowledged, and those that were sent to it on this connection.
@@ -37,6 +38,8 @@ pub(in crate::proto) struct PeerUpdates {
     last_request_id: u64,
     /// The id of the last request whose response established all updates of the peer.
     last_response_id: u64,
+    /// The peer's wall time before that response, and this node's monotonic time at its arrival.
+    clock: Option<Now>,
     /// How many replica ids the peer had when [`limit`](Self::limit) dropped some, or 0.
     untruncated_replicas: usize,
 }
@@ -188,6 +191,18 @@ impl PeerUpdates {
     /// Returns whether the peer has listed all its updates in response to this request or a later one.
     pub(in crate::proto) fn has_responded(&self, request_id: u64) -> bool {
         self.last_response_id >= request_id
+    }
+
+    /// Records the clock that came with the response to a request, if that response has listed all updates.
+    pub(in crate::proto) fn record_clock(&mut self, request_id: u64, clock: Now) {
+        if request_id == self.last_response_id {
+            self.clock = Some(clock);
+        }
+    }
+
+    /// Returns a time of the peer's clock before which all its writes are listed here. Release 0.1.9 sends no clock.
+    pub(in crate::proto) fn clock(&self) -> Option<Now> {
+        self.clock
     }
 
     /// Takes the open request, if it has this id. The response to an earlier one lacks the updates that were sent

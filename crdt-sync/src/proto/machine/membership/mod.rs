@@ -27,7 +27,7 @@ use self::evictions::Evictions;
 use self::id_reuse::IdPool;
 use super::{Machine, MemberOnly};
 use crate::proto::config::Config;
-use crate::proto::frame::{KEEPS_ROSTER, MAYBE_INCOMPLETE, REUSES_IDS};
+use crate::proto::frame::{KEEPS_ROSTER, MAYBE_INCOMPLETE, REUSES_IDS, WANTS_CLOCK};
 use crate::proto::membership::absences::Absences;
 use crate::proto::membership::list::Members;
 use crate::proto::peer::Peer;
@@ -76,7 +76,8 @@ impl Machine {
         let roster = if self.roster.is_enabled() { KEEPS_ROSTER } else { 0 };
         let incomplete = if *may_be_incomplete || *is_joining { MAYBE_INCOMPLETE } else { 0 };
         let id_reuse = if id_pool.get().is_some() && peer.is_member() { REUSES_IDS } else { 0 };
-        self.member_features(id) | roster | incomplete | id_reuse
+        let clock = if self.state.doc().has_expiry() && peer.is_cluster_link() { WANTS_CLOCK } else { 0 };
+        self.member_features(id) | roster | incomplete | id_reuse | clock
     }
 
     /// Returns the peers for which the member list, the roster or the id pool has a frame. It can name a peer twice.

@@ -52,7 +52,8 @@ impl Machine {
         // nothing.
         let is_lasting = self.kind == Kind::Unnamed
             || self.stability.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
-        let tombstones = if is_blocked { if_dominant(doc.estimate_tombstones()) } else { 0 };
+        let tombstones =
+            if is_blocked { if_dominant(doc.estimate_tombstones().max(self.expired_entries())) } else { 0 };
         self.stability.bloat = Some(Box::new(Bloat {
             counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
             blocked_tombstones: if is_lasting { tombstones } else { 0 },
@@ -67,7 +68,7 @@ impl Machine {
         self.stability.bloat.as_ref().map(|bloat| bloat.counter_entries).filter(|entries| *entries > 0)
     }
 
-    /// Returns about how many tombstones wait for garbage collection, and why, if they dominate.
+    /// Returns about how many entries of tombstones and expired keys wait for garbage collection, and why, if they dominate.
     pub(crate) fn blocked_tombstones(&self) -> Option<(usize, Vec<String>)> {
         let tombstones =
             self.stability.bloat.as_ref().map(|bloat| bloat.blocked_tombstones).filter(|count| *count > 0)?;

@@ -8,7 +8,8 @@
 //! 3. **Collection.** It removes the garbage within the snapshot, one batch per update.
 //!
 //! A round is not persisted. Abandoning one is safe, because the garbage then stays until the next round.
-//! [`blockers`] lists the obstacles to a round, and [`bloat`] estimates the garbage that they keep.
+//! [`blockers`] lists the obstacles to a round, and [`bloat`] estimates the garbage that they keep. [`expiry`] tells
+//! when expired keys need a round.
 //!
 //! It uses from later layers: `escrow`, `escrow_mut`, `begin_client_round`, `end_client_round`,
 //! `clients_need_stability`, `has_client_receipts`, `collects_receipts`, `stage_receipt_collection`,
@@ -16,6 +17,7 @@
 
 mod bloat;
 mod blockers;
+mod expiry;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -25,10 +27,11 @@ use crdt_core::clock::CausalContext;
 use crdt_core::guest::Ledger;
 
 use self::bloat::Bloat;
+use self::expiry::{Expiry, PAGE_DOTS};
 use super::{Content, Machine};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::stability::{
-    BATCH_INTERVAL, CHECK_INTERVAL, Failover, POLL_INTERVAL, ReplicaHosts, Round, Stable,
+    BATCH_INTERVAL, CHECK_INTERVAL, Failover, POLL_INTERVAL, ReplicaHosts, Round, Stable, Watched,
 };
 use crate::proto::peer::Peer;
 use crate::proto::peer::queue::Message;
@@ -39,6 +42,8 @@ use crate::proto::time::Now;
 /// The check interval grows by this much per live entry, because a check scans the document. Checks then take
 /// less than a thousandth of the time.
 const INTERVAL_PER_ENTRY: Duration = Duration::from_micros(20);
+/// The limit of that growth if keys expire. They must be freed within two minutes of their deadline.
+const MAX_GROWTH_WITH_EXPIRY: Duration = Duration::from_secs(15);
 /// With few links, a node waits this long for each member, because a round costs a handshake with each.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(250);
 /// One update removes about this many dots, so that it takes a small part of [`BATCH_INTERVAL`].
@@ -61,6 +66,8 @@ pub(super) struct Stability {
     failover: Failover,
     /// Set while the document is large.
     bloat: Option<Box<Bloat>>,
+    /// Set from the first check on, if the type has keys that expire.
+    expiry: Option<Box<Expiry>>,
 }
 
 impl Stability {
@@ -140,6 +147,7 @@ impl Machine {
         if let Some(mut stable) = self.stability.stable.take() {
             if !self.collect(&mut stable, now) {
                 self.stability.failover = Failover::Idle;
+                self.outdate_census();
                 // The rights of a retired member need two rounds. Stranded rights may have waited for the store.
                 let moves_rights = !self.roster.retirements().is_empty() || self.escrow.is_reclaiming();
                 let has_more = moves_rights || self.requests_need_stability();
@@ -148,10 +156,15 @@ impl Machine {
             self.stability.stable = Some(stable);
             return BATCH_INTERVAL;
         }
+        if !self.count_expired(now) {
+            return BATCH_INTERVAL;
+        }
         self.measure_bloat(now);
         // This searches the whole document, so one check does it at most once.
         let found = OnceCell::new();
-        let has_garbage = |this: &Self| *found.get_or_init(|| this.has_garbage(&this.state.doc().context()));
+        let has_garbage = |this: &Self| {
+            *found.get_or_init(|| this.has_expired_keys(now) || this.has_garbage(&this.state.doc().context()))
+        };
         if self.stability.round.is_none() {
             self.watch_collector(has_garbage, now);
         }
@@ -162,8 +175,9 @@ impl Machine {
             }
             return self.stability_interval();
         }
-        let blockers = self.blockers().into_iter().filter(|blocker| *blocker != Blocker::Guests);
+        let blockers = self.blockers().into_iter();
         let mut missing: Vec<Option<String>> = blockers
+            .filter(|blocker| !matches!(blocker, Blocker::Guests | Blocker::SlowClock { .. }))
             .map(|blocker| match blocker {
                 Blocker::Away { name } => Some(name),
                 _ => None,
@@ -214,10 +228,11 @@ impl Machine {
         }
         self.ask_undecided_members();
         self.dial_pending_members(now);
+        self.remember_slowest_clock();
         let is_stored = |updates: &_| self.storage.holds(updates);
         let waits_for_imports = self.waits_for_imports();
         let Some(stable) =
-            Round::complete(&mut self.stability.round, &self.roster, waits_for_imports, is_stored)
+            Round::complete(&mut self.stability.round, &self.roster, waits_for_imports, now, is_stored)
         else {
             return POLL_INTERVAL;
         };
@@ -242,14 +257,16 @@ impl Machine {
         let doc = self.state.doc();
         let has_requests = doc.json().is_some_and(|json| json.repeats() > 0 || json.has_held_units());
         let has_receipts = self.has_client_receipts() || doc.ledger().is_some_and(Ledger::may_void);
-        !has_requests && !has_receipts && !doc.has_rights() && !self.has_tombstones(&doc.context())
+        let has_work = has_requests || has_receipts || doc.has_rights() || self.may_have_deadlines();
+        !has_work && !self.has_tombstones(&doc.context())
     }
 
     fn stability_interval(&self) -> Duration {
         let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
         let visited = if self.config.few_links { self.roster.others().count() } else { 0 };
         let visits = INTERVAL_PER_MEMBER.saturating_mul(u32::try_from(visited).unwrap_or(u32::MAX));
-        CHECK_INTERVAL.max(visits).saturating_add(INTERVAL_PER_ENTRY.saturating_mul(entries))
+        let max_growth = if self.state.doc().has_expiry() { MAX_GROWTH_WITH_EXPIRY } else { Duration::MAX };
+        CHECK_INTERVAL.max(visits).saturating_add(INTERVAL_PER_ENTRY.saturating_mul(entries).min(max_growth))
     }
 
     fn needs_stability(&self, has_garbage: impl Fn(&Self) -> bool) -> bool {
@@ -323,10 +340,18 @@ impl Machine {
             .count();
         let timeout = self.stability_interval().saturating_mul(2 + 2 * ahead as u32);
         self.stability.failover = match std::mem::take(&mut self.stability.failover) {
-            Failover::Watching(dots, until) if now.mono < until => Failover::Watching(dots, until),
-            Failover::Watching(dots, _) if self.has_garbage(&dots) => Failover::Acting,
+            Failover::Watching(watched, until) if now.mono < until => Failover::Watching(watched, until),
+            Failover::Watching(watched, _)
+                if self.has_overdue_keys(&watched) || self.has_garbage(&watched.dots) =>
+            {
+                Failover::Acting
+            }
             Failover::Acting => Failover::Acting,
-            _ => Failover::Watching(Box::new(self.state.doc().context()), now.mono.saturating_add(timeout)),
+            _ => {
+                let watched =
+                    Watched { dots: self.state.doc().context(), horizon: self.expected_horizon(now) };
+                Failover::Watching(Box::new(watched), now.mono.saturating_add(timeout))
+            }
         };
     }
 
@@ -371,7 +396,7 @@ impl Machine {
                 self.members.release(&name);
             } else if self.has_agreed(id, &mut round) {
                 self.members.release(&name);
-                round.agreed.insert(name);
+                round.agree(name, self.peers.get(&id).and_then(|peer| peer.updates.clock()));
             }
         }
         self.stability.round = Some(round);
@@ -422,6 +447,12 @@ impl Machine {
             return false;
         }
         if self.escrow_mut().close_deliveries(stable.dots(), now) {
+            return true;
+        }
+        if self.is_collector()
+            && !self.waits_for_clients()
+            && !stable.search_expired(self.state.doc(), PAGE_DOTS)
+        {
             return true;
         }
         // A running state transfer buffers removed entries that it has not sent yet. A batch must fit into

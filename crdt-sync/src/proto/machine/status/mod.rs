@@ -77,6 +77,7 @@ impl Machine {
             log_len: self.state.log().len(),
             log_bytes: self.state.log().bytes(),
             unreadable: self.state.doc().unreadable_len(),
+            expired: self.expired_keys(),
             hidden_records: self.warnings.hidden_records,
             partial: self.awaits_state(),
             store_cloned: self.escrow().is_store_cloned(),
