@@ -1,11 +1,13 @@
 //! Change sets: the keys, list items and text ranges that deltas have changed.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::Hash;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
+use once_cell::race::OnceBox;
 
 use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc, Journal};
@@ -62,10 +64,22 @@ use crate::view::Crdt;
 /// assert_eq!((splices[0].at, splices[0].removed, splices[0].inserted.as_str()), (4, 3, "dog"));
 /// ```
 pub struct Changes<T: Crdt> {
-    added: Delta<T>,
+    added: Added<T>,
     removed: Delta<T>,
     is_complete: bool,
 }
+
+enum Added<T: Crdt> {
+    Listed(Delta<T>),
+    /// All entries of a document that is not empty. They are copied on their first use.
+    All {
+        copy: OnceBox<Delta<T>>,
+        read_doc: Box<ReadDoc<T>>,
+    },
+}
+
+/// Passes a document to its argument, and returns the result.
+type ReadDoc<T> = dyn Fn(fn(&Doc<T>) -> Delta<T>) -> Delta<T> + Send + Sync;
 
 impl<T: Crdt> Journal<T> {
     /// Returns the net changes. `doc` is the document after the last recorded delta.
@@ -73,7 +87,7 @@ impl<T: Crdt> Journal<T> {
     pub fn changes(mut self, doc: &Doc<T>) -> Changes<T> {
         sort::by_dot(&mut self.removed);
         Changes {
-            added: doc.entries_of(&self.added),
+            added: Added::Listed(doc.entries_of(&self.added)),
             removed: Delta::new(self.removed, CausalContext::default()),
             is_complete: !self.has_unreadable,
         }
@@ -81,10 +95,22 @@ impl<T: Crdt> Journal<T> {
 }
 
 impl<T: Crdt> Changes<T> {
+    /// Returns the changes of [`Journal::of_all`], but copies the entries only if they are read. `read_doc` must pass
+    /// `doc` to its argument, and `doc` must not change while the result exists.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_all(doc: &Doc<T>, read_doc: Box<ReadDoc<T>>) -> Self {
+        let added = match doc.live_len() {
+            0 => Added::Listed(Delta::default()),
+            _ => Added::All { copy: OnceBox::new(), read_doc },
+        };
+        Self { added, removed: Delta::default(), is_complete: doc.unreadable_len() == 0 }
+    }
+
     /// Returns the new entries, sorted by dot. Each character of a text is one entry.
     #[must_use]
     pub fn added(&self) -> &[(Dot, T::Entry)] {
-        self.added.entries()
+        self.added_delta().entries()
     }
 
     /// Returns the entries that were removed or replaced, with their former content.
@@ -96,7 +122,8 @@ impl<T: Crdt> Changes<T> {
     /// Returns whether nothing has changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.is_complete && self.added.is_empty() && self.removed.is_empty()
+        let has_added_nothing = matches!(&self.added, Added::Listed(added) if added.is_empty());
+        self.is_complete && has_added_nothing && self.removed.is_empty()
     }
 
     /// Returns `false` if entries that this build [cannot read](Doc::unreadable_len) were added or removed. Such
@@ -140,13 +167,22 @@ impl<T: Crdt> Changes<T> {
         root
     }
 
+    fn added_delta(&self) -> &Delta<T> {
+        match &self.added {
+            Added::Listed(added) => added,
+            Added::All { copy, read_doc } => {
+                copy.get_or_init(|| Box::new(read_doc(|doc| doc.entries_of(&doc.context()))))
+            }
+        }
+    }
+
     /// Returns the results of `pick` with their dots, and whether their entries were added.
     fn select_entries<'a, R>(
         &'a self,
         mut pick: impl FnMut(Dot, &'a T::Entry) -> Option<R>,
     ) -> impl Iterator<Item = (Dot, R, bool)> {
         let tagged = |delta: &'a Delta<T>, is_added| delta.entries.iter().map(move |entry| (entry, is_added));
-        let all = tagged(&self.removed, false).chain(tagged(&self.added, true));
+        let all = tagged(&self.removed, false).chain(tagged(self.added_delta(), true));
         all.filter_map(move |((dot, entry), is_added)| Some((*dot, pick(*dot, entry)?, is_added)))
     }
 }
@@ -154,6 +190,6 @@ impl<T: Crdt> Changes<T> {
 impl<T: Crdt> fmt::Debug for Changes<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Changes");
-        out.field("added", &self.added).field("removed", &self.removed).finish_non_exhaustive()
+        out.field("added", self.added_delta()).field("removed", &self.removed).finish_non_exhaustive()
     }
 }

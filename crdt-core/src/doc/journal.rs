@@ -66,6 +66,22 @@ impl<T: Crdt> Journal<T> {
         self.has_unreadable |= entries.unreadable_len() > 0;
     }
 
+    /// Records all merges of a journal that began where this one ends.
+    #[doc(hidden)]
+    pub fn append(&mut self, later: &Self) {
+        runs::extend_without::<T>(&mut self.removed, later.removed.clone(), &|id| self.added.get(id));
+        self.added.union_with(&later.added);
+        self.has_unreadable |= later.has_unreadable;
+    }
+
+    /// Returns whether nothing was recorded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        // The dots of removed entries are in `added` too.
+        self.added.is_empty() && !self.has_unreadable
+    }
+
     /// Merges a delta as [`Doc::merge`] does, and records it.
     pub fn merge(&mut self, doc: &mut Doc<T>, delta: Delta<T>) -> bool {
         self.note(doc, &delta);

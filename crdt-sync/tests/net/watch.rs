@@ -1,13 +1,18 @@
 //! Typed change notifications (`Watch`) on real nodes.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crdt_core::{Changes, Doc};
+use crdt_core::{Changes, Doc, Dot, OrSet};
 use crdt_sync::certs::Ca;
-use crdt_sync::{Config, NodeError, Watch};
+use crdt_sync::{Config, Node, NodeError, Watch};
+use rand::rngs::ChaCha8Rng;
+use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::net::support::{LIMIT, Set, add, builder, cluster};
+use crate::net::support::{LIMIT, Set, add, builder, cluster, loopback};
 
 /// Formats the changed elements in sorted order, with `+` if the set contains them and `-` otherwise.
 fn format_changes(set: &Doc<Set>, changes: &Changes<Set>) -> String {
@@ -115,4 +120,90 @@ async fn a_watch_ends_with_the_shutdown_of_its_named_document() {
         (again.try_next(format_changes), again.try_next(format_changes)),
         (Ok(Some("+pump".into())), Ok(None))
     );
+}
+
+#[tokio::test]
+async fn each_report_is_the_difference_from_the_state_at_the_last_one() {
+    type Entries = BTreeSet<(Dot, String)>;
+    let node = builder(&Ca::generate("test").unwrap(), "a").start().await.unwrap();
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut random = |end: usize| rng.next_u32() as usize % end;
+    let mut watches: Vec<(Watch<Set>, Entries)> = (0..8).map(|_| (node.watch(), Entries::new())).collect();
+    for _ in 0..3_000 {
+        let element = random(12).to_string();
+        // Watches with a high index read rarely.
+        let index = random(8).min(random(8));
+        match random(20) {
+            0 => watches[random(8)] = (node.watch(), Entries::new()),
+            1..6 => drop(add(&node, &element)),
+            6..9 => drop(node.update(|set| set.remove(&element)).unwrap()),
+            _ => {
+                let (watch, before) = &mut watches[index];
+                let now: Entries =
+                    node.read(|set| set.to_delta().entries().iter().cloned().collect()).unwrap();
+                let report =
+                    watch.try_next(|_, changes| [changes.added().to_vec(), changes.removed().to_vec()]);
+                let expected = [&now - before, &*before - &now].map(Vec::from_iter);
+                assert_eq!(report.unwrap().unwrap_or_default(), expected);
+                *before = now;
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_report_lists_its_entries_while_a_writer_waits() {
+    let node = builder(&Ca::generate("test").unwrap(), "a").start().await.unwrap();
+    add(&node, "pump");
+    let mut watch = node.watch();
+    let first = std::thread::scope(|scope| {
+        watch.try_next(|set, changes| {
+            scope.spawn(|| add(&node, "valve"));
+            std::thread::sleep(Duration::from_millis(20));
+            format_changes(set, changes)
+        })
+    });
+    assert_eq!(first, Ok(Some("+pump".into())));
+    assert_eq!(next(&mut watch).await.unwrap(), "+valve");
+}
+
+/// An element that counts its copies on this thread.
+#[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Counted(u32);
+
+thread_local!(static COPIES: Cell<usize> = const { Cell::new(0) });
+
+impl Clone for Counted {
+    fn clone(&self) -> Self {
+        COPIES.set(COPIES.get() + 1);
+        Self(self.0)
+    }
+}
+
+fn count_copies<R>(run: impl FnOnce() -> R) -> usize {
+    let before = COPIES.get();
+    run();
+    COPIES.get() - before
+}
+
+#[tokio::test]
+async fn watches_copy_entries_only_for_a_closure_that_reads_them() {
+    let identity = Ca::generate("test").unwrap().issue("a").unwrap();
+    let node = Node::<OrSet<Counted>>::builder().listen(loopback()).identity(identity).start().await.unwrap();
+    node.update(|set| set.extend((0..200).map(Counted))).unwrap();
+    let mut watches = Vec::new();
+    let mut copies_per_removal = BTreeSet::new();
+    for element in 0..100 {
+        let mut watch = node.watch();
+        let first_report = || assert_eq!(watch.try_next(|_, changes| changes.is_empty()), Ok(Some(false)));
+        assert_eq!(count_copies(first_report), 0);
+        watches.push(watch);
+        copies_per_removal.insert(count_copies(|| node.update(|set| set.remove(&Counted(element))).unwrap()));
+    }
+    assert_eq!(copies_per_removal.len(), 1, "the cost depends on the number of watches");
+    assert_eq!(node.watch().try_next(|_, changes| changes.added().len()), Ok(Some(100)));
+
+    drop(watches);
+    let unwatched = count_copies(|| node.update(|set| set.remove(&Counted(100))).unwrap());
+    assert!(Some(&unwatched) < copies_per_removal.first(), "dropped watches still record removals");
 }

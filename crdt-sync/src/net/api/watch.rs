@@ -20,7 +20,9 @@ use crate::proto::document::Watcher;
 ///
 /// The first report lists the whole document as added, so no change is missed between a read and the watch. Each later
 /// report contains the net local and remote changes since the previous one. A slow reader loses nothing: it gets fewer,
-/// larger reports.
+/// larger reports. The first report copies the document's entries only if the closure reads them from its [`Changes`].
+///
+/// Every waiting watch wakes for every write. To follow one value, use [`Node::watch_value`].
 ///
 /// A watch does not keep its node running. Keep a handle of the node.
 pub struct Watch<T: Replicated> {
@@ -28,7 +30,6 @@ pub struct Watch<T: Replicated> {
     subscription: Subscription<T>,
     is_shut_down: watch::Receiver<bool>,
     watcher: Watcher,
-    has_reported: bool,
 }
 
 /// # Watching changes
@@ -70,7 +71,7 @@ impl<T: Replicated> Node<T> {
         let document = Arc::downgrade(self.typed());
         let subscription = self.subscribe();
         let is_shut_down = self.loaded().is_shut_down.subscribe();
-        Watch { document, subscription, is_shut_down, watcher: Watcher::default(), has_reported: false }
+        Watch { document, subscription, is_shut_down, watcher: Watcher::default() }
     }
 }
 
@@ -117,10 +118,18 @@ impl<T: Replicated> Watch<T> {
         // Check for shutdown before taking the changes. No change can follow the shutdown, so none is missed.
         let has_ended = self.subscription.has_ended() || *self.is_shut_down.borrow();
         let mut engine = document.loaded.write_lock(&document.engine);
-        let journal = engine.take_watched(&self.watcher);
+        let journal = engine.take_watched(&mut self.watcher);
         let engine = RwLockWriteGuard::downgrade(engine);
-        let changes = journal.changes(engine.doc());
-        if std::mem::replace(&mut self.has_reported, true) && changes.is_empty() {
+        let is_first = journal.is_none();
+        let changes = match journal {
+            Some(journal) => journal.changes(engine.doc()),
+            None => {
+                // The changes are dropped before this read lock. A second one must not queue behind a waiting writer.
+                let shared = document.engine.clone();
+                Changes::of_all(engine.doc(), Box::new(move |copy| copy(shared.read_recursive().doc())))
+            }
+        };
+        if !is_first && changes.is_empty() {
             return if has_ended { Err(NodeError::Stopped) } else { Ok(None) };
         }
         let _held = HeldLock::new(&document.engine, LockMode::Read);

@@ -134,9 +134,12 @@ impl<T: Wire> Machine<Typed<T>> {
         journal.replace(Box::default()).map(|journal| *journal)
     }
 
-    /// Returns the changes that this watcher has not taken yet.
+    /// Returns the changes that this watcher has not taken yet, or `None` for its first call.
     #[cfg(feature = "quic")]
-    pub(crate) fn take_watched(&mut self, watcher: &crate::proto::document::Watcher) -> Journal<T> {
+    pub(crate) fn take_watched(
+        &mut self,
+        watcher: &mut crate::proto::document::Watcher,
+    ) -> Option<Journal<T>> {
         self.state.doc_mut().take_watched(watcher)
     }
 
