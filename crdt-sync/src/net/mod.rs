@@ -63,6 +63,7 @@ pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
 pub use api::ready::ReadyError;
 pub use api::subscription::Subscription;
+pub use api::value_watch::ValueWatch;
 pub use api::watch::Watch;
 pub use config::{Congestion, NetConfig};
 pub use document::access::Access;

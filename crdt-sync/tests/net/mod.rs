@@ -45,5 +45,6 @@ mod streams;
 pub(crate) mod support;
 mod told;
 mod trust;
+mod value_watch;
 mod watch;
 mod years;

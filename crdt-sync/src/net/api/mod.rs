@@ -6,6 +6,7 @@
 //! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule
 //! - `watch`: the typed changes of a document
+//! - `value_watch`: watches of single values
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
@@ -32,6 +33,7 @@ pub(super) mod builder;
 pub(super) mod host_builder;
 pub(super) mod node;
 pub(super) mod rules;
+pub(super) mod value_watch;
 pub(super) mod watch;
 
 pub(super) mod admin;

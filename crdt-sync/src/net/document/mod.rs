@@ -13,6 +13,7 @@
 //! - `dirty`: the documents with uncommitted changes
 //! - `tombstones`: deleted names, and uncommitted deletions
 //! - `reentrancy`: detection of calls from within a closure
+//! - `value_watches`: new watches of single values, on the way to their task
 //! - `typed`: a loaded document with its type
 //! - `summary`: type-dependent metadata of a stored document
 //! - `presence`: client presence in all documents
@@ -34,4 +35,5 @@ pub(super) mod store;
 pub(super) mod summary;
 pub(super) mod tombstones;
 pub(super) mod typed;
+pub(super) mod value_watches;
 mod weight;

@@ -4,6 +4,7 @@ use std::any::{Any, TypeId};
 use std::sync::Arc;
 
 use super::loaded::Loaded;
+use super::value_watches::ValueWatches;
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::conflicts::{ConflictLog, inspect_batch};
@@ -19,6 +20,7 @@ pub(in crate::net) struct Document<T: Replicated> {
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The most recent conflicts.
     pub(in crate::net) conflict_log: ConflictLog,
+    pub(in crate::net) value_watches: ValueWatches<T>,
 }
 
 /// A type-erased [`Document`]. Tasks use this trait to avoid monomorphization.
@@ -51,7 +53,8 @@ pub(in crate::net) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry,
 
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
-        Arc::new(Self { loaded, engine, conflict_log: ConflictLog::new(TypeId::of::<T>()) })
+        let conflict_log = ConflictLog::new(TypeId::of::<T>());
+        Arc::new(Self { loaded, engine, conflict_log, value_watches: ValueWatches::default() })
     }
 }
 
