@@ -58,7 +58,14 @@ pub struct Delta<T: Crdt> {
     expanded: OnceBox<Vec<(Dot, T::Entry)>>,
     /// Set in the delta of one edit that has converted strings. It is local, and no part of the value.
     pub(super) parts: Option<ColdBox<Parts<T>>>,
+    /// The result of `Node::update` has the closure's value in a field of this name, so users expect it here too.
+    #[doc(hidden)]
+    pub value: UseUpdateReturningToGetTheValue,
 }
+
+/// The compiler prints this name for any use of `doc.update(…).value`. The type implements no trait, so that no use compiles.
+#[expect(missing_debug_implementations, reason = "printing the value must fail too")]
+pub struct UseUpdateReturningToGetTheValue;
 
 impl<T: Crdt> Delta<T> {
     /// Creates a delta. The entries must ascend by dot, and `dead` must have none of their dots.
@@ -67,7 +74,13 @@ impl<T: Crdt> Delta<T> {
         entries: impl Into<Few<(Dot, T::Entry), ColdBox<MixedEntries<T>>>>,
         dead: CausalContext,
     ) -> Self {
-        Self { entries: entries.into(), dead, expanded: OnceBox::new(), parts: None }
+        Self {
+            entries: entries.into(),
+            dead,
+            expanded: OnceBox::new(),
+            parts: None,
+            value: UseUpdateReturningToGetTheValue,
+        }
     }
 
     /// Returns whether merging the delta changes nothing in any state.

@@ -12,6 +12,8 @@
 //! document (I6). So a closure that fails or panics needs no rollback, and the writer applies the same delta
 //! as all other replicas.
 
+use core::convert::Infallible;
+
 use super::{Delta, Doc, NotAResult, Observed};
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::Dot;
@@ -32,9 +34,9 @@ impl<T: Crdt> Doc<T> {
     /// Edits the document and returns the changes as a delta for the other replicas.
     ///
     /// The closure gets the type's editor, which sees the document and its own changes. All changes of one
-    /// closure travel in one delta. The return value of the closure is dropped, and [must not be a
-    /// `Result`](NotAResult). Use [`try_update`](Doc::try_update) to get that value, and to discard the changes on an
-    /// error. If the closure panics, the document is unchanged.
+    /// closure travel in one delta. The return value of the closure is dropped: use
+    /// [`update_returning`](Doc::update_returning) to get it. It [must not be a `Result`](NotAResult), because only
+    /// [`try_update`](Doc::try_update) discards the changes on an error. If the closure panics, the document is unchanged.
     ///
     /// This method accepts any value, even one that does not survive its encoding. Encoding the delta or the document
     /// then fails. `codec::checked_update` rejects such a value immediately.
@@ -60,6 +62,32 @@ impl<T: Crdt> Doc<T> {
         R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
     {
         self.update_with(me, None, edit)
+    }
+
+    /// Edits the document like [`update`](Doc::update). Returns the closure's value and the changes.
+    ///
+    /// ```
+    /// use crdt_core::{Doc, OrSet, Replica};
+    ///
+    /// let (mut me, mut set) = (Replica::random(), Doc::<OrSet<u32>>::new());
+    /// let (len, delta) = set.update_returning(&mut me, |set| {
+    ///     set.extend([4, 7]);
+    ///     set.len()
+    /// });
+    /// assert_eq!(len, 2);
+    /// assert!(Doc::from(delta) == set && set.contains(&7));
+    /// ```
+    #[must_use = "send the delta to the other replicas, unless you sync whole documents"]
+    pub fn update_returning<R, M>(
+        &mut self,
+        me: &mut Replica,
+        edit: impl FnOnce(T::Editor<'_>) -> R,
+    ) -> (R, Delta<T>)
+    where
+        R: NotAResult<M>, // A closure that returns a `Result` needs `try_update`.
+    {
+        let Ok(result) = self.try_update(me, |editor| Ok::<_, Infallible>(edit(editor)));
+        result
     }
 
     /// Edits the document if the closure succeeds. Returns the closure's result and the changes.

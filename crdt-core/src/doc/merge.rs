@@ -47,8 +47,20 @@ impl<T: Crdt> Doc<T> {
     /// The merge cannot fail or block, and it reads no clock. It panics only if a trait of your keys or values does, such
     /// as `Hash`. Its cost grows with the entries and runs of the delta and the entries that these remove, each times the
     /// logarithm of the document's size.
+    ///
+    /// ```
+    /// use crdt_core::{Doc, GCounter, Replica};
+    ///
+    /// let (mut me, mut here, mut there) = (Replica::random(), Doc::<GCounter>::new(), Doc::<GCounter>::new());
+    /// let deltas = [2, 3].map(|count| here.update(&mut me, |likes| likes.add(count)));
+    /// there.merge(deltas.into_iter().collect());
+    /// assert_eq!(there.value(), 5);
+    /// ```
+    // A generic parameter could accept documents too, but the compiler would not infer the result of `collect` or of a
+    // deserializer. For a wrong argument, it prints the line of the signature, so the hint must stay on that line.
+    #[rustfmt::skip]
     #[doc(alias("apply", "join"))]
-    pub fn merge(&mut self, mut delta: Delta<T>) -> bool {
+    pub fn merge(&mut self, mut delta: Delta<T>) -> bool { // To merge a `Doc`, call `merge_from(&doc)`.
         // Rule 1: add the entries whose dots are new.
         let mut changed = self.join_live(&mut delta);
         // Rule 2: remove the entries of the dead dots. A delta can both add and remove, so both rules always run.
