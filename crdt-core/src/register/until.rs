@@ -1,34 +1,37 @@
-//! Values with an expiry time (TTL).
+//! Values with a fixed deadline.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Ranked, RankedRegister, RankedRegisterEditor};
 
-/// A value with an expiry time (its *deadline*), for sessions, offers and reservations. Keep it in a
-/// [`RankedRegister`].
+/// The year 2286 in seconds since the Unix epoch, or April 1970 in milliseconds.
+const MAX_SECONDS: u64 = 10_000_000_000;
+/// The year 2001 in milliseconds since the Unix epoch.
+const MIN_REAL_MS: u64 = 1_000_000_000_000;
+
+/// A value with a fixed *deadline*, such as an offer that ends at midnight. Keep it in a [`RankedRegister`].
 ///
-/// The expiry time is part of the value, so an expired value never reappears, even from a replica that was unreachable.
-/// Among concurrent writes, the later expiry time wins. A program deletes expired values with an ordinary removal. A
-/// removal affects only values that the writer has seen, so a concurrent extension survives.
+/// The deadline is part of the value, so an expired value never reappears, even from a replica that was unreachable.
+/// Among concurrent writes, the later deadline wins. An expired value is only hidden, and stays until it is replaced.
 ///
-/// Allow for clock skew: wait for a minute after the expiry before you remove a value, so that a replica whose clock is
-/// behind does not lose it early.
+/// Use an [`ExpiringMap`](crate::ExpiringMap) for sessions, rate limits and caches. It frees expired keys, and extends a
+/// key without undoing a concurrent edit or removal.
 ///
 /// ```
-/// use crdt_core::{Doc, OrMap, RankedRegister, Replica, Until};
+/// use crdt_core::{Doc, RankedRegister, Replica, Until};
 ///
-/// let mut me = Replica::random();
-/// let mut sessions = Doc::<OrMap<String, RankedRegister<Until<String>>>>::default();
-/// let _ = sessions.update(&mut me, |all| all.entry("s1").set(Until::new(60_000, "ann".to_owned())));
-/// let session = sessions.get("s1").expect("it is in the map");
-/// assert_eq!(session.at(59_999).map(String::as_str), Some("ann"));
-/// assert_eq!(session.at(60_000), None);
-///
-/// let a_minute_later = 120_000;
-/// let _ = sessions.update(&mut me, |all| all.retain(|_, session| !session.has_ended(a_minute_later - 60_000)));
-/// assert!(sessions.is_empty());
+/// let midnight_ms = 1_893_456_000_000;
+/// let (mut me, mut discount) = (Replica::random(), Doc::<RankedRegister<Until<u8>>>::new());
+/// let _ = discount.update(&mut me, |discount| discount.set(Until::new(midnight_ms, 20)));
+/// assert_eq!(discount.at(midnight_ms - 1), Some(&20));
+/// assert_eq!(discount.at(midnight_ms), None);
 /// ```
-#[doc(alias("TTL", "expiry", "lease"))]
+///
+/// # Units
+/// Times are milliseconds since the Unix epoch, and not durations. A Unix time in seconds also expires correctly: if one of
+/// two compared times is below 10¹⁰ and the other is at least 10¹², the first counts as seconds. Concurrent writes are
+/// ranked by their plain numbers, so all writers should use the same unit.
+#[doc(alias("deadline", "lease"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Until<V> {
     /// The expiry time, in milliseconds since the Unix epoch.
@@ -38,7 +41,7 @@ pub struct Until<V> {
 }
 
 impl<V> Until<V> {
-    /// Creates a value that expires at this time, in milliseconds since the Unix epoch.
+    /// Creates a value that expires at this time, in [milliseconds](Until#units) since the Unix epoch.
     #[must_use]
     pub const fn new(deadline_ms: u64, value: V) -> Self {
         Self { deadline_ms, value }
@@ -47,7 +50,7 @@ impl<V> Until<V> {
     /// Returns the value, unless it has expired at `now_ms`.
     #[must_use]
     pub fn at(&self, now_ms: u64) -> Option<&V> {
-        (now_ms < self.deadline_ms).then_some(&self.value)
+        (in_unit_of(now_ms, self.deadline_ms) < in_unit_of(self.deadline_ms, now_ms)).then_some(&self.value)
     }
 }
 
@@ -67,7 +70,7 @@ impl<V> RankedRegister<Until<V>> {
         self.get()?.at(now_ms)
     }
 
-    /// Returns whether the register is empty or has expired at `now_ms`. A program can then remove it.
+    /// Returns whether the register is empty or has expired at `now_ms`.
     #[must_use]
     #[doc(alias = "is_expired")]
     pub fn has_ended(&self, now_ms: u64) -> bool {
@@ -88,4 +91,11 @@ impl<V: Clone> RankedRegisterEditor<'_, Until<V>> {
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.at(now_ms).is_none()
     }
+}
+
+/// Converts a time in seconds, if `other` is a real time in milliseconds.
+///
+/// The conversion needs both times, because the clock of a test can start at zero and pass through all small numbers.
+fn in_unit_of(time: u64, other: u64) -> u64 {
+    if time < MAX_SECONDS && other >= MIN_REAL_MS { time * 1000 } else { time }
 }

@@ -183,3 +183,24 @@ fn an_editor_reads_an_expiring_value_until_its_deadline() {
         assert_eq!((offer.at(10), offer.at(20)), (Some(2), None));
     });
 }
+
+#[test]
+fn a_unix_time_in_seconds_expires_at_that_time() {
+    for seconds in [1_000_000_001, 1_800_000_000, u64::from(u32::MAX), 9_999_999_999] {
+        let ms = seconds * 1000;
+        for until in [Until::new(seconds, 7), Until::new(ms, 7)] {
+            assert_eq!([seconds - 1, ms - 1].map(|now| until.at(now)), [Some(&7); 2], "{until:?}");
+            assert_eq!([seconds, ms, u64::MAX].map(|now| until.at(now)), [None; 3], "{until:?}");
+        }
+    }
+}
+
+#[test]
+fn a_clock_that_starts_at_zero_counts_milliseconds() {
+    let times = [0, 1, 30, 100, 200, 10_000].map(|days: u64| days * 86_400_000);
+    for deadline in times.into_iter().chain([u64::MAX]) {
+        for now in times {
+            assert_eq!(Until::new(deadline, ()).at(now).is_some(), now < deadline, "{deadline} at {now}");
+        }
+    }
+}
