@@ -48,6 +48,8 @@ pub(crate) struct Backlog {
     tombstones: TombstoneLag,
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
+    /// Whether the comparison repeats one of this link whose documents have all arrived, and has found no difference so far.
+    is_recheck: bool,
     /// The time at which `missing` last changed, or a chunk of a new document arrived.
     last_progress: Duration,
     /// The ranges whose digests this host has received or requested.
@@ -119,6 +121,7 @@ impl Backlog {
         self.tombstones = TombstoneLag { unstored, ..TombstoneLag::default() };
         self.deferred.clear();
         self.compare_again();
+        self.is_recheck = false;
     }
 
     /// Forgets the last comparison. The ages of unacknowledged changes stay.
@@ -136,6 +139,7 @@ impl Backlog {
             tombstones: std::mem::take(&mut self.tombstones),
             stored_lag: self.stored_lag,
             found_new: self.found_new,
+            is_recheck: self.is_compared() && self.missing.is_empty() && !self.has_failed(),
             is_final: self.is_final,
             ..Self::default()
         };
@@ -182,6 +186,7 @@ impl Backlog {
     pub(super) fn mark_missing(&mut self, key: Key, now: Duration) {
         if !self.is_compared() {
             self.missing.insert(key);
+            self.is_recheck = false;
             self.last_progress = now;
         }
     }
@@ -512,6 +517,11 @@ impl Backlog {
     /// Returns whether the peer had a document that this host did not have at all.
     pub(crate) fn found_new(&self) -> bool {
         self.found_new
+    }
+
+    /// Returns whether the peer has delivered its documents on this link, and a later comparison has found no more so far.
+    pub(crate) fn is_recheck(&self) -> bool {
+        self.is_recheck
     }
 
     /// Returns whether the peer has all documents that it accepts, and has stored the tombstones.

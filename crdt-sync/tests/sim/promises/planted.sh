@@ -112,6 +112,8 @@ fails document-before-digest $PROTO/multidoc/policy.rs 'link.name_of(&key).is_no
 holds catch-up $BOOTSTRAP 'stage == Stage::Arrived'
 fails freeze $BOOTSTRAP 'now >= self.now + PROCESS_PAUSE'
 fails old-comparison $BOOTSTRAP 'comparison.started_at < self.resumed'
+switch own-blocker $PROTO/replica_hosts/review.rs '&& !has_all_deliveries' '&& (OFF || !has_all_deliveries)'
+fails recheck $PROTO/replica_hosts/view.rs 'link.backlog.is_recheck()'
 switch links-after-thaw $BOOTSTRAP 'let has_just_resumed = ' 'let has_just_resumed = !OFF && '
 fails expected-document $PROTO/replica_hosts/absence.rs 'link.backlog.is_expected(&key)'
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'

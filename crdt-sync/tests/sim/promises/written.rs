@@ -136,6 +136,26 @@ fn an_empty_host_makes_no_backup() {
     check(3, None, &[Send(0, PAYMENT), Wait(1_000), Isolate(1), Wipe(1), BackUp(1)]);
 }
 
+/// Two replaced hosts have met the last complete one, which then loses its data too.
+#[test]
+fn hosts_that_lose_their_donor_during_the_join_do_not_wait_for_each_other() {
+    let backups = [Send(0, PAYMENT), Wait(1_000), BackUp(0), BackUp(1), BackUp(2)];
+    for time in [57, 115] {
+        check(3, None, &[Wipe(2), Wipe(1), Wait(time), Wipe(0)]);
+        check(3, None, &[&backups[..], &[Restore(2, 0), Restore(1, 0), Wait(time), Restore(0, 0)]].concat());
+    }
+}
+
+/// Two empty hosts get a document from a restored one, but cannot end their joins without the fourth host. Then all restart
+/// at once, so their timers repeat the comparisons at the same moments.
+#[test]
+fn hosts_that_resume_their_joins_together_do_not_wait_for_each_other() {
+    let backup = [Send(0, PAYMENT), Wait(1_000), BackUp(0)];
+    let joins = [Crash(3), Restore(0, 0), Wipe(1), Wipe(2), Wait(2_000)];
+    let restart = [Crash(1), Crash(2), Wipe(0), Wipe(3), Start(1), Start(2)];
+    check(4, None, &[&backup[..], &joins, &restart].concat());
+}
+
 #[test]
 fn a_wait_for_all_documents_includes_a_write_that_is_on_its_way() {
     check(3, None, &[Send(1, PAYMENT), CatchUp(0, None)]);
