@@ -463,9 +463,9 @@ async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
     // A custom store can claim to be confirmed from the start.
     let may_be_complete =
         mark != Some(ReadinessMark::Waiting) || hub.tombstones.lock().host_record().was_complete();
-    let is_confirmed = !start.origin.is_empty
-        && may_be_complete
-        && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+    let has_confirmation = hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+    let is_confirmed = has_confirmation && may_be_complete && !start.origin.is_empty;
+    let is_copy = mark == Some(ReadinessMark::Complete) && !has_confirmation;
     let (is_enabled, was_confirmed, is_joining) = hub.edit_tombstones(|tombstones| {
         if is_confirmed {
             tombstones.host_record_mut().mark_complete();
@@ -473,8 +473,15 @@ async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
         let record = tombstones.host_record();
         (tombstones.is_enabled(), record.was_complete(), record.is_joining())
     });
-    let origin =
-        StoreOrigin { is_confirmed, was_confirmed, is_joining, awaits_updates, mark, ..start.origin };
+    let origin = StoreOrigin {
+        is_confirmed,
+        is_copy,
+        was_confirmed,
+        is_joining,
+        awaits_updates,
+        mark,
+        ..start.origin
+    };
     let completeness = Completeness::new(Startup {
         name: &hub.name,
         keeps_all: hub.keeps_all,

@@ -25,6 +25,9 @@ pub(crate) struct StoreOrigin {
     pub(crate) is_empty: bool,
     /// Whether the store is marked as complete, and is not a restored copy.
     pub(crate) is_confirmed: bool,
+    /// Whether the store lacks the confirmation that its `mark` states. Only that tells an empty backup from its original,
+    /// because no empty store counts as confirmed.
+    pub(crate) is_copy: bool,
     /// Whether the store, or its original, was ever confirmed.
     pub(crate) was_confirmed: bool,
     /// Whether the store has only a part of the documents of a join.
@@ -52,7 +55,7 @@ impl StoreOrigin {
             Some(ReadinessMark::Waiting) => false,
             Some(ReadinessMark::Ready) => true,
             // The mark is that of the original. The copy would report each later document as missing.
-            _ if keeps_all && !self.is_new() => false,
+            _ if keeps_all && (self.is_copy || !self.is_new()) => false,
             Some(ReadinessMark::Complete) => true,
             None => !self.is_empty && !self.is_joining && !self.awaits_updates,
         }

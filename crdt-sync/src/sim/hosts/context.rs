@@ -32,6 +32,7 @@ impl<T: Wire> Host<T> {
         if is_confirmed {
             self.tombstones.host_record_mut().mark_complete();
         }
+        let mark = self.root.readiness_mark();
         self.completeness = Completeness::new(Startup {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
@@ -40,10 +41,11 @@ impl<T: Wire> Host<T> {
             origin: StoreOrigin {
                 is_empty: self.keys.is_empty(),
                 is_confirmed,
+                is_copy: mark == Some(ReadinessMark::Complete) && !self.disk.is_confirmed,
                 was_confirmed: self.tombstones.host_record().was_complete(),
                 is_joining: self.tombstones.host_record().is_joining(),
                 awaits_updates: false,
-                mark: self.root.readiness_mark(),
+                mark,
                 must_join: self.settings.is_replaced,
                 has_peers: self.settings.peers.as_ref().is_some_and(|peers| !peers.is_empty()),
             },

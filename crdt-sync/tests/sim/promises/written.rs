@@ -157,6 +157,12 @@ fn hosts_that_resume_their_joins_together_do_not_wait_for_each_other() {
 }
 
 #[test]
+fn a_host_with_an_empty_backup_is_not_ready_without_its_peers() {
+    let backup = [Wait(1_000), BackUp(2), Send(0, PAYMENT), Wait(1_000)];
+    check(3, None, &[&backup[..], &[Isolate(2), Restore(2, 0), Wait(8_000)]].concat());
+}
+
+#[test]
 fn a_wait_for_all_documents_includes_a_write_that_is_on_its_way() {
     check(3, None, &[Send(1, PAYMENT), CatchUp(0, None)]);
 }

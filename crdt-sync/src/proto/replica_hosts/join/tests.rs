@@ -10,6 +10,7 @@ type Node = Machine<Typed<OrSet<u8>>>;
 const NEW: StoreOrigin = StoreOrigin {
     is_empty: true,
     is_confirmed: false,
+    is_copy: false,
     was_confirmed: false,
     is_joining: false,
     awaits_updates: false,
