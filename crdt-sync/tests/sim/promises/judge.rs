@@ -29,6 +29,8 @@ impl World {
         }
         require!(obstacle.is_none(), "progress: the hosts do not settle", "{obstacle:?}");
         self.waits.clear();
+        self.moved.clear();
+        self.warned.clear();
         for name in self.names.clone() {
             self.catch_up(self.holders(name)[0], Some(name));
         }

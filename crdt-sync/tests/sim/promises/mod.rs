@@ -213,6 +213,7 @@ fn histories_with_rare_races_keep_all_promises() {
         (19122, "a replaced host has a newer line of the roster than its peers"),
         (3757, "both holders lose their disks during a state transfer"),
         (4137, "a donor crashes during a state transfer"),
+        (101329, "a partition hides a new replica host from the only former one"),
         (7002, "peers close their substreams between two looks of an agreement"),
     ] {
         assert_eq!(report(&Plan::random(seed)), None, "{race}");

@@ -29,6 +29,10 @@ pub(super) struct World {
     pub(super) placement: Placement,
     /// The placement that each host has read.
     placed: Vec<Placement>,
+    /// The hosts that have read another placement since the last convergence.
+    pub(super) moved: BTreeSet<usize>,
+    /// The hosts that can suspect such a change: those, their reachable peers, and hosts with a replaced disk.
+    pub(super) warned: BTreeSet<usize>,
     cuts: BTreeSet<(usize, usize)>,
     backups: Vec<Vec<HostDisk<Json>>>,
     /// The host whose clock is behind, and the hosts that have had no link since their start.
@@ -100,6 +104,8 @@ impl World {
             names: plan.steps.iter().filter_map(named).collect(),
             placed: vec![placement.clone(); plan.hosts],
             placement,
+            moved: BTreeSet::new(),
+            warned: BTreeSet::new(),
             cuts: BTreeSet::new(),
             backups: vec![Vec::new(); plan.hosts],
             slow_clock_host: None,
@@ -159,7 +165,16 @@ impl World {
         if let Step::Crash(host) | Step::Restore(host, _) | Step::RestoreAsNew(host) = step {
             self.check_stored(host)?;
         }
+        self.warn_of_moves();
         self.check_readiness()
+    }
+
+    fn warn_of_moves(&mut self) {
+        for &moved in &self.moved {
+            let is_reached = |host: &usize| !self.cuts.contains(&(moved.min(*host), moved.max(*host)));
+            self.warned.extend((0..self.host_count).filter(is_reached));
+            self.warned.insert(moved);
+        }
     }
 
     /// Lets time pass, in which the hosts dial each other.
@@ -375,6 +390,13 @@ impl World {
         let expected = names.into_iter().map(|name| {
             let mut runs = Runs::new();
             for other in 0..self.host_count {
+                // A host that a partition has kept from each new placement cannot know a new replica host. The manual states that.
+                let is_unknown_holder = self.moved.contains(&other)
+                    && !self.warned.contains(&host)
+                    && !self.placed[host].holds(&format!("host-{other}"), name);
+                if is_unknown_holder {
+                    continue;
+                }
                 // Nobody can know that a host without the name has restored lost writes of it.
                 let unknown = self
                     .restored
@@ -516,6 +538,7 @@ impl World {
         self.oracle.record_failure(&self.hosts, self.host_count, states);
         self.oracle.scan_disks(&self.hosts, self.host_count, Some(host));
         self.rejected.remove(&host);
+        self.warned.insert(host);
         self.start(host);
         if self.placed.iter().all(|placed| *placed == self.placement) {
             let common = |name: Name| {
@@ -535,6 +558,7 @@ impl World {
             self.placed[host] = self.placement.clone();
             self.hosts.place(host, self.placement.clone());
             self.required_runs.clear();
+            self.moved.insert(host);
         }
     }
 
