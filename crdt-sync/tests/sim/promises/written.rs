@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crdt_core::Json;
-use crdt_sync::sim::{Hosts, HostsConfig};
+use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 
 use super::client::{Client, Response};
 use super::oracle::number;
@@ -146,14 +146,40 @@ fn hosts_that_lose_their_donor_during_the_join_do_not_wait_for_each_other() {
     }
 }
 
-/// Two empty hosts get a document from a restored one, but cannot end their joins without the fourth host. Then all restart
-/// at once, so their timers repeat the comparisons at the same moments.
+/// Two empty hosts get a document from a restored one, but cannot end their joins without the fourth host. Then they
+/// restart, and no complete host is left.
 #[test]
 fn hosts_that_resume_their_joins_together_do_not_wait_for_each_other() {
     let backup = [Send(0, PAYMENT), Wait(1_000), BackUp(0)];
     let joins = [Crash(3), Restore(0, 0), Wipe(1), Wipe(2), Wait(2_000)];
     let restart = [Crash(1), Crash(2), Wipe(0), Wipe(3), Start(1), Start(2)];
     check(4, None, &[&backup[..], &joins, &restart].concat());
+}
+
+/// Each change of a blocker makes the peers compare again. With this latency, one of those comparisons is always running.
+#[test]
+fn distant_hosts_that_lose_their_donor_do_not_compare_forever() {
+    const HOSTS: usize = 5;
+    const LATENCY: Duration = Duration::from_millis(450);
+    let pairs = || (0..HOSTS).flat_map(|b| (0..b).map(move |a| (a, b)));
+    for seed in 0..3 {
+        let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(HOSTS), seed).unwrap();
+        pairs().for_each(|(a, b)| hosts.set_speed(a, b, LinkSpeed::new(100_000_000, LATENCY)));
+        // The status of host 0 reaches the empty hosts, but its loss interrupts their comparisons.
+        for (wiped, time) in [(0..0, 20 * LATENCY), (1..HOSTS, LATENCY * 3 / 2), (0..1, Duration::ZERO)] {
+            for host in wiped {
+                hosts.wipe(host);
+                hosts.restart(host).unwrap();
+            }
+            pairs().for_each(|(a, b)| hosts.link(a, b));
+            hosts.run_for(time);
+        }
+        let all_get_ready = (0..100).any(|_| {
+            hosts.run_for(Duration::from_millis(100));
+            (0..HOSTS).filter(|host| hosts.is_ready(*host)).count() == HOSTS
+        });
+        assert!(all_get_ready, "\nbroken: progress: the hosts do not get ready: seed {seed}");
+    }
 }
 
 #[test]
