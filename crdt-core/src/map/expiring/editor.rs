@@ -64,7 +64,8 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
         let old = self.expires_at(key)?;
         let new = self.now().after(ttl);
         let record = self.records.entry(key);
-        if new > old && new >= old.after(ttl / MIN_EXTENSION_DIVISOR) {
+        // A deadline has whole milliseconds, but a saturated time has a counter too.
+        if new.millis() > old.millis() && new >= old.after(ttl / MIN_EXTENSION_DIVISOR) {
             record.lifetime.inner.write(Expiry::At(new.millis()));
         }
         Some(record.value)
