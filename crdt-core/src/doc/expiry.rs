@@ -74,8 +74,8 @@ impl<T: Crdt> Doc<T> {
     /// by itself.
     ///
     /// - The clocks of all copies must have passed `horizon`, and this copy must have all their writes up to then.
-    /// - `stable` are the dots that all copies have merged, as for [`collect_tombstones`](Doc::collect_tombstones). A
-    ///   removal must stay until then, or a concurrent write could undo it.
+    /// - `stable` are the dots that all copies have merged, as for [`collect_tombstones`](Doc::collect_tombstones). This
+    ///   copy must also have all their writes up to that merge, or a concurrent write could undo a removal.
     ///
     /// A document without other copies passes its own context and the current time:
     ///
@@ -149,6 +149,10 @@ impl<T: Crdt> Doc<T> {
                 Record::Stable(_) | Record::Unstable => {}
             }
         });
+        // A blocked search ends early, so it can lack some dots of a record.
+        if self.is_collection_blocked() {
+            found.clear();
+        }
         matches!(cursor, Cursor::Done)
     }
 
@@ -176,7 +180,13 @@ impl<T: Crdt> Doc<T> {
             }
             if dots.len() > most {
                 // The name goes last, so the record stays hidden in between: it is the removal or the latest deadline.
-                out.extend(dots.drain(dots.len() - most..));
+                // Siblings go together. Otherwise a concurrent insertion could keep an entry whose tombstone is gone.
+                while out.len() < most
+                    && let Some(dot) = dots.pop()
+                {
+                    let siblings = self.siblings(dot).into_iter();
+                    out.extend(siblings.filter(|sibling| *sibling != name && stable.contains(*sibling)));
+                }
                 ended.found.insert(name, Record::Stable(dots));
             } else {
                 out.extend(dots);

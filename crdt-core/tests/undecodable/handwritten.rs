@@ -1,9 +1,11 @@
 //! A handwritten type with tombstones that forwards `trace`, but not `mark`.
 
+use std::time::Duration;
+
 use crdt_core::clock::Stamp;
 use crdt_core::codec::{DecodeError, EncodeError, Reader, Trace, Wire, Writer};
 use crdt_core::view::{At, LocalDot, Look, Tx};
-use crdt_core::{Crdt, Doc, LwwMap, OrMap};
+use crdt_core::{Crdt, Doc, ExpiringMap, Garbage, LwwMap, LwwRegister, OrMap};
 
 use super::WIDE;
 use crate::support::{pass, replica};
@@ -91,4 +93,26 @@ fn its_undecodable_value_blocks_all_garbage_collection_until_it_is_removed() {
     assert!(old.collect_tombstones(&old.context()).is_empty());
     old.merge(pass(&new.update(&mut me, |maps| maps.remove(&0))));
     assert_eq!(old.collect_tombstones(&old.context()).dead().len(), 1);
+}
+
+#[derive(Crdt)]
+struct Gateway<M: Crdt> {
+    logins: ExpiringMap<u8, LwwRegister<u8>>,
+    settings: M,
+}
+
+#[test]
+fn its_undecodable_value_ends_a_search_for_expired_keys_without_a_result() {
+    let mut new = Doc::<Gateway<LwwMap<u8, u16>>>::new();
+    let mut old = Doc::<Gateway<Wrapper>>::new();
+    let _ = old.update(&mut replica(1), |gateway| gateway.logins.insert(7, Duration::from_secs(1)).set(1));
+    let _ = old.update(&mut replica(2), |gateway| gateway.logins.get(&7).unwrap().set(2));
+    let mut garbage = Garbage::from(old.context());
+    garbage.horizon = Stamp::MAX;
+
+    // The first page has the deadline, but not the value.
+    assert!(!old.search_expired(&mut garbage, 1));
+    old.merge(pass(&new.update(&mut replica(3), |gateway| gateway.settings.insert(1, WIDE))));
+    assert!(old.search_expired(&mut garbage, 1));
+    assert!(old.collect_next(&mut garbage, 100).is_empty());
 }
