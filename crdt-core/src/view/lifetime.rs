@@ -51,6 +51,11 @@ impl Lifetime {
         self.inner.first()?.deadline()
     }
 
+    /// Returns whether a removal hides the key.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.inner.first() == Some(&Expiry::Removed)
+    }
+
     /// Returns the time from which the key is hidden. Without a deadline, it is hidden at all times.
     pub(crate) fn end(&self) -> Stamp {
         self.deadline().unwrap_or_default()
