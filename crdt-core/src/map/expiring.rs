@@ -55,6 +55,13 @@ use crate::view::{Crdt, Lifetime};
 ///
 /// A key is *live* if it has not been removed, its deadline is ahead, and its value is not empty.
 ///
+/// A read without a time does not compile, so it cannot show an expired value by accident:
+///
+/// ```compile_fail,E0599
+/// let hits = crdt_core::ExpiringMap::<u64, crdt_core::GCounter>::default();
+/// hits.get(&7);
+/// ```
+///
 /// **Do not reuse a key for something new.** A new value merges with concurrent edits of the old one, as in an [`OrMap`].
 /// So give each login a random id, and put the window of a rate limit into its key.
 ///

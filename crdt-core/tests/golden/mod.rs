@@ -7,11 +7,12 @@
 //! the version.
 
 use std::fmt::{Debug, Write};
+use std::time::Duration;
 
 use crdt_core::codec::{Limits, Wire, cross_schema};
 use crdt_core::{
-    BoundedCounter, Crdt, Doc, DwFlag, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min,
-    MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet, Text,
+    BoundedCounter, Crdt, Doc, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister,
+    Max, Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet, Text,
 };
 
 const GOLDEN: &str = include_str!("../golden.txt");
@@ -223,6 +224,25 @@ fn maps() {
         },
     );
     check_all("OrMap", &map);
+}
+
+#[test]
+fn expiring_maps() {
+    let map = written::<ExpiringMap<String, LwwRegister<u8>>>(
+        |m, n| {
+            m.insert("ann".to_owned(), Duration::from_secs(n.into())).set(n);
+            m.insert("bob".to_owned(), Duration::from_secs(60)).set(n);
+        },
+        |m, n| {
+            if n == 1 {
+                m.remove("bob");
+            } else {
+                m.touch("bob", Duration::MAX);
+            }
+        },
+    );
+    check_all("ExpiringMap", &map);
+    check_bytes("ExpiringMap-file", &map, &map.encode().expect("plain values have bytes"));
 }
 
 #[test]

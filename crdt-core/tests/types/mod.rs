@@ -3,6 +3,7 @@
 
 mod bounded;
 mod bytes;
+mod expiring;
 mod flags;
 mod ids;
 mod inspection;
