@@ -5,8 +5,8 @@ mod settle;
 mod subject;
 
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet, Text,
+    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min,
+    MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet, Text,
 };
 
 use subject::{Profile, Sum};
@@ -46,6 +46,8 @@ files! {
     text: Text, 12;
     list: List<LwwRegister<String>>, 11;
     json: Json, 18;
+    expiring_map_lww_register: ExpiringMap<String, LwwRegister<String>>, 13;
+    expiring_map_g_counter: ExpiringMap<String, GCounter>, 5;
     structs("struct"): Profile, 2;
     #[cfg(feature = "exhaustive")]
     or_map_g_counter: Keyed<GCounter>, 3;

@@ -1,14 +1,16 @@
 //! The operations that a case may use on each type, and the JSON representation of each type.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use crdt_core::clock::Stamp;
 use crdt_core::codec::Wire;
 use crdt_core::json;
 use crdt_core::view::Reset;
 use crdt_core::{
-    BoundedCounter, Crdt, DwFlag, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min,
-    MvRegister, OrMap, OrMapEditor, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve, ResolvedRegister,
-    RwSet, Text,
+    BoundedCounter, Crdt, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max,
+    Min, MvRegister, OrMap, OrMapEditor, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve,
+    ResolvedRegister, RwSet, Text,
 };
 use serde_json::{Value, json};
 
@@ -356,6 +358,37 @@ where
 
     fn read(&self) -> Value {
         json!(self.iter().map(|(key, value)| (key, value.read())).collect::<BTreeMap<_, _>>())
+    }
+}
+
+impl<V: Subject + Reset> Subject for ExpiringMap<String, V> {
+    fn apply(editor: &Self::Editor<'_>, call: &[Value], ids: &Ids) -> Done {
+        let [Value::String(op), arguments @ ..] = call else { return Err(Fail::Unknown) };
+        let millis = |ttl: &Value| ttl.as_u64().map(Duration::from_millis).ok_or(Fail::Unknown);
+        match (op.as_str(), arguments) {
+            ("insert", [Value::String(key), ttl, inner @ ..]) => {
+                V::apply(&editor.insert(key.clone(), millis(ttl)?), inner, ids)
+            }
+            ("entry", [Value::String(key), ttl, inner @ ..]) => {
+                V::apply(&editor.entry(key.clone(), millis(ttl)?), inner, ids)
+            }
+            ("get", [Value::String(key), inner @ ..]) => {
+                V::apply(&editor.get(key).ok_or(Fail::Refused)?, inner, ids)
+            }
+            ("touch", [Value::String(key), ttl]) => {
+                editor.touch(key, millis(ttl)?).map(drop).ok_or(Fail::Refused)
+            }
+            _ => calls!(call: "remove"(key: text) => editor.remove(key), "clear"() => editor.clear()),
+        }
+    }
+
+    /// Reads at the time 0. The deadlines determine the value at all later times.
+    fn read(&self) -> Value {
+        let live = self.at(Stamp::default());
+        let record = |(key, value): (&String, &V)| {
+            (key.clone(), json!({"until": live.expires_at(key).map(Stamp::millis), "value": value.read()}))
+        };
+        Value::Object(live.iter().map(record).collect())
     }
 }
 
