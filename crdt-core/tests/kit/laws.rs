@@ -4,8 +4,8 @@ use super::subjects::{Entangled, Profile};
 use crdt_core::crdt_laws;
 use crdt_core::laws::Histories;
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,
-    PnCounter, RankedRegister, ResolvedRegister, RwSet,
+    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister,
+    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
 };
 
 crdt_laws! {
@@ -27,6 +27,9 @@ crdt_laws! {
     lww_map: LwwMap<u8, u8>,
     or_map_of_sets: OrMap<u8, OrSet<u8>>,
     or_map_of_counters: OrMap<u8, PnCounter>,
+    expiring_map_of_registers: ExpiringMap<u8, LwwRegister<u8>>,
+    expiring_map_of_counters: ExpiringMap<bool, GCounter>,
+    or_map_of_expiring_maps: OrMap<bool, ExpiringMap<bool, GCounter>>,
 }
 
 // Few edits of this struct remove an entry. A 32-bit system draws other histories from the same seed, and its first 48 miss a hard case.
@@ -43,4 +46,6 @@ crdt_laws! {
     or_map_of_lww_maps: OrMap<u8, LwwMap<u8, u8>>,
     or_map_of_maps: OrMap<bool, OrMap<bool, GCounter>>,
     or_map_of_derived: OrMap<u8, Profile>,
+    expiring_map_of_sets: ExpiringMap<bool, OrSet<u8>>,
+    expiring_map_of_expiring_maps: ExpiringMap<bool, ExpiringMap<bool, PnCounter>>,
 }

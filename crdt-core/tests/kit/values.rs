@@ -4,8 +4,8 @@
 use super::subjects::{Entangled, Profile};
 use crdt_core::laws::Broken;
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,
-    PnCounter, RankedRegister, ResolvedRegister, RwSet,
+    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister,
+    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
 };
 
 macro_rules! values {
@@ -63,6 +63,11 @@ values! {
     a_removed_map_of_registers_keeps_what_the_removal_had_not_seen: OrMap<u8, LwwMap<u8, u8>>,
     #[cfg(feature = "exhaustive")]
     maps_nest: OrMap<bool, OrMap<bool, PnCounter>>,
+    an_expiring_key_has_the_latest_deadline_unless_a_removal_is_concurrent: ExpiringMap<u8, LwwRegister<u8>>,
+    an_expiring_counter_is_the_sum_of_what_no_insertion_or_removal_saw: ExpiringMap<bool, GCounter>,
+    #[cfg(feature = "exhaustive")]
+    an_expiring_set_has_what_no_insertion_or_removal_saw: ExpiringMap<bool, OrSet<u8>>,
+    a_removed_expiring_map_loses_the_keys_that_the_removal_saw: OrMap<bool, ExpiringMap<bool, GCounter>>,
     a_struct_shows_what_its_fields_show: Profile,
     #[cfg(feature = "exhaustive")]
     a_removed_struct_in_a_map_keeps_what_the_removal_had_not_seen: OrMap<u8, Profile>,

@@ -15,6 +15,8 @@ pub struct Event {
     pub stamp: Option<Stamp>,
     /// The edits that the writer had seen, as a bitset of edit numbers.
     pub(super) saw: u64,
+    /// The time on the writer's clock.
+    pub(super) now_millis: u64,
 }
 
 /// An event in the history of one value.
@@ -33,17 +35,31 @@ pub enum Act<E> {
 pub struct Past<E> {
     events: Rc<[Event]>,
     acts: Vec<(usize, Act<E>)>,
+    /// The time on the clock of the writer that has seen these edits, or 0 without a writer.
+    now_millis: u64,
 }
 
 impl<E> Default for Past<E> {
     fn default() -> Self {
-        Self { events: Rc::from([]), acts: Vec::new() }
+        Self { events: Rc::from([]), acts: Vec::new(), now_millis: 0 }
     }
 }
 
 impl<E> Past<E> {
-    pub(super) fn new(events: Rc<[Event]>, acts: Vec<(usize, Act<E>)>) -> Self {
-        Self { events, acts }
+    pub(super) fn new(events: Rc<[Event]>, acts: Vec<(usize, Act<E>)>, now_millis: u64) -> Self {
+        Self { events, acts, now_millis }
+    }
+
+    /// Appends an edit, which must follow all others in causal order.
+    #[cfg(feature = "derive")]
+    pub(super) fn push(&mut self, number: usize, act: Act<E>) {
+        self.acts.push((number, act));
+    }
+
+    /// Returns the time on the clock of the writer that has seen these edits.
+    #[cfg(feature = "derive")]
+    pub(super) fn now_millis(&self) -> u64 {
+        self.now_millis
     }
 
     /// Returns the edits, each with its number.
@@ -81,7 +97,7 @@ impl<E> Past<E> {
     /// omit it.
     pub fn part<F>(&self, part: impl Fn(usize, &Act<E>) -> Option<Act<F>>) -> Past<F> {
         let acts = self.acts().filter_map(|(number, act)| Some((number, part(number, act)?)));
-        Past { events: Rc::clone(&self.events), acts: acts.collect() }
+        Past { events: Rc::clone(&self.events), acts: acts.collect(), now_millis: self.now_millis }
     }
 }
 
@@ -90,6 +106,6 @@ impl<E: Clone> Past<E> {
     #[must_use]
     pub fn seen_by(&self, number: usize) -> Self {
         let acts = self.acts.iter().filter(|(earlier, _)| self.saw(number, *earlier));
-        Self { events: Rc::clone(&self.events), acts: acts.cloned().collect() }
+        Self::new(Rc::clone(&self.events), acts.cloned().collect(), self.events[number].now_millis)
     }
 }

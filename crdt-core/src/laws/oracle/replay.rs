@@ -52,11 +52,16 @@ impl<S: Specified> Replay<S> {
             let base = self.edits_of(update.causes);
             // An edit sees its update's causal dependencies, and the earlier edits of the same transaction.
             let mut visible = base;
+            let now_millis = self.clocks[update.writer].now;
             for edit in &update.edits {
-                let above = S::stamped_above(edit, &self.past_of(visible), &self.past_of(base));
+                let above = S::stamped_above(
+                    edit,
+                    &self.past_of(visible, now_millis),
+                    &self.past_of(base, now_millis),
+                );
                 let clock = &mut self.clocks[update.writer];
                 let stamp = above.map(|above| clock.stamp(above));
-                self.events.push(Event { by: clock.id, stamp, saw: visible });
+                self.events.push(Event { by: clock.id, stamp, saw: visible, now_millis });
                 self.edits.push(edit.clone());
                 visible |= 1 << (self.events.len() - 1);
             }
@@ -66,16 +71,16 @@ impl<S: Specified> Replay<S> {
 
     /// Returns the causal history of a replica that has exactly these updates.
     pub(super) fn past(&self, known: UpdateSet) -> Past<S::Edit> {
-        self.past_of(self.edits_of(known))
+        self.past_of(self.edits_of(known), 0)
     }
 
     fn edits_of(&self, known: UpdateSet) -> u64 {
         known.iter().fold(0, |edits, update| edits | self.updates[update])
     }
 
-    fn past_of(&self, edits: u64) -> Past<S::Edit> {
+    fn past_of(&self, edits: u64, now_millis: u64) -> Past<S::Edit> {
         let numbered = (0usize..).zip(&self.edits).filter(|(number, _)| edits >> number & 1 == 1);
         let acts = numbered.map(|(number, edit)| (number, Act::Edit(edit.clone()))).collect();
-        Past::new(Rc::from(self.events.as_slice()), acts)
+        Past::new(Rc::from(self.events.as_slice()), acts, now_millis)
     }
 }

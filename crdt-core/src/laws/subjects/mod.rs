@@ -1,6 +1,8 @@
 //! Implements `Subject` for the types of this crate.
 
 mod counters;
+#[cfg(feature = "derive")]
+mod expiring;
 mod flags;
 #[cfg(feature = "derive")]
 mod json;
@@ -10,6 +12,8 @@ mod sequences;
 mod sets;
 
 pub use counters::{BoundedEdit, CounterEdit};
+#[cfg(feature = "derive")]
+pub use expiring::ExpiringMapEdit;
 pub use flags::FlagEdit;
 #[cfg(feature = "derive")]
 pub use json::{JsonChange, JsonEdit};

@@ -1,6 +1,8 @@
 //! The specifications of the types of this crate.
 
 mod counters;
+#[cfg(feature = "derive")]
+mod expiring;
 mod flags;
 mod registers;
 mod sets;
