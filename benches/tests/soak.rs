@@ -19,7 +19,7 @@ fn with_reuse_only_crashes_enlarge_a_counter_and_a_burst_leaves_no_entries() {
         let last = &days[DAYS - 1];
         // A deployment runs one additional pod. Its id is spare afterwards, so a crash can end two ids.
         assert!(last.counter_entries <= PODS + 1 + 2 * CRASHES, "seed {seed}: {days:?}");
-        assert!(days[9].entries > 3 * last.entries && last.entries < 80, "seed {seed}: {days:?}");
+        assert!(days[9].peak_entries > 3 * last.entries && last.entries < 80, "seed {seed}: {days:?}");
     }
 }
 

@@ -1,121 +1,129 @@
-//! A session store on two nodes. Sessions end by themselves, and none comes back from a node that was away.
+//! `ExpiringMap`: a session store on two nodes. Sessions expire, and a logout or a demotion survives a network partition.
 //!
 //! `cargo run -p crdt-examples --example sessions`
 
 use std::error::Error;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crdt_core::{Crdt, EwFlag, OrMap, RankedRegister, Until};
-use crdt_sync::{Node, NodeError, certs::Ca};
+use crdt_core::{Crdt, ExpiringMap, LwwRegister};
+use crdt_sync::{Identity, Node};
+use serde::{Deserialize, Serialize};
 
-/// A session ends so long after the last visit, in milliseconds.
-const LASTS: u64 = 30 * 60_000;
-/// Ended sessions stay for a day. A node that was away for longer can keep a closed session open, for at most `LASTS`.
-const KEPT: u64 = 24 * 60 * 60_000;
+type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
-type Store = OrMap<String, Session>;
+/// A session without any visit ends this long after the login.
+const FIRST_TTL: Duration = Duration::from_secs(10 * 60);
+/// Any other session ends this long after its last visit.
+const TTL: Duration = Duration::from_secs(30 * 60);
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The sessions by id. A real service draws a random id for each login, and never reuses one.
+type Store = ExpiringMap<u128, Session>;
 
 #[derive(Crdt)]
 struct Session {
-    /// The user, until the session ends. Of two visits at the same time, the one with the later end counts.
-    user: RankedRegister<Until<String>>,
-    /// Set by a logout, which wins over a visit at the same time.
-    closed: EwFlag,
+    #[crdt(tag = 1)]
+    user: LwwRegister<String>,
+    #[crdt(tag = 2)]
+    role: LwwRegister<Role>,
 }
 
-/// All times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Role {
+    Admin,
+    Reader,
+}
+
 struct Sessions(Node<Store>);
 
 impl Sessions {
-    fn open(&self, id: &str, user: &str, now: u64) -> Result<(), NodeError> {
-        let session = Until::new(now + LASTS, user.to_owned());
-        self.0.update(|all| all.entry(id).user.set(session)).map(drop)
+    async fn start(name: &str, secret: &str) -> Result<Self> {
+        let identity = Identity::from_secret("sessions", name, secret)?;
+        Ok(Self(Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?))
     }
 
-    /// Returns the user of a session that is open, and extends it.
-    fn visit(&self, id: &str, now: u64) -> Result<Option<String>, NodeError> {
-        let user = self.user(id, now)?;
-        if let Some(user) = &user {
-            self.open(id, user, now)?;
-        }
-        Ok(user)
-    }
-
-    fn user(&self, id: &str, now: u64) -> Result<Option<String>, NodeError> {
-        self.0.read(|all| {
-            let open = all.get(id).filter(|session| !session.closed.is_enabled());
-            open.and_then(|session| session.user.at(now)).cloned()
-        })
-    }
-
-    fn close(&self, id: &str) -> Result<(), NodeError> {
-        self.0.update(|all| all.entry(id).closed.enable()).map(drop)
-    }
-
-    /// Removes sessions that ended long ago. A removal affects only writes that this node has seen.
-    fn sweep(&self, now: u64) -> Result<usize, NodeError> {
-        let cutoff = now.saturating_sub(KEPT);
-        let expired: Vec<String> = self.0.read(|all| {
-            let ended = all.iter().filter(|(_, session)| session.user.has_ended(cutoff));
-            ended.map(|(id, _)| id.clone()).collect()
+    fn log_in(&self, id: u128, user: &str, role: Role) -> Result {
+        self.0.update(|all| {
+            let session = all.insert(id, FIRST_TTL);
+            session.user.set(user.to_owned());
+            session.role.set(role);
         })?;
-        if !expired.is_empty() {
-            self.0.update(|all| {
-                for id in &expired {
-                    all.remove(id);
-                }
-            })?;
-        }
-        Ok(expired.len())
+        Ok(())
+    }
+
+    /// Returns the role of a live session, and extends it. The extension writes only the deadline.
+    fn visit(&self, id: u128) -> Result<Option<Role>> {
+        Ok(self.0.update(|all| all.touch(&id, TTL)?.role.get())?.value)
+    }
+
+    fn demote(&self, id: u128) -> Result {
+        self.0.update(|all| all.get(&id).map(|session| session.role.set(Role::Reader)))?;
+        Ok(())
+    }
+
+    /// Works even if the login has not reached this node.
+    fn log_out(&self, id: u128) -> Result {
+        self.0.update(|all| all.remove(&id))?;
+        Ok(())
+    }
+
+    /// Ends the user's sessions that have reached this node.
+    fn log_out_everywhere(&self, user: &str) -> Result {
+        self.0.update(|all| all.retain(|_, session| session.user.get().as_deref() != Some(user)))?;
+        Ok(())
+    }
+
+    /// Returns the sessions that are still live after this time without a visit.
+    fn live_after(&self, idle: Duration) -> Result<Vec<(u128, Role)>> {
+        let time = self.0.now().after(idle);
+        Ok(self.0.read(|all| {
+            let live = all.at(time).sorted().into_iter();
+            live.filter_map(|(id, session)| Some((*id, *session.role.get()?))).collect()
+        })?)
     }
 }
 
-/// Waits until both nodes show the same.
-async fn meet(one: &Sessions, two: &Sessions) -> Result<(), Box<dyn Error>> {
-    let limit = Duration::from_secs(60);
-    one.0.wait_for(&two.0.token()?, limit).await?;
-    Ok(two.0.wait_for(&one.0.token()?, limit).await?)
+/// Waits until each node has the writes of the other.
+async fn converge(one: &Sessions, two: &Sessions) -> Result {
+    one.0.wait_for(&two.0.token()?, TIMEOUT).await?;
+    Ok(two.0.wait_for(&one.0.token()?, TIMEOUT).await?)
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let ca = Ca::generate("sessions")?;
-    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let oslo = Node::<Store>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
-    let lima = Node::<Store>::builder()
-        .listen(any)
-        .identity(ca.issue("lima")?)
-        .peers([oslo.local_addr()])
-        .start()
-        .await?;
-    let oslo = Sessions(oslo);
-    let lima = Sessions(lima);
+pub(crate) async fn main() -> Result {
+    let secret = Identity::new_secret();
+    let oslo = Sessions::start("oslo", &secret).await?;
+    let lima = Sessions::start("lima", &secret).await?;
+    lima.0.add_peer(oslo.0.local_addr())?;
 
-    let noon = 1_800_000_000_000;
-    oslo.open("ann's phone", "ann", noon)?;
-    oslo.open("bob's desk", "bob", noon)?;
-    meet(&oslo, &lima).await?;
-    assert_eq!(lima.visit("ann's phone", noon + LASTS / 2)?.as_deref(), Some("ann"));
-
-    // Lima is away. It still serves Bob after his logout in Oslo.
-    lima.0.cut(None);
-    assert_eq!(lima.visit("bob's desk", noon + 1)?.as_deref(), Some("bob"));
-    oslo.close("bob's desk")?;
-    lima.0.heal();
-    meet(&oslo, &lima).await?;
-    for store in [&oslo, &lima] {
-        assert_eq!(store.user("bob's desk", noon + 2)?, None, "he logged out");
-        assert_eq!(store.user("ann's phone", noon + LASTS)?.as_deref(), Some("ann"), "her visit counts");
-        assert_eq!(store.user("ann's phone", noon + 2 * LASTS)?, None, "it has ended");
+    let [ann, bob, eve_phone, eve_desk, joe, kim] = [1, 2, 3, 4, 5, 6];
+    for (id, user) in [(ann, "ann"), (bob, "bob"), (eve_phone, "eve"), (eve_desk, "eve"), (joe, "joe")] {
+        oslo.log_in(id, user, Role::Admin)?;
     }
+    converge(&oslo, &lima).await?;
 
-    // Oslo removes ended sessions. Lima is away and still has them.
+    // During a partition, Oslo takes rights away. Lima does not know that, and extends the same sessions afterwards.
     lima.0.cut(None);
-    assert_eq!(oslo.sweep(noon + KEPT + 2 * LASTS)?, 2);
+    oslo.demote(ann)?;
+    oslo.log_out(bob)?;
+    oslo.log_out_everywhere("eve")?;
+    for id in [ann, bob, eve_phone, eve_desk] {
+        assert_eq!(lima.visit(id)?, Some(Role::Admin));
+    }
+    // Kim's logout reaches Oslo before her login does.
+    lima.log_in(kim, "kim", Role::Admin)?;
+    oslo.log_out(kim)?;
     lima.0.heal();
-    meet(&oslo, &lima).await?;
-    assert!(oslo.0.read(|all| all.is_empty())? && lima.0.read(|all| all.is_empty())?);
-    println!("no session came back");
+    converge(&oslo, &lima).await?;
+
+    for store in [&oslo, &lima] {
+        assert_eq!(store.visit(bob)?, None, "a visit does not undo a logout");
+        assert_eq!(store.live_after(Duration::ZERO)?, [(ann, Role::Reader), (joe, Role::Admin)]);
+        assert_eq!(store.live_after(FIRST_TTL)?, [(ann, Role::Reader)], "only Ann has visited");
+        assert_eq!(store.live_after(TTL)?, [], "her session expires too");
+    }
+    println!("the demotion and all logouts survived the partition");
+    lima.0.shutdown().await;
+    oslo.0.shutdown().await;
     Ok(())
 }

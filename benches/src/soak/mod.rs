@@ -58,6 +58,8 @@ pub struct Day {
     pub counter_entries: usize,
     /// The entries of the document, including tombstones.
     pub entries: usize,
+    /// The same, before the counters of the rate limit have expired.
+    pub peak_entries: usize,
     /// The mean bytes on all links from the start of a pod until it has the data.
     pub join_bytes: usize,
     /// The last engine that the deployment has stopped. Drop it to measure the heap of a pod at the end of its life.
@@ -115,7 +117,8 @@ impl Soak {
         }
         let clients = if self.day == self.plan.burst_day { 10 * CLIENTS } else { CLIENTS };
         self.serve(&self.mesh.numbers(), clients)?;
-        self.expire()?;
+        let peak_entries = self.mesh.pods[&self.pods_started].doc().live_len();
+        self.prune_registry()?;
         self.skip_to_next_day()?;
 
         let state = self.mesh.pods[&self.pods_started].doc().to_delta();
@@ -123,6 +126,7 @@ impl Soak {
         Ok(Day {
             counter_entries: views.count(),
             entries: state.entries().len(),
+            peak_entries,
             join_bytes: join_bytes / self.plan.pods,
             stopped_pod: Box::new(stopped_pod),
         })
@@ -171,26 +175,20 @@ impl Soak {
         for pod in pods {
             let traffic = Traffic::random(&mut self.rng, minute, clients);
             self.mesh.update(*pod, |app| traffic.serve(&app))?;
-            round.push(traffic);
+            round.push((self.mesh.now.wall_ms, traffic));
         }
         self.model.apply(&round);
         // All pods have the same fingerprint afterwards, so checking one is enough.
         self.mesh.converge()?;
-        self.model.check_values(self.mesh.pods[&self.pods_started].doc())
+        self.model.check_values(self.mesh.pods[&self.pods_started].doc(), self.mesh.now.wall_ms)
     }
 
-    /// Removes the counters of earlier minutes, and the instances of former members.
-    fn expire(&mut self) -> Result<(), Failure> {
-        let minute = self.minute();
+    /// Removes the instances of former members.
+    fn prune_registry(&mut self) -> Result<(), Failure> {
         let pod = &self.mesh.pods[&self.pods_started];
-        let keys = rate_limit::keys_before(&pod.doc().requests, minute);
         let mut members = vec![pod.config().name.clone()];
         members.extend(pod.members().into_iter().map(|member| member.name));
-        self.model.requests.retain(|(counted, _), _| *counted >= minute);
         self.mesh.update(self.pods_started, |app| {
-            for key in &keys {
-                app.requests.remove(key);
-            }
             registry::retain_pods(&app.registry, |pod| members.iter().any(|member| member == pod));
         })
     }
@@ -209,7 +207,7 @@ impl Soak {
 
     fn check(&self) -> Result<(), Failure> {
         for pod in self.mesh.pods.values() {
-            self.model.check_values(pod.doc())?;
+            self.model.check_values(pod.doc(), self.mesh.now.wall_ms)?;
             self.model.check_routes(pod)?;
         }
         Ok(())

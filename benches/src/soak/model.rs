@@ -4,16 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::net::SocketAddr;
 
+use crdt_core::clock::Stamp;
 use crdt_sync::proto::{Engine, MemberState};
 
 use super::app::{Action, App, Traffic, cart, feature_flag, registry, settings};
 use crate::Failure;
 
 const REQUESTS_PER_MINUTE: u128 = 10;
+const COUNTER_TTL_MS: u64 = 120_000;
+
+#[derive(Clone, Default)]
+struct Counter {
+    count: u128,
+    deadline_ms: u64,
+}
 
 #[derive(Clone, Default)]
 pub(super) struct Model {
-    pub(super) requests: BTreeMap<(u64, String), u128>,
+    requests: BTreeMap<(u64, String), Counter>,
     /// The addresses of the running pods.
     pub(super) routes: BTreeSet<SocketAddr>,
     cart: BTreeMap<&'static str, i128>,
@@ -25,13 +33,14 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// Applies concurrent updates, in the order of their timestamps. Each one sees only the state before the round.
-    pub(super) fn apply(&mut self, round: &[Traffic]) {
+    /// Applies concurrent updates, in the order of their wall times. Each one sees only the state before the round.
+    pub(super) fn apply(&mut self, round: &[(u64, Traffic)]) {
+        self.requests.retain(|_, counter| round.iter().any(|(wall_ms, _)| *wall_ms < counter.deadline_ms));
         let before = self.clone();
         let quantity_before = |item| before.cart.get(item).copied().unwrap_or(0);
         let mut reset_items = BTreeSet::new();
-        for traffic in round {
-            self.count_requests(traffic, before.requests.clone());
+        for (wall_ms, traffic) in round {
+            self.count_requests(traffic, *wall_ms, before.requests.clone());
             self.views += traffic.clients.len() as u128;
             self.balance += i128::from(traffic.payment);
             match traffic.action {
@@ -55,9 +64,11 @@ impl Model {
         }
     }
 
-    pub(super) fn check_values(&self, app: &App) -> Result<(), Failure> {
-        let requests = app.requests.iter().map(|(key, count)| (key.clone(), count.value()));
-        compare("requests", &requests.collect(), &self.requests)?;
+    pub(super) fn check_values(&self, app: &App, wall_ms: u64) -> Result<(), Failure> {
+        let shown = app.requests.at(Stamp::from_millis(wall_ms)).iter();
+        let shown: BTreeMap<_, _> = shown.map(|(key, count)| (key, count.value())).collect();
+        let live = self.requests.iter().filter(|(_, counter)| wall_ms < counter.deadline_ms);
+        compare("requests", shown, live.map(|(key, counter)| (key, counter.count)).collect())?;
         let lines = self.cart.clone().into_iter().filter(|(_, quantity)| *quantity > 0);
         compare("cart", cart::lines(&app.cart), lines.collect())?;
         let users = (0..100).filter(|user| feature_flag::is_on(&app.flags, "checkout", *user, false));
@@ -77,13 +88,22 @@ impl Model {
         compare("routes", &routes.into_iter().collect(), &self.routes)
     }
 
-    fn count_requests(&mut self, traffic: &Traffic, mut seen: BTreeMap<(u64, String), u128>) {
+    fn count_requests(
+        &mut self,
+        traffic: &Traffic,
+        wall_ms: u64,
+        mut seen: BTreeMap<(u64, String), Counter>,
+    ) {
         for client in &traffic.clients {
             let key = (traffic.minute, client.clone());
-            let attempts = seen.entry(key.clone()).or_default();
+            let counter = self.requests.entry(key.clone()).or_default();
+            let attempts = &mut seen.entry(key).or_default().count;
+            if *attempts == 0 {
+                counter.deadline_ms = wall_ms + COUNTER_TTL_MS;
+            }
             *attempts += 1;
             if *attempts <= REQUESTS_PER_MINUTE {
-                *self.requests.entry(key).or_default() += 1;
+                counter.count += 1;
             }
         }
     }

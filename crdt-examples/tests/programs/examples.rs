@@ -8,16 +8,17 @@ mod compact_counter;
 mod rate_limit;
 #[path = "../../examples/registry.rs"]
 mod registry;
+#[path = "../../examples/sessions.rs"]
+mod sessions;
 
 use std::time::Duration;
 
 use crdt_core::{Doc, Replica, entry::RunEntry};
-use crdt_sync::error::UpdateEachError;
-use crdt_sync::proto::{GoneForGood, UpdateError};
+use crdt_sync::proto::{Engine, GoneForGood, Now, UpdateError};
 use crdt_sync::{Config, Identity, Node, NodeError, Replicated};
 
 use self::compact_counter::{Views, compact};
-use self::rate_limit::{Requests, forget_before};
+use self::rate_limit::{Requests, admit};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -36,16 +37,15 @@ fn is_too_large<T>(result: &std::result::Result<T, NodeError>) -> bool {
     matches!(result, Err(NodeError::Update(UpdateError::TooLarge { .. })))
 }
 
-/// Returns the requests of minute 0, in which each client reaches each gateway, and one request of minute 1.
+/// Returns the requests of a minute in which each client reaches each gateway.
 fn busy_minute(gateways: usize, clients: usize, key_bytes: usize) -> Doc<Requests> {
     let mut doc = Doc::<Requests>::new();
     for _ in 0..gateways {
-        let _ = doc.update(&mut Replica::random(), |requests| {
+        doc.merge(Doc::<Requests>::new().update(&mut Replica::random(), |requests| {
             for client in 0..clients {
-                requests.entry(&(0, format!("{client:0key_bytes$}"))).add(1);
+                admit(&requests, 0, &format!("{client:0key_bytes$}"));
             }
-            requests.entry(&(1, "ann".to_owned())).add(1);
-        });
+        }));
     }
     doc
 }
@@ -79,26 +79,32 @@ fn two_gateways_share_a_rate_limit() -> Result {
     rate_limit::main()
 }
 
-#[tokio::test]
-async fn expiry_exceeds_the_update_limit_with_many_clients_long_keys_or_many_gateways() -> Result {
-    for (gateways, clients, key_bytes) in [(1, 2_500, 8), (2, 50, 1_000), (100, 30, 8)] {
-        let gateway = node_with(&busy_minute(gateways, clients, key_bytes), 16 << 10).await?;
-        assert!(is_too_large(&gateway.update(|requests| requests.retain(|key, _| key.0 >= 1))));
-        forget_before(&gateway, 1)?;
-        assert_eq!(gateway.read(|requests| Vec::from_iter(requests.keys().map(|key| key.0)))?, [1]);
+#[test]
+fn counters_beyond_the_update_limit_are_freed_with_many_clients_long_keys_or_many_gateways() -> Result {
+    for (gateways, clients, key_bytes) in [(1, 2_500, 8), (2, 50, 1_000), (100, 30, 8), (1, 3, 20_000)] {
+        let requests = busy_minute(gateways, clients, key_bytes);
+        let mut config = Config::new("examples");
+        config.name = "single".to_owned();
+        config.max_update_bytes = 16 << 10;
+        let mut now = Now { mono: Duration::ZERO, wall_ms: Replica::random().now().millis() };
+        let mut gateway = Engine::<Requests>::new(config, [1; 32], now)?;
+        gateway.import(now, requests.to_delta())?;
+
+        // The counters live for two minutes, and collection may take two more.
+        for (seconds, entries) in [(60, requests.live_len()), (180, 0)] {
+            for _ in 0..seconds * 10 {
+                now = now.after(Duration::from_millis(100));
+                gateway.handle_timeout(now);
+            }
+            assert_eq!(gateway.doc().live_len(), entries, "{gateways} gateways and {clients} clients");
+        }
     }
     Ok(())
 }
 
-#[tokio::test]
-async fn a_key_that_fits_no_update_does_not_stop_the_expiry_of_others() -> Result {
-    let mut requests = busy_minute(1, 500, 8);
-    requests.merge_from(&busy_minute(1, 3, 20_000));
-    let gateway = node_with(&requests, 16 << 10).await?;
-    let error = forget_before(&gateway, 1).unwrap_err().downcast::<UpdateEachError>()?;
-    assert!(error.unapplied.len() == 3 && is_too_large::<()>(&Err(error.cause)));
-    assert_eq!(gateway.read(|requests| requests.len())?, 3 + 1);
-    Ok(())
+#[test]
+fn logouts_and_a_demotion_survive_a_partition() -> Result {
+    sessions::main()
 }
 
 /// Runs the loop of a load balancer until it has the expected routes.
