@@ -1,16 +1,13 @@
 //! The replicated document and its rules.
 
-use std::time::SystemTime;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use crdt_core::{Crdt, GCounter, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RankedRegister, Until};
-use crdt_sync::Node;
+use crdt_core::{Crdt, ExpiringMap, GCounter, LwwMap, LwwRegister, OrSet, PnCounter};
 
-/// The limit of each map. Each node checks it alone, so concurrent writes can exceed it slightly.
+/// The limit of each map's live keys. Each node checks it alone, so concurrent writes can exceed it slightly.
 const MAX_KEYS: usize = 1_000;
 const MAX_KEY_BYTES: usize = 64;
-/// An expired coupon stays this long, so that a node whose clock is behind does not lose it early.
-const CLOCK_SKEW_MS: u64 = 60_000;
 
 #[derive(Crdt, serde::Serialize)]
 pub(super) struct Shop {
@@ -26,9 +23,11 @@ pub(super) struct Shop {
     pub(super) stock: PnCounter,
     #[crdt(tag = 5)]
     revenue: GCounter,
+    // Stores can still have data under tag 6, so do not use it again.
     /// The discount of each code, in cents.
-    #[crdt(tag = 6)]
-    coupons: OrMap<String, RankedRegister<Until<u32>>>,
+    #[crdt(tag = 7)]
+    #[serde(serialize_with = "ExpiringMap::serialize_live")]
+    coupons: ExpiringMap<String, LwwRegister<u32>>,
 }
 
 // An update receives the editor, so rules are its methods. Their checks and changes are atomic on one node.
@@ -46,12 +45,12 @@ impl ShopEditor<'_> {
     }
 
     /// Sells one unit, and returns its price. Two nodes can each sell the last unit, which makes the stock negative.
-    pub(super) fn sell(&self, item: &str, coupon: Option<&str>, now_ms: u64) -> Result<u32> {
+    pub(super) fn sell(&self, item: &str, coupon: Option<&str>) -> Result<u32> {
         let mut cents = self.prices.get(item).context("no such item")?;
         ensure!(self.stock.value() > 0, "sold out");
         if let Some(code) = coupon {
-            let discount = self.coupons.entry(code).at(now_ms).context("unknown or expired coupon")?;
-            cents = cents.saturating_sub(discount);
+            let discount = self.coupons.get(code).and_then(|discount| discount.get());
+            cents = cents.saturating_sub(discount.context("unknown or expired coupon")?);
         }
         self.unsold.remove(item);
         self.stock.sub(1);
@@ -59,34 +58,11 @@ impl ShopEditor<'_> {
         Ok(cents)
     }
 
-    pub(super) fn set_coupon(&self, code: &str, discount: Until<u32>) -> Result<()> {
-        check_limits(code, self.coupons.contains_key(code), self.coupons.len())?;
-        self.coupons.entry(code).set(discount);
+    pub(super) fn set_coupon(&self, code: String, cents: u32, ttl: Duration) -> Result<()> {
+        check_limits(&code, self.coupons.contains_key(&code), self.coupons.keys().len())?;
+        self.coupons.insert(code, ttl).set(cents);
         Ok(())
     }
-
-    /// Checks the deadline within the update, so a renewal on this node survives. A concurrent renewal on another node
-    /// survives too, because a removal affects only the writes that it has seen.
-    pub(super) fn remove_if_expired(&self, code: &str, cutoff_ms: u64) {
-        if self.coupons.entry(code).has_ended(cutoff_ms) {
-            self.coupons.remove(code);
-        }
-    }
-}
-
-/// Removes the expired coupons. All nodes may do so at once.
-pub(super) fn sweep(node: &Node<Shop>) -> Result<()> {
-    let cutoff_ms = now_ms().saturating_sub(CLOCK_SKEW_MS);
-    let expired: Vec<String> = node.read(|shop| {
-        let ended = shop.coupons.iter().filter(|(_, coupon)| coupon.has_ended(cutoff_ms));
-        ended.map(|(code, _)| code.clone()).collect()
-    })?;
-    node.update_each(expired, |shop, code| shop.remove_if_expired(code, cutoff_ms))?;
-    Ok(())
-}
-
-pub(super) fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64)
 }
 
 fn check_limits(key: &str, is_in_map: bool, map_len: usize) -> Result<()> {

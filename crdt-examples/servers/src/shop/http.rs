@@ -12,13 +12,13 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
-use crdt_core::Until;
-use crdt_sync::{Node, NodeError, Token, TryError, WaitError, Written};
+use crdt_sync::{Node, NodeError, Token, TryError, ValueWatch, WaitError, Written};
+use futures_util::{StreamExt, stream};
 use metrics_exporter_prometheus::PrometheusHandle;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::document::{Shop, ShopEditor, now_ms};
+use super::document::{Shop, ShopEditor};
 
 const MAX_BODY_BYTES: usize = 1024;
 /// How long a request waits for the last write of its client.
@@ -32,7 +32,16 @@ pub(super) struct App {
     pub(super) node: Node<Shop>,
     /// Unlike the node's readiness, this stays true while the load balancer reacts to a shutdown.
     pub(super) has_joined: Arc<AtomicBool>,
-    pub(super) banner: watch::Receiver<Option<String>>,
+    /// Each event stream reads a clone, so all of them share one closure.
+    pub(super) banner: ValueWatch<Option<String>>,
+    /// Its sender is dropped when the server stops accepting requests.
+    pub(super) serving: watch::Receiver<()>,
+}
+
+#[derive(Deserialize)]
+struct Coupon {
+    cents: u32,
+    ttl_seconds: u64,
 }
 
 type Reply = Result<Response, (StatusCode, String)>;
@@ -67,14 +76,13 @@ async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
     .await
 }
 
-/// Sends the banner and its changes as server-sent events. The stream ends when the sender is dropped.
+/// Sends the banner and its changes as server-sent events. The stream ends with the server, or it would delay a shutdown.
 async fn follow_banner(State(mut app): State<App>) -> impl IntoResponse {
-    app.banner.mark_changed();
-    let events = futures_util::stream::unfold(app.banner, async |mut banner| {
-        banner.changed().await.ok()?;
-        let event = Event::default().json_data(&*banner.borrow_and_update());
+    let events = stream::unfold(app.banner, async |mut banner| {
+        let event = Event::default().json_data(banner.next().await?);
         Some((event, banner))
     });
+    let events = events.take_until(async move { app.serving.changed().await });
     Sse::new(events).keep_alive(KeepAlive::default())
 }
 
@@ -87,7 +95,7 @@ async fn remove_item(State(app): State<App>, Path(item): Path<String>) -> Reply 
 }
 
 async fn sell(State(app): State<App>, Path(item): Path<String>, Json(coupon): Json<Option<String>>) -> Reply {
-    write(&app.node, |shop| shop.sell(&item, coupon.as_deref(), now_ms())).await
+    write(&app.node, |shop| shop.sell(&item, coupon.as_deref())).await
 }
 
 async fn restock(State(app): State<App>, Json(change): Json<i32>) -> Reply {
@@ -98,8 +106,9 @@ async fn restock(State(app): State<App>, Json(change): Json<i32>) -> Reply {
     .await
 }
 
-async fn set_coupon(State(app): State<App>, Path(code): Path<String>, Json(off): Json<Until<u32>>) -> Reply {
-    write(&app.node, |shop| shop.set_coupon(&code, off)).await
+async fn set_coupon(State(app): State<App>, Path(code): Path<String>, Json(coupon): Json<Coupon>) -> Reply {
+    write(&app.node, |shop| shop.set_coupon(code, coupon.cents, Duration::from_secs(coupon.ttl_seconds)))
+        .await
 }
 
 async fn ready(State(app): State<App>) -> (StatusCode, String) {

@@ -21,17 +21,17 @@ use crdt_sync::{Identity, Node};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::net::TcpListener;
 use tokio::signal;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use self::document::{Shop, now_ms};
+use self::document::Shop;
 use self::http::App;
 use self::settings::var;
 
 /// Longer than the longest network partition, and shorter than the lifetime of a pod.
 const EVICT_AFTER: Duration = Duration::from_secs(60 * 60);
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
+const BACKUP_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const JOIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long open requests can delay a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,17 +54,14 @@ async fn main() -> Result<()> {
     if let Some(port) = admin_port {
         admin::spawn(node.clone(), port).await?;
     }
-    let (publisher, banner) = watch::channel(None);
-    let app = App { node: node.clone(), has_joined: Arc::default(), banner };
-    let (drain, draining) = oneshot::channel::<()>();
+    let banner = node.watch_value(|shop| shop.banner.get().cloned())?;
+    let (drain, mut serving) = watch::channel(());
+    let app = App { node: node.clone(), has_joined: Arc::default(), banner, serving: serving.clone() };
     let server = axum::serve(listener, http::router(app.clone(), metrics));
-    let server = tokio::spawn(server.with_graceful_shutdown(async { _ = draining.await }).into_future());
+    let server = server.with_graceful_shutdown(async move { _ = serving.changed().await });
+    let server = tokio::spawn(server.into_future());
 
-    // The first result cancels the other branch. That drops `publisher`, which ends the event streams.
-    let result = tokio::select! {
-        result = run_until(stop, app, store, stop_notice) => result,
-        () = publish_banner(&node, publisher) => Ok(()),
-    };
+    let result = run_until(stop, app, store, stop_notice).await;
 
     // The requests end first, so that no write follows the shutdown.
     drop(drain);
@@ -104,15 +101,15 @@ async fn run_until(
 ) -> Result<()> {
     let result = tokio::select! {
         result = stop => result?,
-        result = join_and_maintain(&app, store.as_deref()) => result,
+        result = join_and_back_up(&app, store.as_deref()) => result,
     };
     app.node.host().announce_stop(); // `/ready` fails, but requests still succeed
     sleep(notice).await; // the load balancer removes this node
     result
 }
 
-/// Opens the shop's routes once the node has the data of its cluster, and then sweeps and backs up forever.
-async fn join_and_maintain(app: &App, store: Option<&Path>) -> Result<()> {
+/// Opens the shop's routes once the node has the data of its cluster, and then backs up forever.
+async fn join_and_back_up(app: &App, store: Option<&Path>) -> Result<()> {
     // There is no time limit, because a restart would only interrupt the state transfer.
     while let Err(error) = app.node.wait_ready(JOIN_LOG_INTERVAL).await {
         ensure!(matches!(error, ReadyError::Timeout { .. }), error);
@@ -121,23 +118,12 @@ async fn join_and_maintain(app: &App, store: Option<&Path>) -> Result<()> {
     app.has_joined.store(true, Ordering::Relaxed);
     tracing::info!("serving");
     loop {
-        document::sweep(&app.node)?;
         if let Some(store) = store
-            && let Err(error) = backups::take_daily(&app.node, store, now_ms()).await
+            && let Err(error) = backups::take_daily(&app.node, store, app.node.now().millis()).await
         {
             tracing::error!(%error, "daily backup failed, retrying");
         }
-        sleep(MAINTENANCE_INTERVAL).await;
-    }
-}
-
-/// Feeds all event streams from one watch, because each watch of a node makes every write slower.
-async fn publish_banner(node: &Node<Shop>, publisher: watch::Sender<Option<String>>) {
-    let mut changes = node.watch();
-    while let Some(banner) = changes.next(|shop, _| shop.banner.get().cloned()).await {
-        if *publisher.borrow() != banner {
-            publisher.send_replace(banner);
-        }
+        sleep(BACKUP_CHECK_INTERVAL).await;
     }
 }
 

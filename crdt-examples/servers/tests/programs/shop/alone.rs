@@ -67,7 +67,7 @@ fn a_rejected_request_changes_nothing() {
     assert_eq!(pod.get("/shop").json(), sold_out);
 
     pod.send("POST /stock", b"", "1").json();
-    pod.send("PUT /coupons/old", b"", r#"{"deadline_ms":1,"value":5}"#).json();
+    pod.send("PUT /coupons/old", b"", r#"{"cents":5,"ttl_seconds":0}"#).json();
     let before = pod.get("/shop").json();
     let long = "x".repeat(65);
     let cases = [
@@ -75,7 +75,7 @@ fn a_rejected_request_changes_nothing() {
         ("POST /items/pen/sales", r#""old""#, 422, "expired coupon"),
         ("POST /stock", "3000000000", 422, "expected i32"),
         (&format!("PUT /items/{long}"), "1", 422, "at most 64 bytes"),
-        (&format!("PUT /coupons/{long}"), r#"{"deadline_ms":1,"value":5}"#, 422, "at most 64 bytes"),
+        (&format!("PUT /coupons/{long}"), r#"{"cents":5,"ttl_seconds":0}"#, 422, "at most 64 bytes"),
         ("PUT /banner", &json!("x".repeat(1024)).to_string(), 413, "length limit"),
     ];
     for (request, body, status, cause) in cases {
@@ -88,7 +88,7 @@ fn a_rejected_request_changes_nothing() {
 #[test]
 fn a_full_shop_accepts_changes_but_no_new_keys() {
     let pod = start(&[]);
-    for (route, body) in [("items", "1"), ("coupons", r#"{"deadline_ms":9000000000000,"value":5}"#)] {
+    for (route, body) in [("items", "1"), ("coupons", r#"{"cents":5,"ttl_seconds":3600}"#)] {
         let put = |key: u32| pod.send(&format!("PUT /{route}/{key}"), b"", body).status;
         assert!((0..1_000).all(|key| put(key) == 200));
         assert_eq!((put(1_000), put(0)), (422, 200));

@@ -24,7 +24,7 @@ impl Client {
     /// Creates the coupon that `trade` uses.
     fn new(pod: &Pod) -> Self {
         let mut client = Self::default();
-        client.write(pod, "PUT /coupons/valid", json!({ "deadline_ms": u64::MAX, "value": 30 }));
+        client.write(pod, "PUT /coupons/valid", json!({ "cents": 30, "ttl_seconds": u64::MAX }));
         client
     }
 
@@ -64,11 +64,10 @@ impl Client {
             "unsold": self.unsold,
             "stock": self.stock,
             "revenue": self.revenue,
+            "coupons": { "valid": 30 },
         });
         for pod in pods {
-            let mut shop = self.read(pod);
-            shop.as_object_mut().expect("an object").remove("coupons");
-            assert_eq!(shop, expected);
+            assert_eq!(self.read(pod), expected);
         }
     }
 
@@ -129,10 +128,8 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     let folder = folder.path();
     let mut pods = vec![start(folder, "a", &[])];
     pods[0].wait_ready();
-    let mut client = Client::default();
-    let valid = json!({ "deadline_ms": u64::MAX, "value": 30 });
-    client.write(&pods[0], "PUT /coupons/valid", valid.clone());
-    client.write(&pods[0], "PUT /coupons/expired", json!({ "deadline_ms": 1, "value": 30 }));
+    let mut client = Client::new(&pods[0]);
+    client.write(&pods[0], "PUT /coupons/expired", json!({ "cents": 30, "ttl_seconds": 0 }));
     join(folder, "b", &mut pods);
     join(folder, "c", &mut pods);
     client.trade(&pods);
@@ -154,9 +151,6 @@ fn three_pods_keep_all_values_through_a_crash_and_a_rolling_deployment() {
     }
     client.trade(&pods);
     client.check(&pods);
-    for pod in &pods {
-        until("the expired coupon is removed", || client.read(pod)["coupons"] == json!({ "valid": valid }));
-    }
 }
 
 /// Kubernetes starts the new pods at once, and gives the first one its new list only after they are ready.

@@ -12,7 +12,8 @@ mod http;
 use std::fs;
 use std::time::Duration;
 
-use crdt_core::Until;
+use crdt_core::codec::Limits;
+use crdt_core::{Crdt, Doc, LwwRegister, OrMap, RankedRegister, Replica, Until};
 use crdt_sync::sim::{Cluster, SimConfig};
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store};
 use crdt_sync::{Identity, Node, NodeError, Token, TryError};
@@ -97,25 +98,55 @@ fn the_cookie_stays_small_after_1000_crashed_pods() {
 }
 
 #[test]
-fn a_renewed_coupon_survives_sweeps_on_all_pods() {
-    let mut pods = Cluster::<Shop>::new(SimConfig::quic(3), 1).unwrap();
+fn an_expired_coupon_is_freed_and_one_that_a_partitioned_pod_renewed_stays() {
+    let mut config = SimConfig::quic(3);
+    config.names = true;
+    let mut pods = Cluster::<Shop>::new(config, 1).unwrap();
     for code in ["expired", "renewed"] {
-        pods.write(0, |shop| shop.set_coupon(code, Until::new(10, 5)).unwrap()).unwrap();
+        pods.write(0, |shop| shop.set_coupon(code.to_owned(), 5, MINUTE).unwrap()).unwrap();
     }
-    pods.converge(MINUTE).unwrap();
+    pods.run_for(MINUTE / 2);
 
-    // Each pod has collected both codes. Only the first pod knows of the renewal when it removes them.
-    pods.write(0, |shop| shop.set_coupon("renewed", Until::new(30, 5)).unwrap()).unwrap();
-    for pod in 0..3 {
-        for code in ["expired", "renewed"] {
-            pods.write(pod, |shop| shop.remove_if_expired(code, 20)).unwrap();
-        }
-    }
-    pods.converge(MINUTE).unwrap();
+    pods.partition(&[&[0, 1], &[2]]);
+    pods.write(2, |shop| shop.set_coupon("renewed".to_owned(), 7, 60 * MINUTE).unwrap()).unwrap();
+    pods.run_for(5 * MINUTE);
+    pods.heal();
+    pods.run_for(2 * MINUTE);
     for (_, pod) in pods.engines() {
-        let shop = serde_json::to_value(&**pod.doc()).unwrap();
-        assert_eq!(shop["coupons"], json!({ "renewed": { "deadline_ms": 30, "value": 5 } }));
+        assert_eq!(pod.doc().live_len(), 2, "one discount and its deadline");
     }
+    for pod in 0..3 {
+        let prices = pods.write(pod, |shop| {
+            shop.set_price("pen".to_owned(), 100).unwrap();
+            shop.stock.add(2);
+            ["expired", "renewed"].map(|code| shop.sell("pen", Some(code)).ok())
+        });
+        assert_eq!(prices.unwrap().value, [None, Some(93)]);
+    }
+}
+
+#[test]
+fn a_shop_with_coupons_under_tag_6_loads_without_them() {
+    #[derive(Crdt)]
+    struct OldShop {
+        #[crdt(tag = 1)]
+        banner: LwwRegister<String>,
+        #[crdt(tag = 6)]
+        coupons: OrMap<String, RankedRegister<Until<u32>>>,
+    }
+
+    let mut old = Doc::<OldShop>::new();
+    let _ = old.update(&mut Replica::random(), |shop| {
+        shop.banner.set("open".to_owned());
+        shop.coupons.entry("spring").set(Until::new(u64::MAX, 5));
+    });
+    let new = Doc::<Shop>::decode(&old.encode().unwrap(), &Limits::default()).unwrap();
+    let shop = serde_json::to_value(&*new).unwrap();
+    assert_eq!((&shop["banner"], &shop["coupons"]), (&json!("open"), &json!({})));
+
+    // A pod of the old build still has them, during a rollout and after a rollback.
+    let old = Doc::<OldShop>::decode(&new.encode().unwrap(), &Limits::default()).unwrap();
+    assert_eq!(old.coupons["spring"].at(0), Some(&5));
 }
 
 /// The status code of a failed request depends on this.
