@@ -27,7 +27,7 @@ crdt_laws! {
     lww_map: LwwMap<u8, u8>,
     or_map_of_sets: OrMap<u8, OrSet<u8>>,
     or_map_of_counters: OrMap<u8, PnCounter>,
-    expiring_map_of_registers: ExpiringMap<u8, LwwRegister<u8>>,
+    expiring_map_of_registers: ExpiringMap<bool, LwwRegister<u8>>,
     expiring_map_of_counters: ExpiringMap<bool, GCounter>,
     or_map_of_expiring_maps: OrMap<bool, ExpiringMap<bool, GCounter>>,
 }

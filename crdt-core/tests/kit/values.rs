@@ -63,7 +63,7 @@ values! {
     a_removed_map_of_registers_keeps_what_the_removal_had_not_seen: OrMap<u8, LwwMap<u8, u8>>,
     #[cfg(feature = "exhaustive")]
     maps_nest: OrMap<bool, OrMap<bool, PnCounter>>,
-    an_expiring_key_has_the_latest_deadline_unless_a_removal_is_concurrent: ExpiringMap<u8, LwwRegister<u8>>,
+    an_expiring_key_has_the_latest_deadline_unless_a_removal_is_concurrent: ExpiringMap<bool, LwwRegister<u8>>,
     an_expiring_counter_is_the_sum_of_what_no_insertion_or_removal_saw: ExpiringMap<bool, GCounter>,
     #[cfg(feature = "exhaustive")]
     an_expiring_set_has_what_no_insertion_or_removal_saw: ExpiringMap<bool, OrSet<u8>>,
