@@ -22,7 +22,7 @@ type Store = ExpiringMap<u128, Session>;
 
 #[derive(Crdt)]
 struct Session {
-    #[crdt(tag = 1)]
+    #[crdt(tag = 1, required)]
     user: LwwRegister<String>,
     #[crdt(tag = 2)]
     role: LwwRegister<Role>,
@@ -56,8 +56,9 @@ impl Sessions {
         Ok(self.0.update(|all| all.touch(&id, TTL)?.role.get())?.value)
     }
 
+    /// Works even if the session has expired here, while another node extends it.
     fn demote(&self, id: u128) -> Result {
-        self.0.update(|all| all.get(&id).map(|session| session.role.set(Role::Reader)))?;
+        self.0.update(|all| all.edit(&id).role.set(Role::Reader))?;
         Ok(())
     }
 

@@ -34,7 +34,8 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
         self.replace(&key, Expiry::At(self.now().after(ttl).millis()))
     }
 
-    /// Returns the editor of a live key, and keeps its deadline. Otherwise it [inserts](Self::insert) the key.
+    /// Returns the editor of a live key, and keeps its deadline. Otherwise it [inserts](Self::insert) the key. A key
+    /// with an empty value is not live, so write a required field before you call this again.
     ///
     /// ```
     /// use crdt_core::{Doc, ExpiringMap, GCounter, Replica};
@@ -71,6 +72,19 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
         Some(record.value)
     }
 
+    /// Returns the editor of a key's value, even if the key is not live here. Its edits never make a key live.
+    ///
+    /// Use it for a change that must not be lost, such as a demotion. The key's insertion may still be on the way, or another
+    /// replica may have extended it. If neither is the case, the edit stays hidden and is freed.
+    #[must_use]
+    pub fn edit<Q>(&self, key: &Q) -> V::Editor<'a>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
+    {
+        self.records.entry(key).value
+    }
+
     /// Removes the key, and returns whether it was live. The removal wins against all concurrent writes of the key.
     ///
     /// It also writes if the key is absent, because its insertion may still be on the way.
@@ -91,7 +105,7 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// that have not arrived here stay.
     pub fn retain(&self, mut keep: impl FnMut(&K, V::Editor<'_>) -> bool) {
         for key in self.keys_with(|_| true) {
-            if !keep(&key, self.records.entry(&key).value) {
+            if !keep(&key, self.edit(&key)) {
                 self.remove(&key);
             }
         }
@@ -125,7 +139,8 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
 
 /// # Reads, with the changes so far
 impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
-    /// Returns the editor of a live key. Its edits keep the deadline.
+    /// Returns the editor of a live key. Its edits keep the deadline. A key that is not live here can be live
+    /// elsewhere: see [`edit`](Self::edit).
     #[must_use]
     #[doc(alias = "get_mut")]
     pub fn get<Q>(&self, key: &Q) -> Option<V::Editor<'a>>
@@ -133,7 +148,7 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
         K: Borrow<Q>,
         Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
     {
-        self.contains_key(key).then(|| self.records.entry(key).value)
+        self.contains_key(key).then(|| self.edit(key))
     }
 
     /// Returns whether the key is live.
@@ -196,6 +211,6 @@ where
     V::Editor<'a>: fmt::Debug,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.keys().iter().map(|key| (key, self.records.entry(key).value))).finish()
+        f.debug_map().entries(self.keys().iter().map(|key| (key, self.edit(key)))).finish()
     }
 }

@@ -89,6 +89,28 @@ fn an_extension_and_an_edit_both_count() {
 }
 
 #[test]
+fn an_edit_of_a_key_that_is_not_live_here_counts_if_it_is_live_elsewhere() {
+    for mut here in [logged_in(), Doc::new()] {
+        let mut there = logged_in();
+        let _ = there.update(&mut writer(1, 900), extend(1000));
+        let _ = here.update(&mut writer(2, 1500), |logins| logins.edit(&1).set(11));
+        assert_eq!(live(&here, 1500), []);
+        here.merge_from(&there);
+        assert_eq!(live(&here, 1500), [(1, 11, 1900)]);
+    }
+}
+
+#[test]
+fn an_edit_does_not_undo_a_removal() {
+    let mut logins = logged_in();
+    let _ = logins.update(&mut writer(1, 0), |logins| logins.remove(&1));
+    let _ = logins.update(&mut writer(2, 0), |logins| logins.edit(&1).set(11));
+    assert_eq!(live(&logins, 0), []);
+    logins.merge(logins.collect_expired(&logins.context(), time(0)));
+    assert_eq!(logins.live_len(), 0);
+}
+
+#[test]
 fn a_removal_wins_against_every_concurrent_write() {
     let writes: [Edit<'_, Logins>; 5] = [
         &extend(3000),
