@@ -42,7 +42,21 @@ pub(super) fn wall() -> SystemTime {
 
 /// Milliseconds since the Unix epoch.
 pub(super) fn wall_ms() -> u64 {
-    let since = wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+    unix_ms(wall())
+}
+
+/// Like [`wall_ms`], for the documents of one node. A simulation can give each node its own clock.
+#[cfg_attr(not(feature = "sim"), expect(unused_variables, reason = "real nodes share the system clock"))]
+pub(super) fn wall_ms_of(node: &str) -> u64 {
+    #[cfg(feature = "sim")]
+    if let Some(simulation) = Simulation::current() {
+        return unix_ms(simulation.wall_of(node));
+    }
+    unix_ms(SystemTime::now())
+}
+
+fn unix_ms(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -42,6 +42,7 @@ struct State {
     started: Instant,
     route: Box<Route>,
     names: BTreeMap<String, Vec<SocketAddr>>,
+    clocks_ahead: BTreeMap<String, Duration>,
     inboxes: BTreeMap<SocketAddr, Weak<Mutex<Inbox>>>,
     packets_sent: u64,
 }
@@ -55,6 +56,7 @@ impl Simulation {
             started: Instant::now(),
             route: Box::new(|_, _, _| Some(Duration::from_millis(1))),
             names: BTreeMap::new(),
+            clocks_ahead: BTreeMap::new(),
             inboxes: BTreeMap::new(),
             packets_sent: 0,
         })));
@@ -75,6 +77,11 @@ impl Simulation {
         self.0.lock().names.insert(host.to_owned(), addresses);
     }
 
+    /// Sets the clock of the documents of the node with this name ahead of the simulated time.
+    pub fn set_clock_ahead(&self, node: &str, ahead: Duration) {
+        self.0.lock().clocks_ahead.insert(node.to_owned(), ahead);
+    }
+
     /// Disconnects the socket at this address and frees the address, as the end of its process does.
     pub fn unbind(&self, address: SocketAddr) {
         self.0.lock().inboxes.remove(&address);
@@ -87,6 +94,11 @@ impl Simulation {
 
     pub(super) fn wall(&self) -> SystemTime {
         UNIX_EPOCH + START + self.0.lock().started.elapsed()
+    }
+
+    pub(super) fn wall_of(&self, node: &str) -> SystemTime {
+        let ahead = self.0.lock().clocks_ahead.get(node).copied();
+        self.wall() + ahead.unwrap_or_default()
     }
 
     pub(super) fn fill(&self, bytes: &mut [u8]) {

@@ -164,7 +164,7 @@ impl<T: Replicated> Node<T> {
     /// inside `read` and `update`.
     #[must_use]
     pub fn now(&self) -> Stamp {
-        Stamp::from_millis(env::wall_ms())
+        Stamp::from_millis(env::wall_ms_of(self.name()))
     }
 
     /// Like [`read`](Self::read), but also passes whether the document contains an incomplete state transfer merged by

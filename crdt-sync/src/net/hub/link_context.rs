@@ -144,7 +144,7 @@ impl LinkContext for HubLink<'_> {
     }
 
     fn wall_ms(&self) -> u64 {
-        env::wall_ms()
+        env::wall_ms_of(&self.hub.name)
     }
 
     fn key_of(&self, name: &str) -> Key {

@@ -168,7 +168,7 @@ impl Hub {
         let few_links = config.few_links;
         // Members that both use a document may have no link to each other.
         let keeps_all = keeps_all || few_links && store_handle.supports_named;
-        let start_time = Now { mono: Duration::ZERO, wall_ms: env::wall_ms() };
+        let start_time = Now { mono: Duration::ZERO, wall_ms: env::wall_ms_of(&name) };
         Self {
             name,
             cluster: config.cluster,
@@ -225,7 +225,7 @@ impl Hub {
     /// Returns the current time for the engine. Call it under the engine's lock. A time that was read before
     /// waiting for the lock could be earlier than the engine's last one.
     pub(super) fn now(&self) -> Now {
-        let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms() };
+        let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms_of(&self.name) };
         if let Some(by_ms) = self.clock.detect_step(now)
             && let Some(count) = self.warnings.admit(Warning::ClockStep, ())
         {
