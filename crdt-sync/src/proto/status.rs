@@ -302,6 +302,8 @@ pub struct Counters {
     pub changes_put_off: u64,
     /// Updates that removed entries of a validated client, because it submitted different contents under one dot.
     pub voids: u64,
+    /// Stability rounds that this node has begun, for example to collect garbage.
+    pub stability_rounds: u64,
     /// Events that were dropped because the application did not poll them.
     pub events_lost: u64,
 }
@@ -318,7 +320,8 @@ impl Counters {
             frames_in frames_out datagrams_in datagrams_out chatter_in writes applied held
             not_held in_groups duplicates unresolved sent trimmed compacted differences
             walks_in walks_in_complete walk_questions_in walks_out walk_overflows diverged drifts clock_steps
-            conflicts unreadable rights_asked rights_given changes_refused changes_put_off voids events_lost
+            conflicts unreadable rights_asked rights_given changes_refused changes_put_off voids
+            stability_rounds events_lost
         );
     }
 }

@@ -234,7 +234,7 @@ impl Loaded {
     }
 
     /// Makes sure that the engine is called at `timeout` or before.
-    fn set_timer(&self, hub: &Hub, timeout: Option<Duration>) {
+    pub(in crate::net) fn set_timer(&self, hub: &Hub, timeout: Option<Duration>) {
         let Some(timeout) = timeout else { return };
         // A time beyond the range of the clock never comes.
         let Some(deadline) = hub.started.checked_add(timeout) else { return };

@@ -9,10 +9,13 @@ use crate::net::document::loaded::Loaded;
 use crate::net::document::typed::AnyDocument;
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::conflicts::ConflictWatch;
+use crate::proto::machine::Machine;
 
 /// Spawns the tasks of a newly loaded document.
 pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
     start_timer(hub, document);
+    // Otherwise only an input sets the timer, but keys also expire in a document that is only read.
+    document.set_timer(hub, document.read(Machine::expiry_due));
     // Conflicts in recovered data raise no events, so scan for them.
     if !document.read(|engine| engine.vector().is_empty()) {
         document.conflicts.request_search();

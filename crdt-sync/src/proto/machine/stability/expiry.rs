@@ -27,21 +27,30 @@ const TOLERATED_LAG_MS: u64 = 60_000;
 pub(super) struct Expiry {
     /// The last complete census.
     census: Census,
-    /// When that census began, or `None` if it is outdated.
-    taken: Option<Start>,
-    running: Option<(Census, Start)>,
+    /// When that census was taken, or `None` if it is outdated.
+    taken: Option<Taken>,
+    /// An incomplete census, with the version of the document at its start.
+    running: Option<(Census, (u64, u64))>,
     slowest: Option<MemberClock>,
     /// Whether the last check found that keys wait for that member, and that its clock is far behind.
     is_slowest_late: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Start {
+struct Taken {
+    /// The end of the census. Its start could be so long ago that the next one would be due at once.
     mono: Duration,
+    /// The version at its start.
     doc_version: (u64, u64),
 }
 
 impl Machine {
+    /// Returns the next timeout of a newly loaded document, if time alone can create garbage in it.
+    #[cfg(feature = "quic")]
+    pub(crate) fn expiry_due(&self) -> Option<Duration> {
+        self.stability_due().filter(|_| self.state.doc().has_expiry())
+    }
+
     /// Continues the census if one is due. Returns whether it is up to date.
     pub(super) fn count_expired(&mut self, now: Now) -> bool {
         if !self.state.doc().has_expiry() {
@@ -55,18 +64,17 @@ impl Machine {
             now.mono < taken.mono + max_age || taken.doc_version == doc_version && !has_ended
         });
         if !is_current {
-            let (mut census, start) =
-                expiry.running.take().unwrap_or((Census::default(), Start { mono: now.mono, doc_version }));
+            let (mut census, doc_version) = expiry.running.take().unwrap_or((Census::default(), doc_version));
             let watched = match &self.stability.failover {
                 Failover::Watching(watched, _) => Some(&watched.dots),
                 Failover::Idle | Failover::Acting => None,
             };
             self.state.doc().continue_census(&mut census, wall, watched, PAGE_DOTS);
             if !census.is_complete() {
-                (expiry.running, expiry.taken) = (Some((census, start)), None);
+                (expiry.running, expiry.taken) = (Some((census, doc_version)), None);
                 return false;
             }
-            (expiry.census, expiry.taken) = (census, Some(start));
+            (expiry.census, expiry.taken) = (census, Some(Taken { mono: now.mono, doc_version }));
         }
         self.follow_slowest_clock(now);
         true
@@ -79,11 +87,12 @@ impl Machine {
         }
     }
 
-    /// Keeps the slowest clock of the open round for later checks.
-    pub(super) fn remember_slowest_clock(&mut self) {
-        if let (Some(expiry), Some(round)) = (&mut self.stability.expiry, &self.stability.round) {
-            expiry.slowest.clone_from(&round.slowest);
+    /// Keeps the slowest clock of a complete round for later checks. An open round may lack the slowest member.
+    pub(super) fn remember_slowest_clock(&mut self, slowest: Option<MemberClock>, now: Now) {
+        if let Some(expiry) = &mut self.stability.expiry {
+            expiry.slowest = slowest;
         }
+        self.follow_slowest_clock(now);
     }
 
     /// Keeps the reading of the slowest clock fresh while keys wait for it. That costs one request instead of a round.
@@ -101,11 +110,15 @@ impl Machine {
         expiry.is_slowest_late = is_awaited;
 
         let age = now.mono.saturating_sub(slowest.reading.mono);
-        if age > READING_LIFETIME {
+        if age > READING_LIFETIME || !self.roster.has(&slowest.name) {
             expiry.slowest = None;
             expiry.is_slowest_late = false;
-        } else if let Some(peer) = link.filter(|_| is_awaited && age > READING_LIFETIME / 3) {
-            peer.queue.add(Message::RequestVector);
+        } else if is_awaited && age > READING_LIFETIME / 3 {
+            match link {
+                Some(peer) => peer.queue.add(Message::RequestVector),
+                None if self.config.few_links => self.members.request_link(&slowest.name, now.mono),
+                None => {}
+            }
         }
     }
 

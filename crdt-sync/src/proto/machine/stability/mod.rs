@@ -222,13 +222,14 @@ impl Machine {
                 .filter_map(|name| Some((name.to_owned(), self.members.known_incarnation(name)?)));
             let incarnations = from_links.chain(listed).collect();
             self.begin_client_round();
+            self.counters.stability_rounds += 1;
             let round =
                 Round::begin(self.state.doc(), self.state.applied().clone(), roster, incarnations, now.mono);
             self.stability.round = Some(Box::new(round));
         }
         self.ask_undecided_members();
         self.dial_pending_members(now);
-        self.remember_slowest_clock();
+        let slowest = self.stability.round.as_ref().and_then(|round| round.slowest.clone());
         let is_stored = |updates: &_| self.storage.holds(updates);
         let waits_for_imports = self.waits_for_imports();
         let Some(stable) =
@@ -236,6 +237,7 @@ impl Machine {
         else {
             return POLL_INTERVAL;
         };
+        self.remember_slowest_clock(slowest, now);
         self.escrow_mut().after_stability_round(now);
         self.end_client_round();
         let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
