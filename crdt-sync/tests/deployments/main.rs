@@ -12,6 +12,7 @@ mod dials;
 #[expect(dead_code, reason = "only power failures are injected here")]
 mod disk;
 mod eviction;
+mod expiry;
 mod failure_detection;
 mod generator;
 mod handshakes;
