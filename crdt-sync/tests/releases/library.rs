@@ -1,11 +1,14 @@
-//! The library of the last release beside this one: stores with a journal, and identities from a secret.
+//! The library of the last release beside this one: stores with a journal, identities from a secret, and a new field
+//! with keys that expire.
 //!
 //! The step `library` of `.ci/full` generates the package of this test.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use crdt_core::OrSet;
+use crdt_core::{ExpiringMap, LwwRegister, OrSet};
 use crdt_sync::proto::{Config, Engine, Now, Stored};
 use crdt_sync::store::{RedbStore, Store};
 use released_sync::store::Store as _;
@@ -91,5 +94,97 @@ async fn nodes_with_one_secret_link_in_both_directions() {
             }
         };
         tokio::time::timeout(std::time::Duration::from_secs(60), converged).await.unwrap();
+    }
+}
+
+#[derive(released_core::Crdt)]
+#[crdt(crate = released_core)]
+struct Before {
+    #[crdt(tag = 1)]
+    starts: released_core::GSet<usize>,
+}
+
+#[derive(crdt_core::Crdt)]
+struct After {
+    #[crdt(tag = 1)]
+    starts: crdt_core::GSet<usize>,
+    #[crdt(tag = 2)]
+    logins: ExpiringMap<usize, LwwRegister<usize>>,
+}
+
+/// The secret and the stores of one cluster.
+struct Deployment {
+    secret: String,
+    folder: TempDir,
+}
+
+impl Deployment {
+    async fn start_released(&self, name: &str, seed: Option<SocketAddr>) -> released_sync::Node<Before> {
+        let identity = released_sync::Identity::from_secret("test", name, &self.secret).unwrap();
+        let store = released_sync::store::RedbStore::open(self.folder.path().join(name)).unwrap();
+        let node = released_sync::Node::builder().listen("127.0.0.1:0".parse().unwrap());
+        node.identity(identity).store(store).peers(seed).start().await.unwrap()
+    }
+
+    async fn upgrade(&self, old: released_sync::Node<Before>, seed: SocketAddr) -> crdt_sync::Node<After> {
+        let name = old.name().to_owned();
+        assert!(old.shutdown().await);
+        drop(old);
+        let identity = crdt_sync::Identity::from_secret("test", &name, &self.secret).unwrap();
+        let store = RedbStore::open(self.folder.path().join(name)).unwrap();
+        let node = crdt_sync::Node::builder().listen("127.0.0.1:0".parse().unwrap());
+        node.identity(identity).store(store).peers([seed]).start().await.unwrap()
+    }
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let result = tokio::time::timeout(Duration::from_secs(120), waiting).await;
+    assert!(result.is_ok(), "waited in vain until {what}");
+}
+
+#[tokio::test]
+async fn keys_expire_during_a_rolling_upgrade_from_a_build_without_their_field() {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let deployment =
+        Deployment { secret: crdt_sync::Identity::new_secret(), folder: TempDir::new().unwrap() };
+    let a = deployment.start_released("a", None).await;
+    let b = deployment.start_released("b", Some(a.local_addr())).await;
+    let c = deployment.start_released("c", Some(a.local_addr())).await;
+    for (number, node) in [&a, &b, &c].into_iter().enumerate() {
+        node.update(|app| app.starts.insert(number)).unwrap();
+    }
+    let old_entries = |node: &released_sync::Node<Before>| node.read(|app| app.live_len()).unwrap();
+    until("the cluster has formed", || [&a, &b, &c].map(old_entries) == [3; 3]).await;
+
+    // The lowest name still runs the release, so the upgraded node must take over the collection.
+    let c = deployment.upgrade(c, a.local_addr()).await;
+    for (key, ttl) in [(1, Duration::from_secs(1)), (2, DAY), (3, DAY), (4, DAY)] {
+        c.update(|app| app.logins.insert(key, ttl).set(10 * key)).unwrap();
+    }
+    c.update(|app| app.logins.remove(&2)).unwrap();
+    // A login has two entries, and a logout has one.
+    until("the release has the logins", || [&a, &b].map(old_entries) == [3 + 7; 2]).await;
+    until("the release has freed two keys", || [&a, &b].map(old_entries) == [3 + 4; 2]).await;
+
+    let logins = |node: &crdt_sync::Node<After>| -> Vec<(usize, usize)> {
+        let read = |app: &After| {
+            let live = app.logins.at(node.now()).sorted();
+            live.into_iter().map(|(key, login)| (*key, *login.get().unwrap())).collect()
+        };
+        node.read(|app| read(app)).unwrap()
+    };
+    let b = deployment.upgrade(b, c.local_addr()).await;
+    assert_eq!(logins(&b), [(3, 30), (4, 40)], "the release has stored them");
+    b.update(|app| app.logins.remove(&3)).unwrap();
+    let a = deployment.upgrade(a, c.local_addr()).await;
+    let entries = |node: &crdt_sync::Node<After>| node.read(|app| app.live_len()).unwrap();
+    until("the logout is freed", || [&a, &b, &c].map(entries) == [3 + 2; 3]).await;
+    for node in [&a, &b, &c] {
+        assert_eq!((logins(node), node.read(|app| app.starts.len()).unwrap()), (vec![(4, 40)], 3));
     }
 }
