@@ -102,6 +102,7 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             Frame::News { id: 7, hash: 0x0102, updates: vector(&[(1, 1, 1)]) },
             format!("011507020100000000000001{ID_1}010000"),
         ),
+        (Frame::Clock { wall_ms: 300, response: &[1, 5, 7, 0] }, "0129ac0201050700".into()),
         (Frame::All { id: 300 }, "0116ac02".into()),
         (Frame::Limits(config().peer_limits()), format!("0117{LIMITS}")),
         (Frame::Writer { id: ReplicaId::from_u128(2), leaving: false }, format!("0111{ID_2}00")),
@@ -156,7 +157,7 @@ fn unknown_features_are_ignored() {
     bytes[3] |= 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config()), Ok(hello()));
     bytes.splice(3..7, [0xff; 9].into_iter().chain([0x01]));
-    let both = Hello { features: 0xffff_ffff_07ff_fcfb, ..hello() };
+    let both = Hello { features: 0xffff_ffff_0fff_fcfb, ..hello() };
     assert_eq!(Hello::decode(&bytes, "tokyo", &config()), Ok(both.clone()), "all bits at once");
     assert_eq!(both.encode(&config())[3..5], [0xfb, 0xf9], "seven bits in each byte");
 }
@@ -174,8 +175,10 @@ fn digest_encoding_is_stable() {
 
 #[test]
 fn truncation_and_trailing_bytes_are_rejected() {
-    let frames =
-        golden().into_iter().filter(|(frame, _)| !matches!(frame, Frame::Chunk { .. } | Frame::Part { .. }));
+    // The others end with bytes that a later step decodes.
+    let frames = golden().into_iter().filter(|(frame, _)| {
+        !matches!(frame, Frame::Chunk { .. } | Frame::Part { .. } | Frame::Clock { .. })
+    });
     for (frame, _) in frames {
         let bytes = frame.encode();
         for cut in 0..bytes.len() {
