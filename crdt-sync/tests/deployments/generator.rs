@@ -277,7 +277,7 @@ fn play(seed: u64) -> u64 {
 }
 
 /// These seeds fail without the rules for shutdown, DNS outages and the member list, and include stores and hosts.
-const SEEDS: &[u64] = &[3, 6, 11, 32, 295, 407, 848, 3_458_090, 28_080_082, 13_144_023];
+const SEEDS: &[u64] = &[3, 6, 11, 32, 295, 407, 848, 3_458_090, 28_080_082, 13_144_023, 7_014];
 
 #[test]
 fn deployments_lose_no_write_serve_no_empty_pod_and_resume_garbage_collection() {

@@ -246,6 +246,75 @@ fn a_node_with_a_store_and_a_dead_link_delivers_to_peers_that_have_just_restarte
     });
 }
 
+async fn start_stored(pod: Builder<App>, disk: &Disk) -> Node<App> {
+    pod.store(try_open(disk).unwrap()).start().await.unwrap()
+}
+
+/// A restarted pod is ready before its first link. With few links, it first dials only its own address.
+#[test]
+fn a_node_with_a_store_that_stops_during_its_first_dials_delivers_its_writes() {
+    for (few_links, delay_ms) in [(false, 10), (false, 60), (true, 10), (true, 110)] {
+        simulate(1, async |network| {
+            network.simulation.set_addresses(SERVICE, vec![address(1), address(0)]);
+            let disk = Disk::default();
+            let pod = || {
+                let pod = unseeded(1).peers([SERVICE]);
+                if few_links { pod.few_links() } else { pod }
+            };
+            let peer = start_stored(builder(0), &Disk::default()).await;
+            let former = start_stored(pod(), &disk).await;
+            pass(6).await;
+            assert!(former.shutdown().await);
+            network.simulation.unbind(address(1));
+            pass(3).await;
+            let writer = start_stored(pod(), &disk).await;
+            sleep(Duration::from_millis(delay_ms)).await;
+            assert!(writer.status().unwrap().links.is_empty());
+            writer.update(|app| app.hits.add(1)).unwrap();
+            assert!(writer.shutdown().await);
+            assert_eq!(peer.read(|app| app.hits.value()), Ok(1), "few links: {few_links}, {delay_ms} ms");
+        });
+    }
+}
+
+/// The stopping pods list the restarted one as stopped, and do not know its new address.
+#[test]
+fn nodes_with_a_store_deliver_to_a_restarted_peer_whose_handshake_has_begun() {
+    for has_link in [false, true] {
+        simulate(1, async |network| {
+            let disk = Disk::default();
+            let writer = start_stored(builder(0), &Disk::default()).await;
+            let other = start_stored(builder(1), &Disk::default()).await;
+            let former = start_stored(builder(2), &disk).await;
+            pass(6).await;
+            assert!(former.shutdown().await);
+            network.simulation.unbind(address(2));
+            if !has_link {
+                assert!(other.shutdown().await);
+            }
+            pass(3).await;
+            writer.update(|app| app.hits.add(1)).unwrap();
+            let restarted = start_stored(builder(2).listen(address(3)), &disk).await;
+            sleep(Duration::from_millis(30)).await;
+            let (is_delivered, _) = tokio::join!(writer.shutdown(), other.shutdown());
+            assert!(is_delivered);
+            assert_eq!(restarted.read(|app| app.hits.value()), Ok(1), "link: {has_link}");
+        });
+    }
+}
+
+#[test]
+fn an_unanswered_first_dial_delays_the_shutdown_of_a_node_with_a_store_by_two_seconds_at_most() {
+    simulate(1, async |_| {
+        let laptop = start_stored(builder(1), &Disk::default()).await;
+        pass(1).await;
+        laptop.update(|app| app.hits.add(1)).unwrap();
+        let started = Instant::now();
+        assert!(laptop.shutdown().await);
+        assert!(started.elapsed() < Duration::from_millis(2_100), "{:?}", started.elapsed());
+    });
+}
+
 #[test]
 fn an_offline_node_with_a_store_shuts_down_at_once() {
     simulate(1, async |_| {

@@ -87,10 +87,22 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
         hub.store_lags();
         hub.terminate("shut down");
         // Wait concurrently, so that hung peers do not use up the store's time.
-        let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
+        let notified = within(close_timeout(hub, flushed), hub.endpoint.wait_idle());
         tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
         report
     })
+}
+
+/// Returns how long the shutdown waits for its connections to close.
+fn close_timeout(hub: &Hub, flushed: bool) -> Duration {
+    if !flushed {
+        return MIN_SHUTDOWN_TIME;
+    }
+    if hub.links().counts.made > 0 {
+        return hub.net.drain_timeout;
+    }
+    // The wait for unanswered first dials must not prolong the shutdown of an offline node.
+    hub.net.drain_timeout.saturating_sub(survivors::MAX_DIAL_TIME).max(MIN_SHUTDOWN_TIME)
 }
 
 /// Waits until the store and the peers have all data. Meanwhile the node makes further links, if no peer has received it.

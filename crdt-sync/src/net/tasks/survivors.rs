@@ -24,16 +24,19 @@ use crate::proto::machine::Machine;
 use crate::proto::replica_hosts::join::Untried;
 
 /// A live member responds within this time, even on another continent.
-const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
+pub(super) const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
 /// A peer is *silent* if it does not respond to a ping within this time and three round trips.
 const MAX_SILENCE: Duration = Duration::from_millis(250);
 
-/// Waits for the first dials. A node with a store and without a link is offline, and does not wait.
+/// Waits for the first dials. A node with a store does not wait if it is offline.
+///
+/// It also finishes incoming handshakes, because a restarted peer is ready before its first link, and is still listed as stopped.
 pub(super) async fn finish_first_dials(hub: &Hub) {
-    let has_link = !hub.links().live.is_empty();
-    if has_link || !hub.store_handle.is_configured {
+    let has_store = hub.store_handle.is_configured;
+    if !has_store || may_be_online(hub) {
+        let awaits_handshake = || has_store && hub.handshake_gate.has_pending();
         let dials = async {
-            while awaits_seed(hub) || hub.read(Machine::has_untried_members) {
+            while awaits_seed(hub) || awaits_handshake() || hub.read(Machine::has_untried_members) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -101,6 +104,16 @@ pub(super) async fn silent_peers(hub: &Arc<Hub>) -> Vec<String> {
 
 fn has_only_root(hub: &Hub) -> bool {
     hub.has_root && hub.documents.len() == 0
+}
+
+/// Returns whether the node has a link, or has begun to make one. It begins no dial for a shutdown alone, because closing an
+/// unanswered dial takes seconds.
+fn may_be_online(hub: &Hub) -> bool {
+    let has_incoming = hub.handshake_gate.has_pending();
+    let links = hub.links();
+    // A node with few links pauses between the addresses of a host name.
+    let has_next_dial = links.counts.dialled > 0 && links.untried() != Untried::None;
+    !links.live.is_empty() || has_incoming || links.counts.dialling > 0 || has_next_dial
 }
 
 /// Returns whether the node is still making its first link.

@@ -85,6 +85,11 @@ impl HandshakeLimits {
         counts.by_address.entry(address).or_default().total += 1;
         Admission::Accept(HandshakePermit { address, failed: false, counts: self.counts.clone() })
     }
+
+    /// Returns whether an admitted handshake has neither ended nor failed.
+    pub(in crate::net) fn has_pending(&self) -> bool {
+        self.counts.lock().by_address.values().any(|slots| slots.total > slots.failed)
+    }
 }
 
 impl HandshakePermit {

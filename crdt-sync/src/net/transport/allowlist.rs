@@ -72,6 +72,11 @@ impl HandshakeGate {
             self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));
         if is_allowed { self.limits.admit(address, validated) } else { Admission::Ignore }
     }
+
+    /// Returns whether an incoming handshake is in progress.
+    pub(in crate::net) fn has_pending(&self) -> bool {
+        self.limits.has_pending()
+    }
 }
 
 #[cfg(test)]
