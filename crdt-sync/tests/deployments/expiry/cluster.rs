@@ -239,7 +239,8 @@ impl Cluster {
         let (key, edit) = match (recent.choose(&mut self.rng), self.rng.random_range(0..20)) {
             (None, _) | (_, 0..=2) => (self.model.new_key(), Edit::Insert(ttl)),
             (Some(key), 3..=11) => (key, Edit::Touch(ttl)),
-            (Some(key), 12..=14) => (key, Edit::Change),
+            (Some(key), 12) => (key, Edit::ChangeIfLive),
+            (Some(key), 13 | 14) => (key, Edit::Change),
             (Some(key), 15 | 16) => (key, Edit::Remove),
             (Some(key), 17 | 18) => (key, Edit::Entry(ttl)),
             (Some(key), _) => (key, Edit::Insert(ttl)),

@@ -26,6 +26,7 @@ pub(super) enum Edit {
     Insert(Duration),
     Entry(Duration),
     Touch(Duration),
+    ChangeIfLive,
     Change,
     Remove,
 }
@@ -123,11 +124,13 @@ impl Model {
             (Edit::Insert(ttl), _) | (Edit::Entry(ttl), None) => {
                 Write { seen, end: Some(End::AtMillis(after(ttl))), replaces_key: true, has_value: true }
             }
-            (Edit::Entry(_) | Edit::Change, Some(_)) => Write { has_value: true, ..nothing },
+            (Edit::Entry(_) | Edit::ChangeIfLive, Some(_)) | (Edit::Change, _) => {
+                Write { has_value: true, ..nothing }
+            }
             (Edit::Touch(ttl), Some(old)) if after(ttl) >= old + ttl.as_millis() as u64 / 30 => {
                 Write { end: Some(End::AtMillis(after(ttl))), ..nothing }
             }
-            (Edit::Touch(_) | Edit::Change, _) => nothing,
+            (Edit::Touch(_) | Edit::ChangeIfLive, _) => nothing,
             (Edit::Remove, _) => Write { end: Some(End::Removed), replaces_key: true, ..nothing },
         }
     }
@@ -192,8 +195,10 @@ fn apply(gateway: &GatewayEditor<'_>, key: Key, edit: Edit, value: u64) {
         (Edit::Entry(ttl), false) => hits.entry(key, ttl).add(value),
         (Edit::Touch(ttl), true) => _ = logins.touch(&key, ttl),
         (Edit::Touch(ttl), false) => _ = hits.touch(&key, ttl),
-        (Edit::Change, true) => _ = logins.get(&key).map(|login| login.set(value)),
-        (Edit::Change, false) => _ = hits.get(&key).map(|count| count.add(value)),
+        (Edit::ChangeIfLive, true) => _ = logins.get(&key).map(|login| login.set(value)),
+        (Edit::ChangeIfLive, false) => _ = hits.get(&key).map(|count| count.add(value)),
+        (Edit::Change, true) => logins.edit(&key).set(value),
+        (Edit::Change, false) => hits.edit(&key).add(value),
         (Edit::Remove, true) => _ = logins.remove(&key),
         (Edit::Remove, false) => _ = hits.remove(&key),
     }
