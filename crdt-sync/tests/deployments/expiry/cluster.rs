@@ -224,7 +224,9 @@ impl Cluster {
             // The other side learns of a crash only after the partition.
             self.lost.values_mut().for_each(|at| *at = Instant::now() + RETIRE_AFTER);
         }
-        for (name, _) in Vec::from_iter(self.lost.extract_if(.., |_, at| *at <= Instant::now())) {
+        let due = self.lost.iter().filter(|(_, at)| **at <= Instant::now());
+        for name in Vec::from_iter(due.map(|(name, _)| name.clone())) {
+            self.lost.remove(&name);
             let result = self.pods.values().next().unwrap().node.retire(&name, GoneForGood);
             self.crashed.remove(&name);
             self.log(format!("retire {name}: {result:?}"));
