@@ -167,6 +167,7 @@
 //! [`Doc::update`](crate::Doc::update) encodes nothing, so that document keeps the value as it was written. The same cases
 //! then fail when the delta or the document is encoded.
 
+mod byte_array;
 mod bytes;
 mod checked;
 #[doc(hidden)]
