@@ -83,11 +83,76 @@ fn a_nested_lookup_visits_neither_keys_nor_tombstones() {
 fn retain_borrows_the_stored_keys_and_values() {
     let _ = tenants(100).update(&mut replica(2), |all| {
         assert_eq!(count_key_calls(|| all.entry(&0).logins.retain(|_, _| true)), (0, 0));
-        assert_eq!(
-            count_key_calls(|| all.entry(&0).counts.retain(|_, _| true)).1,
-            100,
-            "one key for each editor"
-        );
+        assert_eq!(count_key_calls(|| all.entry(&0).counts.retain(|_, count| count.value() == 1)), (0, 0));
+    });
+}
+
+#[test]
+fn a_length_and_a_first_item_after_a_change_do_not_visit_the_other_keys() {
+    let calls = [100, 3_000].map(|keys| {
+        let mut counted = (0, 0);
+        let _ = tenants(keys).update(&mut replica(2), |all| {
+            let tenant = all.entry(&0);
+            insert(&tenant, 7);
+            let TenantEditor { counts, logins, online, .. } = &tenant;
+            counted = count_key_calls(|| {
+                assert_eq!([counts.len(), logins.len(), online.len()], [keys as usize; 3]);
+                let firsts =
+                    (counts.iter().next().unwrap().0, logins.iter().next().unwrap().0, online.iter().next());
+                assert_eq!(firsts, (Key(0), Key(0), Some(Key(0))));
+            });
+        });
+        counted
+    });
+    assert_eq!(calls[0], calls[1]);
+}
+
+#[test]
+fn the_editor_in_retain_and_that_of_the_map_are_the_same() {
+    let mut doc = Doc::<OrMap<u8, OrSet<u8>>>::new();
+    let _ = doc.update(&mut replica(1), |sets| (0..6).for_each(|key| sets.entry(&key).insert(0)));
+    let _ = doc.update(&mut replica(2), |sets| {
+        sets.entry(&6).insert(0);
+        sets.retain(|key, set| {
+            match key {
+                0 => set.insert(1),
+                1 => {
+                    set.insert(1);
+                    assert!(sets.entry(key).remove(&1));
+                    sets.entry(key).insert(2);
+                    assert_eq!(BTreeSet::from_iter(set.iter()), [0, 2].into());
+                }
+                2 => sets.retain(|inner_key, inner| {
+                    if inner_key == key {
+                        inner.insert(3);
+                    }
+                    *inner_key != 3
+                }),
+                3 => panic!("the inner call has removed this key"),
+                _ => set.insert(9),
+            }
+            assert!(*key != 2 || set.contains(&3));
+            *key != 5
+        });
+    });
+    let sets = Vec::from_iter(
+        doc.sorted().into_iter().map(|(key, set)| (*key, Vec::from_iter(set.sorted().into_iter().copied()))),
+    );
+    assert_eq!(sets, [(0, vec![0, 1]), (1, vec![0, 2]), (2, vec![0, 3]), (4, vec![0, 9]), (6, vec![0, 9])]);
+}
+
+#[test]
+fn a_loop_skips_the_keys_that_it_removes_or_adds_and_visits_rewritten_ones_once() {
+    let _ = tenants(4).update(&mut replica(2), |all| {
+        let tenant = all.entry(&0);
+        insert(&tenant, 4);
+        let mut counts = tenant.counts.iter().map(|(key, _)| key.0);
+        let mut logins = tenant.logins.iter().map(|(key, _)| key.0);
+        let mut online = tenant.online.iter().map(|key| key.0);
+        assert_eq!([counts.next(), logins.next(), online.next()], [Some(0); 3]);
+        [0, 2, 5].into_iter().for_each(|key| insert(&tenant, key));
+        apply(&tenant, &mut BTreeSet::new(), REMOVE, 1);
+        assert_eq!([Vec::from_iter(counts), Vec::from_iter(logins), Vec::from_iter(online)], [[2, 3, 4]; 3]);
     });
 }
 
@@ -125,6 +190,15 @@ proptest! {
                     apply(&tenant, &mut model, kind, key);
                     let TenantEditor { counts, logins, online, .. } = &tenant;
                     prop_assert_eq!([counts.len(), logins.len(), online.len()], [model.len(); 3]);
+                    let keys = [
+                        Vec::from_iter(counts.iter().map(|(key, _)| key.0)),
+                        Vec::from_iter(logins.iter().map(|(key, _)| key.0)),
+                        Vec::from_iter(online.iter().map(|key| key.0)),
+                    ];
+                    for mut keys in keys {
+                        keys.sort_unstable();
+                        prop_assert_eq!(keys, Vec::from_iter(model.iter().copied()));
+                    }
                     let are_empty = [counts.is_empty(), logins.is_empty(), online.is_empty(), all.is_empty()];
                     prop_assert_eq!(are_empty, [model.is_empty(); 4]);
                 }
@@ -134,6 +208,8 @@ proptest! {
         }
     }
 }
+
+const REMOVE: u8 = 4;
 
 fn apply(tenant: &TenantEditor<'_>, model: &mut BTreeSet<u32>, kind: u8, key: u32) {
     match kind {
