@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::iter::from_fn;
 use core::ops::RangeInclusive;
 
+use super::stored_block::{BlockRef, StoredBlock};
 use crate::clock::{BLOCK, Bits};
 
 /// The callback of [`Blocks::reassign_slots`], for dots of the type `D`.
@@ -18,7 +19,7 @@ pub(super) type SlotMapper<'a, D, S> = dyn FnMut(D, u64, S, &mut dyn FnMut(u64, 
 #[derive(Clone, Debug)]
 pub(super) struct Blocks<S> {
     /// All blocks except the last one.
-    earlier: BTreeMap<u64, Block<S>>,
+    earlier: BTreeMap<u64, StoredBlock<S>>,
     /// The block with the largest number, or `None` while that block is in the map.
     last: Option<(u64, Block<S>)>,
 }
@@ -49,26 +50,46 @@ impl<S: Copy> Blocks<S> {
         self.last.is_none() && self.earlier.is_empty()
     }
 
-    pub(super) fn get(&self, number: u64) -> Option<&Block<S>> {
+    pub(super) fn get(&self, number: u64) -> Option<BlockRef<'_, S>> {
         match &self.last {
-            Some((last, block)) if *last == number => Some(block),
-            _ => self.earlier.get(&number),
+            Some((last, block)) if *last == number => Some(BlockRef::Dense(block)),
+            _ => self.earlier.get(&number).map(StoredBlock::as_ref),
         }
     }
 
-    pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Block<S>> {
+    /// Returns a block for a change. `hash` computes the hash of its bits.
+    pub(super) fn get_mut(&mut self, number: u64, hash: &dyn Fn(Bits) -> u128) -> Option<&mut Block<S>> {
         match &mut self.last {
             Some((last, block)) if *last == number => Some(block),
-            _ => self.earlier.get_mut(&number),
+            _ => Some(self.earlier.get_mut(&number)?.unpack(hash)),
         }
     }
 
     /// Returns the block with this number. If it is missing, adds it to the earlier blocks.
     #[inline]
-    pub(super) fn get_or_insert(&mut self, number: u64) -> &mut Block<S> {
+    pub(super) fn get_or_insert(&mut self, number: u64, hash: &dyn Fn(Bits) -> u128) -> &mut Block<S> {
         match &mut self.last {
             Some((last, block)) if *last == number => block,
-            _ => self.earlier.entry(number).or_insert_with(|| Block::with_capacity(0)),
+            _ => {
+                let empty = || StoredBlock::Dense(Box::new(Block::with_capacity(0)));
+                self.earlier.entry(number).or_insert_with(empty).unpack(hash)
+            }
+        }
+    }
+
+    /// Computes the hash of a block, which then counts as unchanged. Returns 0 if there is no such block.
+    pub(super) fn seal(&mut self, number: u64, hash: &dyn Fn(Bits) -> u128) -> u128 {
+        let rehash = |block: &mut Block<S>| {
+            block.hash = hash(block.bits);
+            block.hash
+        };
+        match &mut self.last {
+            Some((last, block)) if *last == number => rehash(block),
+            _ => self.earlier.get_mut(&number).map_or(0, |stored| {
+                let hash = rehash(stored.unpack(hash));
+                stored.pack();
+                hash
+            }),
         }
     }
 
@@ -85,13 +106,13 @@ impl<S: Copy> Blocks<S> {
         last.is_none_or(|last| last < number)
     }
 
-    /// Adds an empty block. Its number must be larger than all others.
+    /// Adds an empty block. Its number must be larger than all others, and the last one must be [sealed](Self::seal).
     pub(super) fn push(&mut self, number: u64) {
         // The block after a full block usually fills up too.
         let is_last_full = self.last.as_ref().is_some_and(|(_, last)| last.slots.len() == BLOCK as usize);
         let capacity = if is_last_full { BLOCK as usize } else { 0 };
         let previous = self.last.replace((number, Block::with_capacity(capacity)));
-        self.earlier.extend(previous);
+        self.earlier.extend(previous.map(|(number, block)| (number, StoredBlock::new(block))));
     }
 
     pub(super) fn remove(&mut self, number: u64) {
@@ -109,30 +130,26 @@ impl<S: Copy> Blocks<S> {
         map_run: &mut SlotMapper<'_, u64, S>,
         is_same: impl Fn(S, S) -> bool,
     ) {
-        let earlier = self.earlier.iter_mut().map(|(number, block)| (*number, block));
-        let last = self.last.iter_mut().map(|(number, block)| (*number, block));
-        for (number, block) in earlier.chain(last) {
-            let mut new = Block::with_capacity(0);
-            for (mut bit, count, old) in block.runs(block.bits) {
-                map_run(number * BLOCK + bit, count, old, &mut |count, slot| {
-                    new.add_run(bit, count, slot, &is_same);
-                    bit += count;
-                });
+        for (number, stored) in &mut self.earlier {
+            match stored {
+                StoredBlock::Dense(block) => block.reassign_slots(number * BLOCK, map_run, &is_same),
+                StoredBlock::Sparse(dots) => {
+                    for (bit, slot) in dots {
+                        map_run(number * BLOCK + u64::from(*bit), 1, *slot, &mut |_, new| *slot = new);
+                    }
+                }
             }
-            new.slots.shrink_to_fit();
-            block.slots = new.slots;
-            block.run_starts = new.run_starts;
+        }
+        if let Some((number, block)) = &mut self.last {
+            block.reassign_slots(*number * BLOCK, map_run, &is_same);
         }
     }
 
     /// Returns the heap memory in bytes. It assumes that the nodes of the tree are half full.
     pub(super) fn heap_bytes(&self) -> usize {
-        // Multiply per block: a list of zero-sized slots has the maximum capacity, and a sum of those would
-        // overflow.
-        let slots: usize = Self::range(Some(self), 0..=u64::MAX)
-            .map(|(_, block)| block.slots.capacity() * size_of::<S>())
-            .sum();
-        2 * self.earlier.len() * size_of::<(u64, Block<S>)>() + slots
+        let earlier: usize = self.earlier.values().map(StoredBlock::heap_bytes).sum();
+        let last = self.last.as_ref().map_or(0, |(_, block)| block.heap_bytes());
+        2 * self.earlier.len() * size_of::<(u64, StoredBlock<S>)>() + earlier + last
     }
 
     /// Returns the blocks in this range of numbers, ascending.
@@ -140,20 +157,43 @@ impl<S: Copy> Blocks<S> {
     pub(super) fn range(
         blocks: Option<&Self>,
         numbers: RangeInclusive<u64>,
-    ) -> impl DoubleEndedIterator<Item = (u64, &Block<S>)> + '_ {
+    ) -> impl DoubleEndedIterator<Item = (u64, BlockRef<'_, S>)> {
         let last = blocks.and_then(|blocks| blocks.last.as_ref()).filter(|(last, _)| numbers.contains(last));
-        let last = last.map(|(number, block)| (*number, block));
+        let last = last.map(|(number, block)| (*number, BlockRef::Dense(block)));
         let earlier = blocks.map(|blocks| &blocks.earlier).filter(|earlier| !earlier.is_empty());
         let earlier = earlier.map(|earlier| earlier.range(numbers)).unwrap_or_default();
-        earlier.map(|(&number, block)| (number, block)).chain(last)
+        earlier.map(|(&number, block)| (number, block.as_ref())).chain(last)
     }
 }
 
 impl<S: Copy> Block<S> {
-    fn with_capacity(dots: usize) -> Self {
+    pub(super) fn with_capacity(dots: usize) -> Self {
         let bits = Bits::default();
         let starts = Bits::default();
         Self { bits, slots: Vec::with_capacity(dots), run_starts: starts, unreadable: None, hash: 0 }
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.slots.capacity() * size_of::<S>()
+    }
+
+    /// Works like [`Blocks::reassign_slots`]. The block begins at the sequence number `base`.
+    fn reassign_slots(
+        &mut self,
+        base: u64,
+        map_run: &mut SlotMapper<'_, u64, S>,
+        is_same: impl Fn(S, S) -> bool,
+    ) {
+        let mut new = Self::with_capacity(0);
+        for (mut bit, count, old) in self.runs(self.bits) {
+            map_run(base + bit, count, old, &mut |count, slot| {
+                new.add_run(bit, count, slot, &is_same);
+                bit += count;
+            });
+        }
+        new.slots.shrink_to_fit();
+        self.slots = new.slots;
+        self.run_starts = new.run_starts;
     }
 
     /// Adds a dot that is not in the block yet. `is_same` returns whether two slots are equal.
@@ -269,14 +309,9 @@ impl<S: Copy> Block<S> {
         self.unreadable.as_ref().is_some_and(|unread| unread.contains(bit))
     }
 
-    /// Returns the readable dots among `dots` with their slots, ascending.
-    pub(super) fn slots(&self, dots: Bits) -> impl Iterator<Item = (u64, S)> + '_ {
-        // Fast path: the whole block is requested and each dot has its own slot, so no rank lookup is needed.
-        let is_one_to_one = dots == self.bits && self.run_starts == dots;
-        dots.iter().enumerate().filter_map(move |(index, bit)| {
-            let slot = if is_one_to_one { self.slots.get(index).copied() } else { self.get(bit) };
-            Some((bit, slot?))
-        })
+    /// Returns the slots, if `dots` is the whole block and each dot has its own one.
+    pub(super) fn all_slots(&self, dots: Bits) -> Option<&[S]> {
+        (dots == self.bits && self.run_starts == dots).then_some(&self.slots)
     }
 
     /// Returns the readable dots among `dots` as ascending runs of `(first dot, length, slot)`.

@@ -56,7 +56,7 @@ impl<T: Crdt> Doc<T> {
         self.diff_against(
             |id| other.replica_index(id),
             other.index.ended().dots(),
-            |replica, known| is_comparable && replica.agrees_with(known),
+            |replica, known| is_comparable && replica.agrees_with(known, &self.index.key()),
         )
     }
 

@@ -11,6 +11,7 @@ use super::blocks::{Block, Blocks, SlotMapper};
 use super::cache::IndexCache;
 use super::digest::Digest;
 use super::ended::EndedReplicas;
+use super::stored_block::BlockRef;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::ReplicaId;
 use crate::few::Few;
@@ -368,7 +369,8 @@ impl<S: Copy> LiveBlocks<S> {
             let count = (BLOCK - next % BLOCK).min(slots.len() as u64);
             // This is the last block, whose hash is not in the sum.
             self.grow_to(key, next / BLOCK);
-            self.blocks.get_or_insert(next / BLOCK).extend(next % BLOCK, count, &mut slots, &is_same);
+            let block = self.blocks.get_or_insert(next / BLOCK, &hasher(key, self.id, next / BLOCK));
+            block.extend(next % BLOCK, count, &mut slots, &is_same);
             next += count;
         }
     }
@@ -377,7 +379,7 @@ impl<S: Copy> LiveBlocks<S> {
     fn add_with(&mut self, key: &[u8; 16], seq: u64, add: impl FnOnce(&mut Block<S>, u64)) {
         let number = seq / BLOCK;
         self.grow_to(key, number);
-        let block = self.blocks.get_or_insert(number);
+        let block = self.blocks.get_or_insert(number, &hasher(key, self.id, number));
         add(block, seq % BLOCK);
         let old_hash = block.hash;
         self.subtract_hash(key, number, old_hash);
@@ -391,7 +393,7 @@ impl<S: Copy> LiveBlocks<S> {
         remove: impl FnOnce(&mut Block<S>, u64) -> Option<R>,
     ) -> Option<R> {
         let number = seq / BLOCK;
-        let block = self.blocks.get_mut(number)?;
+        let block = self.blocks.get_mut(number, &hasher(key, self.id, number))?;
         let removed = remove(block, seq % BLOCK)?;
         let old_hash = block.hash;
         let is_empty = block.bits.is_empty();
@@ -416,9 +418,8 @@ impl<S: Copy> LiveBlocks<S> {
     #[inline(never)]
     fn add_hash(&mut self, key: &[u8; 16], number: Option<u64>) {
         let Some(number) = number else { return };
-        let Some(block) = self.blocks.get_mut(number) else { return };
-        block.hash = hash_block(key, self.id, number, block.bits);
-        self.hashed_sum = self.hashed_sum.wrapping_add(block.hash);
+        let hash = self.blocks.seal(number, &hasher(key, self.id, number));
+        self.hashed_sum = self.hashed_sum.wrapping_add(hash);
     }
 
     /// Returns the blocks whose hashes are not in the sum.
@@ -428,19 +429,19 @@ impl<S: Copy> LiveBlocks<S> {
 
     /// Returns the live dots of a block, if it has any.
     fn bits(&self, number: u64) -> Option<Bits> {
-        self.blocks.get(number).map(|block| block.bits)
+        self.blocks.get(number).map(BlockRef::bits)
     }
 
     /// Returns the live dots of a block and its part of the sum.
-    fn bits_and_hash(&self, number: u64) -> (Bits, u128) {
+    fn bits_and_hash(&self, key: &[u8; 16], number: u64) -> (Bits, u128) {
         let Some(block) = self.blocks.get(number) else { return (Bits::default(), 0) };
         let is_hashed = self.unhashed().all(|other| other != number);
-        (block.bits, if is_hashed { block.hash } else { 0 })
+        (block.bits(), if is_hashed { block.hash(hasher(key, self.id, number)) } else { 0 })
     }
 
-    /// Returns whether both have the same dots, except by chance. It computes no hash: blocks outside the sums are
-    /// compared by their bits.
-    fn agrees_with(&self, other: &Self) -> bool {
+    /// Returns whether both have the same dots, except by chance. Blocks outside the sums are compared by their
+    /// bits.
+    fn agrees_with(&self, other: &Self, key: &[u8; 16]) -> bool {
         if (self.blocks.last(), self.pending_block) == (other.blocks.last(), other.pending_block) {
             let is_same = |number| self.bits(number) == other.bits(number);
             let are_same = self.blocks.last().is_none_or(is_same) && self.pending_block.is_none_or(is_same);
@@ -450,8 +451,8 @@ impl<S: Copy> LiveBlocks<S> {
         let mut other_sum = other.hashed_sum;
         let mut same_bits = true;
         for number in self.unhashed().chain(other.unhashed()) {
-            let ours = self.bits_and_hash(number);
-            let theirs = other.bits_and_hash(number);
+            let ours = self.bits_and_hash(key, number);
+            let theirs = other.bits_and_hash(key, number);
             same_bits &= ours.0 == theirs.0;
             self_sum = self_sum.wrapping_sub(ours.1);
             other_sum = other_sum.wrapping_sub(theirs.1);
@@ -461,7 +462,7 @@ impl<S: Copy> LiveBlocks<S> {
 
     /// Returns the sum of the hashes of all blocks.
     fn fingerprint(&self, key: &[u8; 16]) -> u128 {
-        let unhashed = self.unhashed().filter_map(|number| Some((number, self.blocks.get(number)?.bits)));
+        let unhashed = self.unhashed().filter_map(|number| Some((number, self.bits(number)?)));
         let blocks = unhashed.map(|(number, bits)| hash_block(key, self.id, number, bits));
         blocks.fold(self.hashed_sum, u128::wrapping_add)
     }
@@ -503,11 +504,11 @@ impl<S: Copy> ReplicaIndex<S> {
     }
 
     /// Returns whether two indexes of one replica have the same seen and live dots, except by chance. Both
-    /// must use the same hash key.
-    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+    /// must use the hash key `key`.
+    pub(super) fn agrees_with(&self, other: &Self, key: &[u8; 16]) -> bool {
         self.context == other.context
             && match (&self.live, &other.live) {
-                (Some(ours), Some(theirs)) => ours.agrees_with(theirs),
+                (Some(ours), Some(theirs)) => ours.agrees_with(theirs, key),
                 (ours, theirs) => ours.is_none() && theirs.is_none(),
             }
     }
@@ -519,18 +520,18 @@ impl<S: Copy> ReplicaIndex<S> {
     }
 
     #[inline]
-    fn block(&self, number: u64) -> Option<&Block<S>> {
+    fn block(&self, number: u64) -> Option<BlockRef<'_, S>> {
         self.live.as_ref()?.blocks.get(number)
     }
 
     /// Returns the blocks in this range of numbers, ascending.
-    fn range(&self, numbers: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (u64, &Block<S>)> + '_ {
+    fn range(&self, numbers: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (u64, BlockRef<'_, S>)> {
         Blocks::range(self.live.as_ref().map(|live| &live.blocks), numbers)
     }
 
     /// Returns whether a dot is live.
     pub(super) fn is_live(&self, seq: u64) -> bool {
-        self.block(seq / BLOCK).is_some_and(|block| block.bits.contains(seq % BLOCK))
+        self.block(seq / BLOCK).is_some_and(|block| block.bits().contains(seq % BLOCK))
     }
 
     /// Returns the slot of a live dot, if its entry is readable.
@@ -561,14 +562,14 @@ impl<S: Copy> ReplicaIndex<S> {
     ) -> Result<(), E> {
         for (number, block) in self.range(0..=u64::MAX) {
             // A `for` loop within a block would move every slot out of the iterator.
-            block.slots(block.bits).try_for_each(|(bit, slot)| visit(number * BLOCK + bit, slot))?;
+            block.slots(block.bits()).try_for_each(|(bit, slot)| visit(number * BLOCK + bit, slot))?;
         }
         Ok(())
     }
 
     /// Returns the live dots by block.
     pub(super) fn blocks(&self) -> impl Iterator<Item = (u64, Bits)> + '_ {
-        self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits))
+        self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits()))
     }
 
     /// Calls `visit` for the items of [`bits_in`](Self::bits_in). All callers share one copy of the loop.
@@ -591,7 +592,7 @@ impl<S: Copy> ReplicaIndex<S> {
         blocks.map(move |(number, block)| {
             let base = number * BLOCK;
             let range = Bits::range(first.max(base) - base, last.min(base + (BLOCK - 1)) - base);
-            (base, block.bits & range)
+            (base, block.bits() & range)
         })
     }
 
@@ -622,6 +623,11 @@ pub(super) fn hash_runs(key: &[u8; 16], id: ReplicaId, seen: &Intervals) -> u128
 pub(super) fn hash_block(key: &[u8; 16], id: ReplicaId, number: u64, bits: Bits) -> u128 {
     let [a, b, c, d] = bits.words();
     hash(key, id, &[number, a, b, c, d])
+}
+
+/// Returns [`hash_block`] as a function of the bits.
+fn hasher(key: &[u8; 16], id: ReplicaId, number: u64) -> impl Fn(Bits) -> u128 {
+    move |bits| hash_block(key, id, number, bits)
 }
 
 /// Computes a keyed hash of data about one replica. Blocks and runs have different numbers of words, so a block

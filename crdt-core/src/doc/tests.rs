@@ -139,11 +139,11 @@ proptest! {
         let (mut there, live_there) = apply_steps(&again);
         for place in [0, 1] {
             let (one, two) = (here.replica(place).unwrap(), there.replica(place).unwrap());
-            prop_assert_eq!(one.agrees_with(two), live[&place] == live_there[&place]);
-            prop_assert_eq!(two.agrees_with(one), live[&place] == live_there[&place]);
+            prop_assert_eq!(one.agrees_with(two, &here.key()), live[&place] == live_there[&place]);
+            prop_assert_eq!(two.agrees_with(one, &here.key()), live[&place] == live_there[&place]);
         }
         there.mark_seen(0, 5_000, 5_000);
-        prop_assert!(!here.replica(0).unwrap().agrees_with(there.replica(0).unwrap()), "of a dot that is gone");
+        prop_assert!(!here.replica(0).unwrap().agrees_with(there.replica(0).unwrap(), &here.key()), "of a dot that is gone");
     }
 }
 

@@ -15,6 +15,34 @@ fn filled<T: Crdt>(fill: impl Fn(T::Editor<'_>)) -> Doc<T> {
     doc
 }
 
+#[derive(Crdt)]
+struct Post {
+    likes: GCounter,
+    tags: OrSet<u64>,
+}
+
+#[test]
+fn a_busy_counter_adds_little_memory_to_the_elements_between_its_steps() {
+    const ELEMENTS: usize = 400;
+    let bytes = |steps: usize| {
+        let (bytes, post) = retained_bytes(|| {
+            let (mut post, mut me) = (Doc::<Post>::new(), Replica::new(ReplicaId::from_u128(1)));
+            for tag in 0..ELEMENTS {
+                let _ = post.update(&mut me, |post| post.tags.insert(tag as u64));
+                let _ = post.update(&mut me, |post| (0..steps).for_each(|_| post.likes.add(1)));
+            }
+            post
+        });
+        assert_eq!((post.tags.len(), post.likes.value()), (ELEMENTS, (ELEMENTS * steps) as u128));
+        bytes / ELEMENTS
+    };
+    let alone = bytes(0);
+    for steps in [30, 100, 300] {
+        let extra = bytes(steps) - alone;
+        assert!(extra <= 70, "{extra} more bytes for each element, with {steps} steps between them");
+    }
+}
+
 /// The statistics must match the allocator's count to within a fifth.
 #[test]
 fn stats_report_the_memory_use_of_a_document() {
