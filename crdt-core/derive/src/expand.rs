@@ -205,6 +205,7 @@ fn impl_crdt(input: &Struct) -> TokenStream {
     let [entry, slot, scratch, editor] = companion_names(input);
     let methods = [
         storage_methods(input),
+        counter_methods(input),
         runs::runs(input),
         lookup_methods(input),
         query_methods(input),
@@ -336,6 +337,29 @@ fn storage_methods(input: &Struct) -> TokenStream {
             match slot {
                 #(#slot::#variants(slot) => #calls::take_out(&mut self.#names, at, dot, slot),)*
                 #slot::Unknown => at.release(dot),
+            }
+        }
+    }
+}
+
+/// Generates the method that continues a counter in place.
+fn counter_methods(input: &Struct) -> TokenStream {
+    let krate = &input.krate;
+    let [entry, slot, ..] = companion_names(input);
+    let (names, variants, calls) = field_parts(input);
+    quote! {
+        fn continue_total(
+            &mut self,
+            at: &mut #krate::view::At<'_>,
+            (old, slot): (#krate::view::LocalDot, Self::Slot),
+            dot: #krate::view::LocalDot,
+            entry: &Self::Entry,
+        ) -> bool {
+            match (slot, entry) {
+                #((#slot::#variants(slot), #entry::#variants(entry)) if #calls::HAS_COUNTER => {
+                    #calls::continue_total(&mut self.#names, at, (old, slot), dot, entry)
+                })*
+                _ => false,
             }
         }
     }

@@ -22,6 +22,16 @@ macro_rules! counter_of_runs {
                 self.runs.remove(dot);
             }
 
+            fn continue_total(
+                &mut self,
+                at: &mut At<'_>,
+                (old, ()): (LocalDot, ()),
+                dot: LocalDot,
+                entry: &RunEntry,
+            ) -> bool {
+                self.runs.continue_total(at, old, dot, *entry)
+            }
+
             fn entry_at(&self, _at: Look<'_>, dot: LocalDot, (): ()) -> RunEntry {
                 self.runs.entry(dot)
             }

@@ -25,6 +25,9 @@ pub(super) struct OverflowTree {
     by_run: [SortedIndex; 2],
     /// The cached sums. Each incarnation of a writer leaves a run, so summing them on every read would be too slow.
     sums: Sums,
+    /// The slot that [`replace_sole_run`](Self::replace_sole_run) has last changed, until a record is added or removed. A
+    /// writer's further steps then need no search.
+    last_replaced: Option<u32>,
 }
 
 /// A record and its kind in 56 bytes. Only a record with huge numbers needs more.
@@ -38,6 +41,7 @@ impl OverflowTree {
     /// Adds a record, unless its dot has one already.
     pub(super) fn add(&mut self, kind: Kind, record: Record) {
         let (gap, None) = self.seek_dot(record.dot) else { return };
+        self.last_replaced = None;
         let slot = u32::try_from(self.len()).expect("four billion records do not fit into memory");
         let (without, with) = self.contributions(kind, &record);
         self.sums.remove(without);
@@ -52,6 +56,7 @@ impl OverflowTree {
 
     pub(super) fn remove(&mut self, dot: LocalDot) {
         let (gap, Some(slot)) = self.seek_dot(dot) else { return };
+        self.last_replaced = None;
         let (kind, record) = self.packed(slot).unpack();
         self.by_dot.remove_before(gap);
         let gap = self.seek_record(kind, &record);
@@ -70,6 +75,43 @@ impl OverflowTree {
         if self.records.capacity() > self.len() + self.len() / 4 {
             self.records.shrink_to(self.len() + self.len() / 16);
         }
+    }
+
+    /// See [`Runs::sole_run`](super::records::Runs::sole_run).
+    pub(super) fn sole_run(&self, owner: ReplicaId) -> Option<Record> {
+        Some(self.packed(self.sole_slot(owner)?).record())
+    }
+
+    /// Replaces a writer's sole running total, under the dot `old`, by one with a later dot. Returns false if an index would
+    /// change.
+    pub(super) fn replace_sole_run(&mut self, old: LocalDot, new: Record) -> bool {
+        let Some(slot) = self.sole_slot(new.run.replica) else { return false };
+        let previous = self.packed(slot).record();
+        // The writer can also have prefixes of other runs, whose dots could lie between the two.
+        let has_later_dot = || {
+            let next = self.by_dot.after(self.seek_dot(old).0).next();
+            next.is_some_and(|next| self.packed(next).record().dot.replica() == old.replica())
+        };
+        if previous.dot != old || self.last_replaced != Some(slot) && has_later_dot() {
+            return false;
+        }
+        self.sums.remove((previous.tally, Tally::default()));
+        self.sums.add((new.tally, Tally::default()));
+        let packed = PackedRecord::new(Kind::Run, new);
+        self.boxed_bytes = self.boxed_bytes + packed.heap_bytes() - self.packed(slot).heap_bytes();
+        self.records[slot as usize] = packed;
+        self.last_replaced = Some(slot);
+        true
+    }
+
+    fn sole_slot(&self, owner: ReplicaId) -> Option<u32> {
+        if let Some(slot) = self.last_replaced.filter(|slot| self.packed(*slot).record().run.replica == owner)
+        {
+            return Some(slot);
+        }
+        let mut runs = self.slots(Kind::Run, Some(owner));
+        let slot = runs.next()?;
+        runs.chain(self.slots(Kind::Taken, Some(owner))).next().is_none().then_some(slot)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -112,11 +154,16 @@ impl OverflowTree {
 
     /// Returns the records of one kind in order: all of them, or those for the runs of one replica.
     fn iter(&self, kind: Kind, replica: Option<ReplicaId>) -> impl Iterator<Item = Record> + '_ {
+        self.slots(kind, replica).map(|slot| self.packed(slot).record())
+    }
+
+    /// Returns the slots of the records of [`iter`](Self::iter).
+    fn slots(&self, kind: Kind, replica: Option<ReplicaId>) -> impl Iterator<Item = u32> + '_ {
         let order = &self.by_run[kind as usize];
         let first = replica.map_or(0, ReplicaId::as_u128);
         let start = order.seek(|slot| self.packed(slot).record().run.replica.as_u128() < first);
-        let records = order.after(start).map(|slot| self.packed(slot).record());
-        records.take_while(move |record| replica.is_none_or(|id| record.run.replica == id))
+        let slots = order.after(start);
+        slots.take_while(move |slot| replica.is_none_or(|id| self.packed(*slot).record().run.replica == id))
     }
 
     pub(super) fn each(&self, each: &mut dyn FnMut(Record)) {

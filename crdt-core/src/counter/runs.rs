@@ -138,20 +138,32 @@ impl RunsEditor<'_> {
             return None;
         }
 
+        let writer = self.tx.replica();
+        // Usually the writer has one record, which needs no copies.
+        let sole =
+            self.base.filter(|_| self.scratch.borrow().is_bottom()).and_then(|base| base.sole_run(writer));
+        if let Some(sole) = sole.filter(|sole| self.may_continue(sole)) {
+            self.tx.supersede_total(sole.dot);
+            return Some(self.continue_run(&sole, amounts));
+        }
+
         // An edit can be limited to an older state of the document. `is_superseded` would then also hide the
         // newer records, and the step could drop a prefix while a record of that run is still live.
-        let writer = self.tx.replica();
         let local = self.select(Some(writer), |dot| self.tx.has_superseded(dot));
         let open = self.open_run(&local);
         self.supersede_obsolete(&local, open);
+        Some(match open {
+            Some(newest) => self.continue_run(newest, amounts),
+            None => self.begin_run(&local, amounts),
+        })
+    }
 
-        let Some(newest) = open else {
-            return Some(self.begin_run(&local, amounts));
-        };
+    /// Writes the next total of a run, and returns its name.
+    fn continue_run(self, newest: &Record, amounts: Amounts) -> Dot {
         // The entry under a dot never changes (I2), so the new tally needs a new dot.
         let dot = self.tx.mint();
         self.write_run(Record { run: newest.run, tally: newest.tally.with_step(amounts), dot });
-        Some(newest.run)
+        newest.run
     }
 
     /// Writes the first step of a new run, and returns its name. None of the `known` records has that name.
@@ -179,6 +191,13 @@ impl RunsEditor<'_> {
 
     /// Returns whether the next step may continue the run that ends with `newest`.
     fn is_open(self, local: &Lists, newest: &Record) -> bool {
+        // A reset has removed a prefix. The run ends here, so that the prefix need not be kept forever.
+        let has_prefix = local.longest_prefix(newest.run).count > 0;
+        !has_prefix && self.may_continue(newest) && !self.may_have_ended(local, newest.run)
+    }
+
+    /// Returns whether the next step could continue a run, if the writer had no other records.
+    fn may_continue(self, newest: &Record) -> bool {
         // The edit belongs to a fork, a private copy that reuses the replica of an earlier fork. While it is open,
         // nodes can remove that fork's run and garbage-collect the prefix. A step would then revive the run.
         if newest.run.seq <= self.tx.closed {
@@ -189,23 +208,20 @@ impl RunsEditor<'_> {
         if self.tx.is_superseded(newest.dot) {
             return false;
         }
-        // A reset has removed a prefix. The run ends here, so that the prefix need not be kept forever.
-        if local.longest_prefix(newest.run).count > 0 {
-            return false;
-        }
-        self.is_current(local, newest)
+        // One replica can edit several copies. If two of them continued the same tally, their merge would keep only one of
+        // the two steps. So a replica that has edited a copy without some of its writes tracks the lengths of its runs. A run
+        // that began in this edit is not tracked yet, but no other copy has it.
+        let first = newest.run.seq;
+        self.tx.run_lengths.is_none_or(|lengths| {
+            self.tx.has_minted(first) || lengths.may_continue(first, newest.tally.count)
+        })
     }
 
-    /// Returns whether no other copy of the document can have continued or ended the run of this record.
-    ///
-    /// One replica can edit several copies. If two of them continued the same tally, their merge would keep
-    /// only one of the two steps. And a step in a run whose prefix is gone would revive the removed steps.
-    fn is_current(self, local: &Lists, newest: &Record) -> bool {
-        let run = newest.run;
-        if let Some(lengths) = self.tx.run_lengths {
-            // The replica has edited a copy that lacked some of its writes, and has tracked the lengths of its runs
-            // since then. A run that began in this edit is not tracked yet, but no other copy has it.
-            return self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, newest.tally.count);
+    /// Returns whether another copy of the document can have ended a run, for a replica that tracks no lengths. A step in a run
+    /// whose prefix is gone would revive the removed steps.
+    fn may_have_ended(self, local: &Lists, run: Dot) -> bool {
+        if self.tx.run_lengths.is_some() {
+            return false;
         }
 
         // The document has all dots of the writer, so the tally is the newest. But it can lack another
@@ -213,12 +229,11 @@ impl RunsEditor<'_> {
         // into a later run, so the last run is safe. `last_ended` alone is too strict, because it covers all
         // counters of the replica.
         let is_last_run = local.runs.last().is_some_and(|last| last.run == run);
-        let may_have_ended = !is_last_run && run.seq <= self.tx.last_ended;
-        if may_have_ended {
-            return false;
+        if !is_last_run && run.seq <= self.tx.last_ended {
+            return true;
         }
         // The run may only seem to be the last, because a removal has replaced the later run by a prefix.
-        local.taken.last().is_none_or(|prefix| prefix.run < run)
+        local.taken.last().is_some_and(|prefix| prefix.run >= run)
     }
 
     /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished

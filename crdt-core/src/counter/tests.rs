@@ -77,6 +77,37 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..crate::laws::seeded() })]
 
     #[test]
+    fn a_total_that_is_replaced_in_place_reads_like_a_removal_and_an_addition(
+        steps in prop::collection::vec((records(), any::<Index>(), prop::bool::weighted(0.8)), 1..40),
+    ) {
+        let mut tree = OverflowTree::default();
+        let mut model = Model::new();
+        for ((kind, record), index, is_step) in steps {
+            let totals = sorted(&model, Kind::Run, |_| true);
+            if !is_step || totals.is_empty() {
+                tree.add(kind, record);
+                model.entry(record.dot).or_insert((kind, record));
+                continue;
+            }
+            let old = *index.get(&totals);
+            let owned = [Kind::Run, Kind::Taken].map(|kind| sorted(&model, kind, |run| run.replica == old.run.replica));
+            let is_sole = owned.concat().len() == 1;
+            prop_assert_eq!(tree.sole_run(old.run.replica), is_sole.then_some(old));
+
+            let writer = old.dot.replica();
+            let last = model.keys().filter(|dot| dot.replica() == writer).map(|dot| dot.seq()).max().unwrap();
+            let new = Record { tally: record.tally, dot: LocalDot::new(writer, last + 1), ..old };
+            let is_replaced = tree.replace_sole_run(old.dot, new);
+            prop_assert_eq!(is_replaced, is_sole && old.dot.seq() == last);
+            if is_replaced {
+                model.remove(&old.dot);
+                model.insert(new.dot, (Kind::Run, new));
+            }
+            assert_matches_model(&tree, &model, new);
+        }
+    }
+
+    #[test]
     fn a_tree_reads_like_plain_lists_while_records_come_and_go(
         steps in prop::collection::vec((records(), prop::option::weighted(0.3, any::<Index>())), 1..100),
     ) {

@@ -34,7 +34,7 @@ use core::hint::black_box;
 use super::dot_diff::DotDiff;
 use super::index::ReplicaIndex;
 use super::{Delta, Doc, ROOT};
-use crate::clock::{BLOCK, Bits, CausalContext};
+use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::view::{At, Crdt, LocalDot, runs};
@@ -61,6 +61,9 @@ impl<T: Crdt> Doc<T> {
     #[rustfmt::skip]
     #[doc(alias("apply", "join"))]
     pub fn merge(&mut self, mut delta: Delta<T>) -> bool { // To merge a `Doc`, call `merge_from(&doc)`.
+        if T::HAS_COUNTER && self.join_step(&delta) {
+            return true;
+        }
         // Rule 1: add the entries whose dots are new.
         let mut changed = self.join_live(&mut delta);
         // Rule 2: remove the entries of the dead dots. A delta can both add and remove, so both rules always run.
@@ -116,10 +119,44 @@ impl<T: Crdt> Doc<T> {
     pub(crate) fn merge_ref(&mut self, delta: &Delta<T>) {
         let has_all_causes = self.has_all_causes;
         // An edit writes no entry that its own build cannot read, so there are no bytes to keep.
-        self.join_copies(&delta.entries);
-        self.join_dead(&delta.dead);
+        if !(T::HAS_COUNTER && self.join_step(delta)) {
+            self.join_copies(&delta.entries);
+            self.join_dead(&delta.dead);
+        }
         // The writer saw only this document, so the edit has no missing causal dependencies.
         self.has_all_causes = has_all_causes;
+    }
+}
+
+// Both rules for one step of a counter.
+impl<T: Crdt> Doc<T> {
+    /// Merges a delta that only replaces a writer's running total, in place. Returns false, and changes nothing, for any
+    /// other delta.
+    #[inline]
+    fn join_step(&mut self, delta: &Delta<T>) -> bool {
+        let [(dot, entry)] = &delta.entries[..] else { return false };
+        if T::standing(None, entry, *dot).run_owner.is_none()
+            || delta.has_kept_bytes()
+            || self.has_kept_bytes()
+        {
+            return false;
+        }
+        let dead = delta.dead.get(dot.replica).filter(|seqs| seqs.runs() == 1 && delta.dead.replicas() == 1);
+        let Some(old) = dead.filter(|seqs| seqs.len() == 1).map(Intervals::max) else { return false };
+        let Some(position) = self.ids.position(dot.replica) else { return false };
+        let replica = self.index.replica(position).filter(|replica| replica.context.max() < dot.seq);
+        let Some(slot) = replica.and_then(|replica| replica.slot(old)) else { return false };
+
+        let local = |seq| LocalDot::new(position, seq);
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+        if !self.root.continue_total(&mut at, (local(old), slot), local(dot.seq), entry) {
+            return false;
+        }
+        self.has_all_causes = false;
+        self.index.mark_seen(position, dot.seq, dot.seq);
+        self.index.add(position, dot.seq, slot, T::is_same_slot);
+        self.index.remove(position, old);
+        true
     }
 }
 
