@@ -378,6 +378,27 @@ fn a_peer_covers_a_token_once_it_has_acked() {
 }
 
 #[test]
+fn a_peer_without_a_store_acks_at_once_if_a_caller_waits() {
+    for is_sent_first in [false, true] {
+        let mut lab = SetLab::new(&["a", "b"], &config());
+        ["a", "b"].into_iter().for_each(|name| lab.engine(name).will_ask_to_save());
+        lab.link("a", "b");
+        let now = lab.now;
+        let token = lab.engine("a").update(now, |set| set.insert(1)).expect("a small write").token;
+        if is_sent_first {
+            lab.settle();
+        }
+        lab.engine("a").ask_to_save(&token, now);
+        lab.settle();
+        assert_eq!((lab.now, lab.engine("a").replicas_covering(&token)), (now, 1));
+
+        let unawaited = lab.engine("a").update(now, |set| set.insert(2)).expect("a small write").token;
+        lab.settle();
+        assert_eq!(lab.engine("a").replicas_covering(&unawaited), 0, "other acks still wait");
+    }
+}
+
+#[test]
 fn anti_entropy_repairs_a_lost_ack() {
     let mut lab = SetLab::new(&["a", "b"], &config());
     lab.link("a", "b");

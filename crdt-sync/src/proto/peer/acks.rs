@@ -19,6 +19,8 @@ pub(in crate::proto) struct SentAcks {
     /// The updates that this node has acknowledged as durable.
     durable: CausalContext,
     durable_ack: DurableAck,
+    /// The updates that a caller at the peer waits for, and that have not arrived at this node without a store.
+    pub(in crate::proto) requested: Option<Box<CausalContext>>,
 }
 
 /// The urgency of the next durable ack. Only a [batching client](Peer::is_batching_client) gets a delayed one.

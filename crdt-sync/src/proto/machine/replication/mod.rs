@@ -47,6 +47,8 @@ pub(super) struct Replication {
     dot_buffer: Vec<Dot>,
     /// The time for the next ack of applied updates.
     ack_at: Option<Duration>,
+    /// Whether some peer may have requested an immediate ack of updates that have not arrived.
+    has_ack_requests: bool,
     /// Set while this node has links to most members of a large cluster.
     mesh: MemberOnly<Mesh>,
     /// The lag of the members whose connections have ended.
@@ -67,6 +69,7 @@ impl Replication {
             update_buffer: Vec::new(),
             dot_buffer: Vec::new(),
             ack_at: None,
+            has_ack_requests: false,
             mesh: MemberOnly::default(),
             absent: DisconnectedPeers::default(),
             pulls: MemberOnly::default(),
@@ -92,6 +95,7 @@ impl Machine {
             self.exchange_soon(now);
         }
         self.schedule_ack();
+        self.ack_requested_updates();
         self.replication.absent.after_new_updates(self.state.held(), now.mono);
         self.mesh_after_change();
         self.escrow_mut().after_change(now);
