@@ -36,6 +36,25 @@ async fn elements(host: &Host, name: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_for_a_lost_update_ends_with_its_document_or_its_host() {
+    let host = server(&Ca::generate("test").unwrap(), "a", &[], 3_600).start().await.unwrap();
+    let lost: crdt_sync::Token = "v1.ASNFZ4mrze8BI0VniavN7w.1-17".parse().unwrap();
+    for (name, cause) in [("deleted", NodeError::Deleted), ("stopped", NodeError::Stopped)] {
+        let document = host.open::<Set>(name).await.unwrap();
+        add(&document, "x");
+        let end = async {
+            match cause {
+                NodeError::Deleted => assert!(host.delete(name).await.unwrap()),
+                _ => _ = host.shutdown().await,
+            }
+        };
+        // The first poll registers the wait.
+        let (waited, ()) = tokio::join!(biased; document.wait_for(&lost, LIMIT), end);
+        assert_eq!(waited, Err(WaitError::Node(cause)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_evicted_and_volatile_documents_are_deleted_on_all_hosts() {
     let (a, b) = pair(3_600).await;
     for name in ["resting", "volatile/resting", "open"] {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::activity::WakeTrigger;
 use super::lock_waits::{LockWaits, ReadLock, SHORT_WAIT, STALL_THRESHOLD};
+use super::update_waiters::UpdateWaiters;
 use super::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
@@ -103,8 +104,9 @@ pub(in crate::net) struct Loaded {
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
     access_count: AtomicU64,
-    /// Counts the engine's inputs. Tasks that wait for an update or an ack watch it.
+    /// Counts the engine's inputs. Tasks that wait for an ack or the store watch it.
     progress: watch::Sender<u64>,
+    pub(in crate::net) update_waiters: UpdateWaiters,
     /// The engine's next timer deadline.
     pub(in crate::net) timer: watch::Sender<Option<Instant>>,
     /// Created on the first subscription, because the channel preallocates its full capacity.
@@ -158,6 +160,7 @@ impl Loaded {
             sinks: Mutex::default(),
             access_count: AtomicU64::new(0),
             progress: watch::Sender::new(0),
+            update_waiters: UpdateWaiters::default(),
             timer: watch::Sender::new(None),
             notices: OnceLock::new(),
         }
@@ -289,7 +292,7 @@ impl Loaded {
     /// Signals the deletion to handles, waiting calls and clients. Call it under the engine's lock.
     pub(in crate::net) fn mark_deleted(&self) {
         self.deleted.send_replace(true);
-        self.notify_progress();
+        self.notify_end();
     }
 
     pub(in crate::net) fn is_deleted(&self) -> bool {
@@ -410,7 +413,13 @@ impl Loaded {
         self.timer.subscribe()
     }
 
-    /// Wakes all waiting tasks.
+    /// Wakes all waiting tasks, because the document was deleted or its node has stopped.
+    pub(in crate::net) fn notify_end(&self) {
+        self.notify_progress();
+        self.update_waiters.wake_all();
+    }
+
+    /// Wakes the tasks that wait for any input.
     pub(in crate::net) fn notify_progress(&self) {
         if self.progress.receiver_count() > 0 {
             self.progress.send_modify(|count| *count = count.wrapping_add(1));

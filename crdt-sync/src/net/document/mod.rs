@@ -9,6 +9,7 @@
 //! - `priority`: the share of these tasks in the time of a lock
 //! - `held_locks`: detection of a thread that would wait for its own lock
 //! - `lock_waits`: handling of contention on an engine's lock
+//! - `update_waiters`: the calls that wait for an update
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents with uncommitted changes
 //! - `tombstones`: deleted names, and uncommitted deletions
@@ -35,5 +36,6 @@ pub(super) mod store;
 pub(super) mod summary;
 pub(super) mod tombstones;
 pub(super) mod typed;
+pub(super) mod update_waiters;
 pub(super) mod value_watches;
 mod weight;

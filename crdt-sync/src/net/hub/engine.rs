@@ -151,6 +151,7 @@ impl Loaded {
     /// Publishes the events of an input, and returns the actions that the engine requests. The engine is still locked.
     fn collect_effects(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Effects {
         let is_changed = self.publish_events(hub, engine);
+        self.update_waiters.wake(engine.vector());
         let missing_members = engine.take_missing();
         let rejected_peers = std::iter::from_fn(|| engine.poll_refused()).collect();
         // The root needs no request, because its own task for the store watches all its inputs.
@@ -196,7 +197,7 @@ impl Loaded {
 
         self.open_substreams(hub, effects);
         self.wake_senders(&effects.ready_peers);
-        // Any input can be the one that a caller of `wait_for`, `durable` or `replicated` waits for.
+        // Any input can be the one that a caller of `durable` or `replicated` waits for.
         self.notify_progress();
     }
 

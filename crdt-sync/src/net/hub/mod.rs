@@ -521,7 +521,7 @@ impl Hub {
             "the runtime of the node is gone"
         );
         for document in &self.loaded() {
-            document.notify_progress();
+            document.notify_end();
         }
     }
 
@@ -541,7 +541,7 @@ impl Hub {
             link.wake.notify_one();
         }
         for document in &self.loaded() {
-            document.notify_progress();
+            document.notify_end();
         }
         self.links_changed();
     }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crdt_core::Dot;
 use tokio::time::timeout_at;
 
 use crate::net::document::loaded::Loaded;
@@ -46,12 +47,33 @@ impl Loaded {
         limit: Duration,
     ) -> BoxFuture<'a, Result<(), WaitError>> {
         hub.boxed(async move {
-            if hub.expedited(&self.name, self.wait(hub, limit, |engine| engine.covers(token))).await? {
-                return Ok(());
+            if let Some(result) =
+                hub.expedited(&self.name, within(limit, self.until_applied(hub, token))).await
+            {
+                return Ok(result?);
             }
             let missing = self.user_read(|engine| token.updates().difference(engine.vector()).len())?;
             Err(WaitError::Timeout { waited: limit, missing })
         })
+    }
+
+    async fn until_applied(&self, hub: &Hub, token: &Token) -> Result<(), NodeError> {
+        let register = |engine: &Machine| {
+            if engine.covers(token) {
+                return None;
+            }
+            // A writer's last update usually arrives last, so one wake-up covers all of its updates.
+            let missing = token.updates().difference(engine.vector());
+            let (writer, seqs) = missing.iter().next()?;
+            Some(self.update_waiters.register(Dot::new(writer, seqs.max())))
+        };
+        while let Some(mut waiter) = self.guarded_read(register)? {
+            // These checks follow the registration, so that a later stop or deletion wakes the waiter.
+            hub.check_running()?;
+            self.check_not_deleted()?;
+            waiter.woken().await;
+        }
+        Ok(())
     }
 
     #[inline(never)]
