@@ -3,16 +3,14 @@
 use std::fmt;
 use std::ops::Range;
 
-use crdt_core::codec::{Checks, cross_schema};
-use crdt_core::{Delta, Doc};
-
 use super::node::Node;
-use crate::net::error::{NodeError, TryError};
+use crate::net::error::NodeError;
 use crate::net::replicated::Replicated;
 use crate::proto::{Token, UpdateError};
 
-/// An update holds the lock, so a batch stays below both limits, unless it has a single item.
-const MAX_BATCH_ITEMS: usize = 1_000;
+/// An update holds the lock, so a batch stays below both limits, unless it has a single item. The data of so few items also
+/// stays in the processor's cache between their edit and their merge.
+const MAX_BATCH_ITEMS: usize = 100;
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The reason why [`Node::update_each`] did not apply all items.
@@ -41,14 +39,11 @@ impl fmt::Display for UpdateEachError {
     }
 }
 
-/// A staged batch has too many bytes.
-struct Oversized;
-
 /// # Bulk edits
 impl<T: Replicated> Node<T> {
     /// Applies an edit to each item in order, in as many updates as the size limit needs. Returns a token for all of them.
     ///
-    /// **The call is not atomic.** It releases the lock after at most 1,000 items, so readers and peers can see a part of
+    /// **The call is not atomic.** It releases the lock after at most 100 items, so readers and peers can see a part of
     /// them, and other writes can come between. Only the changes of one item always stay together.
     ///
     /// If a batch turns out too large, it is discarded and split. So `edit` can run several times for an item, but takes
@@ -97,50 +92,38 @@ impl<T: Replicated> Node<T> {
         while next < count {
             let batch = next..count.min(next + batch_len);
             match self.write_batch(batch.clone(), edit) {
-                Ok(fitting) => {
+                Ok(Some(fitting)) => {
                     next = batch.end;
                     batch_len = fitting.clamp(1, MAX_BATCH_ITEMS.min(2 * batch_len));
                 }
-                Err(TryError::Node(cause)) if batch.len() == 1 || !depends_on_items(&cause) => {
+                Err(cause) if batch.len() == 1 || !depends_on_items(&cause) => {
                     next = if depends_on_items(&cause) { batch.end } else { count };
                     unapplied.extend(batch.start..next);
                     failure = Some(cause);
                 }
-                Err(_) => batch_len = batch.len() / 2,
+                Ok(None) | Err(_) => batch_len = batch.len() / 2,
             }
         }
         failure.map_or_else(|| self.token(), Err).map_err(|cause| UpdateEachError { unapplied, cause })
     }
 
-    /// Writes one update. Returns how many such items would fill three quarters of a batch.
+    /// Writes one update. Returns how many such items would fill three quarters of a batch, or `None` if it is too large.
     fn write_batch(
         &self,
         batch: Range<usize>,
         edit: &dyn Fn(&T::Editor<'_>, usize),
-    ) -> Result<usize, TryError<Oversized>> {
-        let mut fitting = MAX_BATCH_ITEMS;
-        let edit_all = |editor: T::Editor<'_>| {
-            for index in batch.clone() {
-                edit(&editor, index);
-            }
-            Ok(())
-        };
-        self.write(|engine, now| {
+    ) -> Result<Option<usize>, NodeError> {
+        let edit_all = |editor: T::Editor<'_>| batch.clone().for_each(|index| edit(&editor, index));
+        let written = self.write(|engine, now| {
             // Half the limit leaves room for the differences between the formats.
             let max_bytes = MAX_BATCH_BYTES.min(engine.erased().config().max_update_bytes / 2);
-            // `TooLarge` leaves a gap in the writer's dots, which ends the reuse of its id. A rule's rejection leaves none.
-            let fits = |delta: &Delta<T>, _: &Doc<T>| {
-                match cross_schema::encode_within(delta, false, max_bytes, Checks::Off) {
-                    Ok(Some(bytes)) => fitting = batch.len() * (max_bytes / 4 * 3) / bytes.len(),
-                    _ if batch.len() == 1 => fitting = 1,
-                    _ => return Err(Oversized),
-                }
-                Ok(())
-            };
-            engine.assume_order(true);
-            engine.write_if(now, None, edit_all, fits)
-        })??;
-        Ok(fitting)
+            match engine.write_within(now, max_bytes, &edit_all)? {
+                Some(bytes) => Ok(Some(batch.len() * (max_bytes / 4 * 3) / bytes.max(1))),
+                None if batch.len() == 1 => engine.update(now, None, edit_all).map(|_| Some(1)),
+                None => Ok(None),
+            }
+        })?;
+        written.map_err(NodeError::Update)
     }
 }
 

@@ -9,12 +9,14 @@
 //! Only the last step changes the document (I6). So if the closure, the rule or the encoding fails, nothing is written, and the
 //! update ids get no gap. A write waits neither for a peer nor for the store (I18), which both read the log later.
 //!
-//! This file has the ordinary write. The other files have special ones: [`undo`], [`imports`] and migrations, [`saved`] copies, and
+//! This file has the ordinary write. The other files have special ones: `batch`, [`undo`], [`imports`] and migrations, [`saved`] copies, and
 //! for JSON, [`conversions`] and [`idempotency`].
 //!
 //! It uses from later layers: `roster`, `escrow`, `escrow_mut`, `clients`, `commit_change`,
 //! `may_have_validated_clients`, `note_size`.
 
+#[cfg(feature = "quic")]
+mod batch;
 mod conversions;
 mod idempotency;
 mod imports;
@@ -158,7 +160,7 @@ impl<T: Wire> Machine<Typed<T>> {
     }
 
     /// Writes the change of a closure, unless the closure or the rule fails.
-    pub(crate) fn write_if<R, E>(
+    fn write_if<R, E>(
         &mut self,
         now: Now,
         observed: Option<&Observed>,
