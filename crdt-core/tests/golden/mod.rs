@@ -373,6 +373,7 @@ fn every_line_is_checked() {
     let types = "GCounter PnCounter BoundedCounter EwFlag DwFlag LwwRegister MvRegister RankedRegister Max Min \
                  OrSet OrSet-compact GSet RwSet LwwMap LwwMap-compact OrMap OrMap-compact OrMap-grouped Shop \
                  Shop-compact Shops Shops-compact Shops-grouped Text Text-compact Text-grouped \
-                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree Requests";
+                 Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree Requests \
+                 ExpiringMap ExpiringMap-compact ExpiringMap-grouped ExpiringMap-file";
     assert_eq!(names, types.split_whitespace().collect::<Vec<_>>());
 }
