@@ -227,9 +227,10 @@ impl Cluster {
         let due = self.lost.iter().filter(|(_, at)| **at <= Instant::now());
         for name in Vec::from_iter(due.map(|(name, _)| name.clone())) {
             self.lost.remove(&name);
-            let result = self.pods.values().next().unwrap().node.retire(&name, GoneForGood);
+            // A pod can crash before it has stored or sent a retirement, so the operator tells each one.
+            let results = Vec::from_iter(self.pods.values().map(|pod| pod.node.retire(&name, GoneForGood)));
             self.crashed.remove(&name);
-            self.log(format!("retire {name}: {result:?}"));
+            self.log(format!("retire {name}: {results:?}"));
         }
     }
 
