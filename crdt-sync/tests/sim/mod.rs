@@ -285,10 +285,13 @@ fn faults_of_some_nodes_do_not_change_the_events_of_others() {
                 }
             }
             cluster.write(2, |set| set.insert(second)).expect("it is up");
-            while let Some(step) = cluster.step(Duration::from_secs(second)) {
-                let events = step.events.into_iter().filter(|(node, _)| *node >= 2);
-                let applied = events.filter(|(_, event)| matches!(event, Event::Applied { .. }));
-                recorded.extend(applied.map(|(node, event)| (step.at, node, without_peer_id(event))));
+            // The event of the write must not get the time of the next step, which any node can cause.
+            for end in [cluster.now(), Duration::from_secs(second)] {
+                while let Some(step) = cluster.step(end) {
+                    let events = step.events.into_iter().filter(|(node, _)| *node >= 2);
+                    let applied = events.filter(|(_, event)| matches!(event, Event::Applied { .. }));
+                    recorded.extend(applied.map(|(node, event)| (step.at, node, without_peer_id(event))));
+                }
             }
         }
         recorded
