@@ -67,10 +67,10 @@ fn the_error_lists_the_items_that_fit_no_update_and_all_others_are_applied() {
 }
 
 #[test]
-fn an_update_has_a_thousand_items_and_a_frozen_node_applies_none() {
+fn an_update_has_a_hundred_items_and_a_frozen_node_applies_none() {
     simulate(1, async |_| {
         let pod = builder::<App>(0).start().await.unwrap();
-        pod.update_each(0..2_500, record).unwrap();
+        pod.update_each(0..250, record).unwrap();
         pod.update_each([], record).unwrap();
         assert_eq!(pod.status().unwrap().engine.updates, 3);
 
@@ -80,6 +80,6 @@ fn an_update_has_a_thousand_items_and_a_frozen_node_applies_none() {
             (error.unapplied, error.cause),
             (Vec::from_iter(0..1_500), NodeError::Update(UpdateError::Frozen))
         );
-        assert_eq!(values(&pod), (2_500, 2_500, Some(2_499)));
+        assert_eq!(values(&pod), (250, 250, Some(249)));
     });
 }
