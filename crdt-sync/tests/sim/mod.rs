@@ -239,7 +239,7 @@ fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
     let engine = &mut config.engine;
     // A restart finds a group only before the next snapshot.
     (engine.store_log_bytes, engine.store_batch_bytes, engine.batch_bytes) = (16 << 10, 1024, 4096);
-    let tally = run_logs(20, &config, GROUPED, &plan);
+    let tally = run_logs(40, &config, GROUPED, &plan);
     let floors = [
         ("updates put into groups", 1_000),
         ("groups taken", 20),

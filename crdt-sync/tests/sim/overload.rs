@@ -93,11 +93,14 @@ fn a_slow_member_of_a_mesh_catches_up_and_gets_each_update_about_once() {
             load.stall();
             load.run(8);
             assert!(load.lag() <= RATE / 2, "{case}: {} behind", load.lag());
-            // The race between the sources is random, so the limit is for the mean of the seeds so far.
-            duplicates += load.duplicates(load.slow_node());
+            let of_seed = load.duplicates(load.slow_node());
+            assert!(of_seed < load.writes, "{case}: {of_seed} duplicates of {}", load.writes);
+            duplicates += of_seed;
             writes += load.writes;
-            assert!(100 * duplicates <= percent * writes, "{case}: {duplicates} duplicates of {writes}");
         }
+        // The race between the sources is random, so this limit is for the mean of the seeds.
+        let case = format!("{writers} writers, {value_bytes} bytes");
+        assert!(100 * duplicates <= percent * writes, "{case}: {duplicates} duplicates of {writes}");
     }
 }
 
