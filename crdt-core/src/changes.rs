@@ -29,7 +29,7 @@ use crate::view::Crdt;
 /// | a derived struct `Shop` | the enum `ShopEntry`, with a variant for each field |
 /// | `OrMap`, `LwwMap`, `RwSet` | a pair of the key and the rest |
 /// | `OrSet`, `GSet` | the element |
-/// | `List` | a [`ListEntry`](crate::ListEntry), with the id of its item |
+/// | `List` | a [`ListEntry`](crate::entry::ListEntry), with the id of its item |
 /// | `Text`, `Json` | an argument for `text` or `json`, which need the feature `derive` |
 /// | counters, registers, flags | only the payload |
 ///

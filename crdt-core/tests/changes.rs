@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crdt_core::inspect::TextChange;
 use crdt_core::{
     Changes, Crdt, Delta, Doc, Dot, Journal, Json, List, LwwMap, OrMap, OrSet, PnCounter, Replica, ReplicaId,
-    Text, TextChange,
+    Text,
 };
 
 use crate::size::scaled;

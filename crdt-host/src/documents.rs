@@ -5,7 +5,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crdt_core::Json;
-use crdt_sync::{Host, Node, OpenError};
+use crdt_sync::host::OpenError;
+use crdt_sync::{Host, Node};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

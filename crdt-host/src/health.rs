@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crdt_sync::{KnownPeer, LinkState, Member, MemberState, NodeStatus, Readiness};
+use crdt_sync::status::{KnownPeer, Member, MemberState, NodeStatus};
+use crdt_sync::{LinkState, Readiness};
 use serde_json::{Value, json};
 
 /// Formats a node's readiness. The first line is `ready` or `not ready`, followed by one line per reason.

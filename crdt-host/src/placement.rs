@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use axum::http::Uri;
-use crdt_sync::Placement;
+use crdt_sync::host::Placement;
 
 use crate::{file, prefix};
 

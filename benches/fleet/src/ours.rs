@@ -6,8 +6,9 @@ use std::sync::{Arc, LazyLock};
 
 use anyhow::Result;
 use crdt_core::LwwMap;
+use crdt_sync::status::{MemberState, NodeStatus};
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Config, GoneForGood, Identity, MemberState, Node, NodeStatus};
+use crdt_sync::{Config, GoneForGood, Identity, Node};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;

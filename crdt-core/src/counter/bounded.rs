@@ -51,7 +51,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 /// Rights belong to a replica id. `crdt-sync` moves rights to the nodes that need them. Without `crdt-sync`, call
 /// `transfer`. If a program exits without a transfer, its rights are stranded with the old id. The value still counts
 /// them, and [`holders`](BoundedCounter::holders) lists them. The counter cannot be reset or removed from a map,
-/// because that would take rights from replicas that use them. [`OrMap::remove`](crate::OrMapEditor::remove) does not
+/// because that would take rights from replicas that use them. [`OrMap::remove`](crate::editor::OrMapEditor::remove) does not
 /// compile for it. (Balegas et al. 2015, Bounded Counter.)
 ///
 /// ```

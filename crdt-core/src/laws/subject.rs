@@ -73,7 +73,7 @@ pub trait Subject: 'static {
     fn show(value: &Self::Crdt) -> Self::Shown;
 
     /// Returns the elements and keys that are present, one string each. They must not disappear during a
-    /// [state transfer](crate::Walk).
+    /// [state transfer](crate::transfer::Walk).
     ///
     /// Leave out data that can vanish without a removal, such as the value of a counter.
     fn facts(value: &Self::Crdt) -> BTreeSet<String> {

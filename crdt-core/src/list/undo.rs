@@ -266,7 +266,7 @@ fn is_created<V>(needs_move: bool, part: ItemChange<'_, V>, change: &Change<'_, 
 }
 
 /// Returns whether the change removed an item that has no insertion, such as a [named](Dot::is_name) one, by removing
-/// its move. This needs no [observed](crate::UndoStep::observe) step.
+/// its move. This needs no [observed](crate::inspect::UndoStep::observe) step.
 fn is_position_removed<V>([added, removed, ..]: ItemChange<'_, V>) -> bool {
     has_moves(removed) && !has_moves(added)
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crdt_core::codec::{Limits, Writer};
-use crdt_core::{Doc, OrSet, Past, Span};
+use crdt_core::transfer::Span;
+use crdt_core::{Doc, OrSet, Past};
 
 use crate::timing::{assert_linear, time};
 

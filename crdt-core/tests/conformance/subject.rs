@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use crdt_core::clock::Stamp;
 use crdt_core::codec::Wire;
+use crdt_core::editor::OrMapEditor;
 use crdt_core::json;
 use crdt_core::view::Reset;
 use crdt_core::{
     BoundedCounter, Crdt, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max,
-    Min, MvRegister, OrMap, OrMapEditor, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve,
-    ResolvedRegister, RwSet, Text,
+    Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve, ResolvedRegister, RwSet,
+    Text,
 };
 use serde_json::{Value, json};
 

@@ -1,7 +1,8 @@
 //! After an update of a `Json`, its writer sees the same value as with a plain JSON tree.
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, PathPattern};
-use crdt_core::{Doc, Json, JsonEditor, UndoLog};
+use crdt_core::{Doc, Json, UndoLog};
 use serde_json::{Value, json};
 
 use crate::support::replica;

@@ -1,8 +1,9 @@
 //! Edits that convert plain strings to texts: their other changes, anchors, undo, and the types around a `Json`.
 
 use crdt_core::codec::{Limits, Wire};
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Value};
-use crdt_core::{Crdt, Delta, Doc, Fork, Json, JsonEditor, List, OrMap, Replica, Side, UndoLog};
+use crdt_core::{Crdt, Delta, Doc, Fork, Json, List, OrMap, Replica, Side, UndoLog};
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -1,8 +1,9 @@
 //! JSON editors, and the calls that they reject.
 
 use crdt_core::codec::{DecodeError, Limits};
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Value};
-use crdt_core::{Doc, Json, JsonEditor, Replica};
+use crdt_core::{Doc, Json, Replica};
 use serde_json::json;
 
 use super::{Person, plain};

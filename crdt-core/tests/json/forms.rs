@@ -1,10 +1,11 @@
 //! The compact in-memory representations of maps and lists, compared with the full one.
 
 use crdt_core::codec::{Limits, cross_schema};
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
 use crdt_core::laws::proptest::prelude::*;
 use crdt_core::laws::{Subject, without_small_forms};
-use crdt_core::{Delta, Doc, Json, JsonEditor};
+use crdt_core::{Delta, Doc, Json};
 use serde_json::json;
 
 use super::{Person, plain};

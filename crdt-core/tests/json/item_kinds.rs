@@ -1,6 +1,6 @@
 //! Declarations that name single list items: by an index, by `-`, or by a field.
 
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds};
 use serde_json::{Value, json};
 

@@ -75,7 +75,7 @@ fn a_copy_of_a_value_takes_typing_and_additions() {
 }
 
 fn initial(value: serde_json::Value, kinds: &Kinds) -> Result<Delta<Json>, InitialError> {
-    Delta::initial(|json: crdt_core::JsonEditor<'_>| {
+    Delta::initial(|json: crdt_core::editor::JsonEditor<'_>| {
         json.with_kinds(kinds).set(plain(value.clone())).unwrap();
         Ok(())
     })

@@ -1,8 +1,9 @@
 //! Documents with many plain strings. Each conversion of one adds a writer.
 
 use crdt_core::clock::CausalContext;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kinds};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 
 type Edit<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 

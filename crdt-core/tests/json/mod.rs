@@ -22,8 +22,9 @@ mod rust_values;
 mod trees;
 mod whole;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId, crdt_laws};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId, crdt_laws};
 
 crdt_laws! {
     histories = crate::size::HISTORIES;

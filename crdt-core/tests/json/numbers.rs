@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds};
 use crdt_core::view::Crdt;
-use crdt_core::{JsonEditor, Replica, ReplicaId};
+use crdt_core::{Replica, ReplicaId};
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Content, Kind, PathPattern, SizeMeter, Step};
 use crdt_core::laws::Subject;
-use crdt_core::{Delta, Doc, Json, JsonEditor};
+use crdt_core::{Delta, Doc, Json};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use serde_json::json;

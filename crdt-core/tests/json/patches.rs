@@ -1,7 +1,8 @@
 //! The patches of a merge lead from the earlier value to the later one.
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Kind, Patch};
-use crdt_core::{Doc, Json, JsonEditor, Replica, ReplicaId};
+use crdt_core::{Doc, Json, Replica, ReplicaId};
 use serde_json::{Value, json};
 
 use crate::size::scaled;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use crdt_core::clock::{CausalContext, Clock, Stamp};
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds, Request};
 use crdt_core::view::Crdt;
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, Replica, ReplicaId, RunEntry};
+use crdt_core::entry::RunEntry;
+use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, Replica, ReplicaId};
 
 use super::model::Model;
 use super::sites::{Rng, Site, assert_same, both_orders, converged, every_order};

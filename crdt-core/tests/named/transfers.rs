@@ -1,7 +1,8 @@
 //! Tests the transfer of a whole state while it changes.
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RwSet, WalkOverflow};
+use crdt_core::transfer::WalkOverflow;
+use crdt_core::{Delta, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, RwSet};
 
 use super::model::Model;
 use super::sites::{Rng, Site, assert_same, both_orders, converged, every_order};

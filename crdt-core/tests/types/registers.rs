@@ -1,8 +1,7 @@
 //! Registers.
 
-use crdt_core::{
-    Doc, Max, Min, MvRegister, OrMap, RankedRegister, RankedRegisterEditor, Resolve, ResolvedRegister, Until,
-};
+use crdt_core::editor::RankedRegisterEditor;
+use crdt_core::{Doc, Max, Min, MvRegister, OrMap, RankedRegister, Resolve, ResolvedRegister, Until};
 
 use super::{concurrently, replica};
 

@@ -1,6 +1,7 @@
 //! Sets other than `OrSet`.
 
-use crdt_core::{Doc, GSet, LwwMap, LwwMapEditor, OrMap, OrMapEditor, OrSet, PnCounter, RwSet, RwSetEditor};
+use crdt_core::editor::{LwwMapEditor, OrMapEditor, RwSetEditor};
+use crdt_core::{Doc, GSet, LwwMap, OrMap, OrSet, PnCounter, RwSet};
 
 use super::{concurrently, replica};
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crdt_core::clock::Clock;
+use crdt_core::value::Ranked;
 use crdt_core::{
     BoundedCounter, Crdt, Doc, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, Ranked, RankedRegister, Replica, ReplicaId, RwSet,
+    OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet,
 };
 
 struct CountingClock(Arc<AtomicU64>);

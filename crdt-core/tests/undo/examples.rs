@@ -1,8 +1,9 @@
 //! One example for each rule of the table at `UndoLog`.
 
+use crdt_core::inspect::UndoStep;
 use crdt_core::{
     BoundedCounter, Doc, GCounter, GSet, Json, List, LwwRegister, Max, MvRegister, OrMap, OrSet, PnCounter,
-    Text, UndoLog, UndoStep,
+    Text, UndoLog,
 };
 
 use super::replica;

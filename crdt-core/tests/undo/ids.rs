@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use crdt_core::clock::Stamp;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Value};
-use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, Text};
+use crdt_core::{Crdt, Json, List, LwwRegister, Text};
 use serde_json::json;
 
 use super::Rng;

@@ -1,10 +1,11 @@
 //! Undo in states that only merges, restarts and large removals produce.
 #![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Value};
 use crdt_core::{
-    Crdt, Doc, Json, JsonEditor, List, LwwMap, LwwRegister, Max, OrMap, PnCounter, Replica, ReplicaId, Side,
-    Text, UndoLog,
+    Crdt, Doc, Json, List, LwwMap, LwwRegister, Max, OrMap, PnCounter, Replica, ReplicaId, Side, Text,
+    UndoLog,
 };
 use serde_json::json;
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Value};
-use crdt_core::{Delta, Doc, Json, JsonEditor, UndoLog};
+use crdt_core::{Delta, Doc, Json, UndoLog};
 
 use super::histories::{check, turn_rng};
 use super::{Rng, replica_at};

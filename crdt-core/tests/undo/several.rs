@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use crdt_core::codec::Limits;
+use crdt_core::editor::{JsonEditor, OrMapEditor};
 use crdt_core::json::{Error, Kind, Value};
 use crdt_core::view::Reset;
 use crdt_core::{
-    Anchor, Crdt, Delta, Doc, Json, JsonEditor, List, ListEditor, LwwRegister, OrMap, OrMapEditor, PnCounter,
-    Replica, Side, Text, TextEditor, UndoLog,
+    Anchor, Crdt, Delta, Doc, Json, List, ListEditor, LwwRegister, OrMap, PnCounter, Replica, Side, Text,
+    TextEditor, UndoLog,
 };
 use serde::Serialize;
 

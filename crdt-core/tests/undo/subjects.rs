@@ -3,9 +3,10 @@
 
 use crdt_core::clock::Stamp;
 use crdt_core::codec::{DecodeError, EncodeError, Reader, Wire, Writer};
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Value};
 use crdt_core::view::{At, Change, LocalDot, Look, Renames, Tx};
-use crdt_core::{Crdt, Dot, Json, JsonEditor, List, LwwMap, LwwRegister, OrMap, PnCounter, Text};
+use crdt_core::{Crdt, Dot, Json, List, LwwMap, LwwRegister, OrMap, PnCounter, Text};
 use serde::Serialize;
 use serde_json::json;
 

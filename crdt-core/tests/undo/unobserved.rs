@@ -3,8 +3,10 @@
 
 use std::convert::Infallible;
 
+use crdt_core::editor::JsonEditor;
+use crdt_core::inspect::UndoStep;
 use crdt_core::json::Value;
-use crdt_core::{Doc, Json, JsonEditor, Replica, UndoLog, UndoStep};
+use crdt_core::{Doc, Json, Replica, UndoLog};
 use serde_json::json;
 
 use super::{Rng, replica};

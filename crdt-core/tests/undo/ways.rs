@@ -4,7 +4,8 @@
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Doc, Replica, UndoLog, UndoStep};
+use crdt_core::inspect::UndoStep;
+use crdt_core::{Delta, Doc, Replica, UndoLog};
 
 use super::replica_at;
 

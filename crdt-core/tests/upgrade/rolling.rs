@@ -3,9 +3,10 @@
 use std::fmt::Debug;
 
 use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, Wire, WireOrder, Writer, cross_schema};
+use crdt_core::value::Ranked;
 use crdt_core::view::{Ids, LocalDot, Order, Place};
 use crdt_core::{
-    Crdt, Delta, Doc, GSet, List, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, Ranked,
+    Crdt, Delta, Doc, GSet, List, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter,
     RankedRegister, Resolve, ResolvedRegister, RwSet,
 };
 

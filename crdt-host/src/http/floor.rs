@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crdt_core::{Doc, Dot, Json, ReplicaId};
-use crdt_sync::{DeletionMark, Node, NodeError, Token};
+use crdt_sync::host::DeletionMark;
+use crdt_sync::{Node, NodeError, Token};
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;

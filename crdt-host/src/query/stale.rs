@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crdt_sync::FeedPosition;
+use crdt_sync::host::FeedPosition;
 
 /// A smaller value costs about as much as the commit of its change.
 const LARGE_BYTES: usize = 16 << 10;

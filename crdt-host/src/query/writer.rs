@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crdt_core::{Doc, Json};
-use crdt_sync::{Feed, FeedError, FeedPosition, Host};
+use crdt_sync::Host;
+use crdt_sync::host::{Feed, FeedError, FeedPosition};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::sleep;
 

@@ -10,8 +10,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use crdt_core::inspect::Objection;
 use crdt_core::json::{Kinds, SizeMeter};
-use crdt_core::{Doc, Json, Objection, Offered};
+use crdt_core::{Doc, Json, Offered};
 
 use self::document::DocumentRules;
 pub(crate) use self::violation::{Violation, find_kind_mismatch};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crdt_sync::{Config, Node, NodeError, UpdateError};
+use crdt_sync::error::UpdateError;
+use crdt_sync::{Config, Node, NodeError};
 
 use crate::model::{App, AppEditor};
 use crate::network::simulate;

@@ -1,7 +1,8 @@
 //! `evict_after`: its timer, the return of an evicted member, and the rejected combinations.
 
 use crdt_core::{BoundedCounter, Json};
-use crdt_sync::{Config, Host, Node, OpenError};
+use crdt_sync::host::OpenError;
+use crdt_sync::{Config, Host, Node};
 
 use crate::model::{App, has_garbage};
 use crate::network::simulate;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
-use crdt_core::{Json, JsonEditor};
 use crdt_sync::certs::Ca;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, NetConfig};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crdt_sync::certs::Ca;
-use crdt_sync::{Connections, Identity, Node};
+use crdt_sync::status::Connections;
+use crdt_sync::{Identity, Node};
 use quinn::{Connection, ConnectionError};
 use tokio::time::Instant;
 

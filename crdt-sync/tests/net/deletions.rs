@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
+use crdt_sync::host::{DeleteError, DeletionMark};
+use crdt_sync::pipe::PipeError;
 use crdt_sync::proto::{Batch, Config, Engine, Now, PeerId, Stored};
 use crdt_sync::store::{DiskFault, DocumentInfo, FaultyStore, NamedBatch, Store, StoreError};
-use crdt_sync::{
-    Access, DeleteError, DeletionMark, Host, HostBuilder, NodeError, Pipe, PipeError, WaitError,
-};
+use crdt_sync::{Access, Host, HostBuilder, NodeError, Pipe, WaitError};
 
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, fast_net, has, next_rejection, share, until};

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use crdt_core::BoundedCounter;
 use crdt_sync::certs::Ca;
+use crdt_sync::options::Congestion;
 use crdt_sync::proto::Config;
 use crdt_sync::store::{DiskFault, FaultyStore};
-use crdt_sync::{Access, Congestion, Host, HostBuilder};
+use crdt_sync::{Access, Host, HostBuilder};
 use tokio::time::{Instant, sleep};
 
 use crate::net::proxy::{Conditions, IDEAL, Proxy};

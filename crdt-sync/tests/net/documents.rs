@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use crdt_core::{Crdt, LwwMap, OrSet, PnCounter};
 use crdt_sync::certs::Ca;
+use crdt_sync::error::UpdateError;
+use crdt_sync::host::OpenError;
 use crdt_sync::store::MemoryStore;
-use crdt_sync::{Access, Host, HostBuilder, LinkError, Node, NodeError, Notice, OpenError, UpdateError};
+use crdt_sync::{Access, Host, HostBuilder, LinkError, Node, NodeError, Notice};
 
 use crate::net::support::{LIMIT, Set, add, fast_net, has, loopback, pace, until};
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::status::Health;
 use crdt_sync::store::{DiskFault, FaultyStore, MemoryStore, Store, StoreError, StoreFault};
-use crdt_sync::{Health, Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
+use crdt_sync::{Identity, Node, Notice, Reason, StartError, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, pace, peers, until};
 

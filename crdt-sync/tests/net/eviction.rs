@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use crdt_core::LwwRegister;
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
+use crdt_sync::host::OpenError;
 use crdt_sync::store::{DiskFault, FaultyStore};
-use crdt_sync::{Host, OpenError};
 
 use crate::net::documents::builder;
 use crate::net::support::{Set, add, fast_net, has, pace, until};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
-use crdt_sync::{Builder, MemberState, Node, WaitError};
+use crdt_sync::status::MemberState;
+use crdt_sync::{Builder, Node, WaitError};
 
 use crate::net::support::{LIMIT, Set, add, fast_net, loopback, pace, until};
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crdt_core::{Fork, Json, JsonEditor, UndoLog};
+use crdt_core::editor::JsonEditor;
+use crdt_core::{Fork, Json, UndoLog};
 use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 

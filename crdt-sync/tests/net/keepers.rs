@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
+use crdt_sync::host::OpenError;
 use crdt_sync::store::FaultyStore;
-use crdt_sync::{Host, HostBuilder, OpenError};
+use crdt_sync::{Host, HostBuilder};
 
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, fast_net, has, pace, reserved, share, until};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crdt_sync::certs::{Ca, Identity};
 use crdt_sync::proto::Config;
-use crdt_sync::{KnownPeer, LinkError, LinkState, NetConfig, Node, NodeError};
+use crdt_sync::status::KnownPeer;
+use crdt_sync::{LinkError, LinkState, NetConfig, Node, NodeError};
 
 use crate::net::raw::Member;
 use crate::net::support::{

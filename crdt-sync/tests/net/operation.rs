@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
+use crdt_sync::status::{Health, KnownPeer};
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
-use crdt_sync::{Health, Host, HostBuilder, KnownPeer, NetConfig, Notice};
+use crdt_sync::{Host, HostBuilder, NetConfig, Notice};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::net::documents::builder;

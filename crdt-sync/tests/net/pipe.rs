@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crdt_sync::pipe::PipeError;
 use crdt_sync::proto::{Config, Engine, Now, PeerError, PeerId};
-use crdt_sync::{Node, NodeError, Pipe, PipeError};
+use crdt_sync::{Node, NodeError, Pipe};
 
 use crate::net::support::{LIMIT, Set, add, cluster, has, until};
 

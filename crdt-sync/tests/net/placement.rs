@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
+use crdt_sync::host::{OpenError, PlacementError};
+use crdt_sync::status::Blocker;
 use crdt_sync::store::{DiskFault, FaultyStore};
-use crdt_sync::{Blocker, Host, OpenError, PlacementError, Reason, StartError};
+use crdt_sync::{Host, Reason, StartError};
 use tokio::time::sleep;
 
 use crate::net::documents::builder;

@@ -1,7 +1,8 @@
 //! Propagation of client presence between hosts.
 
+use crdt_sync::Access;
 use crdt_sync::certs::Ca;
-use crdt_sync::{Access, Presence, PresenceError};
+use crdt_sync::pipe::{Presence, PresenceError};
 use tokio::time::timeout;
 
 use crate::net::documents::{builder, host};

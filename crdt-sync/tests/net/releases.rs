@@ -7,8 +7,10 @@ use crdt_core::{
     BoundedCounter, Crdt, Delta, Doc, Fork, LwwMap, OrMap, OrSet, PnCounter, Replica, Text, UndoLog,
 };
 use crdt_sync::certs::Ca;
+use crdt_sync::error::UpdateError;
+use crdt_sync::status::Blocker;
 use crdt_sync::store::{FaultyStore, RedbStore};
-use crdt_sync::{Blocker, Builder, Config, Node, NodeError, Notice, Replicated, UpdateError};
+use crdt_sync::{Builder, Config, Node, NodeError, Notice, Replicated};
 use tokio::time::{sleep, timeout};
 
 use crate::net::support::{LIMIT, fast_net, loopback, pace, until};

@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 use crdt_core::{LwwMap, MvRegister};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Config;
-use crdt_sync::{ConflictKind, KnownPeer, LinkError, LinkState, Node, Reason, Replicated};
+use crdt_sync::status::KnownPeer;
+use crdt_sync::{ConflictKind, LinkError, LinkState, Node, Reason, Replicated};
 
 use crate::net::proxy::{Conditions, IDEAL, Proxy};
 use crate::net::support::{

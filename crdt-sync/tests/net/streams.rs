@@ -4,7 +4,8 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
-use crdt_sync::{Config, Node, PipeError};
+use crdt_sync::pipe::PipeError;
+use crdt_sync::{Config, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};

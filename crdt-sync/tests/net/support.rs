@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use crdt_core::OrSet;
 use crdt_sync::certs::Ca;
+use crdt_sync::status::KnownPeer;
 use crdt_sync::{
-    Builder, Host, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError,
-    Subscription,
+    Builder, Host, Identity, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError, Subscription,
 };
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};

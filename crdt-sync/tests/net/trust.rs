@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use crdt_sync::certs::Ca;
-use crdt_sync::{Identity, LinkError, LinkState, Node, ReloadError};
+use crdt_sync::error::ReloadError;
+use crdt_sync::{Identity, LinkError, LinkState, Node};
 use quinn::ConnectionError;
 
 use crate::net::raw;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Kind, Kinds, Request};
-use crdt_core::{Crdt, Json, JsonEditor, List, LwwRegister, OrMap, OrSet, UndoLog};
+use crdt_core::{Crdt, Json, List, LwwRegister, OrMap, OrSet, UndoLog};
 use crdt_sync::proto::UpdateError;
 use crdt_sync::sim::{Cluster, SimConfig};
 

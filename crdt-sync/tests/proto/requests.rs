@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds, Request};
-use crdt_core::{Json, JsonEditor};
 use crdt_sync::sim::{Cluster, SimConfig};
 use crdt_sync::store::DiskFault;
 

@@ -344,7 +344,7 @@ fn many_counters_are_served_in_turn_by_updates_of_limited_size() {
 fn equal_seeds_move_the_same_rights() {
     let trace = || {
         let mut cluster = cluster::<OrMap<u64, BoundedCounter>>(SimConfig::quic(3), 5);
-        let all = |pens: &crdt_core::OrMapEditor<'_, u64, BoundedCounter>, add: bool| {
+        let all = |pens: &crdt_core::editor::OrMapEditor<'_, u64, BoundedCounter>, add: bool| {
             for pen in 0..200 {
                 if add { pens.entry(&pen).add(9) } else { _ = pens.entry(&pen).sub(1) }
             }

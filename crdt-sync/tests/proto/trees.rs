@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
-use crdt_core::{Json, JsonEditor, UndoLog};
+use crdt_core::{Json, UndoLog};
 use crdt_sync::proto::{PeerId, Stored, UpdateError};
 
 use crate::proto::lab::{Lab, config};

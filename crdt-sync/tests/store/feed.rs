@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use crdt_core::PnCounter;
 use crdt_sync::certs::Ca;
+use crdt_sync::host::{FeedError, FeedPosition};
 use crdt_sync::proto::Batch;
 use crdt_sync::store::{DeletionBatch, DocumentInfo, FaultyStore, MemoryStore, NamedBatch, RedbStore, Store};
-use crdt_sync::{ChangeKind, FeedError, FeedPosition, Host};
+use crdt_sync::{ChangeKind, Host};
 use redb::{ReadableTable, TableDefinition};
 
 use crate::net::support::{LIMIT, Set, add, fast_net, until};

@@ -8,8 +8,9 @@ use std::time::Duration;
 use crdt_core::GCounter;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Batch;
+use crdt_sync::status::Health;
 use crdt_sync::store::{RedbStore, Store, StoreFault};
-use crdt_sync::{Health, Host, Node, Notice, Replicated, Subscription, WaitError};
+use crdt_sync::{Host, Node, Notice, Replicated, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, add, builder, until};
 use crate::store::file::{path, remove_open};

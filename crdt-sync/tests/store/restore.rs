@@ -7,10 +7,11 @@ use std::time::Duration;
 use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
+use crdt_sync::status::Health;
 use crdt_sync::store::{
     DifferenceKind, DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreFault, StoreFile,
 };
-use crdt_sync::{GoneForGood, Health, Host, Node, Reason};
+use crdt_sync::{GoneForGood, Host, Node, Reason};
 
 use crate::net::support::{fast_net, loopback, pace, reserved, until};
 

@@ -11,9 +11,11 @@ use std::time::Duration;
 use crdt_core::json::{Kind, Kinds};
 use crdt_core::{BoundedCounter, Crdt, Json, OrSet, ReplicaId};
 use crdt_sync::certs::Ca;
+use crdt_sync::host::OpenError;
 use crdt_sync::proto::{Batch, Config, Engine, Now, Stored};
+use crdt_sync::status::Health;
 use crdt_sync::store::{DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreError};
-use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
+use crdt_sync::{Host, HostBuilder, NetConfig, Node, WaitError};
 
 use crate::net::support::{LIMIT, fast_net, until};
 use crate::store::file::{path, remove_open};

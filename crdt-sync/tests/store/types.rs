@@ -3,9 +3,10 @@
 use crdt_core::codec::Wire;
 use crdt_core::{Crdt, LwwRegister, Max, Min, OrMap, OrSet};
 use crdt_sync::certs::Ca;
+use crdt_sync::host::OpenError;
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Host, Node, OpenError, Replicated, StartError};
+use crdt_sync::{Host, Node, Replicated, StartError};
 
 use crate::net::support::fast_net;
 use crate::store::file::path;

@@ -10,7 +10,7 @@ use super::Client;
 use super::outbox::{CONVERSION, ChangeId, Item};
 
 impl Client<Json> {
-    /// Converts a [copied string](crdt_core::JsonEditor::copied_strings) to a text that all its writers share.
+    /// Converts a [copied string](crdt_core::editor::JsonEditor::copied_strings) to a text that all its writers share.
     #[doc(hidden)]
     pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
         // An unsent string is simply copied. No other writer can have it, and a copy needs no replica id.

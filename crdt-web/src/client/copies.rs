@@ -1,7 +1,8 @@
 //! Change events, undo and saved copies of a client.
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Journal, UndoStep};
+use crdt_core::inspect::UndoStep;
+use crdt_core::{Delta, Journal};
 use crdt_sync::proto::{Now, UpdateError};
 
 use super::Client;

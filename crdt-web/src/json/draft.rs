@@ -1,7 +1,8 @@
 //! Rewrites a loaded copy as new entries, because a validating host rejects entries without their writers' keys.
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds};
-use crdt_core::{Json, JsonEditor};
 use wasm_bindgen::prelude::*;
 
 use super::JsonReplica;

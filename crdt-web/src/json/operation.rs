@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds, Value};
 use wasm_bindgen::JsError;
 

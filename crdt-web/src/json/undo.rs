@@ -1,7 +1,9 @@
 //! Undo and redo for JavaScript. The logs are separate objects, so that they can outlive a replica.
 
+use crdt_core::editor::JsonEditor;
+use crdt_core::inspect::UndoStep;
 use crdt_core::json::Conversion;
-use crdt_core::{Json, JsonEditor, UndoLog, UndoStep};
+use crdt_core::{Json, UndoLog};
 use wasm_bindgen::prelude::*;
 
 use super::JsonReplica;

@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::ws::close_code;
-use crdt_sync::{Pipe, Presence};
+use crdt_sync::Pipe;
+use crdt_sync::pipe::Presence;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::sleep;

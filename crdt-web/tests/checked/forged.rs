@@ -1,8 +1,9 @@
 //! Forged changes from a malicious client, which hosts must reject or neutralize.
 
 use crdt_core::clock::Stamp;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kind, Kinds, Value};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 use crdt_sync::proto::{Answer, Checks, Config, Engine, GuestKey, PeerError, PeerId};
 
 use super::world::{A, B, Edit, World, checks, forge};

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crdt_core::{Delta, Json, Objection};
+use crdt_core::inspect::Objection;
+use crdt_core::{Delta, Json};
 use crdt_sync::proto::Checks;
 
 use super::world::{A, B, Edit, World, checks};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Content, Error, Value};
-use crdt_core::{Doc, Json, JsonEditor, Replica};
+use crdt_core::{Doc, Json, Replica};
 use crdt_sync::proto::{Answer, Checks, GuestKey};
 
 use super::world::{A, B, Edit, World, checks, forge};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Content, Error, Value};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, UndoLog};
+use crdt_core::{Delta, Doc, Json, Replica, UndoLog};
 use crdt_sync::proto::{Answer, Checks, Config, Engine, Event, GuestKey, Now, PeerId, Stored};
 use crdt_web::{Change, Client, Refused};
 

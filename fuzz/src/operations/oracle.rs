@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crdt_core::clock::Stamp;
-use crdt_core::{Dot, ReplicaId, RunEntry, Tally};
+use crdt_core::entry::{RunEntry, Tally};
+use crdt_core::{Dot, ReplicaId};
 
 use super::shown::{Cells, Count, Counts, PRESENT, Place};
 use super::step::Edit;

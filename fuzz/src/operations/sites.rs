@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crdt_core::clock::{CausalContext, Clock, Stamp};
 use crdt_core::codec::Limits;
-use crdt_core::{Delta, Doc, Dot, Replica, ReplicaId, Walk};
+use crdt_core::transfer::Walk;
+use crdt_core::{Delta, Doc, Dot, Replica, ReplicaId};
 
 use super::oracle::{Draft, Fact, Knowledge, Oracle};
 use super::shown::{Cells, Count, PRESENT, Place, cells, check_lengths, counts};
@@ -345,7 +346,7 @@ impl Sites {
 /// The meaning of an entry, with its nested path flattened.
 enum Meaning {
     Cell(Place, Option<Stamp>, Option<u8>),
-    Count(Count, crdt_core::RunEntry),
+    Count(Count, crdt_core::entry::RunEntry),
 }
 
 fn meaning(entry: &ShopEntry) -> Meaning {

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crdt_core::{Json, JsonEditor, json};
+use crdt_core::editor::JsonEditor;
+use crdt_core::{Json, json};
 use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, Engine, Now, PeerId};

@@ -1,9 +1,10 @@
 //! One entry of every kind that texts and lists have.
 
 use crdt_core::codec::Wire;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
 use crdt_core::{
-    Crdt, Delta, Doc, EwFlag, Json, JsonEditor, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, Text,
+    Crdt, Delta, Doc, EwFlag, Json, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, Text,
 };
 
 use crate::bounds::samples::{Visit, first_delta};

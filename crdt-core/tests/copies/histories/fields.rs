@@ -2,11 +2,12 @@
 
 use std::borrow::Borrow;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::value::Resolve;
 use crdt_core::view::Reset;
 use crdt_core::{
-    Crdt, DwFlag, EwFlag, GCounter, GSet, Json, JsonEditor, List, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet, Text,
+    Crdt, DwFlag, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap,
+    OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet, Text,
 };
 
 #[derive(Clone, Crdt)]

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crdt_core::{Json, Objection};
+use crdt_core::Json;
+use crdt_core::inspect::Objection;
 use crdt_sync::Checks;
 
 use crate::access::User;

@@ -9,9 +9,10 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
 use crdt_core::json::pointer_steps;
-use crdt_sync::host::SingleUse;
+use crdt_sync::Host;
+use crdt_sync::host::{OpenError, SingleUse};
 use crdt_sync::proto::{Dependence, Lookup, Need};
-use crdt_sync::{Host, OpenError, Silent};
+use crdt_sync::status::Silent;
 use serde::Deserialize;
 
 use super::isolation::{HostPreference, Scope};

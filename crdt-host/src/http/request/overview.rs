@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use crdt_sync::Host;
 use crdt_sync::proto::{Coverage, Need};
-use crdt_sync::{Host, Silent};
+use crdt_sync::status::Silent;
 
 use super::placement::ARRIVAL_TIMEOUT;
 use super::session::{ALL, SESSION_TIMEOUT, session_timed_out, tokens};

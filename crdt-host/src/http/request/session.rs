@@ -13,8 +13,10 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Json, ReplicaId};
+use crdt_sync::host::DeletionMark;
 use crdt_sync::proto::Need;
-use crdt_sync::{DeletionMark, Host, Node, Silent, Token, WaitError};
+use crdt_sync::status::Silent;
+use crdt_sync::{Host, Node, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
 use super::wait::{Deadline, unless_unreachable};

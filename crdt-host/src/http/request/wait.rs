@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
+use crdt_sync::Host;
 use crdt_sync::proto::{AbsenceCheck, Lookup, Need};
-use crdt_sync::{Host, Silent};
+use crdt_sync::status::Silent;
 use tokio::time::{Instant, sleep};
 
 use crate::http::message::conditions::preference;

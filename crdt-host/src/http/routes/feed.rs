@@ -11,9 +11,9 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::{Doc, Json};
-use crdt_sync::{
-    ChangeKind, FeedEntry, FeedError, FeedPage, FeedPosition, Host, MemberState, Reason, WaitError,
-};
+use crdt_sync::host::{FeedEntry, FeedError, FeedPage, FeedPosition};
+use crdt_sync::status::MemberState;
+use crdt_sync::{ChangeKind, Host, Reason, WaitError};
 use serde::Deserialize;
 use serde_json::json;
 

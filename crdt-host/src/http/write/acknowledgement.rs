@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use crdt_core::Json;
 use crdt_core::view::Crdt;
-use crdt_sync::{Health, Host, Node, NodeError, Silent, Token, WaitError};
+use crdt_sync::status::{Health, Silent};
+use crdt_sync::{Host, Node, NodeError, Token, WaitError};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 

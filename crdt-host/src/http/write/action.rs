@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use axum::http::{HeaderMap, Method};
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::Value;
 
 use super::edit_error::EditError;

@@ -4,7 +4,7 @@
 //! parent.
 
 use axum::http::StatusCode;
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{self, Kind, Kinds, Value, pointer_steps, step_index};
 
 use super::edit_error::EditError;

@@ -1,8 +1,9 @@
 //! JSON Merge Patch (RFC 7396).
 
 use axum::http::StatusCode;
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Kind, Value};
-use crdt_core::{Json, JsonEditor};
 
 use super::edit_error::EditError;
 use crate::http::message::media::{self, JSON_PATCH};

@@ -1,7 +1,7 @@
 //! Operations on counters, lists and texts.
 
 use axum::http::StatusCode;
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Value, pointer_steps, step_index, unescape_step};
 use serde::Deserialize;
 

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{self, Kind, Value, unescape_step};
 
 /// A pointer whose selectors, such as `id=7`, are replaced by list indices. A selector that matches no item is kept.

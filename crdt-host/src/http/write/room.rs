@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Kind, Value};
 
 use super::edit_error::EditError;

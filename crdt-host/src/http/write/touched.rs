@@ -1,7 +1,8 @@
 //! The parts of a document that a change can alter. The checks for `crdt-seen` copy and compare only these.
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Kind, Value, pointer_steps};
-use crdt_core::{Dot, Json, JsonEditor};
+use crdt_core::{Dot, Json};
 
 use super::action::Action;
 

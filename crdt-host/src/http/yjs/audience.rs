@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use axum::body::Bytes;
-use crdt_sync::{Presence, PresenceChange};
+use crdt_sync::pipe::{Presence, PresenceChange};
 use crdt_web::server::Refusal;
 
 use super::messages::{self, AwarenessState};

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::Json;
-use crdt_sync::{Host, MemberState};
+use crdt_sync::Host;
+use crdt_sync::status::MemberState;
 use tokio::time::sleep;
 
 use super::parts::has_removed_content;

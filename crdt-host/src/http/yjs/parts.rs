@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use crdt_core::Json;
+use crdt_core::entry::JsonEntry;
 use crdt_core::json::{Request, Value};
-use crdt_core::{Json, JsonEntry};
 use crdt_sync::{Node, Watch};
 use ring::rand::{SecureRandom, SystemRandom};
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Kinds};
-use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 use crdt_host::access::{Tokens, User, add_token};
 use crdt_host::rules::Rules;
 use serde_json::{Value, json};

@@ -123,7 +123,7 @@ impl HostBuilder {
     ///
     /// The store keeps the count of each document. If a document has changed without a new count, for example before a crash,
     /// the host reads a copy of it. This takes up to a tenth of one core.
-    /// The result is part of [`ConflictCounts::open`](crate::ConflictCounts::open).
+    /// The result is part of [`ConflictCounts::open`](crate::status::ConflictCounts::open).
     pub fn count_conflicts<T: Replicated>(mut self) -> Self {
         self.node.settings.assumed_type = Some(Summaries::of::<T>());
         self
@@ -174,7 +174,7 @@ impl HostBuilder {
     /// [`Host::place`] changes it later.
     ///
     /// Other hosts receive neither the document nor its name. Opening it there fails with
-    /// [`OpenError::Elsewhere`](crate::OpenError::Elsewhere). Startup fails if [`few_links`](Self::few_links) is also
+    /// [`OpenError::Elsewhere`](crate::host::OpenError::Elsewhere). Startup fails if [`few_links`](Self::few_links) is also
     /// set.
     pub fn placement(mut self, placement: Placement) -> Self {
         self.node.settings.placement = placement;

@@ -40,7 +40,7 @@ impl<T: Replicated> Node<T> {
     /// The fork must be a copy of this document. The node does not check that.
     ///
     /// # Errors
-    /// As [`import`](Node::import), and [`StockInFork`](crate::UpdateError::StockInFork).
+    /// As [`import`](Node::import), and [`StockInFork`](crate::error::UpdateError::StockInFork).
     #[doc(alias("fork", "draft", "save"))]
     pub fn commit(&self, fork: Fork<T>) -> Result<Written<()>, NodeError> {
         self.write(|engine, now| engine.commit_fork(now, fork))?.map_err(NodeError::Update)

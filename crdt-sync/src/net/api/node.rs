@@ -259,7 +259,7 @@ impl<T: Replicated> Node<T> {
     /// 256, and their values have at most one mebibyte together.
     ///
     /// A conflict needs no action: every node shows the same result. The list tells people which write lost.
-    /// [`NodeStatus::conflicts`](crate::NodeStatus::conflicts) counts all conflicts.
+    /// [`NodeStatus::conflicts`](crate::status::NodeStatus::conflicts) counts all conflicts.
     /// [`Doc::find_conflicts`](crdt_core::Doc::find_conflicts) finds the open ones, including those from a
     /// state transfer.
     ///

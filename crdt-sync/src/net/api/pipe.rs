@@ -119,7 +119,7 @@ impl PeerSink for LocalEnd {
 impl<T: Replicated> Node<T> {
     /// Attaches a replica outside the cluster, for example a browser. `name` appears in status and logs.
     ///
-    /// [`NodeStatus::engine`](crate::NodeStatus::engine) lists attached replicas as `guests`. The limit is
+    /// [`NodeStatus::engine`](crate::status::NodeStatus::engine) lists attached replicas as `guests`. The limit is
     /// [`Config::max_guests`](crate::proto::Config::max_guests). [`Node::cut`] does not affect them.
     ///
     /// # Errors

@@ -22,7 +22,7 @@ impl<T: Replicated> Node<T> {
     /// new name and an empty store.
     ///
     /// The member's [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights move to this node once all other
-    /// members have completed a stability round. [`Status::blockers`](crate::Status::blockers) lists the members that
+    /// members have completed a stability round. [`Status::blockers`](crate::status::Status::blockers) lists the members that
     /// block the round. They also block garbage collection of removed keys.
     ///
     /// In the named documents of a [`Host`](crate::Host), the takeover happens when a program opens them. The rights
@@ -66,7 +66,7 @@ impl<T: Replicated> Node<T> {
     /// A cluster needs this call if a node has recovered data without a complete list: from version 0.1.0, from a
     /// custom store that does not persist the list, or with a list that an earlier version may have truncated at
     /// `max_members`. Call it on one node, after all nodes have been upgraded and connected. The declaration replicates
-    /// and is stored with the list. It does not clear a [`Blocker::Unlisted`](crate::Blocker::Unlisted) that is caused
+    /// and is stored with the list. It does not clear a [`Blocker::Unlisted`](crate::status::Blocker::Unlisted) that is caused
     /// by a full list.
     ///
     /// An unlisted node is not rejected if it rejoins, and its old writes can then resurrect removed keys.
@@ -87,7 +87,7 @@ impl<T: Replicated> Node<T> {
     /// [`Reason::RightsStranded`](crate::Reason::RightsStranded).
     ///
     /// The rights move once all other members have completed a stability round.
-    /// [`Status::blockers`](crate::Status::blockers) lists the members that block the round. The call applies to all
+    /// [`Status::blockers`](crate::status::Status::blockers) lists the members that block the round. The call applies to all
     /// documents until the host stops. In a named document, the rights move while a program has it open.
     /// [`Host::reclaim`] also loads evicted documents, and waits for the result.
     ///

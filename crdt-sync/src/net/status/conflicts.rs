@@ -5,7 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, SystemTime};
 
 use crdt_core::codec::Writer;
-use crdt_core::{Conflict, Doc, Dot};
+use crdt_core::inspect::Conflict;
+use crdt_core::{Doc, Dot};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -59,7 +60,7 @@ pub struct ConflictRecord<E> {
     pub settled_after: Option<Duration>,
 }
 
-/// The conflicts that a node has detected since startup, in [`NodeStatus`](crate::NodeStatus).
+/// The conflicts that a node has detected since startup, in [`NodeStatus`](crate::status::NodeStatus).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConflictCounts {

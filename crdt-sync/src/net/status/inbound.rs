@@ -7,10 +7,10 @@ use tokio::time::Instant;
 
 use crate::net::env;
 
-/// Statistics on peers' frames that are waiting for a document's lock, in [`NodeStatus`](crate::NodeStatus).
+/// Statistics on peers' frames that are waiting for a document's lock, in [`NodeStatus`](crate::status::NodeStatus).
 ///
 /// The queue is bounded to one frame per connection. QUIC buffers up to 4 MiB more per peer. Backpressure keeps the
-/// rest at the peer, which reports it as [`lag_bytes`](crate::PeerStatus::lag_bytes).
+/// rest at the peer, which reports it as [`lag_bytes`](crate::status::PeerStatus::lag_bytes).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InboundStatus {

@@ -14,7 +14,7 @@ pub enum Notice {
     Event(Event),
     /// This node rejected a member, or was rejected by one: two live processes share a name, an unexpected node
     /// responded, or a node violated the protocol. An operator should investigate. The notice repeats with each
-    /// attempt. [`NodeStatus::peers`](crate::NodeStatus::peers) keeps each peer's last error.
+    /// attempt. [`NodeStatus::peers`](crate::status::NodeStatus::peers) keeps each peer's last error.
     Refused {
         /// The peer's name, from its certificate.
         name: String,

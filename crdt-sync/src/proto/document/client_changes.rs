@@ -6,7 +6,8 @@ use std::time::Duration;
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits, Wire};
 use crdt_core::guest::{Ledger, Screened};
-use crdt_core::{Delta, Doc, Json, Objection, Replica, ReplicaId};
+use crdt_core::inspect::Objection;
+use crdt_core::{Delta, Doc, Json, Replica, ReplicaId};
 
 use super::typed::{Parts, join_all};
 use crate::proto::validation::{GuestKey, Rule, ValidationPolicy, sha256};

@@ -1,8 +1,9 @@
 //! Undo and redo on an engine.
 
+use crdt_core::UndoLog;
 use crdt_core::codec::Wire;
 use crdt_core::editor::NotAResult;
-use crdt_core::{UndoLog, UndoStep};
+use crdt_core::inspect::UndoStep;
 
 use super::Engine;
 use crate::proto::error::{TryUpdateError, UpdateError};

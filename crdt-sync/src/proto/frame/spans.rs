@@ -1,6 +1,6 @@
 //! Ranges of blocks with their hashes. Two nodes use them to compare their states.
 
-use crdt_core::Span;
+use crdt_core::transfer::Span;
 
 use super::FrameError;
 use crate::proto::config::Config;

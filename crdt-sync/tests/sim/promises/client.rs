@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Request, Value};
-use crdt_core::{Json, JsonEditor};
 use crdt_sync::proto::{AbsenceCheck, Need};
 use crdt_sync::sim::rand::SeedableRng;
 use crdt_sync::sim::{Hosts, SimRng};

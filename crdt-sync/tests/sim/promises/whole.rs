@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Value};
-use crdt_core::{Json, JsonEditor};
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
 use crdt_sync::sim::{HostsConfig, LinkSpeed, SimRng};
 

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crdt_core::Json;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{self, Error, Kind, Kinds, Value};
-use crdt_core::{Json, JsonEditor};
 use crdt_sync::proto::{AbsenceCheck, Need, Placement};
 use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
 

@@ -1,6 +1,6 @@
 //! Random JSON edits, used by hosts, honest tabs and malicious clients.
 
-use crdt_core::JsonEditor;
+use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Value};
 
 use super::input::Input;

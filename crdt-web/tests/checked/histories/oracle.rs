@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{Wire, Writer};
+use crdt_core::entry::JsonEntry;
 use crdt_core::json::{Content, Kind, Step, Value, Write};
-use crdt_core::{Delta, Doc, Dot, Json, JsonEntry, Offered, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Dot, Json, Offered, Replica, ReplicaId};
 use crdt_sync::proto::Checks;
 use crdt_web::Refused;
 

@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crdt_core::{Json, UndoLog, UndoStep};
+use crdt_core::inspect::UndoStep;
+use crdt_core::{Json, UndoLog};
 use crdt_sync::proto::{Engine, Now, PeerId, UpdateError};
 use crdt_web::{Change, Client};
 
@@ -65,7 +66,7 @@ impl Tab {
     fn edit(&mut self, edit: Option<&Edit>, now: Now) -> Result<(), UpdateError> {
         let now = self.clock(now);
         let Some(edit) = edit else {
-            let write = |client: &mut Client<Json>, undo: &dyn Fn(crdt_core::JsonEditor<'_>)| {
+            let write = |client: &mut Client<Json>, undo: &dyn Fn(crdt_core::editor::JsonEditor<'_>)| {
                 client.update_as_step(now, true, &mut |doc| {
                     undo(doc);
                     true

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use crdt_core::Objection;
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::guest::Ledger;
+use crdt_core::inspect::Objection;
 
 use crate::proto::document::client_changes::{Offer, Rejection};
 use crate::proto::error::PeerError;

@@ -3,7 +3,8 @@
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Delta, Dot, ReplicaId, UndoLog, UndoStep};
+use crdt_core::inspect::UndoStep;
+use crdt_core::{Delta, Dot, ReplicaId, UndoLog};
 
 use super::EditKind;
 use crate::proto::document::Typed;
