@@ -128,7 +128,7 @@ fn the_editor_in_retain_and_that_of_the_map_are_the_same() {
                     }
                     *inner_key != 3
                 }),
-                3 => panic!("the inner call has removed this key"),
+                3 => assert!(set.is_empty(), "the inner call has removed this key"),
                 _ => set.insert(9),
             }
             assert!(*key != 2 || set.contains(&3));
@@ -142,18 +142,38 @@ fn the_editor_in_retain_and_that_of_the_map_are_the_same() {
 }
 
 #[test]
-fn a_loop_skips_the_keys_that_it_removes_or_adds_and_visits_rewritten_ones_once() {
-    let _ = tenants(4).update(&mut replica(2), |all| {
+fn a_loop_visits_the_keys_of_its_start_once() {
+    let _ = tenants(5).update(&mut replica(2), |all| {
         let tenant = all.entry(&0);
-        insert(&tenant, 4);
-        let mut counts = tenant.counts.iter().map(|(key, _)| key.0);
-        let mut logins = tenant.logins.iter().map(|(key, _)| key.0);
-        let mut online = tenant.online.iter().map(|key| key.0);
-        assert_eq!([counts.next(), logins.next(), online.next()], [Some(0); 3]);
-        [0, 2, 5].into_iter().for_each(|key| insert(&tenant, key));
+        [3, 5].into_iter().for_each(|key| insert(&tenant, key));
+        apply(&tenant, &mut BTreeSet::new(), REMOVE, 4);
+        assert_eq!(tenant.counts.entry(&Key(6)).value(), 0);
+        let counts = tenant.counts.iter().map(|(key, _)| key.0);
+        let logins = tenant.logins.iter().map(|(key, _)| key.0);
+        let online = tenant.online.iter().map(|key| key.0);
+
+        [0, 4, 6, 7].into_iter().for_each(|key| insert(&tenant, key));
         apply(&tenant, &mut BTreeSet::new(), REMOVE, 1);
-        assert_eq!([Vec::from_iter(counts), Vec::from_iter(logins), Vec::from_iter(online)], [[2, 3, 4]; 3]);
+        assert_eq!(Vec::from_iter(counts), [0, 1, 2, 3, 5]);
+        assert_eq!(Vec::from_iter(online), [0, 1, 2, 3, 5]);
+        assert_eq!(Vec::from_iter(logins), [0, 2, 3, 5], "a removed key has no value to show");
     });
+}
+
+#[test]
+fn retain_keeps_the_keys_that_its_closure_adds() {
+    let mut doc = Doc::<OrMap<u8, GCounter>>::new();
+    let _ = doc.update(&mut replica(1), |counts| [1, 2].iter().for_each(|key| counts.entry(key).add(1)));
+    let _ = doc.update(&mut replica(2), |counts| {
+        counts.remove(&2);
+        assert_eq!(counts.entry(&3).value(), 0);
+        counts.retain(|_, _| {
+            [2, 3, 4].iter().for_each(|key| counts.entry(key).add(5));
+            false
+        });
+    });
+    let values = Vec::from_iter(doc.sorted().into_iter().map(|(key, count)| (*key, count.value())));
+    assert_eq!(values, [(2, 5), (3, 5), (4, 5)]);
 }
 
 #[test]
