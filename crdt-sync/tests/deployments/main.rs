@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "the tests read the paused clock")]
 #![expect(clippy::unwrap_used, reason = "a failed step of a history fails its test")]
 
+mod acks;
 mod addresses;
 mod bulk;
 mod cluster;
