@@ -1,5 +1,7 @@
 //! Edits of many items with `update_each`.
 
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crdt_sync::error::UpdateError;
@@ -64,6 +66,21 @@ fn the_error_lists_the_items_that_fit_no_update_and_all_others_are_applied() {
         assert!(matches!(error.cause, NodeError::Update(UpdateError::TooLarge { .. })), "{error}");
         assert_eq!(values(&pod), (2_997, 2_997, Some(2_998)));
         assert!(pod.status().unwrap().engine.updates < 150, "batches grow again after a large item");
+    });
+}
+
+#[test]
+fn large_items_are_edited_at_most_twice() {
+    simulate(1, async |_| {
+        let pod = builder::<App>(0).start().await.unwrap();
+        let calls = AtomicUsize::new(0);
+        pod.update_each(0..12, |app, item| {
+            calls.fetch_add(1, Relaxed);
+            app.padding.set(format!("{item}{}", "x".repeat(1 << 20)));
+            record(app, item);
+        })
+        .unwrap();
+        assert_eq!((calls.into_inner(), values(&pod)), (24, (12, 12, Some(11))));
     });
 }
 

@@ -101,7 +101,9 @@ impl<T: Replicated> Node<T> {
                     unapplied.extend(batch.start..next);
                     failure = Some(cause);
                 }
-                Ok(None) | Err(_) => batch_len = batch.len() / 2,
+                // Halving would edit large items many times. One item tells how many fit.
+                Ok(None) => batch_len = 1,
+                Err(_) => batch_len = batch.len() / 2,
             }
         }
         failure.map_or_else(|| self.token(), Err).map_err(|cause| UpdateEachError { unapplied, cause })
@@ -116,8 +118,10 @@ impl<T: Replicated> Node<T> {
         let edit_all = |editor: T::Editor<'_>| batch.clone().for_each(|index| edit(&editor, index));
         let written = self.write(|engine, now| {
             // Half the limit leaves room for the differences between the formats.
-            let max_bytes = MAX_BATCH_BYTES.min(engine.erased().config().max_update_bytes / 2);
-            match engine.write_within(now, max_bytes, &edit_all)? {
+            let half_limit = engine.erased().config().max_update_bytes / 2;
+            let max_bytes = MAX_BATCH_BYTES.min(half_limit);
+            let allowed = if batch.len() == 1 { half_limit } else { max_bytes };
+            match engine.write_within(now, allowed, &edit_all)? {
                 Some(bytes) => Ok(Some(batch.len() * (max_bytes / 4 * 3) / bytes.max(1))),
                 None if batch.len() == 1 => engine.update(now, None, edit_all).map(|_| Some(1)),
                 None => Ok(None),
