@@ -4,53 +4,37 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 use super::admission::{Admission, HandshakeLimits};
 
 /// A CIDR block such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::net) struct Network {
-    /// The network address. IPv4 is stored in its IPv4-mapped IPv6 form.
-    prefix: u128,
-    prefix_len: u32,
-}
+pub(in crate::net) struct Network(IpNet);
 
 impl FromStr for Network {
     type Err = fmt::Error;
 
     fn from_str(text: &str) -> Result<Self, fmt::Error> {
-        let (address, bits) =
-            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().map_err(|_| fmt::Error)?;
-        let mapped_bits = if address.is_ipv4() { 96 } else { 0 };
-        let max_bits = u128::BITS - mapped_bits;
-        let bits = match bits {
-            None => max_bits,
-            // `parse` alone would accept a sign.
-            Some(bits) if bits.bytes().all(|digit| digit.is_ascii_digit()) => {
-                bits.parse().map_err(|_| fmt::Error)?
-            }
-            Some(_) => return Err(fmt::Error),
-        };
-        if bits > max_bits {
-            return Err(fmt::Error);
+        // `IpNet` alone would accept `010.0.0.0`, which other tools read as octal.
+        let address: IpAddr = text.split('/').next().unwrap_or(text).parse().map_err(|_| fmt::Error)?;
+        if text.contains('/') {
+            text.parse().map(Self).map_err(|_| fmt::Error)
+        } else {
+            Ok(Self(address.into()))
         }
-        Ok(Self { prefix: to_bits(address), prefix_len: bits + mapped_bits })
     }
 }
 
 impl Network {
+    /// An IPv4 address equals its IPv4-mapped form, in which an IPv6 socket reports it.
     fn contains(&self, address: IpAddr) -> bool {
-        let different = self.prefix ^ to_bits(address);
-        different.leading_zeros() >= self.prefix_len
+        match (self.0, address) {
+            (IpNet::V6(network), IpAddr::V4(address)) => network.contains(&address.to_ipv6_mapped()),
+            (IpNet::V6(network), IpAddr::V6(address)) => network.contains(&address),
+            (IpNet::V4(_), _) => self.0.contains(&address.to_canonical()),
+        }
     }
-}
-
-fn to_bits(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => address.to_ipv6_mapped(),
-        IpAddr::V6(address) => address,
-    }
-    .into()
 }
 
 /// Admits incoming connections: first by the allowlist, then by the handshake limits.
@@ -95,6 +79,8 @@ mod tests {
             ("2001:db8::/32", "2001:db8:1::1", "2001:db9::1"),
             ("::1", "::1", "::2"),
             ("10.0.0.0/8", "::ffff:10.1.2.3", "::10.1.2.3"),
+            ("::ffff:10.0.0.0/104", "10.1.2.3", "11.1.2.3"),
+            ("10.9.9.9/8", "10.1.2.3", "11.9.9.9"),
             ("0.0.0.0/0", "203.0.113.9", "2001:db8::1"),
         ] {
             assert!(has(network, inside) && !has(network, outside), "{network}");
@@ -104,9 +90,17 @@ mod tests {
 
     #[test]
     fn an_invalid_network_is_rejected() {
-        for text in
-            ["", "10.0.0.0/33", "::/129", "10.0.0/8", "10.0.0.0/", "10.0.0.0/+8", "london", "10.0.0.0/8/8"]
-        {
+        for text in [
+            "",
+            "10.0.0.0/33",
+            "::/129",
+            "10.0.0/8",
+            "10.0.0.0/",
+            "10.0.0.0/+8",
+            "london",
+            "10.0.0.0/8/8",
+            "010.0.0.0/8",
+        ] {
             assert!(text.parse::<Network>().is_err(), "{text}");
         }
     }

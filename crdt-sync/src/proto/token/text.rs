@@ -9,9 +9,12 @@
 //! Each token has exactly one text: ids and runs ascend, runs do not touch, and numbers have no sign or leading zero.
 //! Clients keep these texts, so a change needs a new version, and version 1 must stay readable.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::str::FromStr;
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
 use crdt_core::ReplicaId;
 use crdt_core::clock::{CausalContext, Intervals};
 
@@ -20,9 +23,9 @@ use super::Token;
 const VERSION: u32 = 1;
 /// Bounds the memory of a parsed token, and the time of each comparison with it. About 8,000 writers fit.
 const MAX_TEXT_BYTES: usize = 256 * 1024;
-const BASE64URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-/// The digits of an id that have six bits. One more digit has the last two bits.
-const FULL_DIGITS: usize = 21;
+/// Allows unused bits in the last digit, so that one check in `from_str` reports all other spellings of a token.
+const BASE64URL: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// The reason why a text is not a [`Token`]. Treat the request like one without a token, or reject it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,8 +58,7 @@ impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "v{VERSION}")?;
         for (id, seqs) in self.updates().iter() {
-            f.write_char('.')?;
-            write_id(f, id)?;
+            write!(f, ".{}", Base64Display::new(id.as_bytes(), &BASE64URL))?;
             for (index, (first, last)) in seqs.iter().enumerate() {
                 let separator = if index == 0 { '.' } else { '_' };
                 write!(f, "{separator}{first}-{last}")?;
@@ -96,28 +98,13 @@ impl FromStr for Token {
     }
 }
 
-fn write_id(f: &mut fmt::Formatter<'_>, id: ReplicaId) -> fmt::Result {
-    let mut bits = u128::from_be_bytes(*id.as_bytes());
-    for _ in 0..=FULL_DIGITS {
-        f.write_char(BASE64URL[(bits >> 122) as usize].into())?;
-        bits <<= 6;
-    }
-    Ok(())
-}
-
 fn parse_version(text: &str) -> Option<u32> {
     text.strip_prefix('v')?.parse().ok()
 }
 
 fn parse_id(text: &str) -> Option<ReplicaId> {
-    let (full, [last]) = text.as_bytes().split_at_checked(FULL_DIGITS)? else { return None };
-    let value = |digit| BASE64URL.iter().position(|known| known == digit).map(|value| value as u128);
-    let mut bits = 0;
-    for digit in full {
-        bits = (bits << 6) | value(digit)?;
-    }
-    bits = (bits << 2) | (value(last)? >> 4);
-    Some(ReplicaId::from_bytes(bits.to_be_bytes()))
+    let mut bytes = [0; 16];
+    (BASE64URL.decode_slice(text, &mut bytes).ok()? == bytes.len()).then(|| ReplicaId::from_bytes(bytes))
 }
 
 fn parse_runs(text: &str) -> Option<Intervals> {
