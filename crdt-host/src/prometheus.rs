@@ -1,22 +1,31 @@
 //! Records metrics, and renders them in the Prometheus text format.
 
-use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use metrics::{
-    Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
-    SharedString, Unit,
-};
+use metrics::{Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
 /// The upper bounds of the buckets of all histograms. They suit durations in seconds.
 const BUCKETS: [f64; 13] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+/// The exporter stores each observation until its next upkeep. This bounds their number if nobody scrapes.
+const OBSERVATIONS_PER_UPKEEP: usize = 4096;
 
 /// A metrics recorder that keeps the latest value of every metric. Clones share the values.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 #[doc(alias = "metrics")]
-pub struct Figures(Arc<Mutex<BTreeMap<String, Family>>>);
+pub struct Figures {
+    recorder: Arc<PrometheusRecorder>,
+    observations: Arc<AtomicUsize>,
+}
+
+impl Default for Figures {
+    fn default() -> Self {
+        let builder = PrometheusBuilder::new().set_buckets(&BUCKETS).expect("there are buckets");
+        Self { recorder: Arc::new(builder.build_recorder()), observations: Arc::default() }
+    }
+}
 
 impl fmt::Debug for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,156 +33,54 @@ impl fmt::Debug for Figures {
     }
 }
 
-/// All values of one metric.
-#[derive(Default)]
-struct Family {
-    kind: &'static str,
-    help: String,
-    /// The samples, keyed by their formatted labels.
-    samples: BTreeMap<String, Arc<Sample>>,
-    histograms: BTreeMap<String, Arc<Buckets>>,
-}
-
-/// The observations of one histogram.
-#[derive(Default)]
-struct Buckets {
-    /// The observations in each of [`BUCKETS`], and then the larger ones.
-    counts: [AtomicU64; BUCKETS.len() + 1],
-    sum: Sample,
-}
-
-impl Buckets {
-    fn write(&self, name: &str, labels: &str, text: &mut String) -> fmt::Result {
-        let comma = if labels.is_empty() { "" } else { "," };
-        let bounds = BUCKETS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
-        let mut total = 0;
-        for (bound, count) in bounds.zip(&self.counts) {
-            total += count.load(Ordering::Relaxed);
-            writeln!(text, "{name}_bucket{{{labels}{comma}le=\"{bound}\"}} {total}")?;
-        }
-        writeln!(text, "{name}_sum{{{labels}}} {}", f64::from_bits(self.sum.0.load(Ordering::Relaxed)))?;
-        writeln!(text, "{name}_count{{{labels}}} {total}")
-    }
-}
-
-impl HistogramFn for Buckets {
-    fn record(&self, value: f64) {
-        self.counts[BUCKETS.partition_point(|bound| *bound < value)].fetch_add(1, Ordering::Relaxed);
-        self.sum.change(|sum| sum + value);
-    }
-}
-
-/// One value: the bits of a floating-point number.
-#[derive(Default)]
-struct Sample(AtomicU64);
-
-impl Sample {
-    fn change(&self, change: impl Fn(f64) -> f64) {
-        let change = |bits| Some(change(f64::from_bits(bits)).to_bits());
-        // The closure always returns a value, so the update cannot fail.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
-    }
-}
-
-impl CounterFn for Sample {
-    fn increment(&self, value: u64) {
-        self.change(|sum| sum + value as f64);
-    }
-
-    fn absolute(&self, value: u64) {
-        self.change(|sum| sum.max(value as f64));
-    }
-}
-
-impl GaugeFn for Sample {
-    fn increment(&self, value: f64) {
-        self.change(|current| current + value);
-    }
-
-    fn decrement(&self, value: f64) {
-        self.change(|current| current - value);
-    }
-
-    fn set(&self, value: f64) {
-        self.change(|_| value);
-    }
-}
-
 impl Figures {
-    fn families(&self) -> MutexGuard<'_, BTreeMap<String, Family>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn describe(&self, name: &KeyName, help: &SharedString) {
-        self.families().entry(name.as_str().to_owned()).or_default().help = help.to_string();
-    }
-
-    fn sample(&self, kind: &'static str, key: &Key) -> Arc<Sample> {
-        let mut families = self.families();
-        let family = families.entry(key.name().to_owned()).or_default();
-        family.kind = kind;
-        family.samples.entry(labels(key)).or_default().clone()
-    }
-
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = String::new();
-        for (name, family) in self.families().iter().filter(|(_, family)| !family.kind.is_empty()) {
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "# HELP {name} {}", escaped(&family.help, false));
-            let _ = writeln!(text, "# TYPE {name} {}", family.kind);
-            for (labels, sample) in &family.samples {
-                let value = f64::from_bits(sample.0.load(Ordering::Relaxed));
-                let _ = writeln!(text, "{name}{{{labels}}} {value}");
-            }
-            for (labels, buckets) in &family.histograms {
-                let _ = buckets.write(name, labels, &mut text);
-            }
-        }
-        text
+        self.recorder.handle().render()
     }
 }
 
 impl Recorder for Figures {
-    fn describe_counter(&self, name: KeyName, _: Option<Unit>, help: SharedString) {
-        self.describe(&name, &help);
+    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.recorder.describe_counter(name, unit, help);
     }
 
-    fn describe_gauge(&self, name: KeyName, _: Option<Unit>, help: SharedString) {
-        self.describe(&name, &help);
+    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.recorder.describe_gauge(name, unit, help);
     }
 
-    fn describe_histogram(&self, name: KeyName, _: Option<Unit>, help: SharedString) {
-        self.describe(&name, &help);
+    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.recorder.describe_histogram(name, unit, help);
     }
 
-    fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(self.sample("counter", key))
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.recorder.register_counter(key, metadata)
     }
 
-    fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(self.sample("gauge", key))
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.recorder.register_gauge(key, metadata)
     }
 
-    fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        let mut families = self.families();
-        let family = families.entry(key.name().to_owned()).or_default();
-        family.kind = "histogram";
-        Histogram::from_arc(family.histograms.entry(labels(key)).or_default().clone())
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        let histogram = self.recorder.register_histogram(key, metadata);
+        Histogram::from_arc(Arc::new(BoundedHistogram { histogram, figures: self.clone() }))
     }
 }
 
-/// Formats the labels as `key="value"` pairs.
-fn labels(key: &Key) -> String {
-    let labels = key.labels().map(|label| format!("{}=\"{}\"", label.key(), escaped(label.value(), true)));
-    labels.collect::<Vec<_>>().join(",")
+/// A histogram that runs the upkeep itself, so that [`Figures`] needs no background task.
+struct BoundedHistogram {
+    histogram: Histogram,
+    figures: Figures,
 }
 
-/// Escapes a text for a line of help, or for a quoted label.
-fn escaped(text: &str, quoted: bool) -> String {
-    let text = text.replace('\\', r"\\").replace('\n', r"\n");
-    if quoted { text.replace('"', "\\\"") } else { text }
+impl HistogramFn for BoundedHistogram {
+    fn record(&self, value: f64) {
+        self.histogram.record(value);
+        if self.figures.observations.fetch_add(1, Ordering::Relaxed).is_multiple_of(OBSERVATIONS_PER_UPKEEP) {
+            self.figures.recorder.handle().run_upkeep();
+        }
+    }
 }
 
 #[cfg(test)]
@@ -191,15 +98,19 @@ mod tests {
             metrics::counter!("lines_total", "node" => "c").increment(1);
             metrics::gauge!("ends_seconds").set(1_700_000_000.5);
         });
-        let expected = r#"# HELP ends_seconds 
-# TYPE ends_seconds gauge
-ends_seconds{} 1700000000.5
-# HELP lines_total lines\nread, from C:\\
-# TYPE lines_total counter
-lines_total{node="a\"b"} 7
-lines_total{node="c"} 1
-"#;
-        assert_eq!(figures.text(), expected);
+        let text = figures.text();
+        // The order of the metrics is arbitrary.
+        let mut lines: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
+        lines.sort_unstable();
+        let expected = [
+            r"# HELP lines_total lines\nread, from C:\\",
+            "# TYPE ends_seconds gauge",
+            "# TYPE lines_total counter",
+            "ends_seconds 1700000000.5",
+            r#"lines_total{node="a\"b"} 7"#,
+            r#"lines_total{node="c"} 1"#,
+        ];
+        assert_eq!(lines, expected);
     }
 
     #[test]
@@ -213,6 +124,14 @@ lines_total{node="c"} 1
         for (bound, count) in buckets {
             assert!(text.contains(&format!("t_bucket{{le=\"{bound}\"}} {count}\n")), "{text}");
         }
-        assert!(text.ends_with("t_sum{} 20.75\nt_count{} 3\n"), "{text}");
+        assert!(text.contains("\nt_sum 20.75\nt_count 3\n"), "{text}");
+    }
+
+    #[test]
+    fn the_upkeep_loses_no_observation() {
+        let figures = Figures::default();
+        let histogram = metrics::with_local_recorder(&figures, || metrics::histogram!("t"));
+        histogram.record_many(1.0, 3 * OBSERVATIONS_PER_UPKEEP);
+        assert!(figures.text().contains(&format!("\nt_count {}\n", 3 * OBSERVATIONS_PER_UPKEEP)));
     }
 }
