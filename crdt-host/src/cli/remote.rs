@@ -10,6 +10,7 @@ use crdt_host::file::read_text;
 use crdt_host::health::one_line;
 use crdt_host::pace;
 use hyper::client::conn::http1::SendRequest;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -160,9 +161,5 @@ fn token(settings: &Settings) -> Result<Option<String>, String> {
 
 /// Percent-encodes a path segment or query value.
 pub(crate) fn percent_encode(text: &str) -> String {
-    text.bytes().map(encoded_byte).collect()
-}
-
-fn encoded_byte(byte: u8) -> String {
-    if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 
 use super::key::{Column, Field, OTHER};
@@ -81,10 +82,11 @@ impl<'a> Plan<'a> {
 impl Index {
     fn new(prefix: &str, columns: &[Column]) -> Self {
         let columns = serde_json::to_vec(columns).expect("columns are plain data");
-        let expression = format!("keys(name, checksum, value, X'{}')", hexadecimal(&columns));
+        let expression = format!("keys(name, checksum, value, X'{}')", HEXLOWER.encode(&columns));
         // UTF-8 has no byte FF.
-        let predicate = format!("name >= X'{0}' AND name < X'{0}ff'", hexadecimal(prefix.as_bytes()));
-        let id = hexadecimal(&digest(&SHA256, format!("{expression}{predicate}").as_bytes()).as_ref()[..16]);
+        let predicate = format!("name >= X'{0}' AND name < X'{0}ff'", HEXLOWER.encode(prefix.as_bytes()));
+        let id =
+            HEXLOWER.encode(&digest(&SHA256, format!("{expression}{predicate}").as_bytes()).as_ref()[..16]);
         Self { id, expression, predicate }
     }
 }
@@ -123,9 +125,4 @@ fn equal_fields(required: &[(&Field, &Predicate)]) -> (Vec<Column>, Vec<Vec<u8>>
     // Long values can be truncated to the same key.
     prefixes.dedup();
     (fields.into_keys().cloned().map(Column::ascending).collect(), prefixes)
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

@@ -268,8 +268,7 @@ fn parse_url(url: &str) -> Option<Pairs> {
     Some(pairs.into_iter().map(|(key, value)| (decode(key), decode(value))).collect())
 }
 
-/// Decodes `%XX` escapes. Unlike in form encoding, `+`, `&` and `=` are literal.
+/// Decodes `%XX` escapes.
 fn decode(text: &str) -> String {
-    let form = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-    form_urlencoded::parse(form.as_bytes()).map(|(text, _)| text).collect()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

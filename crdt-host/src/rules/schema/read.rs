@@ -152,8 +152,7 @@ impl Reader<'_> {
     fn reference(&mut self, value: &Value) -> Result<Id, String> {
         let fragment = if let Value::String(uri) = value { uri.strip_prefix('#') } else { None };
         let fragment = fragment.ok_or("needs a reference within this schema, such as \"#/$defs/card\"")?;
-        let query = fragment.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-        let place: String = form_urlencoded::parse(query.as_bytes()).map(|(place, _)| place).collect();
+        let place = percent_encoding::percent_decode_str(fragment).decode_utf8_lossy().into_owned();
         match self.root.pointer(&place) {
             Some(_) => Ok(self.intern(place)),
             None => Err(format!("names \"#{fragment}\", which this schema does not have")),
