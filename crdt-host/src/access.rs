@@ -20,16 +20,16 @@ mod names;
 mod rights;
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::file::{Encoding, lossy_text};
+use crate::file;
 pub use names::Names;
 pub use rights::Right;
 use rights::{OPEN_END_ERROR, Privilege, SYNTAX_ERROR};
@@ -130,12 +130,13 @@ impl Tokens {
     /// # Errors
     /// If the file cannot be read or a line is invalid. The message names the line, and never contains a hash.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read(path).map(|bytes| lossy_text(&bytes));
-        let text = text.map_err(|error| {
-            format!(
-                "cannot read the tokens in {}: {error}; `crdt-host token` creates this file",
-                path.display()
-            )
+        let text = file::read_text(path).map_err(|error| {
+            let hint = if error.kind() == ErrorKind::InvalidData {
+                ""
+            } else {
+                "; `crdt-host token` creates this file"
+            };
+            format!("cannot read the tokens in {}: {error}{hint}", path.display())
         })?;
         Self::parse(&text).map_err(|error| format!("{}, {error}", path.display()))
     }
@@ -221,22 +222,7 @@ impl Tokens {
 
 /// Parses a SHA-256 hash from 64 hexadecimal digits.
 fn parse_hash(text: &str) -> Option<[u8; 32]> {
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (index, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).ok()?;
-    }
-    Some(bytes)
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 /// Generates a random 256-bit token. Returns the token and its line for the token file.
@@ -263,8 +249,8 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     SystemRandom::new()
         .fill(&mut secret)
         .map_err(|_| "cannot get random numbers from the operating system")?;
-    let token = to_hex(&secret);
-    let hash = to_hex(digest(&SHA256, token.as_bytes()).as_ref());
+    let token = HEXLOWER.encode(&secret);
+    let hash = HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref());
     let line = format!("{name} {hash} {}\n", rights.join(" "));
     // Parse the line back, to verify that a host reads it as exactly this user.
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
@@ -277,7 +263,7 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
 /// Adds a user to a token file, and returns the token. Only its hash is stored. On Unix, a new file has mode 0600.
 ///
 /// # Errors
-/// As [`make_token`], or if the file cannot be written.
+/// As [`make_token`], or if the file is not text or cannot be written.
 pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, String> {
     let (token, line) = make_token(name, rights)?;
     let mut options = std::fs::OpenOptions::new();
@@ -287,9 +273,15 @@ pub fn add_token(path: &Path, name: &str, rights: &[String]) -> Result<String, S
     let written = options.open(path).and_then(|mut file| {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let text = lossy_text(&bytes);
+        let text = file::text(&bytes)?;
         let line_break = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-        file.write_all(&Encoding::detect(&bytes).encode(&format!("{line_break}{line}")))
+        let line = format!("{line_break}{line}");
+        // The line needs the encoding of the file, and `encoding_rs` cannot write UTF-16.
+        file.write_all(&match bytes[..] {
+            [0xff, 0xfe, ..] => line.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            [0xfe, 0xff, ..] => line.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            _ => line.into_bytes(),
+        })
     });
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     Ok(token)
@@ -331,17 +323,23 @@ mod tests {
         let (ann, line) = make_token("ann", &rights).unwrap();
         let text = format!("\u{feff}# users\r\n{}\r\n# bob has left", line.trim());
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [text.clone().into_bytes(), utf16, [b"# J\xfcrgen\n", line.trim().as_bytes()].concat()] {
+        for bytes in [text.clone().into_bytes(), utf16] {
             std::fs::write(&path, bytes).unwrap();
             let eve = add_token(&path, "eve", &rights).unwrap();
             let tokens = Tokens::load(&path).unwrap();
             assert_eq!([&ann, &eve].map(|token| tokens.user(token).unwrap().right("ä")), [Right::Read; 2]);
         }
+        let latin1 = [b"# J\xfcrgen\n", line.as_bytes()].concat();
+        std::fs::write(&path, &latin1).unwrap();
+        for error in [add_token(&path, "eve", &rights).unwrap_err(), Tokens::load(&path).unwrap_err()] {
+            assert!(error.ends_with("line 1 has an invalid character; save the file as UTF-8"), "{error}");
+        }
+        assert_eq!(std::fs::read(&path).unwrap(), latin1);
     }
 
     #[test]
     fn a_line_has_roles_and_the_name_of_its_user_and_an_old_pattern_stays_text() {
-        let hash = to_hex(digest(&SHA256, b"token").as_ref());
+        let hash = HEXLOWER.encode(digest(&SHA256, b"token").as_ref());
         let line = format!("ann {hash} users/{{user}}/=write old{{user}}*=read role:editor role:x*=read");
         let ann = Tokens::parse(&line).unwrap().user("token").unwrap();
         let access =

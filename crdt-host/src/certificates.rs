@@ -9,7 +9,7 @@ use crdt_sync::certs::Ca;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
-use crate::file::read_pem;
+use crate::file::read_text;
 
 /// Creates `DIR/NAME.pem` and `DIR/NAME.key` for each node name. Also creates the certificate authority, `DIR/ca.pem`
 /// and `DIR/ca.key`, if it is missing. Existing certificates are kept.
@@ -75,7 +75,7 @@ fn certified_name(file: &Path) -> Option<String> {
     if file.extension()? != "pem" {
         return None;
     }
-    let (_, pem) = parse_x509_pem(read_pem(file).ok()?.as_bytes()).ok()?;
+    let (_, pem) = parse_x509_pem(read_text(file).ok()?.as_bytes()).ok()?;
     let cert = pem.parse_x509().ok()?;
     cert.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
         GeneralName::URI(uri) => uri.strip_prefix("crdt://").map(str::to_owned),
@@ -100,5 +100,5 @@ pub fn load(name: &str, ca: &Path, cert: &Path, key: &Path) -> Result<Identity, 
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    read_pem(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    read_text(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
 use tokio_rustls::TlsAcceptor;
 
-use crate::file::read_pem;
+use crate::file::read_text;
 
 /// A certificate and its key, from two files.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Tls {
 
 fn load_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     let with_path = |path: &Path, error: &dyn ToString| format!("{}: {}", path.display(), error.to_string());
-    let pem = |path: &Path| read_pem(path).map_err(|error| with_path(path, &error));
+    let pem = |path: &Path| read_text(path).map_err(|error| with_path(path, &error));
     let chain = CertificateDer::pem_slice_iter(pem(cert)?.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| with_path(cert, &error))?;
     let secret =

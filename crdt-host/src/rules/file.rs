@@ -10,8 +10,7 @@ use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use super::document::{DocumentRules, Writers};
 use super::names::NamePattern;
 use super::schema::{Schema, count};
-use crate::file::lossy_text;
-use crate::prefix;
+use crate::{file, prefix};
 
 /// Parses a rules file. An error names the location and the reason.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
@@ -35,10 +34,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
 }
 
 fn parse_json(bytes: &[u8]) -> Result<Value, String> {
-    let text = lossy_text(bytes);
-    if let Some(line) = text.lines().position(|line| line.contains([char::REPLACEMENT_CHARACTER, '\0'])) {
-        return Err(format!("line {} has an invalid character; save the file as UTF-8", line + 1));
-    }
+    let text = file::text(bytes).map_err(|error| error.to_string())?;
     let parsed = serde_json::from_str::<UniqueKeys>(&text).and_then(|_| serde_json::from_str(&text));
     parsed.map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();

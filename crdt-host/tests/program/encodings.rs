@@ -37,8 +37,6 @@ fn a_body_is_accepted_in_common_encodings() {
         ("Content-Type: Application/JSON; Charset=UTF-8\r\n", text.into()),
         ("Content-Type: application/geo+json\r\n", text.into()),
         ("Content-Encoding: identity\r\n", with_bom.into()),
-        ("", utf16(text, u16::to_le_bytes)),
-        ("", utf16(text, u16::to_be_bytes)),
         ("", utf16(with_bom, u16::to_be_bytes)),
         (GZIP, gzip(&utf16(with_bom, u16::to_le_bytes))),
         (GZIP, [gzip(&text.as_bytes()[..4]), gzip(&text.as_bytes()[4..])].concat()),
@@ -61,9 +59,12 @@ fn an_undecodable_body_is_rejected_with_the_cause() {
         ("", &compressed, 400, "Content-Encoding: gzip"),
         ("Content-Encoding: br\r\n", b"1", 415, "Content-Encoding: br"),
         ("Content-Type: text/plain\r\n", b"1", 415, "application/json"),
-        ("", b"\"\xe4\"", 400, "byte 1 is not UTF-8"),
-        ("", b"\"\0\x3c\xd8\"\0", 400, "UTF-16"),
-        ("", b"1\0\0\0", 415, "UTF-32"),
+        ("", b"\n\"\xe4\"", 400, "line 2 has an invalid character; send UTF-8"),
+        ("", b"\xff\xfe\"\0\x3c\xd8\"\0", 400, "send UTF-8"),
+        ("", b"1\x002\0", 400, "UTF-16 with a byte order mark"),
+        ("", b"\x001\x002", 400, "UTF-16 with a byte order mark"),
+        ("", b"1\0\0\0", 400, "send UTF-8"),
+        ("", b"\xff\xfe\0\x001\0\0\0", 400, "send UTF-8"),
     ] {
         let (head, body) = exchange(&host, "PUT /documents/a", headers, body);
         let response: Value = serde_json::from_slice(&body).unwrap();

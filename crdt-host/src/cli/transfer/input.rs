@@ -1,7 +1,8 @@
-//! Reads an import file as UTF-8, and tracks line numbers. Decodes gzip and UTF-16.
+//! Reads an import file as UTF-8, and tracks line numbers. Decodes gzip, and UTF-16 with a byte order mark.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 
 use crate::cli::error_text;
@@ -12,11 +13,9 @@ pub(super) const SAMPLE_BYTES: usize = 64 << 10;
 const MAX_RECORD: usize = 64 << 20;
 
 /// The magic bytes of unsupported formats, each with advice for the user.
-const SIGNATURES: [(&[u8], &str); 8] = [
+const SIGNATURES: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "a ZIP archive or a spreadsheet such as .xlsx; unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook; save it as CSV"),
-    (b"\xff\xfe\0\0", "UTF-32; save it as UTF-8"),
-    (b"\0\0\xfe\xff", "UTF-32; save it as UTF-8"),
     (b"\xfd7zXZ", "compressed with xz; decompress it"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd; decompress it"),
     (b"BZh91AY", "compressed with bzip2; decompress it"),
@@ -54,17 +53,13 @@ impl Input {
         if let Some((_, advice)) = SIGNATURES.iter().find(|(start, _)| first.starts_with(start)) {
             return Err(format!("the file is {advice}"));
         }
-        match first[..] {
-            [0xff, 0xfe, ..] | [1..=255, 0, 1..=255, 0, ..] => {
-                stream = Utf16::decode(stream, u16::from_le_bytes)
+        if let Some((encoding, mark_len)) = Encoding::for_bom(&first) {
+            stream.read_exact(&mut [0; 3][..mark_len]).map_err(error_text)?;
+            // UTF-8 is checked for each record, so that an invalid byte skips only its own.
+            if encoding != UTF_8 {
+                let decoder = Some(encoding.new_decoder_without_bom_handling());
+                stream = Box::new(Decoded { stream, decoder, text: Cursor::default() });
             }
-            [0xfe, 0xff, ..] | [0, 1..=255, 0, 1..=255, ..] => {
-                stream = Utf16::decode(stream, u16::from_be_bytes)
-            }
-            _ => {}
-        }
-        if look_ahead(&mut stream, 3)? == "\u{feff}".as_bytes() {
-            stream.read_exact(&mut [0; 3]).map_err(error_text)?;
         }
         let head = look_ahead(&mut stream, SAMPLE_BYTES)?;
         if head.trim_ascii().is_empty() {
@@ -73,7 +68,7 @@ impl Input {
         // Only NUL indicates a binary file, because MySQL prints other control bytes for `BIT` columns.
         if head.iter().take(256).filter(|byte| **byte == 0).count() > 2 {
             return Err(
-                "the file is binary; a backup needs `crdt-host recover`, and BSON needs `bsondump` first"
+                "the file is binary, or its text is not UTF-8; save text as UTF-8; a backup needs `crdt-host recover`, and BSON needs `bsondump` first"
                     .to_owned(),
             );
         }
@@ -184,33 +179,30 @@ fn look_ahead(stream: &mut Stream, count: usize) -> Result<Vec<u8>, String> {
     Ok(head)
 }
 
-struct Utf16 {
+/// A stream as UTF-8. The reader of `encoding_rs_io` would silently replace invalid characters.
+struct Decoded {
     stream: Stream,
-    unit: fn([u8; 2]) -> u16,
-    decoded: Cursor<String>,
+    /// `None` after the end of the stream.
+    decoder: Option<Decoder>,
+    text: Cursor<String>,
 }
 
-impl Utf16 {
-    fn decode(stream: Stream, unit: fn([u8; 2]) -> u16) -> Stream {
-        Box::new(Self { stream, unit, decoded: Cursor::default() })
-    }
-}
-
-impl Read for Utf16 {
+impl Read for Decoded {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        if self.decoded.fill_buf()?.is_empty() {
+        if self.text.fill_buf()?.is_empty()
+            && let Some(decoder) = &mut self.decoder
+        {
             let mut bytes = Vec::new();
-            self.stream.by_ref().take(8 << 10).read_to_end(&mut bytes)?;
-            // A surrogate pair must stay together.
-            if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
-                self.stream.by_ref().take(2).read_to_end(&mut bytes)?;
+            let is_last = self.stream.by_ref().take(8 << 10).read_to_end(&mut bytes)? < 8 << 10;
+            // Two bytes of UTF-16 become at most three, so the text always fits.
+            let mut text = String::with_capacity(16 << 10);
+            let (result, _) = decoder.decode_to_string_without_replacement(&bytes, &mut text, is_last);
+            self.decoder.take_if(|_| is_last);
+            if result != DecoderResult::InputEmpty {
+                return Err(io::Error::other("invalid or truncated UTF-16; save the file as UTF-8"));
             }
-            let (units, rest) = bytes.as_chunks();
-            match char::decode_utf16(units.iter().copied().map(self.unit)).collect() {
-                Ok(text) if rest.is_empty() => self.decoded = Cursor::new(text),
-                _ => return Err(io::Error::other("invalid or truncated UTF-16")),
-            }
+            self.text = Cursor::new(text);
         }
-        self.decoded.read(to)
+        self.text.read(to)
     }
 }

@@ -1,5 +1,6 @@
 //! The media type, the compression and the character encoding of a body.
 
+use std::borrow::Cow;
 use std::io::Read;
 
 use axum::body::Bytes;
@@ -7,6 +8,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use flate2::read::MultiGzDecoder;
 
 use super::problem::Problem;
+use crate::file;
 
 pub(crate) const JSON_PATCH: &str = "application/json-patch+json";
 pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -55,34 +57,17 @@ pub(crate) fn gunzip(bytes: &[u8], limit: usize) -> Result<Bytes, Problem> {
     Ok(plain.into())
 }
 
-/// Returns JSON as UTF-8 without a byte order mark. JSON begins with an ASCII character, so its first bytes show the
-/// encoding. The parameter `charset` has no effect on JSON (RFC 8259, section 11).
+/// Returns JSON as UTF-8 without a byte order mark. The parameter `charset` has no effect on JSON (RFC 8259, section 11).
 pub(crate) fn to_utf8(bytes: Bytes) -> Result<Bytes, Problem> {
-    let plain = match &bytes[..] {
-        [0x1f, 0x8b, ..] => {
-            return Err(invalid("a body with gzip needs the header `Content-Encoding: gzip`"));
-        }
-        [0, 0, ..] | [_, 0, 0, 0, ..] | [0xff, 0xfe, 0, 0, ..] => {
-            return Err(unsupported("the body looks like UTF-32; send UTF-8 or UTF-16".to_owned()));
-        }
-        [0xff, 0xfe, rest @ ..] | rest @ [_, 0, ..] => return utf16_to_utf8(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, _, ..] => return utf16_to_utf8(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, ..] => bytes.slice(3..),
-        _ => bytes,
-    };
-    match std::str::from_utf8(&plain) {
-        Ok(_) => Ok(plain),
-        Err(error) => {
-            Err(invalid(format!("byte {} is not UTF-8; send UTF-8 or UTF-16", error.valid_up_to())))
-        }
+    if bytes.starts_with(&[0x1f, 0x8b]) {
+        return Err(invalid("a body with gzip needs the header `Content-Encoding: gzip`"));
     }
-}
-
-fn utf16_to_utf8(bytes: &[u8], read_unit: fn([u8; 2]) -> u16) -> Result<Bytes, Problem> {
-    let (units, rest) = bytes.as_chunks();
-    match char::decode_utf16(units.iter().copied().map(read_unit)).collect::<Result<String, _>>() {
-        Ok(text) if rest.is_empty() => Ok(text.into()),
-        _ => Err(invalid("the text begins like UTF-16, but has an incomplete character")),
+    match file::decode(&bytes) {
+        Ok(Cow::Borrowed(text)) => Ok(bytes.slice_ref(text.as_bytes())),
+        Ok(Cow::Owned(text)) => Ok(text.into()),
+        Err(line) => Err(invalid(format!(
+            "line {line} has an invalid character; send UTF-8, or UTF-16 with a byte order mark"
+        ))),
     }
 }
 

@@ -14,12 +14,13 @@ use serde_json::json;
 use super::{CLAIMS, Issuer, SECRET, signed, with_secret};
 use crate::{Dir, Host, expect};
 
-const ENCODINGS: usize = 5;
+/// The encodings with a byte order mark.
+const ENCODINGS: usize = 3;
 
-/// Encodes `text` with CR LF line endings. Encoding 0 is UTF-8 with a byte order mark, and 1 to 4 are the variants of
-/// UTF-16.
+/// Encodes `text` with CR LF line endings. Encoding 0 is UTF-8 with a byte order mark, 1 and 2 are UTF-16 with one,
+/// and 3 and 4 are UTF-16 without.
 fn encoded(text: &str, encoding: usize) -> Vec<u8> {
-    let bom = if encoding < 3 { "\u{feff}" } else { "" };
+    let bom = if encoding < ENCODINGS { "\u{feff}" } else { "" };
     let text = format!("{bom}{}", text.replace('\n', "\r\n"));
     match encoding {
         0 => text.into_bytes(),
@@ -84,6 +85,28 @@ fn an_encoding_error_names_its_line() {
         fs::write(dir.join("file"), bytes).unwrap();
         let error = read_text(Path::new(&dir.join("file"))).unwrap_err().to_string();
         assert!(error.starts_with("line 3 ") && error.contains("UTF-8"), "{error}");
+    }
+}
+
+#[test]
+fn utf16_without_a_byte_order_mark_is_rejected_in_each_file() {
+    let dir = Dir::new();
+    let file = dir.join("file");
+    let path = Path::new(&file);
+    for encoding in [3, 4] {
+        fs::write(path, encoded("# a comment\n", encoding)).unwrap();
+        for error in [
+            Tokens::load(path).err(),
+            add_token(path, "eve", &[]).err(),
+            Rules::load(path).err(),
+            PlacementFile::load(path).err(),
+            Tls::load(path, path).err(),
+        ] {
+            assert!(
+                error.as_ref().is_some_and(|error| error.contains("save the file as UTF-8")),
+                "{error:?}"
+            );
+        }
     }
 }
 

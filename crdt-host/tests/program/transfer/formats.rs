@@ -41,6 +41,23 @@ fn each_layout_and_encoding_gives_the_same_documents() {
 }
 
 #[test]
+fn utf16_is_imported_exactly_or_rejected() {
+    let site = Site::new(&[]);
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    // Some surrogate pair spans two reads.
+    let long = "😀\u{fffd}".repeat(10_000);
+    site.import(utf16(&format!("\u{feff}id,a\n1,{long}")), &[], 0, "1 created");
+    let table = utf16("\u{feff}id,a\n2,b");
+    let utf32 = "\u{feff}id,a\n2,b".chars().flat_map(|letter| u32::from(letter).to_le_bytes()).collect();
+    for file in
+        [table[2..].to_vec(), [&table[..], b"c"].concat(), [&table[..], b"\x3c\xd8c\0"].concat(), utf32]
+    {
+        site.import(file, &[], 1, " as UTF-8");
+    }
+    assert_eq!(site.values(""), json!([{"id": "1", "a": long}]));
+}
+
+#[test]
 fn mongodb_extended_json_becomes_plain_values() {
     let site = Site::new(&[]);
     let nan = json!({"$numberDouble": "NaN"});
