@@ -10,6 +10,7 @@ use crate::file;
 
 /// The shortest secret in bytes (RFC 7518, section 3.2).
 const MIN_SECRET_BYTES: usize = 32;
+const EXACT_BYTES: &str = "or give the exact bytes to --jwt-keys, as an `oct` key in a JWKS file";
 const NO_JWKS: &str = "invalid JWKS: expected a JSON object with a list `keys`";
 
 /// A key that checks signatures.
@@ -33,40 +34,25 @@ pub(super) struct KeyParser {
 }
 
 impl KeyParser {
-    /// Parses a secret file. An identity provider may sign with its raw bytes or with its decoded text, so each variant
-    /// yields a key. A byte order mark and trailing line breaks are always stripped.
-    pub(super) fn parse_secret_file(self, content: &[u8]) -> Result<Vec<Key>, String> {
-        let mut bytes = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
-        while let [rest @ .., b'\r' | b'\n'] = bytes {
-            bytes = rest;
-        }
-        let mut keys = vec![self.secret(bytes)?];
-        let Ok(text) = file::text(content) else { return Ok(keys) };
-        keys.extend(self.secret(text.trim_end_matches('\n').as_bytes()).ok());
-        match self.secret(text.trim().as_bytes()) {
-            Ok(key) => keys.push(key),
-            // Only warn, because a file written for version 0.1.2 can be like this.
-            Err(reason) => {
-                tracing::warn!(
-                    reason,
-                    hint = "the JWT secret is invalid as trimmed text, so its raw bytes are used; generate a new one",
-                    "only the exact bytes of the secret count, and not its text"
-                )
-            }
-        }
-        keys.dedup_by_key(|key| key.hash);
-        Ok(keys)
-    }
-
-    fn secret(self, secret: &[u8]) -> Result<Key, String> {
-        let is_json = serde_json::from_slice::<Value>(secret).is_ok_and(|json| json.is_object());
-        if is_json || secret.trim_ascii().starts_with(b"-----BEGIN") {
+    /// Parses a secret file. The secret is its text as UTF-8, without the line breaks at the end.
+    pub(super) fn parse_secret_file(self, content: &[u8]) -> Result<Key, String> {
+        let text = file::decode(content)
+            .map_err(|_| format!("the secret is not text; save the file as UTF-8, {EXACT_BYTES}"))?;
+        let secret = text.trim_end_matches(['\r', '\n']);
+        let is_json = serde_json::from_str::<Value>(secret).is_ok_and(|json| json.is_object());
+        if is_json || secret.trim_start().starts_with("-----BEGIN") {
             return Err(
                 "expected a shared secret, but found a key; give public keys to --jwt-keys as a JWKS"
                     .to_owned(),
             );
         }
-        self.build_key(None, None, Algorithm::HS256, hmac_key(secret)?)
+        // Some identity providers sign with these characters, and others drop them.
+        if secret != secret.trim() || secret.contains(['\r', '\u{feff}']) {
+            return Err(format!(
+                "the secret has white space around it, or a carriage return or byte order mark inside; remove that, {EXACT_BYTES}"
+            ));
+        }
+        self.build_key(None, None, Algorithm::HS256, hmac_key(secret.as_bytes())?)
     }
 
     /// Parses a JWKS. Skips unusable keys, and also returns the reason for the first skipped one.

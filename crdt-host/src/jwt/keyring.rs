@@ -35,8 +35,7 @@ pub(super) struct Keyring {
 /// The last valid keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
-    /// The variants of the shared secret: raw bytes and decoded text.
-    secret: Vec<Key>,
+    secret: Option<Key>,
     /// `None` until the first successful fetch.
     jwks: Option<Vec<Key>>,
     /// Whether the last fetch gave a JWKS.
@@ -51,7 +50,7 @@ impl Keys {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.secret.len().min(1) + self.jwks.as_ref().map_or(0, Vec::len)
+        self.iter().count()
     }
 
     /// Returns the reason why the host may reject valid tokens.
@@ -163,10 +162,10 @@ impl Keyring {
         // Keep the path out of this error, because the operator may have passed the secret itself by mistake.
         let file =
             read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
-        let variants = parser
+        let secret = parser
             .parse_secret_file(&file)
             .map_err(|error| format!("--jwt-secret-file {}: {error}", path.display()))?;
-        self.keys.send_modify(|keys| keys.secret = variants);
+        self.keys.send_modify(|keys| keys.secret = Some(secret));
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use crdt_host::access::{Tokens, add_token, make_token};
 use crdt_host::certificates;
 use crdt_host::file::read_text;
@@ -111,24 +113,52 @@ fn utf16_without_a_byte_order_mark_is_rejected_in_each_file() {
 }
 
 #[test]
-fn a_secret_is_accepted_as_raw_bytes_and_as_text_unless_the_text_is_weak() {
-    let (spaced, binary) = (format!("{SECRET} "), [0x80, 0xfe, 1, b' '].repeat(8));
-    let public = "-----BEGIN PUBLIC KEY-----MCowBQYDK2VwAyEA";
-    let short = "only twenty letters.";
-    for (content, secrets) in [
-        (format!("{spaced}\n").into_bytes(), [(spaced.as_bytes(), 200), (SECRET.as_bytes(), 200)]),
-        (binary.clone(), [(&binary[..], 200), (binary.trim_ascii(), 401)]),
-        (encoded(short, 1), [(&encoded(short, 1)[..], 200), (short.as_bytes(), 401)]),
-        (encoded(public, 1), [(&encoded(public, 1)[..], 200), (public.as_bytes(), 401)]),
+fn a_secret_file_gives_one_key() {
+    let wrapped = format!("{SECRET}\n{SECRET}");
+    for (content, secret, other) in [
+        (format!("{SECRET}\r\n\n").into_bytes(), SECRET, format!("{SECRET}\r\n\n").into_bytes()),
+        (encoded(SECRET, 1), SECRET, encoded(SECRET, 1)),
+        // `openssl rand -base64 64` prints two lines.
+        (format!("{wrapped}\n").into_bytes(), &wrapped, SECRET.into()),
     ] {
         let dir = Dir::new();
         fs::write(dir.join("secret"), content).unwrap();
         let host = Host::start(&dir.0, &[&CLAIMS[..], &["--jwt-secret-file", &dir.join("secret")]].concat());
-        for (secret, status) in secrets {
+        for (secret, status) in [(secret.as_bytes(), 200), (&other, 401)] {
             let token = with_secret(secret, &json!({ "alg": "HS256" }), &json!({}));
             host.check(&token, "GET /documents", "", (status, ""));
         }
-        assert_eq!(host.log().contains("only the exact bytes"), secrets[0].0.starts_with(&[0xff, 0xfe]));
+    }
+}
+
+#[test]
+fn an_ambiguous_or_weak_secret_is_rejected() {
+    let dir = Dir::new();
+    let doctor = ["doctor", "--data", &dir.join("data"), "--http", "127.0.0.1:0"];
+    for (content, cause) in [
+        (format!("{SECRET} \n").into_bytes(), "white space"),
+        (format!("\n{SECRET}").into_bytes(), "white space"),
+        (encoded(&format!("{SECRET}\n{SECRET}"), 0), "carriage return"),
+        (encoded(SECRET, 3), "save the file as UTF-8"),
+        ([0x80, 0xfe, 1, b' '].repeat(8), "`oct` key"),
+        (encoded("only twenty letters.", 1), "at least 32 bytes"),
+        (encoded("-----BEGIN PUBLIC KEY-----MCowBQYDK2VwAyEA", 1), "expected a shared secret"),
+    ] {
+        fs::write(dir.join("secret"), content).unwrap();
+        expect(&[&doctor[..], &CLAIMS, &["--jwt-secret-file", &dir.join("secret")]].concat(), 1, cause);
+    }
+}
+
+#[test]
+fn a_binary_secret_works_as_an_oct_key() {
+    let (dir, binary) = (Dir::new(), [0x80, 0xfe, 1, b' '].repeat(8));
+    let keys = json!({ "keys": [{ "kty": "oct", "k": BASE64_URL_SAFE_NO_PAD.encode(&binary) }] });
+    fs::write(dir.join("keys"), keys.to_string()).unwrap();
+    let host = Host::start(&dir.0, &[&CLAIMS[..], &["--jwt-keys", &dir.join("keys")]].concat());
+    for (secret, status) in [(&binary[..], 200), (binary.trim_ascii(), 401)] {
+        for header in [json!({ "alg": "HS256" }), json!({ "alg": "HS256", "kid": "a" })] {
+            host.check(&with_secret(secret, &header, &json!({})), "GET /documents", "", (status, ""));
+        }
     }
 }
 
