@@ -1,7 +1,7 @@
 //! The log messages of a node.
 
 use std::fmt::{Debug, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -246,6 +246,27 @@ async fn an_outage_warns_but_a_restart_does_not_and_peer_down_tells_them_apart()
     proxy.set_conditions(Conditions { drop_upstream: true, drop_downstream: true, ..IDEAL });
     log.wait_for(1, &["INFO peer down", "peer=a", "node=b", r#"cause="lost""#]).await;
     log.wait_for(1, &["WARN peer unreachable, retrying", "node=b", "count=1"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_dial_warns_with_its_address_unless_the_peer_was_removed() {
+    pace();
+    let log = Log::default();
+    let _listening = tracing::subscriber::set_default(log.clone());
+    let _other = tracing::Dispatch::new(log.clone());
+    let silent = [(); 2].map(|()| UdpSocket::bind(loopback()).unwrap());
+    let [kept, removed] = silent.each_ref().map(|socket| socket.local_addr().unwrap());
+    let mut net = fast_net();
+    net.handshake_timeout = Duration::from_secs(1);
+    let identity = Ca::generate("test").unwrap().issue("a").unwrap();
+    let a = builder(identity, &[kept, removed]).net(net).start().await.unwrap();
+    silent[1].set_nonblocking(true).unwrap();
+    until("the dial has begun", || silent[1].recv(&mut [0; 2_000]).is_ok()).await;
+    assert!(a.remove_peer(removed));
+
+    log.wait_for(1, &["WARN peer unreachable, retrying", &format!("peer={kept}")]).await;
+    until("further dials have failed", || a.status().unwrap().connections.dials_failed >= 3).await;
+    assert_eq!(log.count(&["WARN", &format!("peer={removed}")]), 0);
 }
 
 /// Returns the messages of all calls of a `tracing` macro: the last quoted text of each call.
