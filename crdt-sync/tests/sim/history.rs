@@ -40,8 +40,7 @@ pub(crate) struct History {
     has_groups: bool,
     /// Whether streams deliver all frames in order, as causal order requires.
     has_reliable_streams: bool,
-    /// The time limit for convergence after the last fault.
-    timeout: Duration,
+    loses_frames: bool,
     /// The time that a node can take to notice the end of a link.
     detection: Duration,
     /// Until then, a node can release a parked update of the last crashed node. No vector shows such a copy.
@@ -69,7 +68,7 @@ impl History {
             has_groups: GROUPED.contains(&config.engine.log_bytes),
             has_reliable_streams: config.frame_loss + config.frame_duplication + config.frame_reordering
                 == 0.0,
-            timeout: if config.frame_loss > 0.0 { LOSSY_TIMEOUT } else { TIMEOUT },
+            loses_frames: config.frame_loss > 0.0,
             detection: config.detection,
             parked_until: Duration::ZERO,
             config: config.engine.clone(),
@@ -324,7 +323,12 @@ impl History {
 
     fn converge(&mut self) {
         let begin = self.cluster.now();
-        while !self.cluster.is_converged() && self.cluster.now() < begin + self.timeout {
+        let cut_before = self.tally.get("walks cut");
+        while !self.cluster.is_converged() {
+            let has_restarted = self.loses_frames && self.tally.get("walks cut") > cut_before;
+            if self.cluster.now() >= begin + if has_restarted { LOSSY_TIMEOUT } else { TIMEOUT } {
+                break;
+            }
             self.run_until(self.cluster.now() + Duration::from_millis(100));
         }
         let converged = self.cluster.converge(Duration::ZERO);
