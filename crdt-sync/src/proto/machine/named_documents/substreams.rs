@@ -52,7 +52,7 @@ impl Machine {
         let peer = self.peers.get(&id)?;
         let log = self.state.log();
         let known = peer.updates.known();
-        let from = peer.cursor.max(log.start());
+        let from = peer.cursor().max(log.start());
         let mut bytes = 0;
         let mut oldest = None;
         for update in log.since(from).take(SAMPLE).filter(|update| !update.is_in(known)) {

@@ -111,7 +111,7 @@ impl Machine {
         let live = peer.is_live_with_vector();
         let applied = peer.updates.applied();
         let lag_updates = live.then(|| self.state.missing(applied).len());
-        let lacking = self.state.log().lag(applied, peer.acked, lag_updates.unwrap_or(0));
+        let lacking = self.state.log().lag(applied, peer.acked(), lag_updates.unwrap_or(0));
         PeerStatus {
             peer: id,
             name: peer.name.clone(),

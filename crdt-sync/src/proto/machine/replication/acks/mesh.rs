@@ -297,12 +297,12 @@ impl Machine {
     /// Handles a peer's vector response. If the peer lacks an overdue update of another writer, queries more peers.
     pub(in crate::proto::machine) fn mesh_after_response(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.is_cluster_link()) else { return };
+        let first_lacking = self.state.log().get(peer.acked()).map(|(update, _)| update);
         let Some(link) = &mut peer.mesh else { return };
         link.responded_at = self.now;
         // From now on, the peer sends its durable acks unprompted.
         link.unstored = None;
         let may_forward = peer.relay.probe(self.now);
-        let first_lacking = self.state.log().get(peer.acked).map(|(update, _)| update);
         if let Some((asked_at, update)) = link.queried_at.take().zip(first_lacking)
             && may_forward
             && !update.is_local
@@ -352,7 +352,7 @@ impl Machine {
     /// Returns whether many peers lag, and [`query_overdue`](Self::query_overdue) will get to this one.
     pub(in crate::proto::machine) fn is_overdue_in_overload(&self, id: PeerId) -> bool {
         let is_overdue =
-            |peer: &Peer| peer.mesh_link().is_some() && !peer.gap && peer.acked < self.state.log().end();
+            |peer: &Peer| peer.mesh_link().is_some() && !peer.gap && peer.acked() < self.state.log().end();
         self.replication.mesh.get().is_some_and(|mesh| mesh.check_at.is_some())
             && self.peers.get(&id).is_some_and(is_overdue)
             && self.mesh_peers().filter(|peer| lags(peer, self.now)).count() > FAN_OUT

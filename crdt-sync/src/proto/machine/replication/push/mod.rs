@@ -84,7 +84,7 @@ impl Machine {
                 }
                 peer.advance_past(positions, &update);
                 peer.mark_group_sent(ids);
-                peer.transfers.check_caught_up(peer.cursor);
+                peer.transfers.check_caught_up(peer.cursor());
                 self.counters.sent += ids.len();
                 return Some(group::encode(ids, update.bytes));
             }
@@ -92,7 +92,7 @@ impl Machine {
                 break;
             }
         }
-        peer.transfers.check_caught_up(peer.cursor);
+        peer.transfers.check_caught_up(peer.cursor());
         self.counters.sent += frame.writer.count();
         frame.finish(peer)
     }

@@ -53,7 +53,7 @@ impl Machine {
     pub(in crate::proto::machine) fn skip_backlog(&mut self, id: PeerId) {
         let log = self.state.log();
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.is_cluster_link()) else { return };
-        let Some((oldest, _)) = log.get(peer.cursor) else { return };
+        let Some((oldest, _)) = log.get(peer.cursor()) else { return };
         let due = (oldest.applied_at.max(peer.relay.connected_at) + LONG_LAG).max(peer.transfers.compare_at);
         if self.now < due || peer.gap || !peer.capabilities.accepts_states {
             return;
@@ -63,7 +63,7 @@ impl Machine {
             return;
         }
         let unsent = self.state.applied().difference(peer.updates.known());
-        let backlog = log.lag(peer.updates.known(), peer.cursor, unsent.len()).bytes as usize;
+        let backlog = log.lag(peer.updates.known(), peer.cursor(), unsent.len()).bytes as usize;
         let chunks = max_chunk(peer);
         if backlog >= SHORT_BACKLOG
             && !self.is_stopping()
@@ -94,7 +94,7 @@ impl Machine {
         let others = self.peers.iter().filter(|(other, peer)| **other != id && peer.is_member());
         let is_current = |peer: &Peer| {
             !peer.gap
-                && log.get(peer.acked).is_none_or(|(oldest, _)| self.now < oldest.applied_at + SHORT_LAG)
+                && log.get(peer.acked()).is_none_or(|(oldest, _)| self.now < oldest.applied_at + SHORT_LAG)
         };
         match others.clone().count() {
             0 => self.roster.others().count() <= 1,
@@ -109,7 +109,7 @@ impl Machine {
         if self.kind == Kind::Named {
             return peer.transfers.has_other_donors;
         }
-        let Some((oldest, _)) = self.state.log().get(peer.acked) else { return false };
+        let Some((oldest, _)) = self.state.log().get(peer.acked()) else { return false };
         if !peer.is_cluster_link() || !peer.capabilities.accepts_states {
             return false;
         }
@@ -144,7 +144,7 @@ fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
         (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
         (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
     };
-    for update in state.log().since(peer.acked).filter(|update| !update.is_in(peer_updates)) {
+    for update in state.log().since(peer.acked()).filter(|update| !update.is_in(peer_updates)) {
         budget = budget.saturating_sub(update.cost());
         if budget == 0 {
             return true;
