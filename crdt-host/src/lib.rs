@@ -1,8 +1,7 @@
-//! Internals of the `crdt-host` server, which stores replicated JSON documents and serves them over HTTP.
+//! Parts of the `crdt-host` server for programs that embed a node: [`certificates`], [`figures`] (Prometheus metrics),
+//! [`health`] and [`signals`].
 //!
-//! No new public items will be added to this library. To build a custom server, use `crdt-sync` and `crdt-web`.
-//! Other programs that embed a node can also use [`certificates`], [`figures`] (Prometheus metrics), [`health`]
-//! and [`signals`].
+//! The other modules serve only that server, and promise nothing. To build a custom server, use `crdt-sync` and `crdt-web`.
 
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
@@ -26,26 +25,34 @@
 // - `cli`: the options and the commands; it is a part of the program, not of the library
 // - `main`: chooses the command
 
+#[doc(hidden)]
 pub mod access;
 pub mod certificates;
+#[doc(hidden)]
 pub mod client;
+#[doc(hidden)]
 pub mod documents;
 mod equality;
 #[doc(hidden)]
 pub mod file;
 pub mod health;
+#[doc(hidden)]
 pub mod http;
 #[doc(hidden)]
 pub mod json_text;
+#[doc(hidden)]
 pub mod jwt;
 #[doc(hidden)]
 pub mod pace;
+#[doc(hidden)]
 pub mod placement;
 mod prefix;
 mod prometheus;
 mod query;
+#[doc(hidden)]
 pub mod rules;
 pub mod signals;
+#[doc(hidden)]
 pub mod tls;
 
 /// Records metrics, and renders them in the Prometheus text format.

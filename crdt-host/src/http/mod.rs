@@ -1,4 +1,4 @@
-//! The HTTP interface. [`serve`] accepts connections, [`router`] lists the routes, and [`App`] is their state.
+//! The HTTP interface. [`serve`] accepts connections, `router` lists the routes, and [`App`] is their state.
 
 // The layers. Each one uses only those above it.
 // - `options`: the settings
