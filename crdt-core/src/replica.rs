@@ -145,7 +145,7 @@ impl Replica {
 
     /// Returns the largest sequence number that this replica has given to a dot, or 0.
     ///
-    /// If a document has [seen](crate::Doc::last_seen) a larger one, another writer uses the same id.
+    /// If a document has seen a larger one, another writer uses the same id.
     /// Continue with a new id.
     #[must_use]
     pub const fn last(&self) -> u64 {

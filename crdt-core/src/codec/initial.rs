@@ -15,7 +15,7 @@ impl<T: Wire> Delta<T> {
     ///
     /// The delta is content-addressed: its replica id is a hash of its content, so equal content has equal dots. Its
     /// timestamp is 0, so every other write wins against it. `write` is called twice and must be deterministic. Merge
-    /// the delta only into a document [without a history](Doc::is_new), because different initial content would be
+    /// the delta only into a document that never had an entry, because different initial content would be
     /// added to the existing one. For other documents, use [`Delta::migration`].
     ///
     /// ```

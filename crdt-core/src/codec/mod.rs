@@ -203,18 +203,21 @@ mod value;
 pub use bytes::{Reader, Writer};
 pub use checked::{Checks, checked_update};
 pub use error::{DecodeError, EncodeError, Limits};
+#[doc(hidden)]
 pub use group::Group;
 pub use hidden::HiddenRecords;
 pub use initial::InitialError;
 pub use migration::Migrations;
 pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER_REPLICA, decode_path, encode_item, encode_path};
 pub use shape::Shape;
+#[doc(hidden)]
 pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};
 #[cfg(feature = "derive")]
 pub(crate) use types::{decode_stamp, encode_stamp};
 pub use unread::Unreadable;
 pub(crate) use v6::Leaf;
+#[doc(hidden)]
 pub use v6::{Route, Scale, Tree, stem_of};
 
 use crate::view::{At, Crdt, LocalDot, Look, Order};
@@ -326,7 +329,7 @@ pub trait Wire: Crdt {
     }
 
     /// Returns the group of an entry. Entries of one group begin with the same bytes, such as a key. A type
-    /// with several maps separates their groups with [`Group::in_field`].
+    /// with several maps separates their groups with `Group::in_field`.
     #[must_use]
     fn group(slot: Self::Slot) -> Option<Group> {
         let _ = slot;
@@ -344,8 +347,8 @@ pub trait Wire: Crdt {
         false
     }
 
-    /// Adds all texts with characters to `to`. A type with parts enters [a field](Texts::field) or [a
-    /// key](Texts::key) for each part.
+    /// Adds all texts with characters to `to`. A type with parts calls `Texts::field` or
+    /// `Texts::key` for each part.
     ///
     /// # Errors
     /// If a key cannot be serialised.

@@ -5,12 +5,11 @@ use alloc::vec::Vec;
 use super::digest::{Digest, ReplicaDigest};
 use super::dot_diff::{DotDiff, ReplicaDots};
 use super::index::ReplicaIndex;
-use super::unreadable::join_kept;
 use super::{Delta, Doc};
 use crate::clock::CausalContext;
 use crate::dot::ReplicaId;
 use crate::sort;
-use crate::view::{Crdt, runs};
+use crate::view::Crdt;
 
 /// # Differences
 impl<T: Crdt> Doc<T> {
@@ -18,15 +17,6 @@ impl<T: Crdt> Doc<T> {
     /// other ⊔ self.
     pub fn difference(&self, other: &Self) -> Delta<T> {
         self.build_delta(self.diff_since(other))
-    }
-
-    /// Returns the part of a delta that would change this document.
-    pub fn news_in(&self, mut delta: Delta<T>) -> Delta<T> {
-        let seen = self.context();
-        let kept = join_kept(delta.take_kept(), Default::default(), [&seen; 2]);
-        let mut entries = Vec::new();
-        runs::extend_without::<T>(&mut entries, delta.entries.into_vec(), &|id| seen.get(id));
-        Delta::new(entries, self.effective_removals(&delta.dead, &seen)).with_kept(kept)
     }
 
     /// Returns the dots of `dead` that can change this document. `seen` is the document's context.

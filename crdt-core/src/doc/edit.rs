@@ -15,7 +15,7 @@
 use core::convert::Infallible;
 
 use super::{Delta, Doc, NotAResult, Observed};
-use crate::clock::{CausalContext, Intervals};
+use crate::clock::Intervals;
 use crate::dot::Dot;
 use crate::replica::Replica;
 use crate::sort;
@@ -130,31 +130,12 @@ impl<T: Crdt> Doc<T> {
         self.stage_with(me, None, edit)
     }
 
-    /// Returns whether the document never had an entry.
-    #[must_use]
-    pub fn is_new(&self) -> bool {
-        // A document whose entries were all removed still has their dots. The count goes first, because it is
-        // cheaper.
-        self.live_len() == 0 && self.context().is_empty()
-    }
-
     /// Records which entries the document has seen. A later edit can be limited to removing these entries.
     ///
     /// See [`update_observed`](Doc::update_observed).
     #[must_use]
     pub fn observe(&self) -> Observed {
         Observed { context: self.context() }
-    }
-
-    /// Works like [`observe`](Doc::observe), but omits the replicas without a live entry. The result has the same
-    /// effect on an edit, and does not grow with the number of past writers.
-    #[must_use]
-    pub fn observe_live(&self) -> Observed {
-        let mut context = CausalContext::default();
-        // An edit can see or remove only live dots.
-        let writers = self.index.replicas().iter().filter(|replica| replica.has_live_dots());
-        context.extend(writers.map(|replica| (replica.id, replica.context.clone())));
-        Observed { context }
     }
 
     /// Edits the document without the entries that are newer than `observed`. The editor sees and removes only the older
@@ -224,24 +205,12 @@ impl<T: Crdt> Doc<T> {
         self.try_update_with(me, Some(observed), edit)
     }
 
-    /// Combines [`stage`](Doc::stage) and [`update_observed`](Doc::update_observed).
-    ///
-    /// # Errors
-    /// If the closure returns an error. The replica's sequence numbers are then unchanged.
-    pub fn stage_with<R, E>(
-        &self,
-        me: &mut Replica,
-        observed: Option<&Observed>,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-    ) -> Result<(R, Delta<T>), E> {
-        self.stage_watched(me, observed, edit, &mut |_, _| {})
-    }
-
     /// Works like [`stage_with`](Doc::stage_with), for engines that transfer escrow rights. Calls `drawn` for every
     /// path where the edit spent rights or tried to, as [`Crdt::rights_drawn`] does, even if the edit fails.
     ///
     /// # Errors
     /// If the closure returns an error. The replica's sequence numbers are then unchanged.
+    #[doc(hidden)]
     pub fn stage_watched<R, E>(
         &self,
         me: &mut Replica,

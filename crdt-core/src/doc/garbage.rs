@@ -25,7 +25,7 @@ pub struct Garbage {
     found: Option<IntoIter<Few<Dot>>>,
     /// A time that the clocks of all replicas have passed. Keys that have expired by then are garbage.
     pub horizon: Stamp,
-    ended: EndedRecords,
+    pub(super) ended: EndedRecords,
 }
 
 impl From<CausalContext> for Garbage {
@@ -36,30 +36,6 @@ impl From<CausalContext> for Garbage {
 
 /// # Incremental garbage collection
 impl<T: Crdt> Doc<T> {
-    /// Returns a delta that removes the tombstones that cannot win against a later write: removed keys of an `LwwMap`,
-    /// and removed increments of counters. The delta has about `most` dots, and at least one tombstone if any exists.
-    /// Call the method again for the next batch. A custom type that wraps a counter must implement [`Crdt::standing`]
-    /// for this.
-    ///
-    /// This is safe to combine with [`update_observed`](Doc::update_observed), which can write as if it had not seen a
-    /// removal. Such a write has a later timestamp than the removal, or is a new increment, so it is visible with or
-    /// without the tombstone. A ban of an `RwSet` would win against the write, and must stay.
-    pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
-        self.collect(stable, most, |dot| self.is_removed_key(dot, None))
-    }
-
-    /// Returns whether [`collect_next`](Doc::collect_next) would remove anything, with these fields of [`Garbage`].
-    #[doc(hidden)]
-    pub fn has_garbage(&self, stable: &CausalContext, writers: Option<&CausalContext>) -> bool {
-        !self.collect(stable, 1, |dot| self.is_removed_key(dot, writers)).is_empty()
-    }
-
-    /// Searches about `page` more dots for expired keys. Returns whether the search is complete.
-    #[doc(hidden)]
-    pub fn search_expired(&self, garbage: &mut Garbage, page: usize) -> bool {
-        self.find_ended(&mut garbage.ended, &garbage.stable, garbage.horizon, page)
-    }
-
     /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
     /// batches. It also removes the keys of a complete [`search_expired`](Doc::search_expired).
     ///
@@ -145,7 +121,7 @@ impl<T: Crdt> Doc<T> {
         found
     }
 
-    fn is_removed_key(&self, dot: Dot, writers: Option<&CausalContext>) -> bool {
+    pub(super) fn is_removed_key(&self, dot: Dot, writers: Option<&CausalContext>) -> bool {
         let Some(entry) = self.entry(dot) else { return false };
         let is_listed = |owner| writers.is_none_or(|writers| writers.get(owner).is_some());
         T::stamp(&entry).is_some() || T::standing(None, &entry, dot).run_owner.is_some_and(is_listed)

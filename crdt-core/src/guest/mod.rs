@@ -1,7 +1,7 @@
 //! Validation of changes from untrusted client replicas, such as browser clients.
 //!
-//! A client replica (a *guest* in the API) submits a delta to a host. The host [screens](Doc::screen) it, applies the
-//! application's validation rule, and [seals](Ledger::seal) the accepted part with receipts. The result is an ordinary
+//! A client replica (a *guest* in the API) submits a delta to a host. The host screens it, applies the
+//! application's validation rule, and seals the accepted part with receipts. The result is an ordinary
 //! delta, whose entries keep the client's dots. The engine of `crdt-sync` does all of this. Applications only need
 //! [`Doc::authors`].
 //!
@@ -16,15 +16,17 @@
 //! - for each run of admitted entries, its first sequence number and its length minus one.
 //!
 //! During a partition, two hosts can admit different entries under one dot. Their receipts then share a dot but have
-//! different hashes, and each member that sees both [removes](Ledger::void) these dots. Once all members have a
-//! receipt, it can be [garbage-collected](Ledger::spare), unless it is the client's last one.
+//! different hashes, and each member that sees both removes these dots. Once all members have a
+//! receipt, it can be garbage-collected, unless it is the client's last one.
 
 mod ledger;
 mod receipt;
 mod screen;
 
+#[doc(hidden)]
 pub use ledger::Ledger;
 pub use receipt::LEDGER_TAG;
+#[doc(hidden)]
 pub use screen::Screened;
 
 #[cfg(doc)]

@@ -72,6 +72,7 @@ impl<T: Wire> Doc<T> {
     ///
     /// # Errors
     /// If an honest client could not have written the change, or if its timestamps are too far ahead.
+    #[doc(hidden)]
     #[doc(alias = "validate")]
     pub fn screen(
         &self,

@@ -32,6 +32,7 @@ use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Serialize, Serializer};
 
 pub use changes::patch::Patch;
+#[doc(hidden)]
 pub use changes::touched::Touched;
 pub use conflicts::{Conflict, Reason};
 #[cfg(feature = "codec")]

@@ -63,6 +63,7 @@ impl Doc<Json> {
     /// assert_eq!((key, changes[0].at, changes[0].removed, changes[0].inserted.as_str()), ("note", 4, 3, "dog"));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(hidden)]
     #[must_use]
     pub fn touched(&self, journal: &Journal<Json>) -> Touched {
         Touched::new(&journal.removed, &self.entries_of(&journal.added).entries)
