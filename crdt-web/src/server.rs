@@ -7,7 +7,7 @@
 //! reconnects.
 //!
 //! The code 4410 means that the client's copy belongs to a deleted document. If the greeting has the field `deletions`,
-//! so does the welcome: a [`DeletionMark`] in hexadecimal. The client sends the last mark that it received, or `""`.
+//! so does the welcome: a deletion mark in hexadecimal. The client sends the last mark that it received, or `""`.
 //!
 //! For a [named](Admitted::named) client, the welcome has the field `user`.
 //!

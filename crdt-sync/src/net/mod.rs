@@ -89,5 +89,4 @@ pub use tls::certs::Identity;
 pub use transport::encoding::{fuzz_encode, fuzz_next_frame};
 pub use transport::link_error::LinkError;
 
-pub use crate::proto::DeletionMark;
 pub use crate::store::ChangeKind;

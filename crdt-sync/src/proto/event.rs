@@ -68,8 +68,8 @@ pub enum Event {
         theirs: u128,
     },
     /// Two nodes wrote to the same slot concurrently, and the slot can show only one entry. Both entries stay
-    /// until a write that has seen both. Until then, [`Doc::conflict_of`](crdt_core::Doc::conflict_of)
-    /// returns the conflict. It returns nothing if an update that was still in transit has resolved it. Every
+    /// until a write that has seen both. Until then, [`Doc::find_conflicts`](crdt_core::Doc::find_conflicts)
+    /// lists the conflict. An update that was still in transit can have resolved it. Every
     /// node shows the same entry, so no action is needed. Conflicts from state transfers are not reported one
     /// by one.
     Conflict {

@@ -32,7 +32,7 @@ pub struct Status {
     pub expired: usize,
     /// Stored records that a [new required field](crdt_core::codec::HiddenRecords) hid when the node loaded the document.
     pub hidden_records: usize,
-    /// Whether a state transfer is bringing new updates, or the document [has a fragment](super::Engine::is_partial). Reads
+    /// Whether a state transfer is bringing new updates, or the document has a fragment. Reads
     /// show the previous state until the transfer ends.
     pub partial: bool,
     /// Whether another process continued from a copy of this node's store, for example because the disk was cloned

@@ -74,15 +74,18 @@ mod trace;
 
 /// The crate with the methods of [`SimRng`]. Import it from here to get the matching version.
 pub use rand;
+#[doc(no_inline)]
 pub use rand::rngs::ChaCha12Rng as SimRng;
 
 pub use self::cluster::{Cluster, Step};
 pub use self::config::SimConfig;
 pub use self::error::{Failure, NotConverged, SimError};
 pub use self::explore::{explore, play};
+#[doc(hidden)]
 pub use self::hosts::{HostDisk, HostEvent, Hosts, HostsConfig, NameRecord};
 pub use self::links::Links;
 pub use self::network::Traffic;
 pub use self::plan::{Act, Plan};
 pub use self::report::Report;
+#[doc(hidden)]
 pub use self::speed::LinkSpeed;

@@ -100,34 +100,11 @@ impl Host {
         self.open_as(name, false).await
     }
 
-    /// Opens a document like [`open`](Host::open), but does not create it. Use it on a host that [keeps all
-    /// documents](crate::HostBuilder::keep_all), for client replicas that might never write.
-    ///
-    /// If this host lacks the document, the result is an empty *draft*. The host does not list, store or offer a draft, and
-    /// discards it after its last handle. It becomes a document with its first change, with a call of `open`, or when a
-    /// peer offers it. A type with a [`BoundedCounter`](crdt_core::BoundedCounter) has no drafts: its document is created.
-    ///
-    /// # Errors
-    /// As [`open`](Host::open).
-    pub async fn open_draft<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
-        // The store must record the replica ids of a document with escrow rights before a client connects.
-        self.open_as(name, !T::HAS_RIGHTS).await
-    }
-
-    /// Returns the names of the drafts from [`open_draft`](Host::open_draft).
-    #[must_use]
-    pub fn drafts(&self) -> Vec<String> {
-        self.hub().documents.drafts()
-    }
-
-    /// Returns the names that a change through an open handle would add to [`documents`](Host::documents): drafts, and open
-    /// documents [without a value](crate::HostBuilder::list_only).
-    #[must_use]
-    pub fn unlisted(&self) -> Vec<String> {
-        self.hub().documents.unlisted()
-    }
-
-    async fn open_as<T: Replicated>(&self, name: &str, as_draft: bool) -> Result<Node<T>, OpenError> {
+    pub(super) async fn open_as<T: Replicated>(
+        &self,
+        name: &str,
+        as_draft: bool,
+    ) -> Result<Node<T>, OpenError> {
         expiry::resolve_expired(self.hub(), name).await?;
         let (guard, document) = documents::open(self.hub(), name, make::<T>, as_draft).await?;
         let document: Arc<dyn Any + Send + Sync> = document;
@@ -180,54 +157,10 @@ impl Host {
         self.hub().documents.contains(&key) && !self.hub().is_expired(&key)
     }
 
-    /// Returns whether [`documents`](Host::documents) has this name: see [`list_only`](crate::HostBuilder::list_only).
-    #[must_use]
-    pub fn is_listed(&self, name: &str) -> bool {
-        let key = self.hub().key_of(name);
-        self.hub().documents.is_listed(&key) && !self.hub().is_expired(&key)
-    }
-
-    /// Returns the number of named documents, loaded or evicted.
-    #[must_use]
-    pub fn document_count(&self) -> usize {
-        drop(self.hub().update_expired());
-        self.hub().documents.count_listed()
-    }
-
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
     #[must_use]
     pub fn documents(&self) -> Vec<String> {
         self.documents_after("", "", usize::MAX)
-    }
-
-    /// Returns one page of [`documents`](Host::documents): the first `limit` names that begin with `prefix` and follow
-    /// `after`. That name need not exist, and is empty for the first page. The call does not read the names of other pages.
-    #[must_use]
-    pub fn documents_after(&self, prefix: &str, after: &str, limit: usize) -> Vec<String> {
-        drop(self.hub().update_expired());
-        self.hub().documents.listed((prefix, after), limit)
-    }
-
-    /// Like [`documents`](Host::documents), but includes those that have expired or have [no
-    /// value](crate::HostBuilder::list_only).
-    #[must_use]
-    pub fn all_documents(&self) -> Vec<String> {
-        self.hub().documents.names()
-    }
-
-    /// Returns the number of idle documents that are evicted from memory.
-    #[must_use]
-    #[doc(alias = "evicted")]
-    pub fn resting(&self) -> usize {
-        self.hub().documents.evicted_len()
-    }
-
-    /// Returns the estimated memory use of the loaded documents, in bytes: see
-    /// [`NetConfig::awake_bytes`](crate::NetConfig::awake_bytes).
-    #[must_use]
-    #[doc(alias = "loaded_bytes")]
-    pub fn awake_bytes(&self) -> usize {
-        self.hub().documents.bytes()
     }
 
     /// Returns the name of the host, from its certificate.

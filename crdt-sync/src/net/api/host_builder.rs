@@ -129,7 +129,7 @@ impl HostBuilder {
         self
     }
 
-    /// Omits documents of type `T` from [`Host::documents`] and [`Host::document_count`] if `has_value` returns
+    /// Omits documents of type `T` from [`Host::documents`] if `has_value` returns
     /// `false`. The host still stores and replicates them. `has_value` runs after every change, so it must be fast.
     ///
     /// After startup, an evicted document is listed until it is loaded, or until

@@ -19,13 +19,13 @@
 //! - `pass`: scans over many documents
 //! - `placement`: placement of named documents on a subset of the hosts
 //! - `keepers`: waiting for responses from other replica hosts
-//! - `absence`: availability checks while members are unreachable
 //! - `prefixes`: waiting for all documents under a prefix
 //! - `undo`: undo and redo
 //! - `imports`: imports, forks and migrations
 //! - `pipe`: links to client replicas
 //! - `stream`: a client link over a byte stream
 //! - `presence`: the presence of client replicas
+//! - `host_internals`, `node_internals`: the methods that only our other crates need
 //! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
@@ -45,12 +45,13 @@ pub(super) mod imports;
 pub(super) mod ready;
 pub(super) mod undo;
 
-pub(super) mod absence;
 pub(super) mod backup;
 pub(super) mod deletion;
 pub(super) mod feed;
 mod host_guard;
+mod host_internals;
 pub(super) mod keepers;
+mod node_internals;
 pub(super) mod pass;
 pub(super) mod pipe;
 pub(super) mod placement;

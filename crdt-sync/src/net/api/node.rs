@@ -37,6 +37,19 @@ use crate::proto::{Now, Token, Written};
 
 /// A running node. All nodes of a cluster hold the same document.
 ///
+/// Most programs need only these calls. The methods below are grouped by task.
+///
+/// | to | call |
+/// |---|---|
+/// | start a node | [`builder`](Node::builder) |
+/// | wait until it has the cluster's data | [`wait_ready`](Node::wait_ready) |
+/// | read | [`read`](Node::read) |
+/// | write | [`update`](Node::update), or [`try_update`](Node::try_update) if the edit can fail |
+/// | react to changes | [`watch`](Node::watch) |
+/// | wait until a write is on other nodes, or on disk | [`replicated`](Node::replicated), [`durable`](Node::durable) |
+/// | read your own write on another node | [`wait_for`](Node::wait_for) |
+/// | stop without losing a write | [`shutdown`](Node::shutdown) |
+///
 /// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The port becomes free a
 /// moment later.
 ///
@@ -83,8 +96,23 @@ struct Handle<T: Replicated> {
     running: Arc<HostGuard>,
 }
 
-/// # Writing, reading and waiting
+/// # Reading and writing
 impl<T: Replicated> Node<T> {
+    /// Reads the document. Keep the closure short, because writes wait for it, including those of peers. A task that
+    /// waits in `update` blocks its worker thread, unless you set [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
+    ///
+    /// To serialise the value, for example as JSON, pass `&**doc` or a field, because the [`Doc`] itself serialises as the
+    /// bytes of its whole state, which can include removed keys.
+    ///
+    /// The node stays locked while the closure runs. If the closure calls another node of the same process,
+    /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
+        self.read_engine(|engine| read(engine.doc()))
+    }
+
     /// Edits the document. Every node will receive the changes.
     ///
     /// All changes of one closure become visible together: here at once, and on other nodes when they arrive.
@@ -145,21 +173,6 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update(now, None, edit))??)
     }
 
-    /// Reads the document. Keep the closure short, because writes wait for it, including those of peers. A task that
-    /// waits in `update` blocks its worker thread, unless you set [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
-    ///
-    /// To serialise the value, for example as JSON, pass `&**doc` or a field, because the [`Doc`] itself serialises as the
-    /// bytes of its whole state, which can include removed keys.
-    ///
-    /// The node stays locked while the closure runs. If the closure calls another node of the same process,
-    /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
-    ///
-    /// # Errors
-    /// If the call comes from within the node's own `update` or `read`.
-    pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
-        self.read_engine(|engine| read(engine.doc()))
-    }
-
     /// Returns the time by this node's clock, for [`ExpiringMap::at`](crdt_core::ExpiringMap::at). You can call it
     /// inside `read` and `update`.
     #[must_use]
@@ -167,13 +180,161 @@ impl<T: Replicated> Node<T> {
         Stamp::from_millis(env::wall_ms_of(self.name()))
     }
 
-    /// Like [`read`](Self::read), but also passes whether the document contains an incomplete state transfer merged by
-    /// version 0.1.4.
-    #[doc(hidden)]
-    pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
-        self.read_engine(|engine| read(engine.doc(), engine.erased().has_old_fragment()))
+    /// Writes [initial content](Delta::initial) if the document never had an entry. Otherwise it writes nothing, and
+    /// [`Written::update`](crate::Written::update) is `None`. If several nodes write equal content, it counts once.
+    ///
+    /// # Errors
+    /// As [`update`](Node::update).
+    pub fn initialize(&self, content: Delta<T>) -> Result<Written<()>, NodeError> {
+        self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
+    }
+}
+
+/// # Waiting for a write
+impl<T: Replicated> Node<T> {
+    /// Returns a token for everything that this node has applied so far. Pass it to
+    /// [`wait_for`](Node::wait_for) on another node. Later reads there include at least the same data.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn token(&self) -> Result<Token, NodeError> {
+        self.loaded().user_read(Machine::token)
     }
 
+    /// Waits until this node shows all updates of the token.
+    ///
+    /// If a write was lost with its node, no node ever covers its token, and every call with that token takes the whole
+    /// `limit`. A forged token has the same effect. So drop a token after a timeout, for example by deleting its cookie.
+    ///
+    /// # Errors
+    /// [`WaitError::Timeout`] after the limit, with the number of missing updates.
+    #[doc(alias("read your writes", "causal"))]
+    pub async fn wait_for(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
+        self.loaded().wait_for(self.hub(), token, limit).await
+    }
+
+    /// Waits until `count` *other* nodes have acknowledged all updates of the token: in their stores, or in memory if
+    /// they have no store. The write then survives the loss of this node.
+    ///
+    /// # Errors
+    /// [`WaitError::NotReplicated`] after the limit, with the number of nodes that have the updates and the
+    /// number of linked nodes. The data stays and continues to spread.
+    #[doc(alias("quorum", "acknowledged"))]
+    pub async fn replicated(&self, token: &Token, count: usize, limit: Duration) -> Result<(), WaitError> {
+        self.loaded().replicated(self.hub(), token, count, limit).await
+    }
+
+    /// Waits until all updates of the token are in this node's store. They then survive a crash of the
+    /// process or the machine, and the node starts with them again.
+    ///
+    /// Each wait costs a commit, which concurrent callers share. A `RedbStore` appends frequent commits to its journal, with one
+    /// sync each. A rare commit writes about 30 kB.
+    ///
+    /// ```
+    /// # #[cfg(feature = "redb")]
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca, store::RedbStore};
+    /// use std::time::Duration;
+    ///
+    /// # let path = std::env::temp_dir().join(format!("crdt-sync-durable-{}.redb", std::process::id()));
+    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
+    /// let start = async || -> Result<_, Box<dyn std::error::Error>> {
+    ///     let node = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?);
+    ///     Ok(node.store(RedbStore::open(&path)?).start().await?)
+    /// };
+    /// let tokyo = start().await?;
+    /// let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?;
+    /// tokyo.durable(&written.token, Duration::from_secs(10)).await?;
+    /// tokyo.shutdown().await;
+    ///
+    /// let tokyo = start().await?;
+    /// assert!(tokyo.read(|cart| cart.contains("apple"))?);
+    /// # drop(tokyo);
+    /// # std::fs::remove_file(path).ok();
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "redb"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// # Errors
+    /// [`WaitError::Volatile`] at once if the node has no store that outlives its process.
+    /// [`WaitError::NotDurable`] after the limit, with the state of the store. The data stays in the node,
+    /// which writes it when the store can.
+    #[doc(alias("fsync", "flush"))]
+    pub async fn durable(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
+        self.loaded().durable(self.hub(), token, limit).await
+    }
+
+    /// Waits for the initial sync: until this node has received all data of one peer. Returns `false` on timeout.
+    ///
+    /// A newly opened document is empty until a peer responds. Use this method if your application must distinguish an
+    /// empty document from one that has not synced. There is no "not found" response, because a peer with the document
+    /// may connect later. If a peer rejects the document, [`status`](Node::status) reports the cause in `last_error`.
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    #[doc(alias("synced", "ready", "loaded"))]
+    pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
+        // A named document may not be replicating with any peer yet, in which case no response would arrive.
+        self.hub().open_substreams_once(self.loaded());
+        self.loaded().wait_for_sync(self.hub(), limit).await
+    }
+}
+
+/// # Stopping
+impl<T: Replicated> Node<T> {
+    /// Shuts the node down gracefully. Waits until its store and every connected peer have all its data, for at most
+    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts once it has acknowledged the data
+    /// as applied. The call does not wait for updates that other members write meanwhile.
+    ///
+    /// Returns `true` if all connected peers and the store have everything, or if one connected peer has stored it. A
+    /// peer that has just crashed therefore does not fail the shutdown if another peer has a store. Peers without a
+    /// store lose the data if they all stop too. Otherwise returns `false`, including when there is neither a connected
+    /// peer nor a store. The last handle may then hold the only copy of some data.
+    ///
+    /// Escrow rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next incarnation
+    /// recovers them. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start),
+    /// first transfers them to a connected peer. If there is no such peer, the result is `false` and no node can spend
+    /// them. They are also lost if such a node crashes or is [aborted](Node::abort). The rights in a
+    /// [`Json`](crdt_core::Json) document always go to a connected member, and the next incarnation receives its share
+    /// again.
+    ///
+    /// If a node without a store returns `true`, the others garbage-collect removed keys without waiting for it. After
+    /// a crash, or if it has yet to take over a retired member's rights, they wait until it rejoins, is
+    /// [evicted](crate::Builder::evict_after) or is [retired](Node::retire).
+    ///
+    /// From now on writes are rejected, but reads still work. The store is closed, unless its disk hangs. The port is
+    /// released when the last handle is dropped and QUIC has stopped waiting for unresponsive peers, after about three
+    /// seconds.
+    ///
+    /// If the node was started by a [`builder`](Node::builder), this also stops its [host](Node::host) and the host's
+    /// other documents. For a document from [`Host::open`](crate::Host::open), only that document shuts down: its
+    /// handles reject writes until it is opened again.
+    #[doc(alias("stop", "close"))]
+    pub async fn shutdown(&self) -> bool {
+        // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.
+        if self.loaded().is_root() {
+            shutdown::drain(self.hub()).await.is_complete
+        } else {
+            self.loaded().shutdown_document(self.hub()).await
+        }
+    }
+
+    /// Stops the node and its whole [host](Node::host) without waiting for any peer, for example to test a crash.
+    ///
+    /// Peers get no further writes, and wait for this member before they garbage-collect. The call blocks until the store has all
+    /// writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds.
+    #[doc(alias("crash", "kill"))]
+    pub fn abort(self) {
+        self.running().abort("aborted");
+    }
+}
+
+/// # Writing from a stale screen
+impl<T: Replicated> Node<T> {
     /// Edits the document without the entries that were added after `observed` was taken. The closure neither sees nor
     /// removes them.
     ///
@@ -207,14 +368,22 @@ impl<T: Replicated> Node<T> {
     ) -> Result<Written<R>, TryError<E>> {
         Ok(self.write(|engine, now| engine.try_update(now, Some(observed), edit))??)
     }
+}
 
-    /// Writes [initial content](Delta::initial) if the document never had an entry. Otherwise it writes nothing, and
-    /// [`Written::update`](crate::Written::update) is `None`. If several nodes write equal content, it counts once.
+/// # Events and conflicts
+impl<T: Replicated> Node<T> {
+    /// Subscribes to the node's future events: applied updates, peers that connect or disconnect, state transfers,
+    /// clock skew, divergence, and rejected members. A slow subscriber loses events and receives
+    /// [`Notice::Lagged`](crate::Notice::Lagged).
     ///
-    /// # Errors
-    /// As [`update`](Node::update).
-    pub fn initialize(&self, content: Delta<T>) -> Result<Written<()>, NodeError> {
-        self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
+    /// Use [`Subscription::changed`] to show the whole document again after a change. Use [`watch`](Node::watch) to learn
+    /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
+    #[must_use]
+    pub fn subscribe(&self) -> Subscription<T> {
+        // A subscriber wants the writes of peers at once, so a named document starts its exchange with all of them now.
+        self.hub().open_substreams_once(self.loaded());
+        let end = self.handle.subscriptions_end.get_or_init(watch::Sender::default);
+        Subscription::new(self.hub(), self.loaded(), end.subscribe())
     }
 
     /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):
@@ -295,126 +464,10 @@ impl<T: Replicated> Node<T> {
     pub fn conflicts(&self) -> Vec<ConflictRecord<T::Entry>> {
         self.handle.document.conflict_log.records()
     }
+}
 
-    /// Returns a token for everything that this node has applied so far. Pass it to
-    /// [`wait_for`](Node::wait_for) on another node. Later reads there include at least the same data.
-    ///
-    /// # Errors
-    /// If the call comes from within the node's own `update` or `read`.
-    pub fn token(&self) -> Result<Token, NodeError> {
-        self.loaded().user_read(Machine::token)
-    }
-
-    /// Returns a hash of the document. It is equal on nodes that show the same data.
-    ///
-    /// # Errors
-    /// If the call comes from within the node's own `update` or `read`.
-    pub fn fingerprint(&self) -> Result<u128, NodeError> {
-        self.loaded().user_read(Machine::fingerprint)
-    }
-
-    /// Waits until this node shows all updates of the token.
-    ///
-    /// If a write was lost with its node, no node ever covers its token, and every call with that token takes the whole
-    /// `limit`. A forged token has the same effect. So drop a token after a timeout, for example by deleting its cookie.
-    ///
-    /// # Errors
-    /// [`WaitError::Timeout`] after the limit, with the number of missing updates.
-    #[doc(alias("read your writes", "causal"))]
-    pub async fn wait_for(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
-        self.loaded().wait_for(self.hub(), token, limit).await
-    }
-
-    /// Waits until all updates of the token are in this node's store. They then survive a crash of the
-    /// process or the machine, and the node starts with them again.
-    ///
-    /// Each wait costs a commit, which concurrent callers share. A `RedbStore` appends frequent commits to its journal, with one
-    /// sync each. A rare commit writes about 30 kB.
-    ///
-    /// ```
-    /// # #[cfg(feature = "redb")]
-    /// # #[tokio::main]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use crdt_core::OrSet;
-    /// use crdt_sync::{Node, certs::Ca, store::RedbStore};
-    /// use std::time::Duration;
-    ///
-    /// # let path = std::env::temp_dir().join(format!("crdt-sync-durable-{}.redb", std::process::id()));
-    /// let (ca, any) = (Ca::generate("shop")?, "127.0.0.1:0".parse()?);
-    /// let start = async || -> Result<_, Box<dyn std::error::Error>> {
-    ///     let node = Node::<OrSet<String>>::builder().listen(any).identity(ca.issue("tokyo")?);
-    ///     Ok(node.store(RedbStore::open(&path)?).start().await?)
-    /// };
-    /// let tokyo = start().await?;
-    /// let written = tokyo.update(|cart| cart.insert("apple".to_owned()))?;
-    /// tokyo.durable(&written.token, Duration::from_secs(10)).await?;
-    /// tokyo.shutdown().await;
-    ///
-    /// let tokyo = start().await?;
-    /// assert!(tokyo.read(|cart| cart.contains("apple"))?);
-    /// # drop(tokyo);
-    /// # std::fs::remove_file(path).ok();
-    /// # Ok(())
-    /// # }
-    /// # #[cfg(not(feature = "redb"))]
-    /// # fn main() {}
-    /// ```
-    ///
-    /// # Errors
-    /// [`WaitError::Volatile`] at once if the node has no store that outlives its process.
-    /// [`WaitError::NotDurable`] after the limit, with the state of the store. The data stays in the node,
-    /// which writes it when the store can.
-    #[doc(alias("fsync", "flush"))]
-    pub async fn durable(&self, token: &Token, limit: Duration) -> Result<(), WaitError> {
-        self.loaded().durable(self.hub(), token, limit).await
-    }
-
-    /// Waits until `count` *other* nodes have acknowledged all updates of the token: in their stores, or in memory if
-    /// they have no store. The write then survives the loss of this node.
-    ///
-    /// # Errors
-    /// [`WaitError::NotReplicated`] after the limit, with the number of nodes that have the updates and the
-    /// number of linked nodes. The data stays and continues to spread.
-    #[doc(alias("quorum", "acknowledged"))]
-    pub async fn replicated(&self, token: &Token, count: usize, limit: Duration) -> Result<(), WaitError> {
-        self.loaded().replicated(self.hub(), token, count, limit).await
-    }
-
-    /// Waits for the initial sync: until this node has received all data of one peer. Returns `false` on timeout.
-    ///
-    /// A newly opened document is empty until a peer responds. Use this method if your application must distinguish an
-    /// empty document from one that has not synced. There is no "not found" response, because a peer with the document
-    /// may connect later. If a peer rejects the document, [`status`](Node::status) reports the cause in `last_error`.
-    ///
-    /// # Errors
-    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
-    #[doc(alias("synced", "ready", "loaded"))]
-    pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
-        // A named document may not be replicating with any peer yet, in which case no response would arrive.
-        self.hub().open_substreams_once(self.loaded());
-        self.loaded().wait_for_sync(self.hub(), limit).await
-    }
-
-    /// Subscribes to the node's future events: applied updates, peers that connect or disconnect, state transfers,
-    /// clock skew, divergence, and rejected members. A slow subscriber loses events and receives
-    /// [`Notice::Lagged`](crate::Notice::Lagged).
-    ///
-    /// Use [`Subscription::changed`] to show the whole document again after a change. Use [`watch`](Node::watch) to learn
-    /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
-    #[must_use]
-    pub fn subscribe(&self) -> Subscription<T> {
-        // A subscriber wants the writes of peers at once, so a named document starts its exchange with all of them now.
-        self.hub().open_substreams_once(self.loaded());
-        let end = self.handle.subscriptions_end.get_or_init(watch::Sender::default);
-        Subscription::new(self.hub(), self.loaded(), end.subscribe())
-    }
-
-    /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).
-    #[must_use]
-    pub fn document(&self) -> &str {
-        &self.loaded().name
-    }
-
+/// # Names and addresses
+impl<T: Replicated> Node<T> {
     /// Returns the name of the node, from its certificate.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -427,10 +480,27 @@ impl<T: Replicated> Node<T> {
         &self.hub().cluster
     }
 
+    /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).
+    #[must_use]
+    pub fn document(&self) -> &str {
+        &self.loaded().name
+    }
+
     /// Returns the address that the node listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.hub().address()
+    }
+}
+
+/// # Maintenance
+impl<T: Replicated> Node<T> {
+    /// Returns a hash of the document. It is equal on nodes that show the same data.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn fingerprint(&self) -> Result<u128, NodeError> {
+        self.loaded().user_read(Machine::fingerprint)
     }
 
     /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
@@ -488,52 +558,6 @@ impl<T: Replicated> Node<T> {
         }
         tracing::info!(node = %self.name(), "thawed");
         Ok(())
-    }
-
-    /// Shuts the node down gracefully. Waits until its store and every connected peer have all its data, for at most
-    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts once it has acknowledged the data
-    /// as applied. The call does not wait for updates that other members write meanwhile.
-    ///
-    /// Returns `true` if all connected peers and the store have everything, or if one connected peer has stored it. A
-    /// peer that has just crashed therefore does not fail the shutdown if another peer has a store. Peers without a
-    /// store lose the data if they all stop too. Otherwise returns `false`, including when there is neither a connected
-    /// peer nor a store. The last handle may then hold the only copy of some data.
-    ///
-    /// Escrow rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next incarnation
-    /// recovers them. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start),
-    /// first transfers them to a connected peer. If there is no such peer, the result is `false` and no node can spend
-    /// them. They are also lost if such a node crashes or is [aborted](Node::abort). The rights in a
-    /// [`Json`](crdt_core::Json) document always go to a connected member, and the next incarnation receives its share
-    /// again.
-    ///
-    /// If a node without a store returns `true`, the others garbage-collect removed keys without waiting for it. After
-    /// a crash, or if it has yet to take over a retired member's rights, they wait until it rejoins, is
-    /// [evicted](crate::Builder::evict_after) or is [retired](Node::retire).
-    ///
-    /// From now on writes are rejected, but reads still work. The store is closed, unless its disk hangs. The port is
-    /// released when the last handle is dropped and QUIC has stopped waiting for unresponsive peers, after about three
-    /// seconds.
-    ///
-    /// If the node was started by a [`builder`](Node::builder), this also stops its [host](Node::host) and the host's
-    /// other documents. For a document from [`Host::open`](crate::Host::open), only that document shuts down: its
-    /// handles reject writes until it is opened again.
-    #[doc(alias("stop", "close"))]
-    pub async fn shutdown(&self) -> bool {
-        // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.
-        if self.loaded().is_root() {
-            shutdown::drain(self.hub()).await.is_complete
-        } else {
-            self.loaded().shutdown_document(self.hub()).await
-        }
-    }
-
-    /// Stops the node and its whole [host](Node::host) without waiting for any peer, for example to test a crash.
-    ///
-    /// Peers get no further writes, and wait for this member before they garbage-collect. The call blocks until the store has all
-    /// writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds.
-    #[doc(alias("crash", "kill"))]
-    pub fn abort(self) {
-        self.running().abort("aborted");
     }
 }
 

@@ -83,12 +83,6 @@ impl Host {
         let is_unused = hub.documents.find(&key).is_none_or(|document| document.has_only_single_uses());
         SingleUse { document: is_unused.then(|| (Arc::downgrade(hub), key)) }
     }
-
-    /// Returns whether the program has opened a document in memory, other than for a [single use](Host::use_once).
-    #[must_use]
-    pub fn is_in_use(&self, name: &str) -> bool {
-        self.hub().find(name).is_some_and(|document| !document.has_only_single_uses())
-    }
 }
 
 impl RestingCopy {

@@ -1,7 +1,6 @@
 //! Placement of named documents on some of the hosts.
 
 use super::host::Host;
-use crate::proto::host_tasks::moves;
 use crate::proto::{Placement, PlacementError};
 
 /// # Placement
@@ -25,24 +24,11 @@ impl Host {
         Ok(())
     }
 
-    /// Returns whether the placement assigns `name` to this host.
-    #[must_use]
-    pub fn holds(&self, name: &str) -> bool {
-        self.hub().holds(name)
-    }
-
     /// Returns the other replica hosts of `name`, connected ones first. Omits a connected host whose own placement does
     /// not assign it the name.
     #[must_use]
     #[doc(alias = "replica hosts")]
     pub fn other_holders(&self, name: &str) -> Vec<String> {
         self.hub().view().other_holders(&&**self.hub(), name)
-    }
-
-    /// Returns whether `name` is newly assigned to this host, and its document may still exist only on other hosts. A
-    /// read would then miss it. A write is not lost, but is concurrent with the whole document.
-    #[must_use]
-    pub fn is_arriving(&self, name: &str) -> bool {
-        moves::is_arriving(&mut &**self.hub(), name)
     }
 }

@@ -1,6 +1,6 @@
 //! Writes that are validated by an application-defined rule.
 
-use crdt_core::{Delta, Doc, Observed, Offered};
+use crdt_core::{Doc, Offered};
 
 use super::node::Node;
 use crate::net::error::TryError;
@@ -43,31 +43,5 @@ impl<T: Replicated> Node<T> {
         rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<R>, TryError<E>> {
         Ok(self.write(|engine, now| engine.try_update_if(now, None, edit, rule))??)
-    }
-
-    /// Edits the document like [`try_update_observed`](Node::try_update_observed), if a rule accepts the change. The rule gets
-    /// the present document.
-    ///
-    /// # Errors
-    /// As [`try_update_if`](Node::try_update_if).
-    pub fn try_update_observed_if<R, E>(
-        &self,
-        observed: &Observed,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<R>, TryError<E>> {
-        Ok(self.write(|engine, now| engine.try_update_if(now, Some(observed), edit, rule))??)
-    }
-
-    /// Writes initial content like [`initialize`](Node::initialize), if a rule accepts it.
-    ///
-    /// # Errors
-    /// As [`try_update_if`](Node::try_update_if).
-    pub fn initialize_if<E>(
-        &self,
-        content: Delta<T>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<()>, TryError<E>> {
-        Ok(self.write(|engine, now| engine.initialize_if(now, content, rule))??)
     }
 }

@@ -199,7 +199,7 @@ pub enum Reason {
     /// Peers reject the store, because it predates the cluster's tombstones and may contain deleted documents. Start
     /// the host with an empty store. **Not ready.**
     StoreRefused,
-    /// Documents contain an [incomplete state transfer](crate::proto::Engine::is_partial) from version 0.1.4 or
+    /// Documents contain an incomplete state transfer from version 0.1.4 or
     /// earlier, and may show part of an update. A member with the remaining data completes them.
     Partial {
         /// Their names, sorted. An evicted document is included once it has been loaded or its conflicts have been

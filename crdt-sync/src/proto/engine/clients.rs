@@ -6,7 +6,7 @@ use super::Engine;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
-use crate::proto::token::Token;
+use crate::proto::validation::Checks;
 
 impl<T: Wire> Engine<T> {
     /// Reports that a link to a client replica is up. A client is a replica outside the cluster, such as a browser.
@@ -52,25 +52,17 @@ impl<T: Wire> Engine<T> {
         self.machine.erased_mut().connected_guest(peer, name, may_write, now);
     }
 
-    /// Returns whether the node at the other end accepts updates from this engine. Returns `None` before its
-    /// hello.
-    #[must_use]
-    pub fn may_write_at(&self, peer: PeerId) -> Option<bool> {
-        self.machine.erased().may_write_at(peer)
-    }
-
-    /// Announces on later links that this client calls [`ask_to_save`](Self::ask_to_save) before it waits for
-    /// durability. The nodes then batch its updates into one commit, and acknowledge them after that commit. Otherwise
-    /// they store each update immediately.
-    pub fn will_ask_to_save(&mut self) {
-        self.machine.erased_mut().will_ask_to_save();
-    }
-
-    /// Requests that the connected nodes flush these updates to their stores. A node gets no request before its hello
-    /// has arrived.
-    #[doc(alias = "flush")]
-    pub fn ask_to_save(&mut self, token: &Token, now: Now) {
-        self.machine.erased_mut().ask_to_save(token, now);
+    /// Reports that a link to an untrusted client replica is up. The client works like a read-only
+    /// [client](Self::connected_guest), but can submit changes. The engine validates each one, and writes it as a local
+    /// update.
+    ///
+    /// No input from such clients prevents the members from converging, or affects later writes of others.
+    /// [`Doc::authors`](crdt_core::Doc::authors) returns `user` for the entries. `SECURITY.md` in the repository has
+    /// the guarantees and their conditions. Give the engine a [name](crate::proto::Config::name), because clients wait
+    /// for causal stability, which needs a membership list.
+    #[doc(alias = "validated client")]
+    pub fn connected_checked(&mut self, peer: PeerId, user: &str, checks: Checks<T>, now: Now) {
+        self.machine.erased_mut().connected_checked(peer, user, checks.policy, now);
     }
 
     /// Processes a message from [`poll_message`](Self::poll_message). Use this for a transport with one ordered

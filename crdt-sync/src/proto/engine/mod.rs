@@ -1,10 +1,9 @@
 //! The public engine, typed by its document.
 
 mod clients;
+mod internals;
 mod retire;
-mod saved;
 mod undo;
-mod validation;
 
 use std::fmt;
 use std::time::Duration;
@@ -198,13 +197,6 @@ impl<T: Wire> Engine<T> {
         self.machine.erased_mut().set_addresses(addresses, now);
     }
 
-    /// Reports the observed address of `peer`. If the peer listens and dials with one socket, other members can dial
-    /// this address, and the engine announces it to them.
-    #[doc(hidden)]
-    pub fn saw(&mut self, peer: PeerId, address: String, now: Now) {
-        self.machine.erased_mut().observe_address(peer, address, now);
-    }
-
     /// Processes a whole frame from the ordered stream of `peer`.
     ///
     /// # Errors
@@ -379,12 +371,6 @@ impl<T: Wire> Engine<T> {
         self.machine.erased_mut().leave(now);
     }
 
-    /// Declares that the store does not survive the process. The engine still writes to the store, but does not count
-    /// its content as durable. Call this before the first connection, because the hello announces the setting.
-    pub fn assume_volatile(&mut self) {
-        self.machine.erased_mut().assume_volatile();
-    }
-
     /// Reports that the batch is durable in the store. Its updates then count for
     /// [`covers_durably`](Self::covers_durably), and the engine acknowledges them to peers.
     pub fn persisted(&mut self, now: Now) {
@@ -455,15 +441,6 @@ impl<T: Wire> Engine<T> {
     pub fn poll_persist(&mut self) -> Option<Batch> {
         self.machine.erased_mut().poll_persist()
     }
-
-    /// Adds about [`Config::batch_bytes`] of a snapshot to the last polled batch. Returns whether there is
-    /// more data that fits into the batch.
-    ///
-    /// This call is optional, because the next batch also continues the snapshot. Full batches save disk
-    /// syncs. Release the lock on the engine between two calls, so that other threads can use it.
-    pub fn extend_persist(&mut self, batch: &mut Batch) -> bool {
-        self.machine.erased_mut().extend_persist(batch)
-    }
 }
 
 /// Queries: they change nothing.
@@ -498,13 +475,6 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
         self.machine.erased().fingerprint()
-    }
-
-    /// Returns whether the document may include parts of updates that are not in the version vector. Such a fragment
-    /// comes from a store of version 0.1.4 or earlier, directly or through a peer. The fingerprint is then not comparable.
-    #[must_use]
-    pub fn is_partial(&self) -> bool {
-        self.machine.erased().has_old_fragment()
     }
 
     /// Returns how long the driver should stop reading from this connection, as backpressure on a peer that exceeded
@@ -580,19 +550,6 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.machine.erased().escrow().has_left()
-    }
-
-    /// Returns whether peers have taken the replica ids of this node after [`leave`](Self::leave), or none can. See
-    /// [`Config::reuse_replica_ids`]. Limit the wait, because an earlier stop only costs a new id.
-    #[must_use]
-    pub fn has_handed_off_ids(&self) -> bool {
-        self.machine.erased().has_handed_off_ids()
-    }
-
-    /// Announces that this node shuts down and keeps no data. Returns whether the connected members know that.
-    #[doc(hidden)]
-    pub fn depart(&mut self) -> bool {
-        self.machine.erased_mut().depart()
     }
 }
 

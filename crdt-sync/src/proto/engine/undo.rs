@@ -3,7 +3,6 @@
 use crdt_core::UndoLog;
 use crdt_core::codec::Wire;
 use crdt_core::editor::NotAResult;
-use crdt_core::inspect::UndoStep;
 
 use super::Engine;
 use crate::proto::error::{TryUpdateError, UpdateError};
@@ -41,25 +40,6 @@ impl<T: Wire> Engine<T> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
         self.machine.try_update_undoable(now, log, edit)
-    }
-
-    /// Edits the document and returns the undo step, for a user with several logs. `edit` returns false to cancel the
-    /// write.
-    ///
-    /// Pass `is_undo` for the edits of [`UndoLog::undo_in`] and [`UndoLog::redo_in`]. They may exceed `max_update_bytes`.
-    ///
-    /// # Errors
-    ///
-    /// As [`update`](Self::update).
-    #[doc(hidden)]
-    pub fn update_as_step(
-        &mut self,
-        now: Now,
-        is_undo: bool,
-        edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
-    ) -> Result<Written<UndoStep<T>>, UpdateError> {
-        let (step, update) = self.machine.write_step(now, is_undo, edit)?;
-        Ok(Written::new(step, self.token(), update))
     }
 
     /// Undoes the last change in `log`. Returns `None` if there is nothing to undo.
