@@ -221,6 +221,14 @@ impl<T: Wire> Cluster<T> {
         self.nodes.iter().enumerate().filter_map(|(node, state)| Some((node, state.engine.as_ref()?)))
     }
 
+    /// Returns the node at the other end of a connection.
+    #[must_use]
+    pub fn other_end(&self, node: usize, peer: PeerId) -> Option<usize> {
+        let mut links =
+            self.links.iter().flat_map(|(&(a, b), link)| [(a, b), (b, a)].into_iter().zip(link.sides));
+        links.find(|((here, _), side)| *here == node && *side == Some(peer)).map(|((_, there), _)| there)
+    }
+
     /// Returns whether messages pass between two nodes.
     #[must_use]
     pub fn is_linked(&self, a: usize, b: usize) -> bool {
