@@ -191,8 +191,9 @@ step_crossed() {
 step_peers() {
     rust_component clippy clippy
     export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
-    cargo clippy --locked --manifest-path benches/peers/Cargo.toml --all-targets -- -D warnings
+    cargo clippy --locked --manifest-path benches/peers/Cargo.toml --all-targets --features documents -- -D warnings
     cargo test --locked --manifest-path benches/peers/Cargo.toml
+    cargo run --locked --manifest-path benches/peers/Cargo.toml --features documents --bin operations -- --quick
 }
 
 # A short run also compares the values of all engines and stores with a plain map. Its times mean nothing, because the
