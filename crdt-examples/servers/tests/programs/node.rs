@@ -367,7 +367,8 @@ fn http_endpoints_report_readiness_liveness_status_and_metrics() {
 /// Checks the Prometheus text format: each metric appears once, with its help, its type and then its samples.
 fn check_metrics(text: &str) {
     let mut seen = BTreeSet::new();
-    let mut lines = text.lines().peekable();
+    // The format allows empty lines.
+    let mut lines = text.lines().filter(|line| !line.is_empty()).peekable();
     while let Some(help) = lines.next() {
         let (name, words) = help.strip_prefix("# HELP ").and_then(|help| help.split_once(' ')).expect(help);
         assert!(!words.is_empty() && seen.insert(name), "{help}");
