@@ -26,7 +26,6 @@ use crate::register::Stamped;
 /// The change that makes one plain string of a JSON document a text.
 pub type Conversion = crate::doc::Conversion<Json>;
 
-/// # First edits of a plain string
 impl Doc<Json> {
     /// Returns a delta that makes the plain string at a [pointer](Json::pointer) a text, without an edit. Merge and send
     /// it, or pass it to `Node::import`. The first [edit](JsonEditor::text) of the string makes the same conversion.
@@ -48,6 +47,7 @@ impl Doc<Json> {
     /// assert_eq!(here.to_string(), r#"{"note":"Buy oat milk!"}"#);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(hidden)]
     pub fn text_conversion(&self, pointer: &str) -> Delta<Json> {
         let visible = self.pointer(pointer).and_then(|node| node.register().inner.dots().next());
         let conversion = visible.and_then(|dot| self.conversion(self.ids().dot(dot)));
