@@ -13,8 +13,7 @@ impl<T: Wire> Client<T> {
         self.engine.take_journal()
     }
 
-    /// Edits the document and returns the step for undo logs: see
-    /// [`Engine::update_as_step`](crdt_sync::proto::Engine::update_as_step).
+    /// Works like [`update`](Client::update), and also returns the step for undo logs.
     ///
     /// # Errors
     /// As [`update`](Client::update).

@@ -46,9 +46,9 @@ use crate::proto::{Now, Token, Written};
 /// | read | [`read`](Node::read) |
 /// | write | [`update`](Node::update), or [`try_update`](Node::try_update) if the edit can fail |
 /// | react to changes | [`watch`](Node::watch) |
-/// | wait until a write is on other nodes, or on disk | [`replicated`](Node::replicated), [`durable`](Node::durable) |
+/// | wait until a write is on other nodes, or on disk | [`replicated`](Node::replicated) or [`durable`](Node::durable), with the write's [`token`](Written::token) |
 /// | read your own write on another node | [`wait_for`](Node::wait_for) |
-/// | stop without losing a write | [`shutdown`](Node::shutdown) |
+/// | stop, and learn whether all writes are safe | [`shutdown`](Node::shutdown) |
 ///
 /// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The port becomes free a
 /// moment later.
@@ -66,18 +66,24 @@ use crate::proto::{Now, Token, Written};
 /// The node runs on the tokio runtime that has started it. All its calls also work on other threads and executors.
 ///
 /// ```no_run
+/// use std::time::Duration;
+///
 /// use crdt_core::OrSet;
 /// use crdt_sync::{Identity, Node};
 ///
-/// # async fn run(identity: Identity) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+/// // All nodes share one result of `Identity::new_secret`.
+/// let secret = std::env::var("CLUSTER_SECRET")?;
 /// let node = Node::<OrSet<String>>::builder()
 ///     .listen("0.0.0.0:4433".parse()?)
-///     .identity(identity)
+///     .identity(Identity::from_secret("shop", "tokyo", &secret)?)
 ///     .peers(["london.example.org:4433"])
 ///     .start()
 ///     .await?;
-/// node.update(|cart| cart.insert("apple".to_owned()))?;
+/// node.wait_ready(Duration::from_secs(60)).await?;
+/// let written = node.update(|cart| cart.insert("apple".to_owned()))?;
 /// assert!(node.read(|cart| cart.contains("apple"))?);
+/// node.replicated(&written.token, 1, Duration::from_secs(5)).await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -44,7 +44,7 @@ impl<T: Wire> Engine<T> {
     /// }
     /// assert!(browser.doc().contains("book"));
     /// assert!(!server.doc().contains("scribble"));
-    /// assert_eq!(browser.may_write_at(link), Some(false));
+    /// # assert_eq!(browser.may_write_at(link), Some(false));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[doc(alias = "client replica")]
