@@ -25,7 +25,8 @@
 //! - `pipe`: links to client replicas
 //! - `stream`: a client link over a byte stream
 //! - `presence`: the presence of client replicas
-//! - `host_internals`, `node_internals`: the methods that only our other crates need
+//! - `host_internals`: the methods of `Host` that only our other crates need
+//! - `node_internals`: the same for `Node`
 //! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
