@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use crdt_sync::Identity;
-use crdt_sync::certs::Ca;
+use crdt_sync::certs::{Ca, CertError};
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
@@ -55,7 +55,12 @@ fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, S
     if names.iter().any(|name| name.eq_ignore_ascii_case("ca")) {
         return Err("the name `ca` is reserved for the certificate authority; choose another one".to_owned());
     }
-    let ca = Ca::open(dir, cluster).map_err(|error| error.to_string())?;
+    let ca = Ca::open(dir, cluster).map_err(|error| match error {
+        CertError::Pem { .. } => {
+            format!("{error}; ca.pem and ca.key in {} must be UTF-8 without a byte order mark", dir.display())
+        }
+        error => error.to_string(),
+    })?;
     names.iter().map(|name| ca.issue(name).map_err(|error| error.to_string())).collect()
 }
 

@@ -197,6 +197,9 @@ fn certificates_are_added_and_renewed_in_the_cluster_of_their_directory() {
     }
     expect(&["certs", "--dir", &certs, "tokyo"], 0, "cluster shop");
     expect(&["certs", "--dir", &certs, "--renew", "ca"], 1, "authority");
+    let ca = dir.0.join("certs/ca.pem");
+    fs::write(&ca, format!("\u{feff}{}", fs::read_to_string(&ca).unwrap())).unwrap();
+    expect(&["certs", "--dir", &certs, "lima"], 1, "ca.pem and ca.key in ");
 }
 
 #[test]
