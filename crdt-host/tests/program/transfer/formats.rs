@@ -54,6 +54,7 @@ fn utf16_is_imported_exactly_or_rejected() {
     {
         site.import(file, &[], 1, " as UTF-8");
     }
+    site.import(utf16("имя\nИван\nОлег"), &["--id", "#"], 1, " as UTF-8");
     assert_eq!(site.values(""), json!([{"id": "1", "a": long}]));
 }
 

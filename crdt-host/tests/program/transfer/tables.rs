@@ -92,6 +92,15 @@ fn only_an_unquoted_null_marker_is_null() {
 }
 
 #[test]
+fn a_byte_order_mark_between_joined_files_enters_no_name() {
+    let site = Site::new(&[]);
+    site.import("\u{feff}\u{feff}a\nx", &["--id", "#"], 1, "begins with a byte order mark");
+    let joined = "\u{feff}id,a\n1,x\n\u{feff}2,y\n\u{feff}\"3\",z\n4,w\n";
+    site.import(joined, &[], 1, "in:3: the row begins with a byte order mark");
+    assert_eq!(site.values(""), json!([{"id": "1", "a": "x"}, {"id": "4", "a": "w"}]));
+}
+
+#[test]
 fn a_cell_can_be_longer_than_each_buffer() {
     let site = Site::new(&[]);
     let text = "ü\"\r\n,".repeat(30_000);
