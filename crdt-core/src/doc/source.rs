@@ -67,7 +67,6 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns whether an encoder must write some entries as their original bytes.
-    #[cfg(feature = "codec")]
     pub(crate) fn has_kept_bytes(&self) -> bool {
         !self.unreadable.is_empty() || self.source().is_some_and(|source| !source.originals.is_empty())
     }
