@@ -1,6 +1,7 @@
 //! Backup, restore and compaction.
 
 use std::fs;
+use std::net::UdpSocket;
 
 use serde_json::json;
 
@@ -97,6 +98,27 @@ fn the_backup_of_a_retired_member_must_be_restored_as_new() {
     tokyo.wait_for("/documents/only", &json!(2));
     until("it is ready", || lima.request("GET /ready", "").0 == 200);
     lima.change("PUT /documents/a?copies=1", "3");
+}
+
+#[test]
+fn a_store_that_is_restored_as_new_waits_for_its_listed_peers() {
+    let dir = Dir::new();
+    let backup = dir.join("backup");
+    let (tokyo, _oslo) = start_pair(&dir);
+    expect(&["backup", "--url", &tokyo.url(), &backup], 0, "1 document,");
+    tokyo.change("PUT /documents/later", "2");
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let silent = silent.local_addr().unwrap().to_string();
+    for (data, prefixes) in [("part", &["a"][..]), ("whole", &[])] {
+        expect(&[&["restore", "--data", &dir.join(data), "--as-new"], prefixes, &[&backup]].concat(), 0, "");
+        let lima = start_member(&dir, ("lima", data), &["--peer", &silent]);
+        // Any host waits for its first dial, but only a new one reports `joining`, and goes on waiting.
+        let (status, reasons) = lima.exchange("GET /ready", "", "");
+        assert!(status.contains("503") && reasons.contains("error joining"), "{data}: {reasons}");
+    }
+    let lima = start_member(&dir, ("lima", "whole"), &["--peer", &tokyo.peer_addr]);
+    until("it is ready", || lima.request("GET /ready", "").0 == 200);
+    assert_eq!(lima.get("/documents/later"), json!(2));
 }
 
 #[test]

@@ -100,7 +100,7 @@ pub fn roster(bytes: &[u8]) {
         return;
     }
     roster.set_shape(b"another shape");
-    for written in roster.save().into_iter().chain([disown_roster(bytes).expect("a valid roster")]) {
+    for written in roster.save().into_iter().chain([disown_roster(bytes, "").expect("a valid roster")]) {
         assert_eq!(Roster::default().load(&written, &config), Ok(()));
     }
 }

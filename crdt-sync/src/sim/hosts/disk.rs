@@ -111,10 +111,11 @@ impl<T: Wire> HostDisk<T> {
         }
         copy.store.commit_deletions(&rows).expect(NO_DISK_FAULTS);
         let members_batch = |members| Batch { members: Some(members), ..Batch::default() };
-        copy.store.commit(&members_batch(Vec::new())).expect(NO_DISK_FAULTS);
+        let root = disown_roster(&[], "").expect("an empty roster is valid");
+        copy.store.commit(&members_batch(root)).expect(NO_DISK_FAULTS);
         for (name, info) in documents {
-            let members =
-                disown_roster(&copy.store.document_members(&name).expect(NO_DISK_FAULTS)).unwrap_or_default();
+            let stored = copy.store.document_members(&name).expect(NO_DISK_FAULTS);
+            let members = disown_roster(&stored, &name).unwrap_or_default();
             copy.store
                 .commit_documents(&[NamedBatch::new(name, info, members_batch(members))])
                 .expect(NO_DISK_FAULTS);

@@ -46,10 +46,10 @@ impl Backup {
     fn restore_new_at(&self, path: &Path, prefixes: &[&str]) -> Result<(), StoreError> {
         let keys = self.tombstone_keys(prefixes).map_err(|fault| StoreError::new(&self.location, fault))?;
         let result = create(path, &mut |_, new| {
-            let mut is_included = false;
+            let mut document = String::new();
             let keys = &keys;
             let entries = self.source.entries().filter_map(move |entry| {
-                entry.and_then(|entry| select(entry, &mut is_included, prefixes, keys)).transpose()
+                entry.and_then(|entry| select(entry, &mut document, prefixes, keys)).transpose()
             });
             import(Box::new(entries), new)
         });
@@ -82,24 +82,28 @@ impl Backup {
     }
 }
 
-/// Filters and rewrites an entry for the new store. `is_included` tracks whether the current document is restored.
+/// Filters and rewrites an entry for the new store. `document` tracks the name of the current document.
 fn select(
     entry: Entry,
-    is_included: &mut bool,
+    document: &mut String,
     prefixes: &[&str],
     keys: &BTreeSet<Key>,
 ) -> Result<Option<Entry>, StoreFault> {
     let keep = match &entry {
         Entry::Document { name, .. } => {
-            *is_included = matches_prefix(name, prefixes);
+            document.clone_from(name);
             // Each store has the document without a name.
-            *is_included || name.is_empty()
+            matches_prefix(name, prefixes) || name.is_empty()
         }
-        Entry::Members(roster) if *is_included => {
-            return Ok(Some(Entry::Members(disown_roster(roster).map_err(bad_backup)?)));
+        Entry::Members(roster) => {
+            let roster: &[u8] = match matches_prefix(document, prefixes) {
+                true => roster,
+                false if document.is_empty() => &[],
+                false => return Ok(None),
+            };
+            return Ok(Some(Entry::Members(disown_roster(roster, document).map_err(bad_backup)?)));
         }
-        Entry::Piece(_) | Entry::Record(_) => *is_included,
-        Entry::Members(_) => false,
+        Entry::Piece(_) | Entry::Record(_) => matches_prefix(document, prefixes),
         // The host uses these rows to find documents with bounded counters. They grant no escrow rights.
         Entry::Incarnation { document, .. } => matches_prefix(document, prefixes),
         // Drop the other rows: the age of the store, its placements, and old expiry times that could delete newer

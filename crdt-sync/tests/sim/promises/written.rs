@@ -189,6 +189,12 @@ fn a_host_with_an_empty_backup_is_not_ready_without_its_peers() {
 }
 
 #[test]
+fn a_host_that_is_restored_as_new_is_not_ready_without_its_peers() {
+    let writes = [Isolate(0), Write(0, "p/session", None), Write(1, "p/session", None), Wait(1_000)];
+    check(3, None, &[&writes[..], &[BackUp(0), RestoreAsNew(0), Wait(8_000)]].concat());
+}
+
+#[test]
 fn a_wait_for_all_documents_includes_a_write_that_is_on_its_way() {
     check(3, None, &[Send(1, PAYMENT), CatchUp(0, None)]);
 }

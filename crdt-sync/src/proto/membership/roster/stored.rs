@@ -40,12 +40,17 @@ impl ReadinessMark {
 }
 
 /// Returns a stored roster without its owner, for the store of a new host. Keeps only the rows that map replica ids to
-/// members, because no member could take over their rights otherwise.
+/// members, because no member could take over their rights otherwise. Empty bytes are a roster without rows.
+///
+/// The roster of the unnamed document gets the mark `Waiting`. A store with data and without a mark would count as ready,
+/// although it lacks all that its new peers have.
 #[cfg(any(all(feature = "quic", feature = "redb"), feature = "sim"))]
-pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
+pub(crate) fn disown_roster(bytes: &[u8], document: &str) -> Result<Vec<u8>, RecoverError> {
     let config = Config { max_members: usize::MAX, ..Config::new("") };
     let mut old = Roster::default();
-    old.load(bytes, &config)?;
+    if !bytes.is_empty() {
+        old.load(bytes, &config)?;
+    }
     old.rows.retain(|_, row| !row.ids.is_empty());
     if !old.rows.is_empty() {
         old.rows.insert(super::RESTORED.to_owned(), Row::default());
@@ -55,6 +60,7 @@ pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
         flags: old.flags,
         shape: old.shape,
         is_shape_unsaved: true,
+        readiness_mark: document.is_empty().then_some(ReadinessMark::Waiting),
         ..Roster::default()
     };
     Ok(new.save().unwrap_or_default())
