@@ -289,9 +289,13 @@ impl<E, O> PlaceEditor<'_, E, O> {
     /// Returns whether there is no entry, including the changes of this update.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let has_written = !self.scratch.entries.borrow().is_empty();
         let sees_base_entry = self.fold_seen(false, |_, _, _| true);
-        !has_written && !sees_base_entry
+        !self.has_written() && !sees_base_entry
+    }
+
+    /// Returns whether the cell has an entry of this update.
+    pub(super) fn has_written(&self) -> bool {
+        !self.scratch.entries.borrow().is_empty()
     }
 
     /// Calls `each` with the entries of the base that the edit sees, in order.

@@ -35,7 +35,7 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     }
 
     /// Returns the editor of a live key, and keeps its deadline. Otherwise it [inserts](Self::insert) the key. A key
-    /// with an empty value is not live, so write a required field before you call this again.
+    /// that this update has inserted stays too, even if its value still lacks a required field.
     ///
     /// ```
     /// use crdt_core::{Doc, ExpiringMap, GCounter, Replica};
@@ -50,7 +50,10 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// ```
     #[must_use = "a new key is live only after a write to its value"]
     pub fn entry(&self, key: K, ttl: Duration) -> V::Editor<'a> {
-        self.get(&key).unwrap_or_else(|| self.insert(key, ttl))
+        if self.contains_key(&key) || self.is_being_filled(&key) {
+            return self.edit(&key);
+        }
+        self.insert(key, ttl)
     }
 
     /// Extends a live key until `ttl` from now, and returns the editor of its value. Returns `None` for any other key.
@@ -179,6 +182,12 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     #[must_use]
     pub fn now(&self) -> Stamp {
         self.records.tx.now()
+    }
+
+    /// Returns whether this update has started the life of a key whose value can hold writes and still read empty.
+    fn is_being_filled(&self, key: &K) -> bool {
+        let deadline = || self.records.peek(key, |record| record.lifetime.written_deadline());
+        V::HAS_REQUIRED && deadline().is_some_and(|deadline| self.now() < deadline)
     }
 
     /// Returns the deadline of a key, unless the key is hidden at all times.

@@ -224,3 +224,29 @@ fn a_value_that_the_collector_cannot_decode_is_freed_by_a_build_that_can() {
     old.merge(pass(&new.collect_expired(&new.context(), time(100))));
     assert!(old.unreadable_len() == 0 && old.is_bottom());
 }
+
+#[test]
+fn a_record_keeps_the_fields_that_its_update_sets_before_the_required_one() {
+    #[derive(Crdt)]
+    struct Visit {
+        #[crdt(required)]
+        user: LwwRegister<u16>,
+        pages: GCounter,
+    }
+
+    let mut visits = Doc::<ExpiringMap<u8, Visit>>::new();
+    let mut visit = |now, is_logged_out| {
+        let _ = visits.update(&mut writer(u128::from(now) + 1, now), |visits| {
+            visits.entry(1, ms(100)).pages.add(3);
+            if is_logged_out {
+                visits.remove(&1);
+            }
+            visits.entry(1, ms(900)).user.set(7);
+        });
+        let live = visits.at(time(now));
+        (live.get(&1).map(|visit| (visit.user.get().copied(), visit.pages.value())), live.expires_at(&1))
+    };
+    assert_eq!(visit(0, false), (Some((Some(7), 3)), Some(time(100))));
+    assert_eq!(visit(100, false), (Some((Some(7), 3)), Some(time(200))), "an expired record starts empty");
+    assert_eq!(visit(200, true), (Some((Some(7), 0)), Some(time(1_100))), "so does a removed one");
+}
