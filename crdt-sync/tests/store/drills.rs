@@ -1,10 +1,12 @@
 //! A backup that is opened beside its live cluster, after an accidental `clear`.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::path::Path;
 
-use crdt_sync::store::{RedbStore, StoreFile};
-use crdt_sync::{Builder, Identity, Node};
+use crdt_sync::proto::{Batch, Snapshot};
+use crdt_sync::store::{RedbStore, Store, StoreFile};
+use crdt_sync::{Builder, Identity, Node, Reason};
 
 use crate::net::support::{LIMIT, Set, add, has, loopback, until};
 
@@ -83,4 +85,34 @@ async fn a_backup_that_is_opened_as_a_store_survives_and_its_node_dials_only_con
     assert!(opened.shutdown().await);
     assert!(fs::read(at("backup.backup-2")).unwrap() == bytes, "the backup has changed");
     assert_eq!(fs::read(at("backup.backup")).unwrap(), b"an earlier backup");
+}
+
+#[tokio::test]
+async fn a_node_that_is_restored_as_new_waits_for_a_silent_peer_with_and_without_a_stored_roster() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name);
+    let secret = Identity::new_secret();
+    let [tokyo, _oslo] = cleared_cluster(folder.path(), &secret).await;
+    add(&tokyo, "pear");
+
+    RedbStore::restore(fs::File::open(at("backup")).unwrap(), at("source"), |_| {}).unwrap();
+    let stored = RedbStore::open(at("source")).unwrap().load().unwrap();
+    let (mut batch, mut snapshot) = (Batch::default(), Snapshot::default());
+    (snapshot.first, snapshot.pieces, snapshot.keep_from) = (true, stored.state, Some(0));
+    (batch.snapshot, batch.records) = (Some(snapshot), stored.records);
+    RedbStore::open(at("no roster")).unwrap().commit(&batch).unwrap();
+
+    let silent = UdpSocket::bind(loopback()).unwrap();
+    for (name, source) in [("lima", "backup"), ("quito", "no roster")] {
+        StoreFile::open(at(source)).unwrap().into_backup().restore_as_new(at(name), &[]).unwrap();
+        let node = builder(name, &secret, &at(name)).peers([silent.local_addr().unwrap()]);
+        let node = node.start().await.unwrap();
+        assert!(has(&node, "apple"));
+        let readiness = node.readiness();
+        assert!(readiness.reasons.contains(&Reason::Joining), "{source}: {readiness}");
+
+        node.add_peer(tokyo.local_addr()).unwrap();
+        node.wait_ready(LIMIT).await.unwrap();
+        assert!(has(&node, "pear") && !has(&node, "apple"));
+    }
 }

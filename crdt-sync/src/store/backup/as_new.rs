@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::iter;
 use std::path::Path;
 
 use super::Backup;
@@ -51,7 +52,9 @@ impl Backup {
             let entries = self.source.entries().filter_map(move |entry| {
                 entry.and_then(|entry| select(entry, &mut document, prefixes, keys)).transpose()
             });
-            import(Box::new(entries), new)
+            // The roster of the unnamed document marks the store as new, and a backup can lack that roster.
+            let mark = disown_roster(&[], "").map(Entry::Members).map_err(bad_backup);
+            import(Box::new(iter::once(mark).chain(entries)), new)
         });
         result.map_err(|fault| StoreError::new(path.display().to_string(), fault))
     }
@@ -95,14 +98,10 @@ fn select(
             // Each store has the document without a name.
             matches_prefix(name, prefixes) || name.is_empty()
         }
-        Entry::Members(roster) => {
-            let roster: &[u8] = match matches_prefix(document, prefixes) {
-                true => roster,
-                false if document.is_empty() => &[],
-                false => return Ok(None),
-            };
+        Entry::Members(roster) if matches_prefix(document, prefixes) => {
             return Ok(Some(Entry::Members(disown_roster(roster, document).map_err(bad_backup)?)));
         }
+        Entry::Members(_) => false,
         Entry::Piece(_) | Entry::Record(_) => matches_prefix(document, prefixes),
         // The host uses these rows to find documents with bounded counters. They grant no escrow rights.
         Entry::Incarnation { document, .. } => matches_prefix(document, prefixes),
