@@ -44,7 +44,7 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>,
 /// Streams the backup into `file`. Returns the members that did not respond to the host.
 async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>, String> {
     let path = if settings.is_forced { "/backup?force=true" } else { "/backup" };
-    let response = remote::request(settings, Method::GET, path).await?;
+    let response = remote::request(settings, Method::GET, path, remote::IDLE_TIMEOUT).await?;
     let unresponsive = response
         .headers()
         .get("crdt-silent")

@@ -68,26 +68,38 @@ impl Connection {
 /// Runs a command below `/admin`, and prints its result.
 pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>) -> Result<(), String> {
     let argument = argument.map(|argument| format!("/{}", percent_encode(argument))).unwrap_or_default();
-    let response = request_json(settings, Method::POST, &format!("/admin/{command}{argument}"))?;
+    let response =
+        request_json(settings, Method::POST, &format!("/admin/{command}{argument}"), IDLE_TIMEOUT)?;
     print(&format!("{}\n", one_line(response["result"].as_str().ok_or(INVALID_RESPONSE)?)))
 }
 
 /// Sends a blocking request, and returns the JSON body of a successful response.
-pub(crate) fn request_json(settings: &Settings, method: Method, path: &str) -> Result<Value, String> {
-    block_on(async { read_json(request(settings, method, path).await?.into_body()).await })
+pub(crate) fn request_json(
+    settings: &Settings,
+    method: Method,
+    path: &str,
+    time_limit: Duration,
+) -> Result<Value, String> {
+    block_on(async { read_json(request(settings, method, path, time_limit).await?.into_body()).await })
 }
 
-/// Sends a request. Any status other than 2xx is an error.
+/// Sends a request. Any status other than 2xx is an error. `time_limit` applies until the response begins.
 pub(crate) async fn request(
     settings: &Settings,
     method: Method,
     path: &str,
+    time_limit: Duration,
 ) -> Result<Response<Body>, String> {
     let base = url(settings);
     let (uri, request) = prepare(settings, &base, method, path, &[], Body::empty())?;
-    let response = timeout(IDLE_TIMEOUT, exchange(&uri, request, &settings.url_ca, "--url-ca"))
-        .await
-        .unwrap_or_else(|_| Err("timed out".to_owned()));
+    // A wrong address fails earlier, with the timeout for the connection.
+    let Ok(response) = timeout(time_limit, exchange(&uri, request, &settings.url_ca, "--url-ca")).await
+    else {
+        return Err(format!(
+            "no answer from {base}: it accepted the connection, but sent no response in {time_limit:?}; check whether the host is \
+             frozen or overloaded"
+        ));
+    };
     let ca_hint = if base.starts_with("https") { ", and its CA certificate with --url-ca" } else { "" };
     let response = response.map_err(|error| {
         format!("no answer from {base}: {error}; set the host's address with --url{ca_hint}")
