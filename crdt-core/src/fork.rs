@@ -94,8 +94,8 @@ impl<T: Crdt> Fork<T> {
     }
 
     /// Returns whether the fork has added units to a bounded counter. No replica could spend them.
+    #[doc(hidden)]
     #[must_use]
-    #[doc(alias = "escrow")]
     pub fn adds_stock(fork: &Self) -> bool {
         fork.copy.has_rights_of(fork.writer.replica.id())
     }

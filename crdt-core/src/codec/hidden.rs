@@ -65,6 +65,7 @@ impl HiddenRecords {
     /// [`Doc::encode`].
     ///
     /// It reads entries only if the type has a new required field.
+    #[doc(hidden)]
     pub fn protect<T: Wire>(doc: &mut Doc<T>, stored: &[u8]) -> Option<Self> {
         let hidden = Self::find(doc, stored)?;
         doc.source_mut().shape = Some(hidden.shape.to_bytes().into());

@@ -40,6 +40,7 @@ pub struct Journal<T: Crdt> {
 
 impl<T: Crdt> Journal<T> {
     /// Returns the journal of a reader that has seen nothing of a document. All its entries count as added.
+    #[doc(hidden)]
     #[must_use]
     pub fn of_all(doc: &Doc<T>) -> Self {
         Self { added: doc.context(), removed: Vec::new(), has_unreadable: doc.unreadable_len() > 0 }

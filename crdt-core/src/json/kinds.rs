@@ -84,6 +84,7 @@ impl Kinds {
 
     /// Adds the declarations of `other`, which must be relative to the same node. They take precedence if both match a
     /// path.
+    #[doc(hidden)]
     #[must_use]
     pub fn overridden_by(self, other: &Self) -> Self {
         let rank_offset = self.rules.iter().map(|rule| rule.rank.saturating_add(1)).max().unwrap_or(0);
@@ -142,6 +143,7 @@ impl Kinds {
     }
 
     /// Returns the next step of each declaration below the current node.
+    #[doc(hidden)]
     pub fn next_steps(&self) -> impl Iterator<Item = &str> + '_ {
         self.rules.iter().filter_map(|rule| Some(rule.steps.get(self.depth)?.as_str()))
     }

@@ -134,6 +134,7 @@ impl RedbOptions {
     /// # Errors
     ///
     /// See [`open`](Self::open).
+    #[doc(hidden)]
     #[cfg(feature = "sim")]
     pub fn open_with_backend<B: redb::StorageBackend>(
         mut self,

@@ -158,6 +158,7 @@ impl RedbStore {
     /// # Errors
     ///
     /// See [`open`](Self::open).
+    #[doc(hidden)]
     #[cfg(feature = "sim")]
     pub fn with_backend<B: redb::StorageBackend>(
         name: &str,

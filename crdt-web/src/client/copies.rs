@@ -8,7 +8,7 @@ use crdt_sync::proto::{Now, UpdateError};
 use super::Client;
 
 impl<T: Wire> Client<T> {
-    /// Returns the changes since the last call: see [`Engine::take_journal`](crdt_sync::proto::Engine::take_journal).
+    /// Returns the changes since the last call. The first call starts the journal, and returns `None`.
     pub fn take_journal(&mut self) -> Option<Journal<T>> {
         self.engine.take_journal()
     }

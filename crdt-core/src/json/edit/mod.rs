@@ -141,6 +141,7 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the [observed](crate::Doc::observe) part of the value before the update. The result omits everything
     /// that was added, replaced or removed since the observation.
+    #[doc(hidden)]
     #[must_use]
     pub fn observed_value(&self, observed: &Observed) -> Value {
         JsonEditor::new(self.base, &JsonScratch::default(), &self.tx.observing(observed.dots())).value()

@@ -234,6 +234,7 @@ impl JsonEditor<'_> {
     ///
     /// # Errors
     /// The error of `edit`. If the pointer is invalid, or the new value exceeds a limit.
+    #[doc(hidden)]
     pub fn edit_at<R, E: From<Error>>(
         &self,
         pointer: &str,

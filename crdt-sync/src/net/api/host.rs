@@ -14,7 +14,6 @@ use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;
 use crate::net::status::report::{DrainReport, NodeStatus};
-use crate::net::status::store_health::Health;
 use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::documents;
@@ -229,12 +228,6 @@ impl Host {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         collect_status::status(self.hub())
-    }
-
-    /// Returns whether the store works. Unlike [`status`](Host::status), the call reads no document.
-    #[must_use]
-    pub fn health(&self) -> Health {
-        self.hub().store_health.health()
     }
 
     /// Returns whether the host is ready, and all its problems: see [`Node::readiness`].

@@ -135,6 +135,7 @@ impl HostBuilder {
     /// After startup, an evicted document is listed until it is loaded, or until
     /// [`count_conflicts`](Self::count_conflicts) has evaluated it. The result is persisted, so `has_value` must behave
     /// the same across restarts.
+    #[doc(hidden)]
     pub fn list_only<T: Replicated>(mut self, has_value: fn(&T) -> bool) -> Self {
         self.node.settings.value_check = Some(value_check(has_value));
         self

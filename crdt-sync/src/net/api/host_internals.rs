@@ -14,6 +14,7 @@ use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::error::{DeleteError, OpenError, WaitError};
 use crate::net::replicated::Replicated;
+use crate::net::status::store_health::Health;
 use crate::net::tasks::deletions;
 use crate::net::tasks::documents::find_or_load;
 use crate::net::tasks::wait::within;
@@ -44,6 +45,12 @@ impl Host {
     /// Checks that `count` other members can store a change. The error contains the number that can.
     pub fn check_copies(&self, name: &str, count: usize) -> Result<(), (usize, Silent)> {
         absence::check_copies(&mut &**self.hub(), name, count)
+    }
+
+    /// Returns whether the store works. Unlike [`status`](Host::status), the call reads no document.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.hub().store_health.health()
     }
 
     /// Returns whether the host has no member and no configured peer.

@@ -8,7 +8,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::{DecodeError, Wire};
 use crdt_core::inspect::UndoStep;
 use crdt_core::json::Conversion;
-use crdt_core::{Dot, Json};
+use crdt_core::{Dot, Journal, Json};
 
 use super::Engine;
 use crate::proto::error::UpdateError;
@@ -20,6 +20,14 @@ use crate::proto::validation::{Answer, GroupRoom, GuestKey};
 
 #[doc(hidden)]
 impl<T: Wire> Engine<T> {
+    /// Returns the local and remote changes to the document since the last call.
+    ///
+    /// The first call starts the journal and returns `None`. From then on, removed entries accumulate until the next
+    /// call.
+    pub fn take_journal(&mut self) -> Option<Journal<T>> {
+        self.machine.take_journal()
+    }
+
     /// Returns whether the node at the other end accepts updates from this engine. Returns `None` before its
     /// hello.
     #[must_use]

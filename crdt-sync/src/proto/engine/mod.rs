@@ -11,7 +11,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::{InitialError, Wire};
 use crdt_core::editor::NotAResult;
-use crdt_core::{Delta, Doc, Dot, Fork, Journal, Observed, Offered};
+use crdt_core::{Delta, Doc, Dot, Fork, Observed, Offered};
 
 pub use self::retire::GoneForGood;
 use super::config::Config;
@@ -572,14 +572,6 @@ impl<T: Wire> Engine<T> {
 }
 
 impl<T: Wire> Engine<T> {
-    /// Returns the local and remote changes to the document since the last call.
-    ///
-    /// The first call starts the journal and returns `None`. From then on, removed entries accumulate until the next
-    /// call.
-    pub fn take_journal(&mut self) -> Option<Journal<T>> {
-        self.machine.take_journal()
-    }
-
     /// Merges a delta that arrived out of band, such as a saved copy of the document. Its new part becomes a local
     /// update, which may exceed `max_update_bytes`.
     ///
