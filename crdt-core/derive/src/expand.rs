@@ -228,6 +228,7 @@ fn impl_crdt(input: &Struct) -> TokenStream {
             const GAINS_RIGHTS: bool = !<Self as #krate::view::Crdt>::HAS_RIGHTS && (false #(|| #calls::GAINS_RIGHTS)*);
             const NEEDS_ORDER: bool = #has_required #(|| #calls::NEEDS_ORDER)*;
             const HAS_REQUIRED: bool = #has_required #(|| #calls::HAS_REQUIRED)*;
+            const CAN_HIDE_WRITES: bool = #has_required #(|| #calls::CAN_HIDE_WRITES)*;
             const HAS_COUNTER: bool = false #(|| #calls::HAS_COUNTER)*;
             const HAS_GROW_ONLY: bool = false #(|| #calls::HAS_GROW_ONLY)*;
             const HAS_STAMPS: bool = false #(|| #calls::HAS_STAMPS)*;

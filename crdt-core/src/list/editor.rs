@@ -221,7 +221,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.check_index(at, 0);
         let item = self.remove_position(at);
         let value = self.item(item);
-        if !V::reads_empty(&value) || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
+        let may_have_writes = V::CAN_HIDE_WRITES || !V::reads_empty(&value);
+        if may_have_writes || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
             V::reset(&value);
         }
         if let Some((base, (slot, _))) = self.base.zip(self.stored(item)) {

@@ -6,6 +6,7 @@ mod bytes;
 mod expiring;
 mod flags;
 mod ids;
+mod incomplete;
 mod inspection;
 mod observed;
 mod printed;

@@ -187,7 +187,7 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// Returns whether this update has started the life of a key whose value can hold writes and still read empty.
     fn is_being_filled(&self, key: &K) -> bool {
         let deadline = || self.records.peek(key, |record| record.lifetime.written_deadline());
-        V::HAS_REQUIRED && deadline().is_some_and(|deadline| self.now() < deadline)
+        V::CAN_HIDE_WRITES && deadline().is_some_and(|deadline| self.now() < deadline)
     }
 
     /// Returns the deadline of a key, unless the key is hidden at all times.
