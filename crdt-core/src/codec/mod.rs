@@ -347,8 +347,8 @@ pub trait Wire: Crdt {
         false
     }
 
-    /// Adds all texts with characters to `to`. A type with parts calls `Texts::field` or
-    /// `Texts::key` for each part.
+    /// Adds all texts with characters to `to`. Only the types of this crate and derived structs override it. The
+    /// characters in a custom type are encoded like its other entries.
     ///
     /// # Errors
     /// If a key cannot be serialised.
