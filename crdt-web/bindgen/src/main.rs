@@ -28,6 +28,8 @@ fn main() -> ExitCode {
 fn bind(module: &str, folder: &Path) -> Result<(), Box<dyn Error>> {
     let mut bindgen = Bindgen::new();
     bindgen.web(true)?.input_path(module).typescript(true).remove_producers_section(true);
+    // The module is stripped, so this section would name only the generated functions.
+    bindgen.remove_name_section(true);
     bindgen.generate(folder).map_err(|error| format!("{error:#}"))?;
     let file = folder.join(format!("{}_bg.wasm", bindgen.stem()?));
     Ok(fs::write(&file, order::reordered(&fs::read(&file)?)?)?)

@@ -16,9 +16,11 @@ use wasmparser::{
 /// Two functions are similar if they share sequences of this many bytes.
 const GRAM: usize = 6;
 /// A sequence in more functions than this is near in any order.
-const COMMON: usize = 40;
+const COMMON: usize = 60;
 /// The next function is compared with this many bytes before it.
-const WINDOW: usize = 18_000;
+const WINDOW: usize = 22_000;
+/// Each function counts this many more sequences, so that a tiny one does not win with a single match.
+const EXTRA_GRAMS: i64 = 25;
 /// Indices below this take one byte.
 const SHORT_INDICES: usize = 128;
 
@@ -87,7 +89,8 @@ fn by_similarity(bodies: &[FunctionBody<'_>], first: &[usize]) -> Vec<usize> {
     let mut window = VecDeque::new();
     let mut bytes = 0;
     loop {
-        let share = |function: &usize| (scores[*function] << 20) / (grams[*function].len() as i64 + 150);
+        let share =
+            |function: &usize| (scores[*function] << 20) / (grams[*function].len() as i64 + EXTRA_GRAMS);
         let next = first.get(order.len()).copied().or_else(|| left.iter().copied().max_by_key(share));
         let Some(next) = next else { return order };
         left.retain(|function| *function != next);
