@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crdt_core::clock::Stamp;
-use crdt_core::{Crdt, Doc, ExpiringMap, List, LwwRegister, OrMap, Replica};
+use crdt_core::{Crdt, Doc, ExpiringMap, GCounter, List, LwwRegister, OrMap, Replica};
 
 const TTL: Duration = Duration::from_secs(3_600);
 
@@ -102,4 +102,16 @@ fn a_second_entry_keeps_an_incomplete_record_in_a_nested_map() {
     });
     let login = tenants.at(now).get(&0).and_then(|logins| logins.at(now).get(&1));
     assert_eq!(login.map(fields), Some((Some("ann"), Some("admin"))));
+}
+
+#[test]
+fn the_removal_of_an_outer_key_without_values_leaves_a_concurrent_write() {
+    type Hits = OrMap<u8, ExpiringMap<u8, GCounter>>;
+    let (mut here, now) = after::<Hits>(|hits| hits.entry(&0).entry(1, TTL).add(1));
+    let (there, _) = after::<Hits>(|hits| {
+        let _ = hits.entry(&0).insert(1, TTL);
+        assert!(!hits.remove(&0));
+    });
+    here.merge_from(&there);
+    assert_eq!(here.get(&0).and_then(|hits| hits.at(now).get(&1)).map(GCounter::value), Some(1));
 }

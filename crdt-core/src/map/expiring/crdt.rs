@@ -21,7 +21,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
     const HAS_COUNTER: bool = V::HAS_COUNTER;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
-    const CAN_HIDE_WRITES: bool = Records::<K, V>::CAN_HIDE_WRITES;
+    const CAN_HIDE_WRITES: bool = V::CAN_HIDE_WRITES;
     const HAS_RUNS: bool = V::HAS_RUNS;
     // An edit needs the clock for its deadlines, even if the values have no timestamps.
     const HAS_STAMPS: bool = true;
