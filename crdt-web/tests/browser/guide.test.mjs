@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { appendFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
-import { after, test } from "node:test";
+import { after, afterEach, test } from "node:test";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 import { reservePort, startHost, until } from "../host.mjs";
@@ -92,15 +92,15 @@ async function serve(t, command, address) {
 const serveHost = (t, name) => serve(t, block(name), `${HOST}/ready`);
 const serveVite = (t) => serve(t, `${block("vite").trim()} --port ${vitePort} --strictPort`, VITE);
 
+// A failure in `t.after` would skip the later hooks, and so leave a server running.
+const pageErrors = [];
+afterEach(() => assert.deepEqual(pageErrors.splice(0), []));
+
 /** Opens a page in a browser of its own. An uncaught error fails the test. */
 async function visit(t, address) {
   const page = await browser.newPage();
-  const errors = [];
-  page.on("pageerror", (error) => errors.push(error.message));
-  t.after(async () => {
-    await page.close();
-    assert.deepEqual(errors, []);
-  });
+  page.on("pageerror", (error) => pageErrors.push(error.message));
+  t.after(() => page.close());
   await page.goto(address);
   return page;
 }
@@ -179,7 +179,10 @@ test("the page without a bundler works, and starts without a network after one v
   await add(ann, "tea");
   await bob.locator("li", { hasText: "milk" }).getByText("Remove").click();
   await ann.getByText("milk").waitFor({ state: "detached" });
-  await until(() => ann.evaluate(async () => (await navigator.serviceWorker.ready) && Boolean(await caches.match("/"))));
+  // A page that is still filling its cache would fail when the host stops.
+  for (const page of [ann, bob]) {
+    await until(() => page.evaluate(async () => (await navigator.serviceWorker.ready) && Boolean(await caches.match("/"))));
+  }
 
   await stopHost();
   await ann.getByLabel("Note").fill("No sugar");
