@@ -35,6 +35,7 @@ mod single_host;
 mod whole;
 mod world;
 mod written;
+mod written_joins;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
