@@ -15,6 +15,7 @@
 //! - `creations`: partitioned hosts that create one name, with and without a TTL
 //! - `sessions`: the session token of a stored write after a crash
 //! - `written`: scripted histories for races that few seeds hit
+//! - `written_joins`: scripted joins of hosts that do not all list each other
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` or `PROMISE_SEEDS=5,17` their seeds.
 

@@ -206,6 +206,7 @@ for rule in "$@"; do
         continue
     fi
     finds "$rule" 'written history' written 0 && continue
+    finds "$rule" 'creations' creations 0 && continue
     for ((first = 0; first < SEEDS; first += STEP)); do
         finds "$rule" "seeds $first..$((first + STEP))" random "$first..$((first + STEP))" && continue 2
     done

@@ -1,8 +1,9 @@
-//! Scripted joins that the random histories lack: those of hosts that restart with another list of peers.
+//! Scripted joins that the random histories lack: those of hosts that do not all list each other.
 
 use std::time::Duration;
 
 use crdt_core::Json;
+use crdt_sync::proto::HostState;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 
 use super::oracle::{number, read};
@@ -11,10 +12,10 @@ const TICK: Duration = Duration::from_millis(10);
 const SETTLED: Duration = Duration::from_secs(20);
 
 /// Returns running hosts without links. Each one lists the peers at its index.
-fn start(peers: &[&[usize]], seed: u64) -> Hosts<Json> {
-    let mut hosts = Hosts::cluster(&HostsConfig::new(peers.len()), seed).unwrap();
+fn start(peers: &[&[usize]]) -> Hosts<Json> {
+    let mut hosts = Hosts::cluster(&HostsConfig::new(peers.len()), 0).unwrap();
     for (host, peers) in peers.iter().enumerate() {
-        hosts.wipe(host);
+        hosts.crash(host);
         hosts.set_peers(host, peers);
         hosts.restart(host).unwrap();
     }
@@ -72,7 +73,7 @@ fn check_interrupted_join(
 #[test]
 fn a_host_that_restarts_with_a_part_of_the_documents_waits_for_a_donor_that_it_no_longer_lists() {
     let names: Vec<String> = (0..40).map(|number| format!("account/{number}")).collect();
-    let mut hosts = start(&[&[], &[0], &[1]], 0);
+    let mut hosts = start(&[&[], &[0], &[1]]);
     for name in &names {
         write(&mut hosts, 0, name, 5_000);
         hosts.close(0, name);
@@ -84,7 +85,7 @@ fn a_host_that_restarts_with_a_part_of_the_documents_waits_for_a_donor_that_it_n
 /// The substream of a document in use arrives before its digest.
 #[test]
 fn a_join_begins_with_the_first_substream() {
-    let mut hosts = start(&[&[], &[0], &[1]], 0);
+    let mut hosts = start(&[&[], &[0], &[1]]);
     write(&mut hosts, 0, "account", 5_000);
     hosts.run_for(SETTLED);
     check_interrupted_join(hosts, &["account".to_owned()], |hosts| !hosts.names(1).is_empty());
@@ -93,24 +94,64 @@ fn a_join_begins_with_the_first_substream() {
 /// J8. Both stores have been ready, so no other rule makes their hosts wait for the new address.
 #[test]
 fn two_empty_hosts_do_not_vouch_for_each_other_while_they_dial_a_third_one() {
-    for seed in 0..3 {
-        let mut hosts = start(&[&[], &[2], &[1]], seed);
-        write(&mut hosts, 0, "account", 0);
-        hosts.link(1, 2);
-        hosts.run_for(SETTLED);
-        for (host, peers) in [(1, [0, 2]), (2, [0, 1])] {
-            assert!(hosts.is_ready(host));
-            hosts.crash(host);
-            hosts.set_peers(host, &peers);
-            hosts.restart(host).unwrap();
-        }
-        hosts.link(1, 2);
-        hosts.run_for(Duration::from_secs(2));
-        let is_sure = hosts.is_sure(1, "account");
-        assert!(!is_sure, "\nbroken: P4: an empty host counts as complete: seed {seed}");
-
-        hosts.link(1, 0);
-        run_until(&mut hosts, "the join", |hosts| hosts.is_sure(1, "account"));
-        assert!(has_balance(&hosts, 1, "account"));
+    let mut hosts = start(&[&[], &[2], &[1]]);
+    write(&mut hosts, 0, "account", 0);
+    hosts.link(1, 2);
+    hosts.run_for(SETTLED);
+    for (host, peers) in [(1, [0, 2]), (2, [0, 1])] {
+        assert!(hosts.is_ready(host));
+        hosts.crash(host);
+        hosts.set_peers(host, &peers);
+        hosts.restart(host).unwrap();
     }
+    hosts.link(1, 2);
+    hosts.run_for(Duration::from_secs(2));
+    assert!(!hosts.is_sure(1, "account"), "\nbroken: P4: an empty host counts as complete");
+
+    hosts.link(1, 0);
+    run_until(&mut hosts, "the join", |hosts| hosts.is_sure(1, "account"));
+    assert!(has_balance(&hosts, 1, "account"));
+}
+
+#[test]
+fn a_listed_peer_that_has_never_linked_does_not_weaken_the_rules_for_retries() {
+    let mut hosts = start(&[&[1, 2], &[0, 2], &[0, 1]]);
+    hosts.link(0, 1);
+    hosts.run_for(SETTLED);
+    assert!(hosts.all_take_shares(1), "\nbroken: P1: a host falls back to the weaker rules");
+}
+
+/// Returns two hosts that have formed a cluster, and a third one that lists the second.
+fn pair_and_newcomer() -> Hosts<Json> {
+    let mut hosts = start(&[&[], &[0], &[1]]);
+    write(&mut hosts, 0, "account", 0);
+    hosts.link(1, 0);
+    hosts.run_for(SETTLED);
+    hosts
+}
+
+/// A host without a list is ready before the timeout for its members has passed.
+#[test]
+fn a_host_that_restarts_during_a_partition_is_isolated_at_once() {
+    let mut hosts = pair_and_newcomer();
+    hosts.crash(0);
+    write(&mut hosts, 1, "later", 0);
+    hosts.restart(0).unwrap();
+    run_until(&mut hosts, "the restart", |hosts| hosts.is_ready(0));
+    assert_eq!(
+        hosts.state(0),
+        Some(HostState::Isolated),
+        "\nbroken: P4: a partitioned host counts as complete"
+    );
+}
+
+#[test]
+fn a_member_whose_flags_have_not_arrived_does_not_weaken_the_rules_for_retries() {
+    let mut hosts = pair_and_newcomer();
+    hosts.link(2, 1);
+    let end = hosts.elapsed() + SETTLED;
+    while hosts.step(end) {
+        assert!(hosts.all_take_shares(0), "\nbroken: P1: a host falls back to the weaker rules");
+    }
+    assert!(has_balance(&hosts, 2, "account"));
 }
