@@ -194,6 +194,6 @@ fn with_length(bytes: &[u8]) -> Vec<u8> {
 
 fn file(content: &[u8]) -> NamedTempFile {
     let file = NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&file, content).expect("a writable file");
+    fs::write(&file, content).expect("a writable file");
     file
 }
