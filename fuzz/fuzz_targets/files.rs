@@ -15,7 +15,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::sync::LazyLock;
 
-use crdt_core::json::Kinds;
+use crdt_core::json::{Kinds, Value};
 use crdt_core::{Anchor, Dot, Json, ReplicaId, UndoLog, UniqueId};
 use crdt_host::access::Tokens;
 use crdt_host::http::{Quotas, UserLimits, parse_origin};
@@ -24,7 +24,7 @@ use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_sync::Token;
 use crdt_sync::proto::{Batch, Config, Engine, Now, Record};
-use crdt_sync::store::{RedbStore, Store, StoreFile, fuzzing};
+use crdt_sync::store::{DocumentCheck, RedbStore, Store, StoreFile, fuzzing};
 use crdt_web::Client;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -114,22 +114,31 @@ fn blocks(entries: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Checks that each document of an accepted backup loads without a panic, and that a copy of the backup has the same
-/// documents.
+/// documents. Their sizes can differ, because the copy omits removed values.
 fn backup(blocks: &[u8]) {
     let Ok(mut original) = StoreFile::open(file(&[b"crdt-sync backup\x01", blocks].concat())) else { return };
-    let checks = original.check().expect("an opened backup is readable");
-    for check in &checks {
-        let stored = original.load(&check.name).expect("a readable file").expect("a listed document");
-        if let Ok(mut engine) =
-            Engine::<Json>::recover(Config::new(CLUSTER), [1; 32], Now::default(), &stored)
-        {
-            let _ = engine.try_update(Now::default(), |json| json.set(1));
-            let _ = engine.poll_persist();
-        }
-    }
+    let expected = documents(&mut original);
     let mut copy = Vec::new();
     original.into_backup().write_to(&mut copy, |_| {}).expect("an opened backup is readable");
-    assert_eq!(StoreFile::open(file(&copy)).and_then(|mut copy| copy.check()), Ok(checks));
+    assert_eq!(documents(&mut StoreFile::open(file(&copy)).expect("a written backup opens")), expected);
+}
+
+/// Returns the check of each document without its size, and its value if it loads.
+fn documents(file: &mut StoreFile) -> Vec<(DocumentCheck, Option<Value>)> {
+    let mut documents = Vec::new();
+    for mut check in file.check().expect("an opened backup is readable") {
+        let stored = file.load(&check.name).expect("a readable file").expect("a listed document");
+        let engine = Engine::<Json>::recover(Config::new(CLUSTER), [1; 32], Now::default(), &stored);
+        let value = engine.ok().map(|mut engine| {
+            let value = engine.doc().value();
+            let _ = engine.try_update(Now::default(), |json| json.set(1));
+            let _ = engine.poll_persist();
+            value
+        });
+        check.bytes = 0;
+        documents.push((check, value));
+    }
+    documents
 }
 
 /// Opens a browser client's local storage, given as alternating keys and values. If it opens, reading, editing and
