@@ -13,11 +13,11 @@ const SETTLED: Duration = Duration::from_secs(20);
 
 /// Returns running hosts without links. Each one lists the peers at its index.
 fn start(peers: &[&[usize]]) -> Hosts<Json> {
-    let mut hosts = Hosts::cluster(&HostsConfig::new(peers.len()), 0).unwrap();
+    let mut hosts = Hosts::cluster(&HostsConfig::new(peers.len()), 0).expect("the default configuration");
     for (host, peers) in peers.iter().enumerate() {
         hosts.crash(host);
         hosts.set_peers(host, peers);
-        hosts.restart(host).unwrap();
+        hosts.restart(host).expect("a disk without faults");
     }
     hosts
 }
@@ -28,7 +28,7 @@ fn write(hosts: &mut Hosts<Json>, host: usize, name: &str, note_bytes: usize) {
         json.entry("note")?.set("n".repeat(note_bytes))?;
         json.entry("balance")?.add(7)
     });
-    written.unwrap().unwrap();
+    written.expect("a small update").expect("a valid edit");
 }
 
 fn has_balance(hosts: &Hosts<Json>, host: usize, name: &str) -> bool {
@@ -57,7 +57,7 @@ fn check_interrupted_join(
 
     hosts.crash(1);
     hosts.set_peers(1, &[2]);
-    hosts.restart(1).unwrap();
+    hosts.restart(1).expect("a disk without faults");
     hosts.link(1, 2);
     hosts.run_for(SETTLED);
     let has_all = |hosts: &Hosts<Json>| names.iter().all(|name| has_balance(hosts, 1, name));
@@ -102,7 +102,7 @@ fn two_empty_hosts_do_not_vouch_for_each_other_while_they_dial_a_third_one() {
         assert!(hosts.is_ready(host));
         hosts.crash(host);
         hosts.set_peers(host, &peers);
-        hosts.restart(host).unwrap();
+        hosts.restart(host).expect("a disk without faults");
     }
     hosts.link(1, 2);
     hosts.run_for(Duration::from_secs(2));
@@ -136,7 +136,7 @@ fn a_host_that_restarts_during_a_partition_is_isolated_at_once() {
     let mut hosts = pair_and_newcomer();
     hosts.crash(0);
     write(&mut hosts, 1, "later", 0);
-    hosts.restart(0).unwrap();
+    hosts.restart(0).expect("a disk without faults");
     run_until(&mut hosts, "the restart", |hosts| hosts.is_ready(0));
     assert_eq!(
         hosts.state(0),
