@@ -70,6 +70,12 @@ impl Bounds {
         self.faults.iter().any(|kinds| kinds.contains(&Fault::Leave))
     }
 
+    /// Returns whether each stream delivers its frames once and in order, as QUIC does.
+    pub(super) fn has_reliable_streams(&self) -> bool {
+        let is_stream_fault = |kind: &Fault| matches!(kind, Fault::Loss | Fault::Duplicate | Fault::Delay);
+        !self.faults.iter().any(|kinds| kinds.iter().any(is_stream_fault))
+    }
+
     pub(super) fn are_linked(&self, one: u8, other: u8) -> bool {
         one != other && !(self.is_line && one.abs_diff(other) == 2)
     }

@@ -231,7 +231,12 @@ impl Node {
             was_replicated: false,
             copies: 0,
         });
-        self.tokens.push(written.token);
+        // The token of a write implies the write's causal past only if updates arrive in causal order.
+        self.tokens.push(if self.bounds.has_reliable_streams() {
+            written.token
+        } else {
+            self.engine.token()
+        });
         Ok(())
     }
 
