@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use crdt_core::GCounter;
+use crdt_core::{Dot, GCounter, ReplicaId};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::Batch;
+use crdt_sync::proto::{Batch, Record};
 use crdt_sync::status::Health;
-use crdt_sync::store::{RedbStore, Store, StoreFault};
+use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault};
 use crdt_sync::{Host, Node, Notice, Replicated, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, add, builder, until};
@@ -109,24 +109,36 @@ fn a_file_that_returns_after_a_failed_commit_is_present_again() {
     assert_eq!(store.check_presence(), Ok(()));
 }
 
+fn record(index: u64) -> Record {
+    Record { index, number: Dot::new(ReplicaId::from_u128(7), index + 1), bytes: vec![7; 3_000].into() }
+}
+
+/// Returns a commit of one record to the document `notes`.
+fn batches(index: u64) -> [NamedBatch; 1] {
+    let mut batch = Batch::default();
+    batch.records.push(record(index));
+    [NamedBatch::new("notes", DocumentInfo::default(), batch)]
+}
+
+#[test]
+fn the_documents_of_a_replaced_file_load_until_a_commit_fails() {
+    let file = path("readable.redb");
+    let mut store = RedbStore::open(&file).unwrap();
+    store.commit_documents(&batches(0)).unwrap();
+    remove_open(&file);
+    fs::write(&file, b"another file").unwrap();
+    assert_eq!(store.check_presence().unwrap_err().fault, StoreFault::Replaced);
+    assert_eq!(store.load_document("notes").unwrap().records, [record(0)]);
+
+    assert_eq!(store.commit_documents(&batches(1)).unwrap_err().fault, StoreFault::Replaced);
+    let error = store.load_document("notes").expect_err("the failed commit has closed the removed file");
+    assert!(matches!(error.fault, StoreFault::NotAStore { .. }), "{error}");
+}
+
 /// Windows refuses to overwrite a locked file.
 #[cfg(unix)]
 #[test]
 fn a_file_overwritten_by_an_older_copy_fails_commits_and_stays_intact() {
-    use crdt_core::{Dot, ReplicaId};
-    use crdt_sync::proto::Record;
-    use crdt_sync::store::{DocumentInfo, NamedBatch};
-
-    let record = |index| Record {
-        index,
-        number: Dot::new(ReplicaId::from_u128(7), index + 1),
-        bytes: vec![7; 3_000].into(),
-    };
-    let batches = |index| {
-        let mut batch = Batch::default();
-        batch.records.push(record(index));
-        [NamedBatch::new("notes", DocumentInfo::default(), batch)]
-    };
     for has_journal in [false, true] {
         let file = path(&format!("overwritten-{has_journal}.redb"));
         let mut store = RedbStore::options().journal(has_journal).open(&file).unwrap();

@@ -247,10 +247,11 @@ async fn a_document_is_evicted_only_when_it_is_durable() {
     let host = builder(&ca, "b", &[]).store(RedbStore::open(&file).unwrap()).start().await.unwrap();
     write(&host, "one").await;
     until("it rests", || host.resting() == 1).await;
-    remove_open(&file);
-    std::fs::write(&file, b"another file").unwrap();
+    // A commit of the startup can still be due. It would notice the loss, and close the file that has the document.
     let shelf = host.open::<Shelf>("pens").await.unwrap();
     let notices = shelf.subscribe();
+    remove_open(&file);
+    std::fs::write(&file, b"another file").unwrap();
     write(&host, "two").await;
     until_replaced(notices).await;
     drop(shelf);
