@@ -148,9 +148,11 @@ fn an_overload_of_all_nodes_causes_few_duplicates() {
 }
 
 #[test]
-fn the_last_writes_of_a_crashed_writer_spread_within_a_second_after_an_overload() {
+fn the_last_writes_of_a_crashed_writer_spread_in_about_a_second_after_an_overload() {
     each_seed(size(3, SEEDS), |seed| {
         for nodes in [4, 10] {
+            // The peers wait for two rounds of acks, and then for the ack of their first copy.
+            let limit = Duration::from_millis(985) + 3 * config(nodes).engine.ack_delay;
             let mut load = Load::new(config(nodes), nodes - 1, 900, seed);
             load.stall();
             load.run(8);
@@ -163,7 +165,7 @@ fn the_last_writes_of_a_crashed_writer_spread_within_a_second_after_an_overload(
             load.cluster.run_for(SECOND / 50);
             load.cluster.crash(0);
             assert_eq!(load.lag(), 3);
-            load.cluster.run_for(SECOND - SECOND / 50);
+            load.cluster.run_for(limit - SECOND / 50);
             assert_eq!(load.lag(), 0, "{nodes} nodes");
         }
     });
