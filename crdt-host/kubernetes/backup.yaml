@@ -34,7 +34,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
-              image: registry.example.org/crdt-host:0.2.0
+              image: registry.example.org/crdt-host:0.3.0
               command:
                 - sh
                 - -ec

@@ -70,7 +70,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: crdt-host }
       containers:
         - name: host
-          image: registry.example.org/crdt-host:0.2.0
+          image: registry.example.org/crdt-host:0.3.0
           env:
             - name: CRDT_HOST_NAME
               valueFrom:

@@ -30,7 +30,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: registry.example.org/crdt-host:0.2.0
+          image: registry.example.org/crdt-host:0.3.0
           command:
             - sh
             - -ec
