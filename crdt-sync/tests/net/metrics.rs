@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use metrics::{
@@ -11,13 +12,17 @@ use metrics::{
 use crate::net::raw;
 use crate::net::support::{LIMIT, add, loopback, pace, peers, start, until};
 
-/// A recorder that stores the values by metric and node, and the names of all metrics with a description.
+/// A recorder that stores the values by metric and node, and the name of the metric for each description.
 #[derive(Clone, Default)]
-struct TestRecorder(Arc<Mutex<BTreeMap<(String, String), f64>>>, Arc<Mutex<BTreeSet<String>>>);
+struct TestRecorder(Arc<Mutex<BTreeMap<(String, String), f64>>>, Arc<Mutex<Vec<String>>>);
 
 impl TestRecorder {
     fn get(&self, name: &str, node: &str) -> Option<f64> {
         self.0.lock().unwrap().get(&(name.to_owned(), node.to_owned())).copied()
+    }
+
+    fn recorded_names(&self) -> BTreeSet<String> {
+        self.0.lock().unwrap().keys().map(|(name, _)| name.clone()).collect()
     }
 
     fn handle(&self, key: &Key) -> Arc<MetricHandle> {
@@ -66,11 +71,11 @@ impl GaugeFn for MetricHandle {
 
 impl Recorder for TestRecorder {
     fn describe_counter(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
-        self.1.lock().unwrap().insert(name.as_str().to_owned());
+        self.1.lock().unwrap().push(name.as_str().to_owned());
     }
 
     fn describe_gauge(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
-        self.1.lock().unwrap().insert(name.as_str().to_owned());
+        self.1.lock().unwrap().push(name.as_str().to_owned());
     }
 
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -146,7 +151,30 @@ async fn a_recorder_receives_the_metrics_of_every_node() {
     until("caught up", || is("crdt_sync_peer_lag_updates_max", "a", 0.0)).await;
     assert!(is("crdt_sync_updates_applied_total", "a", 0.0) && is("crdt_sync_store_healthy", "a", 1.0));
     assert!(recorder.get("crdt_sync_sent_bytes_total", "a").unwrap() > 1_000.0);
-    let recorded: BTreeSet<String> =
-        recorder.0.lock().unwrap().keys().map(|(name, _)| name.clone()).collect();
-    assert_eq!(recorded, *recorder.1.lock().unwrap(), "each has a description");
+    let described: BTreeSet<String> = recorder.1.lock().unwrap().iter().cloned().collect();
+    assert_eq!(recorder.recorded_names(), described, "each has a description");
+}
+
+/// The Prometheus exporter queues each description until the next scrape, so repeated ones would fill the memory.
+#[tokio::test(start_paused = true)]
+async fn a_node_describes_each_metric_once_to_each_recorder() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let node = start(ca.issue("described").unwrap(), loopback(), &[]).await;
+    // The node exports without a recorder first.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let recorders = [TestRecorder::default(), TestRecorder::default()];
+    let mut writes = 0;
+    for recorder in &recorders {
+        let _recording = metrics::set_default_local_recorder(recorder);
+        for _ in 0..3 {
+            writes += 1;
+            add(&node, &writes.to_string());
+            let written = || recorder.get("crdt_sync_updates_written_total", "described");
+            until("it exports again", || written() == Some(f64::from(writes))).await;
+        }
+        let mut described = recorder.1.lock().unwrap().clone();
+        described.sort();
+        assert_eq!(described, Vec::from_iter(recorder.recorded_names()));
+    }
 }

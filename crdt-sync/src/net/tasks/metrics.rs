@@ -7,7 +7,7 @@
 //! with the same name in this process are therefore added up. After a restart the counters continue from the
 //! last values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -41,8 +41,10 @@ static EXPORTED_TOTALS: Mutex<BTreeMap<(&str, usize, String), Sums>> = Mutex::ne
 struct Facade {
     version: &'static str,
     recorder_address: fn() -> usize,
-    set_counter: fn(Metric<u64>, &Labels),
-    set_gauge: fn(Metric<f64>, &Labels),
+    describe_counter: fn(&'static str, &'static str),
+    describe_gauge: fn(&'static str, &'static str),
+    set_counter: fn(&'static str, &Labels, u64),
+    set_gauge: fn(&'static str, &Labels, f64),
 }
 
 macro_rules! facade {
@@ -50,14 +52,10 @@ macro_rules! facade {
         Facade {
             version: stringify!($metrics),
             recorder_address: || $metrics::with_recorder(|recorder| std::ptr::from_ref(recorder).addr()),
-            set_counter: |(name, help, value), labels| {
-                $metrics::describe_counter!(name, help);
-                $metrics::counter!(name, labels).absolute(value);
-            },
-            set_gauge: |(name, help, value), labels| {
-                $metrics::describe_gauge!(name, help);
-                $metrics::gauge!(name, labels).set(value);
-            },
+            describe_counter: |name, help| $metrics::describe_counter!(name, help),
+            describe_gauge: |name, help| $metrics::describe_gauge!(name, help),
+            set_counter: |name, labels, value| $metrics::counter!(name, labels).absolute(value),
+            set_gauge: |name, labels, value| $metrics::gauge!(name, labels).set(value),
         }
     };
 }
@@ -74,14 +72,13 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let mut ended = hub.ended();
     hub.runtime.clone().spawn(node_task(async move {
-        let mut exports: Vec<_> = FACADES.iter().map(|facade| (facade, Counters::default())).collect();
+        let mut exports: Vec<_> = FACADES.iter().map(Export::new).collect();
         loop {
             let status = collect_status::status(&hub);
             let readiness = readiness::readiness(&hub);
             let members = MemberCounts::new(&hub, &status);
-            for (facade, counters) in &mut exports {
-                counters.export(facade, &status);
-                export_gauges(facade, &status, &readiness, &members);
+            for export in &mut exports {
+                export.run(&status, &readiness, &members);
             }
             if *ended.borrow_and_update() {
                 return;
@@ -94,23 +91,43 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     }));
 }
 
-/// The counters of one node.
-#[derive(Default)]
-struct Counters {
+/// The export of one node to the current recorder of one facade.
+struct Export {
+    facade: &'static Facade,
     /// The address of the recorder.
     recorder: usize,
-    /// The part of the sums that this node has exported.
+    /// The part of the sums that this node has exported. Each of these counters has its description.
     exported: Sums,
+    /// Each metric is described only once, because the Prometheus exporter queues all descriptions until a scrape.
+    described_gauges: BTreeSet<&'static str>,
 }
 
-impl Counters {
-    fn export(&mut self, facade: &Facade, status: &NodeStatus) {
+impl Export {
+    fn new(facade: &'static Facade) -> Self {
         let recorder = (facade.recorder_address)();
-        if self.recorder != recorder {
-            *self = Self { recorder, exported: Sums::new() };
+        Self { facade, recorder, exported: Sums::new(), described_gauges: BTreeSet::new() }
+    }
+
+    /// Exports the current values. A recorder that was installed since the last call gets the descriptions too.
+    fn run(&mut self, status: &NodeStatus, readiness: &Readiness, members: &MemberCounts) {
+        if self.recorder != (self.facade.recorder_address)() {
+            *self = Self::new(self.facade);
         }
+        self.set_counters(status);
+        for used in &status.engine.limits {
+            let help = "The part of a limit in the configuration that is in use";
+            let labels = [("node", status.name.clone()), ("limit", used.limit.to_owned())];
+            self.set_gauge(("crdt_sync_limit_use", help, used.share()), &labels);
+        }
+        let labels = [("node", status.name.clone())];
+        for gauge in gauge_values(status, readiness, members) {
+            self.set_gauge(gauge, &labels);
+        }
+    }
+
+    fn set_counters(&mut self, status: &NodeStatus) {
         let mut all = EXPORTED_TOTALS.lock();
-        let key = (facade.version, recorder, status.name.clone());
+        let key = (self.facade.version, self.recorder, status.name.clone());
         if all.len() >= MAX_NODES && !all.contains_key(&key) {
             all.pop_first();
         }
@@ -118,10 +135,20 @@ impl Counters {
         let labels = [("node", status.name.clone())];
         for (name, help, value) in counter_values(status) {
             let before = self.exported.insert(name, value);
+            if before.is_none() {
+                (self.facade.describe_counter)(name, help);
+            }
             let sum = sums.entry(name).or_default();
             *sum += value.saturating_sub(before.unwrap_or(0));
-            (facade.set_counter)((name, help, *sum), &labels);
+            (self.facade.set_counter)(name, &labels, *sum);
         }
+    }
+
+    fn set_gauge(&mut self, (name, help, value): Metric<f64>, labels: &Labels) {
+        if self.described_gauges.insert(name) {
+            (self.facade.describe_gauge)(name, help);
+        }
+        (self.facade.set_gauge)(name, labels, value);
     }
 }
 
@@ -173,19 +200,6 @@ fn counter_values(status: &NodeStatus) -> impl IntoIterator<Item = Metric<u64>> 
         ("crdt_sync_conflicts_settled_after_microseconds_total", "How long the settled conflicts were open", micros(conflicts.settled_after)),
         ("crdt_sync_inbound_waited_microseconds_total", "How long frames of peers waited for the document", micros(status.inbound.waited)),
     ]
-}
-
-/// Exports the current values.
-fn export_gauges(facade: &Facade, status: &NodeStatus, readiness: &Readiness, members: &MemberCounts) {
-    for used in &status.engine.limits {
-        let gauge =
-            ("crdt_sync_limit_use", "The part of a limit in the configuration that is in use", used.share());
-        (facade.set_gauge)(gauge, &[("node", status.name.clone()), ("limit", used.limit.to_owned())]);
-    }
-    let labels = [("node", status.name.clone())];
-    for gauge in gauge_values(status, readiness, members) {
-        (facade.set_gauge)(gauge, &labels);
-    }
 }
 
 /// Returns the name, help text and value of each gauge.
