@@ -44,8 +44,9 @@ impl Registry for Ours {
         if let Some(folder) = &folder {
             builder = builder.store(RedbStore::open(folder.path().join("store"))?);
         }
+        // The end of this runtime kills the node.
         let runtime = runtime()?;
-        let node: Node<LwwMap<String, String>> = runtime.block_on(builder.start())?;
+        let node: Node<LwwMap<String, String>> = runtime.block_on(builder.on_current_runtime().start())?;
         let token = node.update(|map| map.extend(start.entries))?.short_token();
         Ok(Self { runtime, node, folder, short_token_bytes: serde_json::to_string(&token)?.len() })
     }

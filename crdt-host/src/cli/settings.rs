@@ -251,7 +251,8 @@ impl Settings {
     pub(crate) fn builder(&self, identity: Identity) -> Result<HostBuilder, String> {
         let mut config = self.config.clone();
         identity.cluster().clone_into(&mut config.cluster);
-        let builder = Host::builder().identity(identity).config(config).net(self.net.clone());
+        let builder =
+            Host::builder().identity(identity).config(config).net(self.net.clone()).on_current_runtime();
         let builder = builder.keep_all_as::<Json>().list_only(|json: &Json| json.kind().is_some());
         let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder

@@ -78,8 +78,8 @@ pub struct NetConfig {
     pub drain_timeout: Duration,
 
     /// Whether application tasks use tokio's `block_in_place` for long waits on a document's lock, so that other tasks
-    /// move to another thread. The node's own tasks always do. Leave it off if you call the node inside a `LocalSet`,
-    /// where `block_in_place` panics. It has no effect on a single-threaded runtime. Default `false`.
+    /// move to another thread. The node's own tasks always do. It has no effect on a single-threaded runtime, or in a
+    /// `LocalSet`. Default `false`.
     ///
     /// With this option, stop your own tasks before the runtime ends, for example with `JoinSet::shutdown`. Otherwise a
     /// task that waited for the lock can continue after the runtime's timers have stopped, and panic.

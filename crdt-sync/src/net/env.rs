@@ -11,6 +11,8 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, dispatcher};
 
 #[cfg(feature = "sim")]
 use super::simulation::Simulation;
@@ -90,7 +92,23 @@ pub(super) fn spawn_blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send 
     if Simulation::current().is_some() {
         return tokio::spawn(async { work() });
     }
-    tokio::task::spawn_blocking(work)
+    let log = Log::current();
+    tokio::task::spawn_blocking(move || log.scope(work))
+}
+
+/// The `tracing` subscriber of the thread that spawns some work. A thread-local one would not reach the threads of the node.
+pub(super) struct Log(Option<Dispatch>);
+
+impl Log {
+    pub(super) fn current() -> Self {
+        // Without a subscriber, the work must see a global one that the program installs later.
+        Self(dispatcher::get_default(|current| (!current.is::<NoSubscriber>()).then(|| current.clone())))
+    }
+
+    pub(super) fn scope<R>(&self, work: impl FnOnce() -> R) -> R {
+        let _default = self.0.as_ref().map(dispatcher::set_default);
+        work()
+    }
 }
 
 /// Returns all addresses of `host:port`.

@@ -77,9 +77,9 @@ pub enum StartError {
         #[source]
         error: io::Error,
     },
-    /// There is no tokio runtime to run on.
-    #[error("no tokio runtime found; start the node inside a tokio runtime")]
-    NoRuntime,
+    /// The operating system has no resources for the runtime of the library.
+    #[error("cannot start the runtime of the node: {0}; raise the resource limits of this process")]
+    Runtime(io::Error),
 }
 
 const PEER_ADDRESS: &str = "a peer address must be host:port, such as london.example:4433";
@@ -127,10 +127,6 @@ pub enum NodeError {
     /// The node was shut down.
     #[error("the node was shut down")]
     Stopped,
-    /// The tokio runtime on which the node was started is gone. Nothing would be stored or sent. Reads go on.
-    /// Start the node again on another runtime.
-    #[error("the tokio runtime of the node has shut down; restart the node on a running one")]
-    NoRuntime,
     /// The engine rejected the closure's update.
     #[error("{0}{advice}", advice = node_advice(.0))]
     Update(#[source] UpdateError),

@@ -25,6 +25,7 @@
 // The layers. Each one uses only those above it.
 // - `simulation`: an in-memory network for tests
 // - `env`: time, randomness, DNS and blocking threads
+// - `runtime`: the tokio runtime that runs the nodes
 // - `replicated`: the types that a node can replicate
 // - `config`: limits and intervals of the connections
 // - `tls`: certificates and their verification
@@ -45,6 +46,7 @@ mod error;
 mod hub;
 mod link;
 mod replicated;
+mod runtime;
 #[cfg(feature = "sim")]
 mod simulation;
 mod status;

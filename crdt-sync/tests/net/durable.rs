@@ -316,7 +316,7 @@ fn a_commit_that_fails_during_a_long_write_is_not_acknowledged() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).max_blocking_threads(1).enable_all().build().unwrap();
-    let root = runtime.block_on(builder(&ca, "a").store(disk.clone()).start()).unwrap();
+    let root = runtime.block_on(builder(&ca, "a").on_current_runtime().store(disk.clone()).start()).unwrap();
     let named = runtime.block_on(root.host().open::<Set>("named")).unwrap();
     let durable = |token, limit| runtime.block_on(named.durable(token, limit));
     let first = add(&named, "first");

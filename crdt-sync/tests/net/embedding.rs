@@ -1,9 +1,5 @@
 //! Embedding a node in an application: a foreign executor, a shared secret, imported files and a custom store.
 
-use std::pin::pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
 use std::time::Duration;
 
 use crdt_core::{BoundedCounter, Doc, Replica};
@@ -12,35 +8,17 @@ use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
 use crdt_sync::{GoneForGood, Identity, Node, WaitError};
 
-use crate::net::support::{LIMIT, Set, add, builder, cluster, fast_net, has, loopback, peers, start, until};
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// An executor without timers or threads.
-fn block_on<F: Future>(future: F) -> F::Output {
-    let (waker, mut future) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(future));
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(result) => return result,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
+use crate::net::support::{
+    LIMIT, Set, add, block_on, builder, cluster, fast_net, has, loopback, peers, runtime, start, until,
+};
 
 #[test]
 fn all_calls_work_on_a_plain_thread() {
-    let (runtime, dir) = (tokio::runtime::Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
     let (ca, short_timeout) = (Ca::generate("test").unwrap(), Duration::from_millis(1));
-    let a = runtime
-        .block_on(builder(&ca, "a").store(RedbStore::open(dir.path().join("a")).unwrap()).start())
-        .unwrap();
-    let b = runtime.block_on(builder(&ca, "b").peers([a.local_addr()]).start()).unwrap();
+    let a =
+        block_on(builder(&ca, "a").store(RedbStore::open(dir.path().join("a")).unwrap()).start()).unwrap();
+    let b = block_on(builder(&ca, "b").peers([a.local_addr()]).start()).unwrap();
     let (token, host) = (add(&a, "x"), a.host());
     assert_eq!(
         (block_on(a.durable(&token, LIMIT)), block_on(a.replicated(&token, 1, LIMIT))),
@@ -69,8 +47,35 @@ fn all_calls_work_on_a_plain_thread() {
     assert!(block_on(a.shutdown()));
 
     let token = add(&b, "z");
-    drop(runtime);
-    assert!(block_on(b.replicated(&token, 1, LIMIT)).is_err() && !block_on(b.shutdown()));
+    assert!(block_on(b.replicated(&token, 1, short_timeout)).is_err() && !block_on(b.shutdown()));
+}
+
+#[test]
+fn a_node_outlives_the_runtime_that_started_it_and_needs_none_of_its_drivers() {
+    let ca = Ca::generate("test").unwrap();
+    let bare = || tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let a = runtime(true).block_on(builder(&ca, "a").start()).unwrap();
+    let b = bare().block_on(builder(&ca, "b").peers([a.local_addr()]).start()).unwrap();
+    assert_eq!(bare().block_on(b.wait_for(&add(&a, "x"), LIMIT)), Ok(()));
+    assert!(has(&b, "x") && bare().block_on(b.shutdown()));
+}
+
+#[tokio::test]
+async fn a_clock_that_is_paused_after_the_start_does_not_affect_a_node() {
+    let nodes = cluster(&["a", "b"]).await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(3_600)).await;
+    assert_eq!(nodes[1].wait_for(&add(&nodes[0], "x"), LIMIT).await, Ok(()));
+    assert_eq!(nodes[0].readiness().reasons, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_test_reads_its_write_on_another_node() {
+    let ca = Ca::generate("test").unwrap();
+    let a = builder(&ca, "a").start().await.unwrap();
+    let b = builder(&ca, "b").peers([a.local_addr()]).start().await.unwrap();
+    let token = add(&a, "x");
+    assert_eq!(tokio::time::timeout(LIMIT, b.wait_for(&token, LIMIT)).await, Ok(Ok(())));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

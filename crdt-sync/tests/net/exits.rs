@@ -1,4 +1,4 @@
-//! Durability and delivery when a program drops its nodes or its runtime without calling `shutdown`.
+//! Durability when a program drops its nodes or its runtime without calling `shutdown`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -6,17 +6,12 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_core::json::{Kind, Kinds};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::{Batch, Blocker, Stored};
+use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreError};
-use crdt_sync::{Host, Identity, Node};
+use crdt_sync::{Host, Node};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, until};
-
-fn runtime(has_workers: bool) -> Runtime {
-    let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
-    runtime.worker_threads(1).enable_all().build().unwrap()
-}
+use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, runtime};
 
 #[test]
 fn the_store_has_all_writes_after_the_runtime_has_ended() {
@@ -87,11 +82,11 @@ fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns(
     }
 }
 
-/// The runtime cancels a commit that waits for a thread of its blocking pool.
+/// A borrowed runtime cancels a commit that waits for a thread of its blocking pool.
 #[test]
 fn the_store_has_the_write_and_the_deletion_of_a_cancelled_commit() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
-    let start = async || builder(&ca, "a").store(disk.clone()).start().await.unwrap();
+    let start = async || builder(&ca, "a").on_current_runtime().store(disk.clone()).start().await.unwrap();
     let first = Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
     let (hold, held) = mpsc::channel::<()>();
     let root = first.block_on(async {
@@ -123,7 +118,8 @@ fn stock_that_was_created_just_before_the_drop_can_be_sold_after_a_restart() {
     let disk = FaultyStore::default();
     let runtime = runtime(false);
     let start = || {
-        let node = Node::<Json>::builder().listen(loopback()).identity(ca.issue("a").unwrap());
+        let node =
+            Node::<Json>::builder().listen(loopback()).identity(ca.issue("a").unwrap()).on_current_runtime();
         runtime.block_on(node.store(disk.clone()).start()).unwrap()
     };
     let kinds = Kinds::default().with("", Kind::Stock).unwrap();
@@ -162,49 +158,4 @@ fn a_drop_returns_while_its_disk_hangs() {
     add(&node, "x");
     drop(node);
     assert!(hold.send(()).is_ok(), "the drop waited until the store was closed");
-}
-
-/// Starts a node with the default settings.
-async fn start_plain(name: &str, peer: Option<&Node<Set>>) -> Node<Set> {
-    let identity = Identity::from_secret("test", name, &"5e".repeat(32)).unwrap();
-    let node = Node::builder().listen(loopback()).identity(identity).peers(peer.map(Node::local_addr));
-    let node = node.start().await.unwrap();
-    node.wait_ready(LIMIT).await.unwrap();
-    node
-}
-
-#[test]
-fn a_program_that_returns_from_main_delivers_its_writes_and_departs() {
-    let server_runtime = runtime(true);
-    let server = server_runtime.block_on(start_plain("server", None));
-    let named = server_runtime.block_on(server.host().open::<Set>("named")).unwrap();
-    for run in 1..=5 {
-        runtime(true).block_on(async {
-            let tool = start_plain(&format!("tool-{run}"), Some(&server)).await;
-            add(&tool.host().open("named").await.unwrap(), &run.to_string());
-            add(&tool, &run.to_string());
-        });
-        assert_eq!([&server, &named].map(|node| node.read(|set| set.len()).unwrap()), [run; 2]);
-    }
-    let blockers = || server.status().unwrap().engine.blockers;
-    server_runtime.block_on(async {
-        start_plain("aborted", Some(&server)).await.abort();
-        let away = [Blocker::Away { name: "aborted".to_owned() }];
-        until("only the aborted node blocks garbage collection", || blockers() == away).await;
-    });
-}
-
-/// The only worker runs the drop, so a wait for the shutdown could end only with its timeout.
-#[test]
-fn a_drop_in_a_task_does_not_wait_for_peers() {
-    let runtime = runtime(true);
-    let server = runtime.block_on(start_plain("server", None));
-    let tool = runtime.block_on(start_plain("tool", Some(&server)));
-    let task = runtime.spawn(async move {
-        add(&tool, "x");
-        let started_at = std::time::Instant::now();
-        drop(tool);
-        started_at.elapsed()
-    });
-    assert!(runtime.block_on(task).unwrap() < crdt_sync::NetConfig::default().drain_timeout);
 }

@@ -178,3 +178,11 @@ async fn a_node_describes_each_metric_once_to_each_recorder() {
         assert_eq!(described, Vec::from_iter(recorder.recorded_names()));
     }
 }
+
+#[tokio::test]
+async fn a_thread_local_recorder_receives_the_metrics_of_a_node_on_other_threads() {
+    let recorder = TestRecorder::default();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let _node = start(Ca::generate("test").unwrap().issue("local").unwrap(), loopback(), &[]).await;
+    until("it is exported", || recorder.get("crdt_sync_ready", "local") == Some(1.0)).await;
+}

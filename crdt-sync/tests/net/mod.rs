@@ -11,6 +11,7 @@ mod distance;
 pub(crate) mod documents;
 mod donor;
 mod drains;
+mod drops;
 mod durable;
 mod embedding;
 mod eviction;

@@ -229,7 +229,7 @@ async fn shutdown_returns_false_if_no_store_or_peer_has_the_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_its_runtime_rejects_writes_and_can_be_shut_down() {
+async fn a_node_whose_borrowed_runtime_has_ended_rejects_writes_and_can_be_shut_down() {
     let ca = Ca::generate("test").unwrap();
     let black_hole = std::net::UdpSocket::bind(loopback()).unwrap();
     let (runtime, a) = start_killable(ca.issue("a").unwrap(), black_hole.local_addr().unwrap(), fast_net());
@@ -240,11 +240,11 @@ async fn a_node_without_its_runtime_rejects_writes_and_can_be_shut_down() {
     };
     runtime.shutdown_background();
     let refused = || a.update(|set| set.insert("x".to_owned())).map(|_| ());
-    until("it notices", || refused() == Err(NodeError::NoRuntime)).await;
-    assert_eq!(waits.await.unwrap(), Err(WaitError::Node(NodeError::NoRuntime)));
-    assert_eq!(a.add_peer("127.0.0.1:1"), Err(NodeError::NoRuntime));
-    assert_eq!(a.readiness().reasons, [Reason::NoRuntime]);
-    assert!(a.readiness().needs_restart() && !a.readiness().is_ready());
+    until("it notices", || refused() == Err(NodeError::Stopped)).await;
+    assert_eq!(waits.await.unwrap(), Err(WaitError::Node(NodeError::Stopped)));
+    assert_eq!(a.add_peer("127.0.0.1:1"), Err(NodeError::Stopped));
+    assert_eq!(a.readiness().reasons, [Reason::Stopped]);
+    assert!(!a.readiness().is_ready());
     assert!(has(&a, "x"), "reads go on");
     // The shutdown works even without a runtime.
     let shut = std::thread::spawn(move || {

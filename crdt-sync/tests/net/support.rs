@@ -3,7 +3,10 @@
 //! A busy machine can stop a thread for seconds. A test with a shorter time limit runs on a paused clock: see [`pace`].
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::Mutex;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use crdt_core::OrSet;
@@ -55,6 +58,32 @@ pub(crate) async fn start_when_free(builder: &(dyn Fn() -> Builder<Set> + Sync))
     tokio::time::timeout(LIMIT, started).await.expect("the port is still taken")
 }
 
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// An executor without timers or threads.
+pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
+    let (waker, mut future) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(future));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(result) => return result,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+/// Returns a runtime with one worker, or a single-threaded one.
+pub(crate) fn runtime(has_workers: bool) -> tokio::runtime::Runtime {
+    use tokio::runtime::Builder;
+    let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    runtime.worker_threads(1).enable_all().build().unwrap()
+}
+
 /// Advances the clock of a `#[tokio::test(start_paused = true)]` in steps of one millisecond.
 ///
 /// Nodes and QUIC read this clock. It moves only when no task has work, so the load of the machine does not change
@@ -64,7 +93,7 @@ pub(crate) fn pace() -> tokio::task::AbortHandle {
         loop {
             tokio::time::sleep(Duration::from_millis(1)).await;
             // Gives the operating system time to deliver the packets of this step.
-            std::thread::sleep(Duration::from_micros(100));
+            thread::sleep(Duration::from_micros(100));
         }
     })
     .abort_handle()
@@ -128,8 +157,9 @@ pub(crate) fn start_killable(
     peer: SocketAddr,
     net: NetConfig,
 ) -> (tokio::runtime::Runtime, Node<Set>) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let node = Node::builder().listen(reserved()).identity(identity).peers([peer]).net(net);
+    let runtime = runtime(true);
+    let node =
+        Node::builder().listen(reserved()).identity(identity).peers([peer]).net(net).on_current_runtime();
     let node = runtime.spawn(async move { node.start().await.expect("a node starts on loopback") });
     let node = tokio::task::block_in_place(|| runtime.block_on(node)).unwrap();
     (runtime, node)

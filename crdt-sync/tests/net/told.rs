@@ -151,23 +151,28 @@ async fn the_log_has_the_documented_events() {
     assert_eq!(log.count(&["peer up", "node=x"]), 0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_drop_that_cannot_wait_logs_the_number_of_undelivered_writes() {
-    pace();
+/// The subscriber is thread-local, and the nodes run on other threads.
+#[tokio::test]
+async fn a_drop_without_a_reachable_peer_logs_the_number_of_undelivered_writes() {
     let log = Log::default();
     let _listening = tracing::subscriber::set_default(log.clone());
     let _other = tracing::Dispatch::new(log.clone());
     let ca = Ca::generate("test").unwrap();
     let a = builder(ca.issue("a").unwrap(), &[]).start().await.unwrap();
-    for (name, undelivered) in [("b", &[][..]), ("c", &["x", "y", "z"])] {
+    for (name, is_cut_off) in [("b", false), ("c", true)] {
         let node = builder(ca.issue(name).unwrap(), &[a.local_addr()]).start().await.unwrap();
-        node.replicated(&add(&node, name), 1, LIMIT).await.unwrap();
-        for element in undelivered {
+        until("they are linked", || peers(&node) == 1).await;
+        if is_cut_off {
+            node.cut(None);
+            until("the link ends", || peers(&node) == 0).await;
+        }
+        for element in ["x", "y", "z"] {
             add(&node, element);
         }
     }
     assert_eq!(log.count(&["undelivered writes"]), 1);
     assert_eq!(log.count(&["WARN node dropped with undelivered writes", "node=c", "writes=3 "]), 1);
+    assert_eq!(log.count(&["INFO stopped"]), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,15 +105,21 @@ async fn a_watch_gets_the_last_value_before_it_ends() {
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_the_runtime_of_its_node() {
+async fn a_watch_outlives_the_runtime_that_started_its_node() {
     let start = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let node = runtime.block_on(alone());
         (watch_len(&node), node)
     };
     let (early, node) = tokio::task::spawn_blocking(start).await.unwrap();
-    for mut len in [early, watch_len(&node)] {
-        assert_eq!((next(&mut len).await, next(&mut len).await), (Some(0), None));
+    let mut watches = [early, watch_len(&node)];
+    for len in &mut watches {
+        assert_eq!(next(len).await, Some(0));
+    }
+    add(&node, "x");
+    drop(node);
+    for len in &mut watches {
+        assert_eq!((next(len).await, next(len).await), (Some(1), None));
     }
 }
 

@@ -94,7 +94,7 @@ impl Running {
         };
         let node = Node::builder().listen(SocketAddr::from(([127, 0, 0, 1], 0))).identity(ca.issue(name)?);
         let node = node.peers(peer.map(|peer| peer.node.local_addr())).store(RedbStore::open(file)?);
-        Ok(Self { node: runtime.block_on(async { node.start().await })?, runtime })
+        Ok(Self { node: runtime.block_on(node.on_current_runtime().start())?, runtime })
     }
 
     /// Makes an update of each step. Returns the time of these calls, which encode the updates too.

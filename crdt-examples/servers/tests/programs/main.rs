@@ -1,6 +1,7 @@
 //! All tests of the programs in this package.
 
 mod cli;
+mod exit;
 mod metrics;
 mod node;
 mod released;

@@ -131,7 +131,7 @@ impl Host {
     async fn catch_up_and_flush(&self) -> Result<(), StoreError> {
         let hub = self.hub();
         let caught_up = async {
-            while hub.keeps_all && !hub.is_stopping() && !self.is_complete() {
+            while hub.keeps_all && !hub.is_stopped() && !self.is_complete() {
                 sleep(POLL_INTERVAL).await;
             }
         };

@@ -26,6 +26,7 @@ use crate::net::error::StartError;
 use crate::net::hub::{Hub, Parts, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
+use crate::net::runtime::NodeRuntime;
 use crate::net::tasks::count_conflicts::{self, count_conflicts};
 #[cfg(feature = "mdns")]
 use crate::net::tasks::dial::lan::Lan;
@@ -86,6 +87,7 @@ pub(in crate::net) struct Settings {
     /// The type for documents that only peers open, and whether it is a struct.
     pub(in crate::net) kept_type: Option<(DocumentFactory, bool)>,
     must_join: bool,
+    borrows_runtime: bool,
     pub(in crate::net) assumed_type: Option<Summaries>,
     pub(in crate::net) access: Option<AccessRule>,
     pub(in crate::net) placement: Placement,
@@ -273,10 +275,18 @@ impl<T> Builder<T> {
         self.settings.net = net;
         self
     }
+
+    /// Runs the node on the tokio runtime that calls `start`, so that a server hands no request to another thread. The program
+    /// must await `shutdown` before that runtime ends.
+    #[doc(hidden)]
+    pub fn on_current_runtime(mut self) -> Self {
+        self.settings.borrows_runtime = true;
+        self
+    }
 }
 
 impl<T: Replicated> Builder<T> {
-    /// Starts the node on the current tokio runtime.
+    /// Starts the node on the [threads of the library](Node#threads). Any executor can await this call.
     ///
     /// The node accepts writes immediately, even without a peer. If its certificate has expired, it still starts and
     /// serves its local data. Peers reject it until [`Node::reload`] installs a new certificate.
@@ -335,9 +345,6 @@ impl Settings {
     /// Checks the settings: none may be missing, unusable or in conflict with the certificate. Returns the
     /// configuration of the engine.
     pub(in crate::net) fn check(&self) -> Result<Config, StartError> {
-        if tokio::runtime::Handle::try_current().is_err() {
-            return Err(StartError::NoRuntime);
-        }
         let (_, identity) = required_settings(self.listen, self.identity.as_ref())?;
         self.net.validate()?;
         let mut config = self.config.clone().unwrap_or_else(|| Config::new(identity.cluster()));
@@ -363,10 +370,21 @@ impl Settings {
         engine: Arc<SharedMachine>,
         has_root: bool,
     ) -> BoxFuture<'static, Result<Arc<Hub>, StartError>> {
-        Box::pin(self.start_hub(engine, has_root))
+        Box::pin(async move {
+            let runtime = NodeRuntime::select(self.borrows_runtime).map_err(StartError::Runtime)?;
+            let hub = runtime.enter(self.start_hub(engine, has_root, runtime.clone())).await?;
+            #[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
+            crate::net::tasks::metrics::spawn(&hub);
+            Ok(hub)
+        })
     }
 
-    async fn start_hub(self, engine: Arc<SharedMachine>, has_root: bool) -> Result<Arc<Hub>, StartError> {
+    async fn start_hub(
+        self,
+        engine: Arc<SharedMachine>,
+        has_root: bool,
+        runtime: NodeRuntime,
+    ) -> Result<Arc<Hub>, StartError> {
         let (listen, identity) = required_settings(self.listen, self.identity)?;
         let (trust, quic, server) = Trust::new(&identity, self.revoked, self.net.clone())
             .map_err(|error| StartError::Identity { reason: explain(&error) })?;
@@ -391,6 +409,7 @@ impl Settings {
             engine,
             has_root,
             net: self.net,
+            runtime,
             allowed,
             endpoint,
             trust,
@@ -453,8 +472,6 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     spawn(hub, expiry::run(hub.clone()));
     monitor::spawn(hub);
     spawn(hub, handover::run(hub.clone(), history));
-    #[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
-    crate::net::tasks::metrics::spawn(hub);
 }
 
 /// Determines whether the recovered store is complete, and begins the join. `start` supplies the startup facts that the hub lacks.

@@ -260,7 +260,7 @@ impl Host {
     /// Stops the host without waiting for any peer: see [`Node::abort`].
     #[doc(alias("crash", "kill"))]
     pub fn abort(self) {
-        self.running.abort("aborted");
+        shutdown::abort(self.hub(), "aborted");
     }
 }
 

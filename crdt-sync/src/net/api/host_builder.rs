@@ -182,7 +182,13 @@ impl HostBuilder {
         self.keep_all()
     }
 
-    /// Starts the host on the current tokio runtime. It has no documents until [`Host::open`].
+    /// See [`Builder::on_current_runtime`].
+    #[doc(hidden)]
+    pub fn on_current_runtime(self) -> Self {
+        Self { node: self.node.on_current_runtime() }
+    }
+
+    /// Starts the host on the [threads of the library](crate::Node#threads). It has no documents until [`Host::open`].
     ///
     /// # Errors
     /// As [`Builder::start`].

@@ -1,75 +1,93 @@
-//! Stops a host when its last handle is dropped.
+//! Shuts a host down when its last handle is dropped.
 
-use std::sync::{Arc, mpsc};
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
-
-use crate::net::document::node_task::node_task;
+use crate::net::document::node_task::{self, node_task};
+use crate::net::document::reentrancy;
 use crate::net::hub::Hub;
+use crate::net::runtime;
 use crate::net::tasks::shutdown;
-use crate::proto::machine::Machine;
 
-/// How long a drop waits for the lock of a document, only to count its writes.
-const LOCK_WAIT: Duration = Duration::from_millis(10);
+/// A closure of a watch counts as blocked after this time. It may wait for a lock that the dropping thread holds.
+pub(super) const MAX_CLOSURE_TIME: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A guard that all handles share. Its drop shuts the host down if this thread may wait for the peers, and else aborts it.
-pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);
-
-impl HostGuard {
-    /// Closes all links, and waits until the store has the last writes.
-    pub(super) fn abort(&self, reason: &str) {
-        self.0.terminate(reason);
-        if self.0.store_handle.is_configured {
-            self.0.store_task.cancel();
-        }
-    }
-
-    /// Runs the shutdown on the workers of the host's runtime. Returns whether it was complete.
-    fn shut_down(&self) -> bool {
-        let hub = self.0.clone();
-        let (done, report) = mpsc::sync_channel(1);
-        self.0.runtime.spawn(node_task(async move { done.send(shutdown::drain(&hub).await) }));
-        // The shutdown waits first for the peers and then for the store. Its own timers fail if all workers are blocked.
-        let limit = self.0.store_task.timeout.saturating_mul(2);
-        report.recv_timeout(limit).is_ok_and(|report| report.is_complete)
-    }
+thread_local! {
+    /// The shutdowns that a drop could not wait for. The end of the thread waits instead, so that `main` can return.
+    static UNFINISHED: RefCell<Vec<WaitOnDrop>> = const { RefCell::new(Vec::new()) };
 }
+
+/// A guard that all handles share. Its drop shuts the host down, and waits for that.
+pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);
 
 impl Drop for HostGuard {
     fn drop(&mut self) {
         let hub = &self.0;
-        if !*hub.ended().borrow() {
-            // Count first, because the shutdown ends with no connected peer.
-            let writes = undelivered_writes(hub);
-            let is_complete = may_block(hub) && self.shut_down();
-            if !is_complete && writes > 0 {
-                tracing::warn!(
-                    node = %hub.name,
-                    writes,
-                    hint = "await `shutdown` while a peer is connected; a node with a store sends them after its next start",
-                    "node dropped with undelivered writes"
-                );
-            }
+        if reentrancy::is_in_closure() {
+            // The shutdown needs the lock that this thread holds, be it of this host or of a peer.
+            return reentrancy::drop_after_closures(Self(hub.clone()));
         }
-        self.abort("dropped");
+        if !hub.runtime.has_workers() && hub.store_handle.is_configured {
+            // A test with a paused clock cannot wait for its own thread, and expects to open the store again.
+            shutdown::abort(hub, "dropped");
+        }
+        let (running, done) = sync_channel(0);
+        let release = shutdown::release(hub.clone());
+        hub.runtime.handle().spawn(node_task(async move {
+            release.await;
+            drop(running);
+        }));
+        // The shutdown can wait for any task of the node, so such a task must not wait for it.
+        if !hub.runtime.has_workers() || node_task::is_current() {
+            return;
+        }
+        // The shutdown waits first for the peers and then for the store.
+        let pending = Pending { done, limit: hub.store_task.timeout.saturating_mul(2) };
+        let wait = || pending.wait(hub);
+        if runtime::is_worker() { tokio::task::block_in_place(wait) } else { wait() }
     }
 }
 
-/// Returns whether this thread can wait for the host's tasks without stopping any task.
-fn may_block(hub: &Hub) -> bool {
-    let has_workers = |runtime: &Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    let runs_tasks =
-        tokio::task::try_id().is_some() || Handle::try_current().is_ok_and(|own| !has_workers(&own));
-    has_workers(&hub.runtime) && !hub.is_orphaned() && !runs_tasks
+/// A shutdown that runs in the background.
+struct Pending {
+    /// Closes at its end.
+    done: Receiver<()>,
+    limit: Duration,
 }
 
-/// Counts the writes of this incarnation that no connected peer has acknowledged.
-fn undelivered_writes(hub: &Hub) -> u64 {
-    let is_alone = |engine: &Machine| engine.other_members().is_empty();
-    // The store is the only destination of a node without other members.
-    if !hub.store_handle.is_volatile && hub.root.try_read(LOCK_WAIT, is_alone) == Some(true) {
-        return 0;
+impl Pending {
+    fn wait(self, hub: &Hub) {
+        let mut waited = Duration::ZERO;
+        let mut blocked = Duration::ZERO;
+        while waited < self.limit && blocked < MAX_CLOSURE_TIME {
+            if self.done.recv_timeout(CHECK_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            waited += CHECK_INTERVAL;
+            let runs_closure = hub.loaded().iter().any(|document| document.watch_closures.any_running());
+            blocked = if runs_closure { blocked + CHECK_INTERVAL } else { Duration::ZERO };
+        }
+        let waiter = WaitOnDrop(self);
+        // If this thread is already ending, the failed call drops the waiter.
+        let _ = UNFINISHED.try_with(|unfinished| {
+            let mut unfinished = unfinished.borrow_mut();
+            unfinished.retain(|WaitOnDrop(earlier)| earlier.is_running());
+            unfinished.push(waiter);
+        });
     }
-    hub.loaded().iter().filter_map(|document| document.try_read(LOCK_WAIT, Machine::undelivered_writes)).sum()
+
+    fn is_running(&self) -> bool {
+        self.done.recv_timeout(Duration::ZERO) == Err(RecvTimeoutError::Timeout)
+    }
+}
+
+struct WaitOnDrop(Pending);
+
+impl Drop for WaitOnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.done.recv_timeout(self.0.limit);
+    }
 }

@@ -1,7 +1,7 @@
 //! The public handles and their builders.
 //!
 //! - `subscription`: events of a node
-//! - `host_guard`: stops a host when its last handle is dropped
+//! - `host_guard`: shuts a host down when its last handle is dropped
 //! - `node`: `Node`, one document
 //! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule

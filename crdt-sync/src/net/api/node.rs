@@ -50,21 +50,18 @@ use crate::proto::{Now, Token, Written};
 /// | read your own write on another node | [`wait_for`](Node::wait_for) |
 /// | stop, and learn whether all writes are safe | [`shutdown`](Node::shutdown) |
 ///
-/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The port becomes free a
-/// moment later.
-///
-/// - If the node's runtime is multi-threaded, a drop outside a task blocks for a whole [`shutdown`](Node::shutdown). So a
-///   `#[tokio::main]` function can simply return.
-/// - A drop in a task or on a single-threaded runtime must not wait for peers. It [aborts](Node::abort) the node, and logs the
-///   number of undelivered writes. Await `shutdown` there, which blocks no thread.
-///
-/// Rust never drops a static, so a node in a static needs `shutdown`. A signal or `process::exit` is a crash.
-///
 /// Reads and writes are synchronous, wait for no peer, and work offline. A write is visible to every later
 /// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
 ///
-/// The node runs on the tokio runtime that has started it. All its calls also work on other threads and executors.
+/// This type is a handle, and its clones refer to the same node. Dropping the last one runs [`shutdown`](Node::shutdown), and blocks
+/// until the writes are delivered and the port is free. So `main` can simply return. Rust never drops a static, so a node in a
+/// static needs `shutdown`. A signal or `process::exit` is a crash.
 ///
+/// # Threads
+/// All nodes of a process share a tokio runtime of the library, with one thread for each core, from two to eight. All calls work
+/// on any thread and executor. Only a test with a paused tokio clock runs its nodes on its own runtime, in its time.
+///
+/// # Example
 /// ```no_run
 /// use std::time::Duration;
 ///
@@ -132,8 +129,8 @@ impl<T: Replicated> Node<T> {
     ///
     /// # Errors
     /// If a key or value [does not survive](crdt_core::codec::EncodeError) its encoding, or the update is larger than
-    /// [`max_update_bytes`](crate::Config::max_update_bytes). If the node is frozen, retired or shut down, or its runtime
-    /// is gone. If the call comes from within the node's own `update` or `read`. Nothing was written.
+    /// [`max_update_bytes`](crate::Config::max_update_bytes). If the node is frozen, retired or shut down. If
+    /// the call comes from within the node's own `update` or `read`. Nothing was written.
     // The aliases serve the search of rustdoc. The compiler does not suggest them in other crates.
     #[doc(alias("transact", "write", "add", "clear", "entry", "insert", "push", "remove", "set"))]
     pub fn update<R, M>(&self, edit: impl FnOnce(T::Editor<'_>) -> R) -> Result<Written<R>, NodeError>
@@ -335,7 +332,7 @@ impl<T: Replicated> Node<T> {
     /// writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds.
     #[doc(alias("crash", "kill"))]
     pub fn abort(self) {
-        self.running().abort("aborted");
+        shutdown::abort(self.hub(), "aborted");
     }
 }
 

@@ -27,7 +27,7 @@ pub enum ReadyError {
         /// The reasons at that time.
         readiness: Readiness,
     },
-    /// The node has shut down or is about to, is retired, has lost its runtime, or has a store that its peers reject.
+    /// The node has shut down or is about to, is retired, or has a store that its peers reject.
     #[error("the node is permanently {readiness}")]
     Never {
         /// The reasons.
@@ -113,8 +113,5 @@ async fn wait(hub: &Hub, limit: Duration, check: &(dyn Fn() -> Readiness + Sync)
 }
 
 fn is_permanent(reason: &Reason) -> bool {
-    matches!(
-        reason,
-        Reason::Stopped | Reason::Stopping | Reason::NoRuntime | Reason::Retired | Reason::StoreRefused
-    )
+    matches!(reason, Reason::Stopped | Reason::Stopping | Reason::Retired | Reason::StoreRefused)
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::Doc;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
+use super::host_guard::MAX_CLOSURE_TIME;
 use super::node::Node;
 use super::subscription::Subscription;
 use crate::net::document::held_locks::{HeldLock, LockMode};
@@ -19,7 +21,9 @@ use crate::net::document::typed::Document;
 use crate::net::document::value_watches::Refresh;
 use crate::net::env;
 use crate::net::error::NodeError;
+use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::tasks::shutdown;
 
 /// After a round of all closures, the task pauses for as long as it held the lock, within these limits. So a burst of
 /// writes costs few rounds, and slow closures leave time for writers.
@@ -37,13 +41,19 @@ pub struct ValueWatch<V> {
     /// The last result of `next`.
     reported: Option<V>,
     /// Declared after `values`, so that the woken task finds the channel closed.
-    _wake_on_drop: Arc<WakeOnDrop>,
+    _registration: Arc<Registration>,
 }
 
-struct WakeOnDrop(Arc<Notify>);
+/// Ends a watch when its last clone is dropped.
+struct Registration {
+    /// The closure can own a handle of the node. The dropping thread frees it, because a task cannot wait for the shutdown.
+    free_closure: Box<dyn Fn() + Send + Sync>,
+    wake: Arc<Notify>,
+}
 
 /// The state of the task. It counts as a handle of the document, but does not keep the host running.
 struct Refresher<T: Replicated> {
+    hub: Arc<Hub>,
     document: Arc<Document<T>>,
     guard: DocumentGuard,
     subscription: Subscription<T>,
@@ -91,11 +101,17 @@ impl<T: Replicated> Node<T> {
     ) -> Result<ValueWatch<V>, NodeError> {
         let (sender, mut values) = watch::channel(self.read(&mut read)?);
         values.mark_changed();
+        let read = Arc::new(Mutex::new(Some(read)));
+        let shared = Arc::downgrade(&read);
+        let free_closure = Box::new(move || {
+            let read = shared.upgrade().and_then(|read| read.try_lock_for(MAX_CLOSURE_TIME)?.take());
+            drop_quietly(read);
+        });
         let wake = self.add_value_watch(Box::new(move |doc| {
             if sender.is_closed() {
                 return false;
             }
-            let value = read(doc);
+            let Some(value) = read.lock().as_mut().map(|read| read(doc)) else { return false };
             sender.send_if_modified(|current| {
                 let differs = *current != value;
                 if differs {
@@ -105,7 +121,11 @@ impl<T: Replicated> Node<T> {
             });
             true
         }));
-        Ok(ValueWatch { values, reported: None, _wake_on_drop: Arc::new(WakeOnDrop(wake)) })
+        Ok(ValueWatch {
+            values,
+            reported: None,
+            _registration: Arc::new(Registration { free_closure, wake }),
+        })
     }
 
     /// Passes a watch to the task, and returns the signal that wakes it. Its next round finds any change since the first read.
@@ -113,7 +133,7 @@ impl<T: Replicated> Node<T> {
         let (wake, needs_task) = self.typed().value_watches.add(refresh);
         if needs_task {
             // The task outlives the shutdown by one round, which publishes the last values.
-            self.hub().runtime.spawn(node_task(Refresher::new(self, wake.clone()).run()));
+            self.hub().runtime.handle().spawn(node_task(Refresher::new(self, wake.clone()).run()));
         }
         // A named document gets the writes of peers at once only after it was offered to them.
         self.hub().open_substreams_once(self.loaded());
@@ -155,9 +175,10 @@ impl<V> fmt::Debug for ValueWatch<V> {
     }
 }
 
-impl Drop for WakeOnDrop {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.0.notify_one();
+        (self.free_closure)();
+        self.wake.notify_one();
     }
 }
 
@@ -167,6 +188,7 @@ impl<T: Replicated> Refresher<T> {
         guard.acquire_handle();
         let end = watch::Sender::default();
         Self {
+            hub: node.hub().clone(),
             document: node.typed().clone(),
             guard,
             subscription: Subscription::new(node.hub(), node.loaded(), end.subscribe()),
@@ -186,15 +208,18 @@ impl<T: Replicated> Refresher<T> {
                 _ = self.subscription.changed() => {}
                 _ = is_shut_down.wait_for(|is_shut_down| *is_shut_down) => {}
             }
+            if self.hub.shutdown.get().is_some() {
+                // A closure that waits for the dropping thread would hold the lock that the shutdown needs.
+                shutdown::drain(&self.hub).await;
+            }
             // The order matters. A watch of a reopened document must not end with the earlier shutdown, and the last round
             // must begin after the last change.
             self.watches.extend(self.document.value_watches.take_added());
             let has_ended =
                 self.subscription.has_ended() || *is_shut_down.borrow() || self.guard.is_deleted();
             let (held, ended) = self.refresh();
-            // Dropping a closure runs the application's code too, which can call the node or panic.
             for watch in ended.into_iter().chain(self.watches.extract_if(.., |_| has_ended)) {
-                let _ = catch_unwind(AssertUnwindSafe(|| drop(watch)));
+                drop_quietly(watch);
             }
             if self.watches.is_empty() && self.document.value_watches.try_close() {
                 self.has_finished = true;
@@ -209,6 +234,7 @@ impl<T: Replicated> Refresher<T> {
         let _entered = ReentrancyGuard::enter(&self.guard);
         let engine = self.guard.read_lock(&self.document.engine);
         let _held = HeldLock::new(&self.document.engine, LockMode::Read);
+        let _running = self.guard.watch_closures.begin();
         let locked_at = env::instant();
         let has_ended = |refresh: &mut Refresh<T>| {
             !catch_unwind(AssertUnwindSafe(|| refresh(engine.doc()))).unwrap_or(false)
@@ -225,4 +251,9 @@ impl<T: Replicated> Drop for Refresher<T> {
         }
         self.guard.release_handle();
     }
+}
+
+/// Drops a closure without the document's lock. That runs the application's code too, which can call the node or panic.
+fn drop_quietly<F>(closure: F) {
+    let _ = catch_unwind(AssertUnwindSafe(|| drop(closure)));
 }

@@ -133,6 +133,7 @@ impl<T: Replicated> Watch<T> {
             return if has_ended { Err(NodeError::Stopped) } else { Ok(None) };
         }
         let _held = HeldLock::new(&document.engine, LockMode::Read);
+        let _running = document.loaded.watch_closures.begin();
         Ok(Some(on_change(engine.doc(), &changes)))
     }
 }

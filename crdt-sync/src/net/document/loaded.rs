@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::activity::WakeTrigger;
 use super::lock_waits::{LockWaits, ReadLock, SHORT_WAIT, STALL_THRESHOLD};
 use super::update_waiters::UpdateWaiters;
+use super::watch_closures::WatchClosures;
 use super::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
@@ -73,6 +74,7 @@ pub(in crate::net) struct Loaded {
     /// The outcome of the last commit, if the engine was locked at the time and has yet to receive it.
     pub(in crate::net) deferred_commit_result: Mutex<Option<bool>>,
     pub(in crate::net) waits: LockWaits,
+    pub(in crate::net) watch_closures: WatchClosures,
     /// The number of updates that the peers' backlogs account for.
     pub(in crate::net) tracked_updates: Mutex<u64>,
     /// The updates that the host must hand off. Set during graceful shutdown.
@@ -143,6 +145,7 @@ impl Loaded {
             is_dirty: AtomicBool::new(false),
             deferred_commit_result: Mutex::default(),
             waits: LockWaits::default(),
+            watch_closures: WatchClosures::default(),
             tracked_updates: Mutex::default(),
             shutdown_token: OnceLock::new(),
             totals: Mutex::default(),

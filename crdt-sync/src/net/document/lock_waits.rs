@@ -12,12 +12,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::held_locks::{LockMode, assert_no_deadlock};
 use super::node_task;
 use super::priority::Priority;
-use crate::net::env;
+use crate::net::{env, runtime};
 
 /// How long an ordinary write may hold an engine's lock.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(2);
@@ -131,7 +130,7 @@ impl LockWaits {
         // zero forever.
         let increment = usize::from(!is_stalled);
         self.stalled.fetch_add(increment, Ordering::Relaxed);
-        let may_block = is_on_multi_thread_runtime();
+        let may_block = runtime::is_worker();
         let guard = if may_block && node_task::is_current() {
             node_task::block_in_place(wait)
         } else if may_block && is_configured {
@@ -150,10 +149,6 @@ impl<M: ?Sized> Deref for ReadLock<'_, M> {
     fn deref(&self) -> &M {
         &self.engine
     }
-}
-
-fn is_on_multi_thread_runtime() -> bool {
-    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 #[cfg(test)]

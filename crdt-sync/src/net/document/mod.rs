@@ -10,6 +10,7 @@
 //! - `held_locks`: detection of a thread that would wait for its own lock
 //! - `lock_waits`: handling of contention on an engine's lock
 //! - `update_waiters`: the calls that wait for an update
+//! - `watch_closures`: the closures of watches that hold the lock
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents with uncommitted changes
 //! - `tombstones`: deleted names, and uncommitted deletions
@@ -38,4 +39,5 @@ pub(super) mod tombstones;
 pub(super) mod typed;
 pub(super) mod update_waiters;
 pub(super) mod value_watches;
+mod watch_closures;
 mod weight;

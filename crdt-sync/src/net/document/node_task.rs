@@ -7,6 +7,8 @@ use std::thread::{self, ThreadId};
 
 use tokio::task::JoinSet;
 
+use crate::net::env::Log;
+
 tokio::task_local! {
     /// The guards that the task holds until its current poll ends.
     static GUARDS: RefCell<Vec<Box<dyn Send>>>;
@@ -15,15 +17,16 @@ tokio::task_local! {
 /// Marks a task that the node spawns. It never runs in a `LocalSet`, where `block_in_place` panics.
 pub(in crate::net) fn node_task<F: Future>(task: F) -> impl Future<Output = F::Output> {
     let mut task = Box::pin(task);
+    let log = Log::current();
     let task = poll_fn(move |context| {
-        let result = task.as_mut().poll(context);
+        let result = log.scope(|| task.as_mut().poll(context));
         drop(GUARDS.with(RefCell::take));
         result
     });
     GUARDS.scope(RefCell::default(), task)
 }
 
-pub(super) fn is_current() -> bool {
+pub(in crate::net) fn is_current() -> bool {
     GUARDS.try_with(|_| ()).is_ok()
 }
 

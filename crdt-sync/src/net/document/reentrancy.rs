@@ -1,5 +1,6 @@
 //! Detects a call to a document from within its own closure, which would deadlock.
 
+use std::any::Any;
 use std::cell::RefCell;
 
 use super::loaded::Loaded;
@@ -9,9 +10,11 @@ use crate::proto::machine::Machine;
 thread_local! {
     /// The addresses of the documents whose closures this thread is running.
     static ENTERED_DOCUMENTS: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+    /// The values that this thread drops when it leaves its outermost closure.
+    static DEFERRED: RefCell<Vec<Box<dyn Any>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Marks this thread as running a document's closure, until dropped.
+/// Marks this thread as running a document's closure, until dropped. It must outlive the lock of the document.
 pub(in crate::net) struct ReentrancyGuard;
 
 impl ReentrancyGuard {
@@ -29,8 +32,25 @@ impl ReentrancyGuard {
 
 impl Drop for ReentrancyGuard {
     fn drop(&mut self) {
-        ENTERED_DOCUMENTS.with_borrow_mut(Vec::pop);
+        let was_outermost = ENTERED_DOCUMENTS.with_borrow_mut(|entered| {
+            entered.pop();
+            entered.is_empty()
+        });
+        if was_outermost {
+            drop(DEFERRED.try_with(RefCell::take));
+        }
     }
+}
+
+/// Returns whether this thread runs the closure of any document, and so holds its lock.
+pub(in crate::net) fn is_in_closure() -> bool {
+    // A node can be dropped while its thread ends.
+    ENTERED_DOCUMENTS.try_with(|entered| !entered.borrow().is_empty()) == Ok(true)
+}
+
+/// Drops `value` after this thread has released the locks of its closures.
+pub(in crate::net) fn drop_after_closures(value: impl Any) {
+    DEFERRED.with_borrow_mut(|deferred| deferred.push(Box::new(value)));
 }
 
 impl Loaded {

@@ -9,7 +9,7 @@
 //! - `link_context`: exposes one link to the replication policy; opens and closes substreams
 //! - `awaited`: the configured addresses that a join waits for
 //! - `host_context`: exposes the host to the rules for replica hosts
-//! - `store_task`: lets the last handle cancel the store's task
+//! - `store_task`: lets an abort cancel the store's task
 
 mod awaited;
 mod backlogs;
@@ -24,12 +24,11 @@ mod store_task;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -50,9 +49,11 @@ use super::error::NodeError;
 use super::link::connection::Link;
 use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
+use super::runtime::NodeRuntime;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
+use super::status::report::DrainReport;
 use super::status::store_health::{STORE_STALL_TIMEOUT, StoreHealth};
 use super::status::warnings::{Warning, WarningLimits};
 use super::tls::validity::Validity;
@@ -82,7 +83,7 @@ pub(super) struct Hub {
     pub(super) net: NetConfig,
     pub(super) endpoint: quinn::Endpoint,
     pub(super) trust: Trust,
-    pub(super) runtime: Handle,
+    pub(super) runtime: NodeRuntime,
     pub(super) max_frame: usize,
     pub(super) handshake_gate: HandshakeGate,
     pub(super) store_health: StoreHealth,
@@ -129,8 +130,8 @@ pub(super) struct Hub {
     next_peer: AtomicU64,
     stopping: AtomicBool,
     wants_links: AtomicBool,
-    /// Whether the runtime is gone, and all tasks of the node with it.
-    orphaned: AtomicBool,
+    /// The one shutdown of the host, once it has begun. The channel closes without a report after an abort.
+    pub(super) shutdown: OnceLock<watch::Receiver<Option<DrainReport>>>,
     ended: watch::Sender<bool>,
     /// Counts the changes of the table of links. Dialling tasks watch it.
     link_changes: watch::Sender<u64>,
@@ -145,6 +146,7 @@ pub(super) struct Parts {
     pub(super) engine: Arc<SharedMachine>,
     pub(super) has_root: bool,
     pub(super) net: NetConfig,
+    pub(super) runtime: NodeRuntime,
     /// The networks from which the host accepts connections.
     pub(super) allowed: Vec<Network>,
     pub(super) endpoint: quinn::Endpoint,
@@ -156,10 +158,9 @@ pub(super) struct Parts {
 }
 
 impl Hub {
-    /// Must be called on a tokio runtime.
     pub(super) fn new(parts: Parts) -> Self {
         let Parts { name, engine, has_root, net, allowed, endpoint, trust, .. } = parts;
-        let Parts { store_handle, tombstones, keeps_all, access, .. } = parts;
+        let Parts { runtime, store_handle, tombstones, keeps_all, access, .. } = parts;
         let root_engine = engine.read();
         let config = Machine::config(&*root_engine).clone();
         drop(root_engine);
@@ -184,7 +185,7 @@ impl Hub {
             net,
             endpoint,
             trust,
-            runtime: Handle::current(),
+            runtime,
             max_frame: config.max_frame,
             root,
             documents: Documents::default(),
@@ -210,7 +211,7 @@ impl Hub {
             next_peer: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             wants_links: AtomicBool::new(true),
-            orphaned: AtomicBool::new(false),
+            shutdown: OnceLock::new(),
             ended: watch::Sender::new(false),
             link_changes: watch::Sender::new(0),
             retry_now: watch::Sender::new(()),
@@ -225,7 +226,7 @@ impl Hub {
     /// Returns the current time for the engine. Call it under the engine's lock. A time that was read before
     /// waiting for the lock could be earlier than the engine's last one.
     pub(super) fn now(&self) -> Now {
-        let now = Now { mono: env::instant() - self.started, wall_ms: env::wall_ms_of(&self.name) };
+        let now = Now { mono: self.runtime.instant() - self.started, wall_ms: env::wall_ms_of(&self.name) };
         if let Some(by_ms) = self.clock.detect_step(now)
             && let Some(count) = self.warnings.admit(Warning::ClockStep, ())
         {
@@ -449,14 +450,9 @@ impl Hub {
         PeerId(self.next_peer.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Returns whether the node rejects new work, because it was shut down or its runtime is gone.
-    pub(super) fn is_stopping(&self) -> bool {
-        self.is_stopped() || self.is_orphaned()
-    }
-
     /// Returns whether the node makes new links. During a shutdown, it does so only while it looks for a peer that stays.
     pub(super) fn wants_links(&self) -> bool {
-        self.wants_links.load(Ordering::Acquire) && !self.is_orphaned() && !*self.ended.borrow()
+        self.wants_links.load(Ordering::Acquire) && !*self.ended.borrow()
     }
 
     pub(super) fn set_wants_links(&self, wants_links: bool) {
@@ -464,12 +460,9 @@ impl Hub {
         self.links_changed();
     }
 
+    /// Returns whether the node rejects new work, because its shutdown has begun.
     pub(super) fn is_stopped(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
-    }
-
-    pub(super) fn is_orphaned(&self) -> bool {
-        self.orphaned.load(Ordering::Acquire)
     }
 
     /// Returns whether the cluster has retired this node.
@@ -501,28 +494,7 @@ impl Hub {
 
     /// Returns an error if the node rejects new work.
     pub(super) fn check_running(&self) -> Result<(), NodeError> {
-        match (self.is_stopped(), self.is_orphaned()) {
-            (true, _) => Err(NodeError::Stopped),
-            (false, true) => Err(NodeError::NoRuntime),
-            (false, false) => Ok(()),
-        }
-    }
-
-    /// Records that the runtime dropped the node's tasks. If the node was still running, it rejects new work from now
-    /// on.
-    pub(super) fn orphan(&self) {
-        if *self.ended.borrow() {
-            return;
-        }
-        self.orphaned.store(true, Ordering::Release);
-        tracing::error!(
-            node = %self.name,
-            hint = "writes fail; restart the node on a tokio runtime that outlives it",
-            "the runtime of the node is gone"
-        );
-        for document in &self.loaded() {
-            document.notify_end();
-        }
+        if self.is_stopped() { Err(NodeError::Stopped) } else { Ok(()) }
     }
 
     pub(super) fn validity(&self) -> Option<Validity> {
@@ -581,14 +553,9 @@ impl Hub {
 
 /// The futures of the public API. Callers can await them on any executor.
 impl Hub {
-    /// Polls a future in the node's runtime context if the caller has none. Timers and the store need a runtime.
+    /// Polls a future in the context of the node's runtime. Timers and the store need one.
     pub(super) async fn enter<F: Future>(&self, future: F) -> F::Output {
-        let mut future = std::pin::pin!(future);
-        std::future::poll_fn(|context| {
-            let _entered = Handle::try_current().is_err().then(|| self.runtime.enter());
-            future.as_mut().poll(context)
-        })
-        .await
+        self.runtime.enter(future).await
     }
 
     /// Like `enter`, but boxes the future so that it is compiled only once.
@@ -602,15 +569,16 @@ impl Hub {
 
 /// Spawns a task that is cancelled when the node terminates. A task that outlived the node would keep its port bound.
 ///
-/// The task runs on the runtime that started the node, because users call from any thread. Its log messages
+/// The task runs on the node's runtime, because users call from any thread. Its log messages
 /// name the node.
 pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
     let mut ended = hub.ended();
     let until_end = async move {
         tokio::select! {
             () = task => {}
-            _ = ended.wait_for(|ended| *ended) => {}
+            // The result locks the channel, so it must not live while the task is dropped.
+            () = async { drop(ended.wait_for(|ended| *ended).await) } => {}
         }
     };
-    hub.runtime.spawn(node_task(until_end.instrument(hub.span())));
+    hub.runtime.handle().spawn(node_task(until_end.instrument(hub.span())));
 }

@@ -1,7 +1,7 @@
 //! The store's task, which any thread can cancel.
 //!
-//! The task performs its final commits when it is cancelled. A host's last handle cannot rely on the runtime for this:
-//! a runtime in a static is never dropped, and one without workers may never run again.
+//! The task performs its final commits when it is cancelled. An abort cannot rely on the runtime for this, because a test with a
+//! paused clock runs the task on the same thread.
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -55,9 +55,6 @@ pub struct Readiness {
 pub enum Reason {
     /// The node has shut down or is shutting down, and rejects writes. **Not ready.**
     Stopped,
-    /// The tokio runtime that started the node is gone. The node rejects writes, stores nothing and has no links. **Not
-    /// ready, and needs a restart.**
-    NoRuntime,
     /// The document has been locked for a second, because a closure of `update` or `read` has not returned. Also
     /// reported if the call comes from within such a closure. **Not ready, and needs a restart** if it persists. For a
     /// named document, the threshold is 30 seconds.
@@ -267,7 +264,6 @@ impl Reason {
             self,
             Self::Stopped
                 | Self::Stopping
-                | Self::NoRuntime
                 | Self::Busy
                 | Self::Frozen { .. }
                 | Self::Retired
@@ -287,7 +283,6 @@ impl Reason {
         match self {
             Self::Stopped => "stopped",
             Self::Stopping => "stopping",
-            Self::NoRuntime => "no_runtime",
             Self::Busy => "busy",
             Self::Frozen { .. } => "frozen",
             Self::Joining => "joining",
@@ -367,7 +362,7 @@ impl Readiness {
     /// Returns whether only a restart of the process helps.
     #[must_use]
     pub fn needs_restart(&self) -> bool {
-        self.reasons.iter().any(|reason| matches!(reason, Reason::NoRuntime | Reason::Busy))
+        self.reasons.iter().any(|reason| matches!(reason, Reason::Busy))
     }
 }
 
@@ -470,7 +465,6 @@ impl fmt::Display for Reason {
         match self {
             Self::Stopped => f.write_str("the node was shut down"),
             Self::Stopping => f.write_str("the node is about to stop, and still serves requests"),
-            Self::NoRuntime => f.write_str("the tokio runtime of the node has shut down"),
             Self::Busy => {
                 f.write_str("a closure of update or read has run for too long and blocks the document")
             }

@@ -67,7 +67,7 @@ pub(in crate::net) fn heal(hub: &Arc<Hub>) {
 }
 
 pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), ReloadError> {
-    if hub.is_stopping() {
+    if hub.is_stopped() {
         return Err(ReloadError::Stopped);
     }
     let names = [("cluster", hub.cluster.as_str(), identity.cluster()), ("name", &hub.name, identity.name())];

@@ -61,7 +61,7 @@ impl HostEffects for Driver {
     type Error = OpenError;
 
     fn is_stopping(&self) -> bool {
-        self.0.is_stopping()
+        self.0.is_stopped()
     }
 
     fn report(&mut self, outcome: Outcome<'_, OpenError>) {
@@ -305,8 +305,7 @@ impl Loaded {
                 flushed_at = Some(updates);
                 self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
             }
-            let is_over = hub.is_orphaned() || self.is_deleted();
-            if is_stored && is_flushed || is_over || progress.changed().await.is_err() {
+            if is_stored && is_flushed || self.is_deleted() || progress.changed().await.is_err() {
                 return;
             }
         }
@@ -325,7 +324,7 @@ impl Loaded {
             progress.mark_unchanged();
             let awaits_copy =
                 self.read(|engine| engine.replicas_covering(&token) == 0 && engine.is_received(&token));
-            if !awaits_copy || hub.is_orphaned() || progress.changed().await.is_err() {
+            if !awaits_copy || progress.changed().await.is_err() {
                 return;
             }
         }

@@ -170,7 +170,7 @@ impl Drop for RegisteredLink {
     fn drop(&mut self) {
         let cause = self.cause_of_end();
         // If the connection is closed already, this does nothing.
-        let reason = if self.hub.is_stopping() { Close::Shutdown } else { Close::Redundant };
+        let reason = if self.hub.is_stopped() { Close::Shutdown } else { Close::Redundant };
         self.link.close(reason, "over");
         let mut links = self.hub.links();
         links.closed_traffic += self.link.traffic();

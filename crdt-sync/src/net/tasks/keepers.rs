@@ -67,7 +67,7 @@ pub(in crate::net) async fn poll_until<R>(
     let started_at = env::instant();
     loop {
         match check(&mut &*hub) {
-            Err(_) if started_at.elapsed() < limit && !hub.is_orphaned() => sleep(POLL_INTERVAL).await,
+            Err(_) if started_at.elapsed() < limit => sleep(POLL_INTERVAL).await,
             result => return result,
         }
     }

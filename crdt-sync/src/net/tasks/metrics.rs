@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::collect_status;
@@ -20,6 +21,7 @@ use super::readiness;
 use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
+use crate::net::runtime::has_workers;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
@@ -67,28 +69,46 @@ const FACADES: &[Facade] = &[
     facade!(metrics_0_25),
 ];
 
-/// Exports the metrics every second, and once more after the node has stopped.
+/// Spawns the export. Call it on the thread that starts the node.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let hub = hub.clone();
-    let mut ended = hub.ended();
-    hub.runtime.clone().spawn(node_task(async move {
-        let mut exports: Vec<_> = FACADES.iter().map(Export::new).collect();
-        loop {
-            let status = collect_status::status(&hub);
-            let readiness = readiness::readiness(&hub);
-            let members = MemberCounts::new(&hub, &status);
-            for export in &mut exports {
-                export.run(&status, &readiness, &members);
+    let runtime = hub.runtime.handle().clone();
+    let callers_runtime = Handle::try_current();
+    let callers_recorders = recorder_addresses();
+    runtime.spawn(node_task(async move {
+        match callers_runtime {
+            // A thread-local recorder cannot move to the threads of the node.
+            Ok(runtime) if !has_workers(&runtime) && recorder_addresses() != callers_recorders => {
+                runtime.spawn(node_task(export(hub)));
             }
-            if *ended.borrow_and_update() {
-                return;
-            }
-            tokio::select! {
-                () = sleep(env::until_tick(hub.started)) => {}
-                _ = ended.changed() => {}
-            }
+            _ => export(hub).await,
         }
     }));
+}
+
+fn recorder_addresses() -> Vec<usize> {
+    FACADES.iter().map(|facade| (facade.recorder_address)()).collect()
+}
+
+/// Exports the metrics every second, and once more after the node has stopped.
+async fn export(hub: Arc<Hub>) {
+    let mut ended = hub.ended();
+    let mut exports: Vec<_> = FACADES.iter().map(Export::new).collect();
+    loop {
+        let status = collect_status::status(&hub);
+        let readiness = readiness::readiness(&hub);
+        let members = MemberCounts::new(&hub, &status);
+        for export in &mut exports {
+            export.run(&status, &readiness, &members);
+        }
+        if *ended.borrow_and_update() {
+            return;
+        }
+        tokio::select! {
+            () = sleep(env::until_tick(hub.started)) => {}
+            _ = ended.changed() => {}
+        }
+    }
 }
 
 /// The export of one node to the current recorder of one facade.

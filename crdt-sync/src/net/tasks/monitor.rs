@@ -1,17 +1,15 @@
-//! Monitors a running node: logs problems, checks certificates, replaces a lost socket, and detects the loss of its
-//! runtime.
+//! Monitors a running node: logs problems, checks certificates, and replaces a lost socket.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::readiness;
-use crate::net::document::node_task::node_task;
 use crate::net::env;
-use crate::net::hub::Hub;
+use crate::net::hub::{self, Hub};
 use crate::net::link::outage::PLANNED_RESTART;
 use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
@@ -27,29 +25,22 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How often a persistent problem is logged again.
 const RELOG_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Marks the node as orphaned when the runtime drops the task that owns this guard.
-struct RuntimeGuard(Weak<Hub>);
+/// Stops the node with the task that owns it. A borrowed runtime can end first, and no later write would be delivered.
+struct StopOnDrop(Arc<Hub>);
 
-impl Drop for RuntimeGuard {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        if let Some(hub) = self.0.upgrade() {
-            hub.orphan();
-        }
+        self.0.stop();
     }
 }
 
-/// Spawns the periodic health check, which runs until the node or its runtime stops.
+/// Spawns the periodic health check.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
-    let guard = RuntimeGuard(Arc::downgrade(hub));
-    let task_hub = hub.clone();
-    let mut ended = hub.ended();
-    hub.runtime.spawn(node_task(async move {
-        let _guard = guard;
-        tokio::select! {
-            () = run_checks(&task_hub) => {}
-            _ = ended.wait_for(|ended| *ended) => {}
-        }
-    }));
+    let guard = StopOnDrop(hub.clone());
+    hub::spawn(hub, async move {
+        let guard = guard;
+        run_checks(&guard.0).await;
+    });
 }
 
 async fn run_checks(hub: &Hub) {

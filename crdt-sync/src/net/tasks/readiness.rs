@@ -45,9 +45,6 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     if hub.is_stopped() {
         return Readiness::new(vec![Reason::Stopped]);
     }
-    if hub.is_orphaned() {
-        return Readiness::new(vec![Reason::NoRuntime]);
-    }
     let mut reasons = check_connectivity(hub);
     if hub.is_stop_announced.load(Ordering::Relaxed) {
         reasons.push(Reason::Stopping);

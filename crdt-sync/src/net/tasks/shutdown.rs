@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use super::{join, persist, survivors};
 use crate::net::document::loaded::Loaded;
+use crate::net::document::node_task::node_task;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
@@ -28,69 +30,121 @@ const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 /// The longest wait for the peers to confirm a departure, or the handoff of replica ids.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
-/// Gracefully shuts down the host and all its documents.
+/// How long a drop waits for the lock of a document, only to count its writes.
+const LOCK_WAIT: Duration = Duration::from_millis(10);
+
+/// The time for the last packets, before the socket closes.
+const CLOSE_TIME: Duration = Duration::from_millis(20);
+
+/// Gracefully shuts down the host and all its documents. All callers get the same report.
+///
+/// The shutdown runs in a task, so it goes on if the caller drops the future.
 #[inline(never)]
-pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'_, DrainReport> {
-    hub.boxed(async move {
+pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'static, DrainReport> {
+    let reports = hub.shutdown.get_or_init(|| {
         hub.stop();
-        let links_made = hub.links().counts.made;
-        if !hub.is_orphaned() && (hub.store_handle.is_configured || hub.documents.len() > 0) {
-            survivors::finish_first_dials(hub).await;
-        }
-        let host = &mut Driver(hub.clone());
-        let started_at = env::instant();
-        let limit = hub.net.drain_timeout;
-        let mut drain = Drain::begin(host, limit);
-        if hub.is_orphaned() {
-            // No task is left that could send or store anything. The caller may have no timer.
-            let report = build_report(hub, &mut drain, true, false);
-            hub.terminate("shut down without its runtime");
-            return report;
-        }
-        within(drain.handover_timeout, async {
-            while !drain.hand_over(host).await {
-                sleep(POLL_INTERVAL).await;
-            }
-        })
-        .await;
-        let mut tombstones_saved = false;
-        // After an error, the final commit retries the write, and the store's health reports the failure.
-        let write = async { tombstones_saved = persist::deletions::write(hub).await.is_ok() };
-        let flush = async { tokio::join!(write, flush(host, &mut drain)) };
-        let remaining = limit.saturating_sub(started_at.elapsed());
-        // The file of the store may have been removed since the last commit.
-        let loss_check = within(remaining.min(STORE_STALL_TIMEOUT), persist::data_loss::check(hub));
-        let (flushed, _) = tokio::join!(within(remaining, flush), loss_check);
-        let flushed = flushed.is_some();
-        let mut report = build_report(hub, &mut drain, flushed, tombstones_saved);
-        if report.only_here > 0 || !flushed {
-            log_unresponsive(hub).await;
-        }
-        let remaining = limit.saturating_sub(started_at.elapsed());
-        within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), wait_for_id_handoff(hub)).await;
-        // Do not require `flushed`, which one crashed peer can prevent. One remote copy of the data is enough to
-        // depart.
-        if keeps_no_data(hub) && report.only_here + report.stock_documents == 0 {
-            let remaining = limit.saturating_sub(started_at.elapsed());
-            if !depart(hub, remaining.max(MIN_SHUTDOWN_TIME), links_made).await {
-                // The copies that the report has counted are on peers that depart too.
-                report = DrainReport { is_complete: false, only_here: 1, unsaved: 1, ..report };
-            }
-        }
-        // Review now, because the periodic review may miss a join that has just finished.
-        join::advance(hub);
-        join::publish(hub);
-        let review = hub.review();
-        within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
-        within(MIN_SHUTDOWN_TIME, record_readiness(host, &review)).await;
-        // The final commit writes these to the store.
-        hub.store_lags();
-        hub.terminate("shut down");
-        // Wait concurrently, so that hung peers do not use up the store's time.
-        let notified = within(close_timeout(hub, flushed), hub.endpoint.wait_idle());
-        tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
-        report
+        let (sender, reports) = watch::channel(None);
+        let task_hub = hub.clone();
+        hub.runtime.handle().spawn(node_task(async move {
+            let report = run(&task_hub).await;
+            sender.send_replace(Some(report));
+        }));
+        reports
+    });
+    let mut reports = reports.clone();
+    Box::pin(async move {
+        let report = reports.wait_for(Option::is_some).await;
+        report.ok().and_then(|report| *report).unwrap_or_default()
     })
+}
+
+/// Closes all links, and blocks until the store has the last writes.
+pub(in crate::net) fn abort(hub: &Hub, reason: &str) {
+    hub.shutdown.get_or_init(|| watch::channel(None).1);
+    hub.terminate(reason);
+    if hub.store_handle.is_configured {
+        hub.store_task.cancel();
+    }
+}
+
+/// Shuts down a host whose last handle was dropped, and then frees its port.
+pub(in crate::net) fn release(hub: Arc<Hub>) -> impl Future<Output = ()> {
+    // A caller of `shutdown` has the report, and needs no warning.
+    let is_unreported = hub.shutdown.get().is_none();
+    // Count first, because the shutdown ends with no connected peer.
+    let writes = if is_unreported { undelivered_writes(&hub) } else { 0 };
+    let report = drain(&hub);
+    async move {
+        if !report.await.is_complete && writes > 0 {
+            tracing::warn!(
+                node = %hub.name,
+                writes,
+                hint = "no peer acknowledged them in time; a node with a store sends them after its next start",
+                "node dropped with undelivered writes"
+            );
+        }
+        within(CLOSE_TIME, hub.endpoint.wait_idle()).await;
+        hub.links().socket.close();
+    }
+}
+
+/// Counts the writes of this incarnation that no connected peer has acknowledged.
+fn undelivered_writes(hub: &Hub) -> u64 {
+    hub.loaded().iter().filter_map(|document| document.try_read(LOCK_WAIT, Machine::undelivered_writes)).sum()
+}
+
+async fn run(hub: &Arc<Hub>) -> DrainReport {
+    let links_made = hub.links().counts.made;
+    if hub.store_handle.is_configured || hub.documents.len() > 0 {
+        survivors::finish_first_dials(hub).await;
+    }
+    let host = &mut Driver(hub.clone());
+    let started_at = env::instant();
+    let limit = hub.net.drain_timeout;
+    let mut drain = Drain::begin(host, limit);
+    within(drain.handover_timeout, async {
+        while !drain.hand_over(host).await {
+            sleep(POLL_INTERVAL).await;
+        }
+    })
+    .await;
+    let mut tombstones_saved = false;
+    // After an error, the final commit retries the write, and the store's health reports the failure.
+    let write = async { tombstones_saved = persist::deletions::write(hub).await.is_ok() };
+    let flush = async { tokio::join!(write, flush(host, &mut drain)) };
+    let remaining = limit.saturating_sub(started_at.elapsed());
+    // The file of the store may have been removed since the last commit.
+    let loss_check = within(remaining.min(STORE_STALL_TIMEOUT), persist::data_loss::check(hub));
+    let (flushed, _) = tokio::join!(within(remaining, flush), loss_check);
+    let flushed = flushed.is_some();
+    let mut report = build_report(hub, &mut drain, flushed, tombstones_saved);
+    if report.only_here > 0 || !flushed {
+        log_unresponsive(hub).await;
+    }
+    let remaining = limit.saturating_sub(started_at.elapsed());
+    within(remaining.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), wait_for_id_handoff(hub)).await;
+    // Do not require `flushed`, which one crashed peer can prevent. One remote copy of the data is enough to
+    // depart.
+    if keeps_no_data(hub) && report.only_here + report.stock_documents == 0 {
+        let remaining = limit.saturating_sub(started_at.elapsed());
+        if !depart(hub, remaining.max(MIN_SHUTDOWN_TIME), links_made).await {
+            // The copies that the report has counted are on peers that depart too.
+            report = DrainReport { is_complete: false, only_here: 1, unsaved: 1, ..report };
+        }
+    }
+    // Review now, because the periodic review may miss a join that has just finished.
+    join::advance(hub);
+    join::publish(hub);
+    let review = hub.review();
+    within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
+    within(MIN_SHUTDOWN_TIME, record_readiness(host, &review)).await;
+    // The final commit writes these to the store.
+    hub.store_lags();
+    hub.terminate("shut down");
+    // Wait concurrently, so that hung peers do not use up the store's time.
+    let notified = within(close_timeout(hub, flushed), hub.endpoint.wait_idle());
+    tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
+    report
 }
 
 /// Returns how long the shutdown waits for its connections to close.
@@ -274,9 +328,6 @@ impl Loaded {
     pub(in crate::net) fn shutdown_document<'a>(&'a self, hub: &'a Hub) -> BoxFuture<'a, bool> {
         hub.boxed(async move {
             self.close();
-            if hub.is_orphaned() {
-                return self.read(|engine| is_stored(engine) || is_replicated(engine));
-            }
             self.input(hub, |engine, now| engine.leave(now));
             let flush = async {
                 self.wait_flushed(hub).await;

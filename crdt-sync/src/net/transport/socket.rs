@@ -7,8 +7,8 @@ use std::fmt;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -101,6 +101,17 @@ pub(in crate::net) struct Shared {
     lost: Notify,
     /// All UDP payload sent. Per-connection statistics omit failed handshakes.
     pub(in crate::net) bytes_sent: AtomicU64,
+    current: RwLock<Weak<Socket>>,
+}
+
+impl Shared {
+    /// Frees the port. Quinn would keep it until it has stopped waiting for unresponsive peers.
+    pub(in crate::net) fn close(&self) {
+        let current = self.current.read().upgrade();
+        if let Some(socket) = current {
+            *socket.io.write() = None;
+        }
+    }
 }
 
 /// Replaces the socket of an endpoint.
@@ -179,7 +190,7 @@ impl Rebinder {
 struct Socket {
     address: SocketAddr,
     state: UdpSocketState,
-    /// `None` after the operating system has closed the socket. The port is free then.
+    /// `None` after the operating system or the node has closed the socket. The port is free then.
     io: RwLock<Option<Arc<UdpSocket>>>,
     shared: Arc<Shared>,
 }
@@ -203,7 +214,9 @@ impl Socket {
         }
         let io = RwLock::new(Some(Arc::new(UdpSocket::from_std(socket)?)));
         let address = io.read().as_ref().map_or(Err(ErrorKind::NotFound.into()), |io| io.local_addr())?;
-        Ok(Arc::new(Self { address, state, io, shared: shared.clone() }))
+        let socket = Arc::new(Self { address, state, io, shared: shared.clone() });
+        *shared.current.write() = Arc::downgrade(&socket);
+        Ok(socket)
     }
 
     fn io(&self) -> Option<Arc<UdpSocket>> {

@@ -124,7 +124,7 @@ impl<T: Calls> OurNode<T> {
         let ca = Ca::generate("peers").expect("the name is valid");
         let identity = ca.issue(&format!("node-{replica}")).expect("the name is valid");
         let builder = Node::<T>::builder().listen(SocketAddr::from(([127, 0, 0, 1], 0))).identity(identity);
-        let node = runtime.block_on(builder.start()).expect("loopback has a free port");
+        let node = runtime.block_on(builder.on_current_runtime().start()).expect("loopback has a free port");
         Box::new(Self { node, _runtime: runtime })
     }
 

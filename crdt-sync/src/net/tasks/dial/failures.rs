@@ -44,7 +44,7 @@ fn end_of_grace(hub: &Hub, number: u64, error: &LinkError, now: Instant) -> Inst
         // The only pod of a service can start before DNS lists it.
         return hub.started.checked_add(hub.net.handshake_timeout).unwrap_or(now);
     }
-    if error.is_postponement() || hub.is_stopping() || is_deployment(hub, number) {
+    if error.is_postponement() || hub.is_stopped() || is_deployment(hub, number) {
         // The last dial can begin just before the peer is back.
         return now.checked_add(PLANNED_RESTART.saturating_add(hub.net.handshake_timeout)).unwrap_or(now);
     }

@@ -44,7 +44,7 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
     loop {
         changes.mark_unchanged();
         addresses.update_engine(&hub);
-        if hub.is_stopping() {
+        if hub.is_stopped() {
             // A spare link may lead to the only peer that stays.
             overlay = None;
         }
@@ -84,7 +84,7 @@ fn plan(hub: &Hub) -> Plan {
     let blocked =
         members.iter().map(|member| &member.name).filter(|name| is_blocked(name)).cloned().collect();
     with_schedule(hub, |calls, now| {
-        calls.is_urgent = hub.is_stopping();
+        calls.is_urgent = hub.is_stopped();
         calls.plan(members, &links, &blocked, now, &mut jitter)
     })
 }

@@ -17,7 +17,7 @@ pub(super) async fn wait_for_capacity(hub: &Hub) -> bool {
         links.handshake_times.dial_limit(env::instant()).is_some_and(|limit| links.counts.dialling >= limit)
     };
     let mut has_waited = false;
-    while is_full() && !hub.is_stopping() {
+    while is_full() && !hub.is_stopped() {
         sleep(POLL_INTERVAL).await;
         has_waited = true;
     }
@@ -30,7 +30,7 @@ pub(super) async fn extend_head_start(hub: &Hub, member: &str) {
         return;
     }
     let started = env::instant();
-    while !hub.is_stopping() && !hub.links().peers.known().contains_key(member) {
+    while !hub.is_stopped() && !hub.links().peers.known().contains_key(member) {
         let remaining =
             hub.links().handshake_times.extra_head_start(env::instant()).saturating_sub(started.elapsed());
         if remaining.is_zero() {

@@ -1,4 +1,4 @@
-//! A host's final commits. They must work without a runtime, because `main` may have returned.
+//! A host's final commits. They must work without a task, because an abort waits for none.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -12,7 +12,7 @@ use crate::proto::Batch;
 use crate::proto::machine::Machine;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
 
-/// Calls [`close`] if the last handle or the runtime cancels the task of the store.
+/// Calls [`close`] if an abort or a borrowed runtime cancels the task of the store.
 pub(super) struct CloseGuard(Option<Arc<Hub>>);
 
 impl CloseGuard {
@@ -35,7 +35,7 @@ impl Drop for CloseGuard {
         // block this thread forever.
         let closing = thread::Builder::new().spawn(move || {
             // Enter the runtime, because a custom store may rely on it as in its other calls.
-            let entered = hub.runtime.enter();
+            let entered = hub.runtime.handle().enter();
             close(&hub);
             drop(entered);
             drop(hub);

@@ -128,14 +128,14 @@ async fn write_root(hub: &Arc<Hub>, commits: &Notify) {
 /// Buffers updates until the deadline. Returns early if they fill a batch, a caller waits for them, or the node stops.
 async fn wait_for_batch(hub: &Hub, deadline: Instant) {
     let mut inputs = hub.root.progress();
-    while !hub.is_stopping() && hub.read(Machine::may_delay_batch) {
+    while !hub.is_stopped() && hub.read(Machine::may_delay_batch) {
         for _ in 0..INPUTS_PER_SIZE_CHECK {
             let is_due = timeout_at(deadline, inputs.changed()).await.is_err();
             if is_due {
                 return;
             }
             // A waiting caller or a shutdown must not wait for the next check of the size.
-            if hub.is_stopping() || hub.read(Machine::must_flush) {
+            if hub.is_stopped() || hub.read(Machine::must_flush) {
                 return;
             }
         }
@@ -167,7 +167,7 @@ async fn shutdown_deadline(hub: &Hub) {
     // The start of a shutdown is signalled as a change of the links. Subscribe before the check, so that it cannot be missed.
     let mut link_changes = hub.link_changes();
     let mut ended = hub.ended();
-    while !hub.is_stopping() && link_changes.changed().await.is_ok() {}
+    while !hub.is_stopped() && link_changes.changed().await.is_ok() {}
 
     // The store has the whole time of the drain, and at least the time until the node has ended.
     sleep(hub.net.drain_timeout).await;
@@ -196,7 +196,7 @@ pub(in crate::net) async fn recover(
         // The store and the document's type can be the application's code, so the caller gets their panic.
         Ok(panic) => resume_unwind(panic),
         // Only a runtime that ends cancels a blocking task.
-        Err(_) => Err(StartError::NoRuntime),
+        Err(cancelled) => Err(StartError::Runtime(cancelled.into())),
     })
 }
 
