@@ -29,6 +29,7 @@ mod rotation;
 mod seeds;
 mod service;
 mod shutdown;
+mod shutdown_result;
 #[path = "../size.rs"]
 mod size;
 mod startup;

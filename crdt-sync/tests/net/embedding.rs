@@ -44,7 +44,7 @@ fn all_calls_work_on_a_plain_thread() {
     assert_eq!(block_on(host.deletions_durable(LIMIT)), Ok(()));
     assert_eq!(block_on(host.deletions_replicated(1, LIMIT)), Ok(()));
     assert!(block_on(host.wait_for_deletions("cart", host.deletion_mark("cart"), LIMIT)).is_eq());
-    assert!(block_on(a.shutdown()));
+    assert!(!block_on(a.shutdown()), "the peer never had the cart, so only this store has its deletion");
 
     let token = add(&b, "z");
     assert!(block_on(b.replicated(&token, 1, short_timeout)).is_err() && !block_on(b.shutdown()));

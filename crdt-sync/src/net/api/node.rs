@@ -293,10 +293,13 @@ impl<T: Replicated> Node<T> {
     /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts once it has acknowledged the data
     /// as applied. The call does not wait for updates that other members write meanwhile.
     ///
-    /// Returns `true` if all connected peers and the store have everything, or if one connected peer has stored it. A
-    /// peer that has just crashed therefore does not fail the shutdown if another peer has a store. Peers without a
-    /// store lose the data if they all stop too. Otherwise returns `false`, including when there is neither a connected
-    /// peer nor a store. The last handle may then hold the only copy of some data.
+    /// Returns `true` if a peer has the data: all connected peers and the store have everything, or one connected peer has
+    /// stored it. A peer that has just crashed therefore does not fail the shutdown if another peer has a store. Peers
+    /// without a store lose the data if they all stop too. A node without other members and listed peers needs only its store.
+    ///
+    /// Otherwise returns `false`, for example behind a partition, or for the last node of a cluster that stops. The store or the
+    /// last handle may then hold the only copy of some data. Each further call returns the same result, and the shutdown goes on
+    /// if you drop the future.
     ///
     /// Escrow rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next incarnation
     /// recovers them. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start),
@@ -310,12 +313,11 @@ impl<T: Replicated> Node<T> {
     /// [evicted](crate::Builder::evict_after) or is [retired](Node::retire).
     ///
     /// From now on writes are rejected, but reads still work. The store is closed, unless its disk hangs. The port is
-    /// released when the last handle is dropped and QUIC has stopped waiting for unresponsive peers, after about three
-    /// seconds.
+    /// released when the last handle is dropped.
     ///
     /// If the node was started by a [`builder`](Node::builder), this also stops its [host](Node::host) and the host's
     /// other documents. For a document from [`Host::open`](crate::Host::open), only that document shuts down: its
-    /// handles reject writes until it is opened again.
+    /// handles reject writes until it is opened again. Its host goes on, so the store and any connected peer suffice for `true`.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
         // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.

@@ -90,6 +90,12 @@ impl Hub {
         links.live.iter().any(|(name, link)| link.since.elapsed() < max_age && !is_listed(name))
     }
 
+    /// Returns whether the node is the whole cluster: it knows no other member, and lists no other address.
+    pub(in crate::net) fn is_alone(&self) -> bool {
+        let has_members = !self.read(Machine::other_members).is_empty();
+        !has_members && self.links().peers.numbered().all(|(_, target)| self.is_local(target))
+    }
+
     pub(in crate::net) fn lists_itself(&self, links: &Links) -> bool {
         links.peers.numbered().any(|(_, target)| self.is_local(target))
     }

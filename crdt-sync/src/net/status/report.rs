@@ -67,7 +67,7 @@ pub struct DocumentCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainReport {
-    /// Whether the store and all connected peers received everything in time, or no data exists only on this host.
+    /// Whether no data exists only on this host. A host without other members and listed peers needs only its store.
     /// [`Host::shutdown`](crate::Host::shutdown) returns this value.
     pub is_complete: bool,
     /// The number of documents with data, a deletion or an expiry time that no peer has acknowledged as stored since

@@ -283,8 +283,9 @@ fn build_report(
             "stock rights lost: the store does not list starts, and no peer took them"
         );
     }
-    // One crashed peer prevents the flush from finishing, even if other peers have stored all data.
-    let is_delivered = flushed || counts.only_here + documents == 0;
+    // An operator deletes the store after success, so the flush is not enough: it also finishes without any link. Neither is it
+    // required, because one crashed peer prevents it, even if other peers have stored all data.
+    let is_delivered = counts.only_here + documents == 0 || flushed && hub.is_alone();
     DrainReport {
         is_complete: is_delivered && counts.unsaved == 0 && !loses_rights,
         only_here: counts.only_here,
@@ -337,9 +338,12 @@ impl Loaded {
             };
             let flushed = within(hub.net.drain_timeout, flush).await.is_some();
             self.is_shut_down.send_replace(self.is_closed.load(Ordering::Acquire));
+            // The host goes on, and delivers from its store to each peer that opens the document.
+            let is_linked = !hub.links().live.is_empty();
+            let can_deliver = is_linked || hub.is_alone();
             self.read(|engine| {
                 let is_copied = is_replicated(engine) && !engine.escrow().would_lose_rights();
-                if flushed { is_stored(engine) || is_received(engine) } else { is_copied }
+                if flushed { can_deliver && is_stored(engine) || is_received(engine) } else { is_copied }
             })
         })
     }
