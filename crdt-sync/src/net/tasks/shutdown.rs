@@ -140,23 +140,23 @@ async fn run(hub: &Arc<Hub>) -> DrainReport {
     within(MIN_SHUTDOWN_TIME, record_readiness(host, &review)).await;
     // The final commit writes these to the store.
     hub.store_lags();
+    let close_timeout = close_timeout(hub, flushed);
     hub.terminate("shut down");
     // Wait concurrently, so that hung peers do not use up the store's time.
-    let notified = within(close_timeout(hub, flushed), hub.endpoint.wait_idle());
+    let notified = within(close_timeout, hub.endpoint.wait_idle());
     tokio::join!(notified, within(limit.saturating_add(STORE_STALL_TIMEOUT), hub.store_health.closed()));
     report
 }
 
-/// Returns how long the shutdown waits for its connections to close.
+/// Returns how long the shutdown waits for its links to close. A peer whose close frame is lost gets another one meanwhile.
+///
+/// QUIC would also wait three seconds for each unanswered dial, which has no peer to notify.
 fn close_timeout(hub: &Hub, flushed: bool) -> Duration {
-    if !flushed {
-        return MIN_SHUTDOWN_TIME;
+    let mut margin = Duration::ZERO;
+    if flushed {
+        hub.each_link(|link| margin = margin.max(link.activity.timeout_margin()));
     }
-    if hub.links().counts.made > 0 {
-        return hub.net.drain_timeout;
-    }
-    // The wait for unanswered first dials must not prolong the shutdown of an offline node.
-    hub.net.drain_timeout.saturating_sub(survivors::MAX_DIAL_TIME).max(MIN_SHUTDOWN_TIME)
+    MIN_SHUTDOWN_TIME + margin.min(hub.net.drain_timeout)
 }
 
 /// Waits until the store and the peers have all data. Meanwhile the node makes further links, if no peer has received it.

@@ -24,7 +24,7 @@ use crate::proto::machine::Machine;
 use crate::proto::replica_hosts::join::Untried;
 
 /// A live member responds within this time, even on another continent.
-pub(super) const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
+const MAX_DIAL_TIME: Duration = Duration::from_secs(1);
 /// A peer is *silent* if it does not respond to a ping within this time and three round trips.
 const MAX_SILENCE: Duration = Duration::from_millis(250);
 
