@@ -85,12 +85,6 @@ impl LifetimeEditor<'_> {
         self.inner.first()?.deadline()
     }
 
-    /// Returns the deadline if this update has written it.
-    #[cfg(feature = "derive")]
-    pub(crate) fn written_deadline(&self) -> Option<Stamp> {
-        if self.inner.has_written() { self.deadline() } else { None }
-    }
-
     fn is_empty(&self) -> bool {
         self.deadline().is_none()
     }

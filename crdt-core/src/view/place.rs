@@ -290,12 +290,7 @@ impl<E, O> PlaceEditor<'_, E, O> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let sees_base_entry = self.fold_seen(false, |_, _, _| true);
-        !self.has_written() && !sees_base_entry
-    }
-
-    /// Returns whether the cell has an entry of this update.
-    pub(super) fn has_written(&self) -> bool {
-        !self.scratch.entries.borrow().is_empty()
+        self.scratch.entries.borrow().is_empty() && !sees_base_entry
     }
 
     /// Calls `each` with the entries of the base that the edit sees, in order.

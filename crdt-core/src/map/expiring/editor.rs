@@ -34,8 +34,10 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
         self.replace(&key, Expiry::At(self.now().after(ttl).millis()))
     }
 
-    /// Returns the editor of a live key, and keeps its deadline. Otherwise it [inserts](Self::insert) the key. A key
-    /// that this update has inserted stays too, even if its value still lacks a required field.
+    /// Returns the editor of a live key, and keeps its deadline. It [inserts](Self::insert) an absent, expired or removed key.
+    ///
+    /// If the deadline is ahead but the value reads empty, for example because it lacks a required field, the value stays.
+    /// The key then lives for at least `ttl`.
     ///
     /// ```
     /// use crdt_core::{Doc, ExpiringMap, GCounter, Replica};
@@ -50,10 +52,18 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// ```
     #[must_use = "a new key is live only after a write to its value"]
     pub fn entry(&self, key: K, ttl: Duration) -> V::Editor<'a> {
-        if self.contains_key(&key) || self.is_being_filled(&key) {
+        if self.contains_key(&key) {
             return self.edit(&key);
         }
-        self.insert(key, ttl)
+        let record = self.records.entry(&key);
+        let Some(old) = record.lifetime.deadline().filter(|deadline| self.now() < *deadline) else {
+            return self.insert(key, ttl);
+        };
+        let new = self.now().after(ttl).millis();
+        if new > old.millis() {
+            record.lifetime.inner.write(Expiry::At(new));
+        }
+        record.value
     }
 
     /// Extends a live key until `ttl` from now, and returns the editor of its value. Returns `None` for any other key.
@@ -182,12 +192,6 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     #[must_use]
     pub fn now(&self) -> Stamp {
         self.records.tx.now()
-    }
-
-    /// Returns whether this update has started the life of a key whose value can hold writes and still read empty.
-    fn is_being_filled(&self, key: &K) -> bool {
-        let deadline = || self.records.peek(key, |record| record.lifetime.written_deadline());
-        V::CAN_HIDE_WRITES && deadline().is_some_and(|deadline| self.now() < deadline)
     }
 
     /// Returns the deadline of a key, unless the key is hidden at all times.

@@ -133,7 +133,11 @@ impl Oracle {
         let nothing = Effect { saw, key, ..Effect::default() };
         let edit = Effect { sets_role, adds_hit, ..nothing };
         let end = Some(End::At(now + ttl));
+        let deadline = self.unexpired(saw, key, now).map(|(deadline, ..)| deadline);
         self.0.push(match (method, self.shown(saw, key, now)) {
+            (Method::Entry, None) if deadline.is_some() => {
+                Effect { end: end.filter(|_| Some(now + ttl) > deadline), ..edit }
+            }
             (Method::Remove, _) => Effect { end: Some(End::Removed), replaces: true, ..nothing },
             (Method::Insert, _) | (Method::Entry, None) => Effect { end, replaces: true, ..edit },
             (Method::Touch, Some((old, ..))) if now + ttl >= old + (ttl / 30).max(1) => {
@@ -145,6 +149,11 @@ impl Oracle {
     }
 
     fn shown(&self, known: u128, key: u8, now: u64) -> Option<Shown> {
+        self.unexpired(known, key, now).filter(|(_, roles, hits)| *hits > 0 || !roles.is_empty())
+    }
+
+    /// Returns a key whose deadline is ahead, even if its value is empty.
+    fn unexpired(&self, known: u128, key: u8, now: u64) -> Option<Shown> {
         let updates =
             || self.0.iter().enumerate().filter(|(number, it)| known >> number & 1 == 1 && it.key == key);
         // Returns the updates that none of those with `overwrites` has seen.
@@ -158,7 +167,7 @@ impl Oracle {
         let roles = surviving(|it| it.replaces || it.sets_role).filter(|(_, it)| it.sets_role);
         let roles: BTreeSet<usize> = roles.map(|(number, _)| number).collect();
         let hits = surviving(|it| it.replaces).filter(|(_, it)| it.adds_hit).count();
-        (now < deadline && (hits > 0 || !roles.is_empty())).then_some((deadline, roles, hits as u128))
+        (now < deadline).then_some((deadline, roles, hits as u128))
     }
 }
 

@@ -246,7 +246,7 @@ fn a_record_keeps_the_fields_that_its_update_sets_before_the_required_one() {
         let live = visits.at(time(now));
         (live.get(&1).map(|visit| (visit.user.get().copied(), visit.pages.value())), live.expires_at(&1))
     };
-    assert_eq!(visit(0, false), (Some((Some(7), 3)), Some(time(100))));
-    assert_eq!(visit(100, false), (Some((Some(7), 3)), Some(time(200))), "an expired record starts empty");
-    assert_eq!(visit(200, true), (Some((Some(7), 0)), Some(time(1_100))), "so does a removed one");
+    assert_eq!(visit(0, false), (Some((Some(7), 3)), Some(time(900))));
+    assert_eq!(visit(900, false), (Some((Some(7), 3)), Some(time(1_800))), "an expired record starts empty");
+    assert_eq!(visit(1_800, true), (Some((Some(7), 0)), Some(time(2_700))), "so does a removed one");
 }

@@ -61,11 +61,16 @@ impl<S: Specified> Record<S> {
     /// Returns what an edit does to the key `target`, if its writer has seen exactly this history.
     fn effect<'e, K: SampleKey>(&self, edit: &'e Edit<K, S>, target: &K) -> (Lifetime, Option<&'e S::Edit>) {
         let now = self.lifetime.now_millis();
-        let live = self.deadline().filter(|deadline| now < *deadline && !S::is_absent(&self.value));
+        let ahead = self.deadline().filter(|deadline| now < *deadline);
+        let live = ahead.filter(|_| !S::is_absent(&self.value));
         if key_of(edit).is_some_and(|key| key != target) {
             return (Lifetime::Kept, None);
         }
         match (edit, live) {
+            (ExpiringMapEdit::Entry(_, ttl, inner), None) if ahead.is_some() => {
+                let is_later = Some(now + ttl) > ahead;
+                (if is_later { Lifetime::Extended(now + ttl) } else { Lifetime::Kept }, Some(inner))
+            }
             (ExpiringMapEdit::Insert(_, ttl, inner), _) | (ExpiringMapEdit::Entry(_, ttl, inner), None) => {
                 (Lifetime::Replaced(Act::Edit(now + ttl)), Some(inner))
             }
