@@ -472,8 +472,6 @@ impl Labels {
 
 fn remove_label(labels: &LabelsEditor<'_>, name: &str) {
     labels.old_names.remove(name);
-    // Only a present key leaves a tombstone, which wins against earlier writes of other devices.
-    labels.colours.insert(name.into(), 0);
     labels.colours.remove(name);
 }
 

@@ -230,6 +230,7 @@ fn impl_crdt(input: &Struct) -> TokenStream {
             const HAS_REQUIRED: bool = #has_required #(|| #calls::HAS_REQUIRED)*;
             const CAN_HIDE_WRITES: bool = #has_required #(|| #calls::CAN_HIDE_WRITES)*;
             const HAS_COUNTER: bool = false #(|| #calls::HAS_COUNTER)*;
+            const HAS_LWW_MAP: bool = false #(|| #calls::HAS_LWW_MAP)*;
             const HAS_GROW_ONLY: bool = false #(|| #calls::HAS_GROW_ONLY)*;
             const HAS_STAMPS: bool = false #(|| #calls::HAS_STAMPS)*;
             const HAS_RUNS: bool = false #(|| #calls::HAS_RUNS)*;

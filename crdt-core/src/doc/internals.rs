@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::index::ReplicaIndex;
 use super::unreadable::join_kept;
 use super::{Conflict, Delta, Doc, Garbage, Observed};
-use crate::clock::{CausalContext, Intervals};
+use crate::clock::{BLOCK, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 use crate::view::{Crdt, runs};
@@ -71,6 +71,27 @@ impl<T: Crdt> Doc<T> {
     /// Returns whether [`collect_next`](Doc::collect_next) would remove anything, with these fields of [`Garbage`].
     pub fn has_garbage(&self, stable: &CausalContext, writers: Option<&CausalContext>) -> bool {
         !self.collect(stable, 1, |dot| self.is_removed_key(dot, writers)).is_empty()
+    }
+
+    /// Returns whether a delta only adds or removes tombstones that hide nothing, so that its merge changes no value. The
+    /// removal of an absent key of an `LwwMap` is such a delta. Always false for a type without that map.
+    pub fn is_invisible(&self, delta: &Delta<T>) -> bool {
+        // Without a view, the test needs no lookup of a key, and fails for all entries except tombstones.
+        let is_bare = |dot, entry: &T::Entry| {
+            [None, Some(&self.root)].into_iter().all(|view| T::standing(view, entry, dot).is_bare_tombstone)
+        };
+        let mut is_invisible = T::HAS_LWW_MAP
+            && delta.entries.iter().all(|(dot, entry)| is_bare(*dot, entry))
+            && delta.unreadable_len() == 0
+            && !self.has_unreadable_among(delta.dead());
+        if is_invisible {
+            self.for_each_block(delta.dead(), &mut |(_, replica), number, bits| {
+                let mut dots = bits.iter().map(|bit| Dot::new(replica.id, number * BLOCK + bit));
+                is_invisible =
+                    is_invisible && dots.all(|dot| self.entry(dot).is_some_and(|entry| is_bare(dot, &entry)));
+            });
+        }
+        is_invisible
     }
 
     /// Searches about `page` more dots for expired keys. Returns whether the search is complete.

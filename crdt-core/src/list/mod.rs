@@ -243,6 +243,7 @@ impl<V: Crdt> Crdt for List<V> {
 
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
     const HAS_COUNTER: bool = V::HAS_COUNTER;
+    const HAS_LWW_MAP: bool = V::HAS_LWW_MAP;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const HAS_GROW_ONLY: bool = V::HAS_GROW_ONLY;

@@ -23,6 +23,8 @@ pub struct Standing {
     pub(crate) run_owner: Option<ReplicaId>,
     /// Whether the entry belongs to a field that this build does not know.
     pub(crate) is_unknown: bool,
+    /// Whether the entry is a tombstone that hides no other entry of the view.
+    pub(crate) is_bare_tombstone: bool,
 }
 
 /// The state of one container.

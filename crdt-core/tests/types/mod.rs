@@ -14,6 +14,7 @@ mod registers;
 mod serialize;
 mod sets;
 mod stamps;
+mod unseen;
 
 use std::fmt::Debug;
 

@@ -62,8 +62,7 @@ impl History {
             Some(value) => map.insert(key, value),
             None => _ = map.remove(&key),
         });
-        // Without a key to remove, nothing is written.
-        let Some(update) = written.expect("it is up").update else { return };
+        let update = written.expect("it is up").update.expect("the removal of an absent key writes too");
         let engine = self.cluster.engine(node).expect("it is up");
         let delta = engine.delta_of(update).expect("it is new");
         let stamp = engine.doc().stamp(&key).expect("it was just written");

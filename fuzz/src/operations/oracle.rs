@@ -300,6 +300,7 @@ impl Draft {
                 let profile = self.cells.keys().filter(|place| matches!(place, Place::Profile(_)));
                 profile
                     .copied()
+                    .filter(|place| self.has_value(*place))
                     .collect::<Vec<_>>()
                     .into_iter()
                     .fold(false, |any, place| self.bury(place) | any)
@@ -340,13 +341,15 @@ impl Draft {
         !gone.is_empty()
     }
 
-    /// Writes a tombstone if the path has a value.
+    /// Writes a tombstone, and returns whether the path had a value.
     fn bury(&mut self, place: Place) -> bool {
-        let present = self.cells.get(&place).is_some_and(|cells| cells[0].1.is_some());
-        if present {
-            self.write(place, None);
-        }
-        present
+        let had_value = self.has_value(place);
+        self.write(place, None);
+        had_value
+    }
+
+    fn has_value(&self, place: Place) -> bool {
+        self.cells.get(&place).is_some_and(|cells| cells[0].1.is_some())
     }
 
     fn step(&mut self, place: Count, amount: i64) -> bool {

@@ -19,6 +19,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
     type Editor<'a> = ExpiringMapEditor<'a, K, V>;
 
     const HAS_COUNTER: bool = V::HAS_COUNTER;
+    const HAS_LWW_MAP: bool = V::HAS_LWW_MAP;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
     const CAN_HIDE_WRITES: bool = V::CAN_HIDE_WRITES;

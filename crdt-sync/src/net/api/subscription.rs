@@ -24,6 +24,8 @@ pub struct Subscription<T: Replicated> {
     dropped: watch::Receiver<()>,
     deleted: watch::Receiver<bool>,
     document: Weak<Loaded>,
+    /// The document's number of visible merges when `changed` last reported an update.
+    reported_merges: Option<u64>,
     /// The name of the node.
     node: String,
     value: PhantomData<fn() -> T>,
@@ -37,6 +39,7 @@ impl<T: Replicated> Subscription<T> {
             dropped,
             deleted: document.watch_deleted(),
             document: Arc::downgrade(document),
+            reported_merges: None,
             node: hub.name.clone(),
             value: PhantomData,
         }
@@ -72,6 +75,9 @@ impl<T: Replicated> Subscription<T> {
     /// Use this to show the whole document again after each change. Safe to cancel: the next call reports a
     /// change that this one did not report.
     ///
+    /// The removal of an absent key of an [`LwwMap`](crdt_core::LwwMap) is an update, but no change. So a loop can
+    /// remove a key after each call without waking itself.
+    ///
     /// ```
     /// use crdt_core::OrSet;
     /// use crdt_sync::{Node, certs::Ca};
@@ -102,6 +108,7 @@ impl<T: Replicated> Subscription<T> {
         loop {
             match self.next().await {
                 None => return false,
+                Some(Notice::Event(Event::Applied { .. })) if !self.take_visible_merges() => {}
                 Some(notice) if notice.is_change() => break,
                 Some(_) => {}
             }
@@ -113,6 +120,17 @@ impl<T: Replicated> Subscription<T> {
     /// Returns whether the host has stopped, or the last handle of the document was dropped.
     pub(super) fn has_ended(&self) -> bool {
         *self.ended.borrow() || self.dropped.has_changed().is_err()
+    }
+
+    /// Returns whether an update may have changed a value since the last call.
+    fn take_visible_merges(&mut self) -> bool {
+        // Other types have no invisible updates, and so need no lock.
+        if !T::HAS_LWW_MAP {
+            return true;
+        }
+        let Some(document) = self.document.upgrade() else { return true };
+        let merges = document.read(Machine::visible_merges);
+        self.reported_merges.replace(merges) != Some(merges)
     }
 }
 

@@ -32,6 +32,11 @@ impl Machine {
         self.state.doc().fingerprint()
     }
 
+    #[cfg(feature = "quic")]
+    pub(crate) fn visible_merges(&self) -> u64 {
+        self.state.doc().visible_merges()
+    }
+
     /// Returns a hash of the version vector and the state. Equal documents have equal hashes.
     pub(crate) fn state_hash(&self) -> u64 {
         state_hash(self.state.applied(), self.fingerprint())

@@ -107,12 +107,9 @@ impl<V: Sample> Specified for LwwRegister<V> {
 
 /// Returns the writes to one key. A removal is a write without a value.
 fn writes_to<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, target: &K) -> Past<Option<V>> {
-    past.part(|number, act| match act {
+    past.part(|_, act| match act {
         Act::Edit(LwwMapEdit::Insert(key, value)) if key == target => Some(Act::Edit(Some(value.clone()))),
-        // The removal of an absent key writes nothing, so it has no timestamp.
-        Act::Edit(LwwMapEdit::Remove(key)) if key == target && past.event(number).stamp.is_some() => {
-            Some(Act::Edit(None))
-        }
+        Act::Edit(LwwMapEdit::Remove(key)) if key == target => Some(Act::Edit(None)),
         Act::Reset => Some(Act::Reset),
         Act::Edit(_) => None,
     })
@@ -142,15 +139,11 @@ impl<K: SampleKey, V: Sample> Specified for LwwMap<K, V> {
 
     fn stamped_above(
         edit: &LwwMapEdit<K, V>,
-        now: &Past<LwwMapEdit<K, V>>,
+        _now: &Past<LwwMapEdit<K, V>>,
         base: &Past<LwwMapEdit<K, V>>,
     ) -> Option<Option<Stamp>> {
         match edit {
-            LwwMapEdit::Insert(key, _) => Some(max_stamp(&writes_to(base, key))),
-            LwwMapEdit::Remove(key) => {
-                let present = sibling_values(&writes_to(now, key)).into_iter().next().flatten().is_some();
-                present.then(|| max_stamp(&writes_to(base, key)))
-            }
+            LwwMapEdit::Insert(key, _) | LwwMapEdit::Remove(key) => Some(max_stamp(&writes_to(base, key))),
             LwwMapEdit::Clear => None,
         }
     }
