@@ -160,6 +160,10 @@ view_through!([] DwFlag, DwFlagEditor<>, Place<bool, DisabledFirst>; {
         }
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        <Self as Reset>::reset(editor);
+    }
+
     take_back_through!(Place<bool, DisabledFirst>);
 } without reset);
 

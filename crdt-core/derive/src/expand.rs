@@ -227,6 +227,7 @@ fn impl_crdt(input: &Struct) -> TokenStream {
             const HAS_RIGHTS: bool = false #(|| #calls::HAS_RIGHTS)*;
             const GAINS_RIGHTS: bool = !<Self as #krate::view::Crdt>::HAS_RIGHTS && (false #(|| #calls::GAINS_RIGHTS)*);
             const NEEDS_ORDER: bool = #has_required #(|| #calls::NEEDS_ORDER)*;
+            const IS_RECORD: bool = true;
             const HAS_REQUIRED: bool = #has_required #(|| #calls::HAS_REQUIRED)*;
             const CAN_HIDE_WRITES: bool = #has_required #(|| #calls::CAN_HIDE_WRITES)*;
             const HAS_COUNTER: bool = false #(|| #calls::HAS_COUNTER)*;
@@ -472,6 +473,18 @@ fn edit_methods(input: &Struct) -> TokenStream {
 
         fn reads_empty(editor: &Self::Editor<'_>) -> bool {
             #(#required_calls::reads_empty(&editor.#required) ||)* true #(&& #calls::reads_empty(&editor.#names))*
+        }
+
+        fn is_blank(editor: &Self::Editor<'_>) -> bool {
+            true #(&& #calls::is_blank(&editor.#names))*
+        }
+
+        fn discard(editor: &Self::Editor<'_>) {
+            #(#calls::discard(&editor.#names);)*
+        }
+
+        fn from_opaque(content: #krate::view::Opaque) -> ::core::option::Option<Self::Entry> {
+            ::core::option::Option::Some(#entry::Unknown(content))
         }
 
         fn tombstones(&self, each: &mut dyn ::core::ops::FnMut(&[#krate::view::LocalDot])) {

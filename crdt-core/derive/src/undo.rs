@@ -38,7 +38,7 @@ pub(crate) fn undo(input: &Struct) -> TokenStream {
         ) -> #krate::view::Standing {
             match entry {
                 #(#entry::#variants(entry) => #calls::standing(view.map(|view| &view.#names), entry, dot)#firsts,)*
-                #entry::Unknown(_) => #krate::view::Standing::__unknown(),
+                #entry::Unknown(entry) => #krate::view::Standing::__unknown(entry),
             }
         }
 

@@ -68,6 +68,10 @@ macro_rules! counter_of_runs {
                 $editor { runs: RunsEditor { base: base.map(|base| &base.runs), scratch: &scratch.0, tx } }
             }
 
+            fn discard(editor: &Self::Editor<'_>) {
+                <Self as Reset>::reset(editor);
+            }
+
             fn reads_empty(editor: &Self::Editor<'_>) -> bool {
                 editor.runs.is_empty()
             }

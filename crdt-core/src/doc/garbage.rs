@@ -124,7 +124,8 @@ impl<T: Crdt> Doc<T> {
     pub(super) fn is_removed_key(&self, dot: Dot, writers: Option<&CausalContext>) -> bool {
         let Some(entry) = self.entry(dot) else { return false };
         let is_listed = |owner| writers.is_none_or(|writers| writers.get(owner).is_some());
-        T::stamp(&entry).is_some() || T::standing(None, &entry, dot).run_owner.is_some_and(is_listed)
+        let standing = T::standing(None, &entry, dot);
+        T::stamp(&entry).is_some() || standing.is_bare_tombstone || standing.run_owner.is_some_and(is_listed)
     }
 
     /// Returns a delta that removes about `max_dots` dots of stable tombstones. `filter` selects tombstones by their

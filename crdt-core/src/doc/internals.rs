@@ -57,7 +57,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns a delta that removes the tombstones that cannot win against a later write: removed keys of an `LwwMap`,
-    /// and removed increments of counters. The delta has about `most` dots, and at least one tombstone if any exists.
+    /// removed records, and removed increments of counters. The delta has about `most` dots, and at least one tombstone if any exists.
     /// Call the method again for the next batch. A custom type that wraps a counter must implement [`Crdt::standing`]
     /// for this.
     ///

@@ -219,11 +219,23 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         V: Reset,
     {
         self.check_index(at, 0);
+        self.remove_with(at, V::reset);
+    }
+
+    /// Implements [`Crdt::discard`]. The leftovers can stay, because no new item gets their ids.
+    pub(super) fn discard(&self) {
+        for at in (0..self.len()).rev() {
+            self.remove_with(at, V::discard);
+        }
+    }
+
+    /// Works like `remove`, with a function that resets the value.
+    fn remove_with(&self, at: usize, reset: impl FnOnce(&V::Editor<'a>)) {
         let item = self.remove_position(at);
         let value = self.item(item);
         let may_have_writes = V::CAN_HIDE_WRITES || !V::reads_empty(&value);
         if may_have_writes || self.stored(item).is_some_and(|(_, item)| item.value.is_leftover()) {
-            V::reset(&value);
+            reset(&value);
         }
         if let Some((base, (slot, _))) = self.base.zip(self.stored(item)) {
             for dot in base.items.unknown.dots(slot) {

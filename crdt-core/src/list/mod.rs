@@ -413,6 +413,10 @@ impl<V: Crdt> Crdt for List<V> {
         ListEditor::new(base, scratch, tx)
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        editor.discard();
+    }
+
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
         editor.is_empty()
     }

@@ -467,6 +467,10 @@ impl Crdt for Text {
         TextEditor::new(base.map_or(&EMPTY, Self::sequence), scratch, tx)
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        <Self as Reset>::reset(editor);
+    }
+
     fn reads_empty(editor: &TextEditor<'_>) -> bool {
         editor.is_empty()
     }

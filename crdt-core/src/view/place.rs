@@ -171,6 +171,10 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
         PlaceEditor { base, scratch, tx }
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        <Self as Reset>::reset(editor);
+    }
+
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
         editor.is_empty()
     }

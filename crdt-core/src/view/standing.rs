@@ -1,5 +1,6 @@
 //! The visibility of an entry's enclosing containers, which decides whether an undo restores the entry.
 
+use super::Opaque;
 use crate::dot::ReplicaId;
 
 /// Describes how many of an entry's enclosing containers are visible in a view. Returned by
@@ -46,8 +47,9 @@ impl Standing {
     /// Returns the standing of an entry of an unknown field.
     #[doc(hidden)]
     #[must_use]
-    pub fn __unknown() -> Self {
-        Self { is_unknown: true, ..Self::default() }
+    pub fn __unknown(entry: &Opaque) -> Self {
+        let is_bare_tombstone = entry.is_tombstone();
+        Self { is_unknown: !is_bare_tombstone, is_bare_tombstone, ..Self::default() }
     }
 
     /// Returns only the fields that describe the containers. An undo step stores only these.

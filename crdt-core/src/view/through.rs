@@ -26,7 +26,13 @@ macro_rules! view_through {
         [$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*> $({ $($fields:tt)* })?, $inner:ty; { $($readings:tt)* }
     ) => {
         $crate::view::view_through!(
-            [$($params)*] $outer, $editor<$($argument),*> $({ $($fields)* })?, $inner; { $($readings)* } without reset
+            [$($params)*] $outer, $editor<$($argument),*> $({ $($fields)* })?, $inner; {
+                $($readings)*
+
+                fn discard(editor: &Self::Editor<'_>) {
+                    <Self as $crate::view::Reset>::reset(editor);
+                }
+            } without reset
         );
 
         impl<$($params)*> $crate::view::Reset for $outer {

@@ -19,6 +19,18 @@ pub struct Opaque {
     pub bytes: Box<[u8]>,
 }
 
+impl Opaque {
+    /// Returns the tombstone of a removed record.
+    pub(crate) fn tombstone() -> Self {
+        Self { tag: TOMBSTONE_TAG, bytes: Box::default() }
+    }
+
+    /// Returns whether this entry is the tombstone of a removed record.
+    pub(crate) fn is_tombstone(&self) -> bool {
+        self.tag == TOMBSTONE_TAG && self.bytes.is_empty()
+    }
+}
+
 /// The opaque entries, stored outside the view and keyed by the holder number of their struct.
 ///
 /// A struct has no field for them, so its parent stores them. The document does so for the root. A map does so for its
@@ -28,6 +40,8 @@ pub(crate) struct UnknownFields(BTreeMap<(u32, LocalDot), Block>);
 
 /// The tag of the field with the receipts of client replicas. Its entries are always stored whole.
 pub(crate) const LEDGER_TAG: u32 = 267_218_517;
+/// The tag of a removed record's tombstone. No struct has this field, and receipts are never empty.
+const TOMBSTONE_TAG: u32 = LEDGER_TAG;
 /// The tag that marks an unreadable value. No real field has this tag.
 const MARKER_TAG: u32 = 0;
 /// The number of trailing bytes that each entry stores itself: the maximum length of a UTF-8 character.
@@ -133,9 +147,14 @@ impl Block {
 }
 
 impl UnknownFields {
+    /// Returns whether no value has an entry.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns whether there are entries for the value at `holder`.
     pub(crate) fn has_entries(&self, holder: u32) -> bool {
-        self.makes_visible(holder, false, None)
+        !self.is_empty() && self.blocks(holder).next().is_some()
     }
 
     /// Returns whether opaque entries make the record at `holder` visible, although its known fields are empty. If the
@@ -143,11 +162,13 @@ impl UnknownFields {
     /// ignored.
     #[inline]
     pub(crate) fn makes_visible(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
-        !self.0.is_empty() && self.has_content(holder, has_required, tx)
+        !self.is_empty() && self.has_content(holder, has_required, tx)
     }
 
     fn has_content(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
-        let is_content = |(model, _): &(Opaque, u16)| !has_required || model.tag == MARKER_TAG;
+        let is_content = |(model, _): &(Opaque, u16)| {
+            if has_required { model.tag == MARKER_TAG } else { model.tag != TOMBSTONE_TAG }
+        };
         // A block of a text has few models, so they are faster to check than its entries.
         self.blocks(holder).filter(|(_, block)| block.models.iter().any(is_content)).any(
             |(&(_, base), block)| {
@@ -169,9 +190,14 @@ impl UnknownFields {
         nodes + self.0.values().map(Block::heap_bytes).sum::<usize>()
     }
 
-    /// Returns the dots of the entries for the value at `holder`.
+    /// Returns the dots of the entries for the value at `holder`, except for its tombstones.
     pub(crate) fn dots(&self, holder: u32) -> impl Iterator<Item = LocalDot> + '_ {
-        self.models(holder).map(|(dot, _)| dot)
+        self.models(holder).filter(|(_, model)| !model.is_tombstone()).map(|(dot, _)| dot)
+    }
+
+    /// Returns the dots of the tombstones of the record at `holder`.
+    pub(crate) fn tombstones(&self, holder: u32) -> impl Iterator<Item = LocalDot> + '_ {
+        self.models(holder).filter(|(_, model)| model.is_tombstone()).map(|(dot, _)| dot)
     }
 
     /// Returns the receipts of client replicas among the entries for the value at `holder`.

@@ -58,6 +58,8 @@ fn a_map_removes_a_record_whose_required_field_its_update_has_cleared() {
                 logins.remove(&1);
             }
         });
+        assert_eq!((logins.live_len(), logins.leftovers().count()), (1, 0), "only the tombstone stays");
+        logins.merge(logins.collect_tombstones(&logins.context()));
         assert_eq!(logins.live_len(), 0);
     }
 }

@@ -24,6 +24,7 @@ mod network;
 mod pod;
 mod readiness_rule;
 mod ready;
+mod removals;
 mod replica_ids;
 mod rotation;
 mod seeds;

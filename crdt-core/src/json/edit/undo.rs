@@ -127,7 +127,7 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
             (Kind::Counter, Crdt::standing(parts.map(|parts| &parts.count), entry, dot))
         }
         JsonEntry::Notes(_) | JsonEntry::Stocks(_) => return Standing::default(),
-        JsonEntry::Unknown(_) => return Standing::__unknown(),
+        JsonEntry::Unknown(_) => return Standing { is_unknown: true, ..Standing::default() },
     };
     inner.inside(match node.filter(|node| node.kind() == Some(kind)) {
         None => Presence::Absent,

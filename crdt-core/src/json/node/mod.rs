@@ -366,6 +366,10 @@ impl Crdt for Json {
         JsonEditor::new(base, scratch, tx)
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        <Self as Reset>::reset(editor);
+    }
+
     fn reads_empty(editor: &JsonEditor<'_>) -> bool {
         editor.kind().is_none()
     }

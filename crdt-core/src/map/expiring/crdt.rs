@@ -45,6 +45,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
         self.records.is_empty()
     }
 
+    fn discard(editor: &Self::Editor<'_>) {
+        <Self as Reset>::reset(editor);
+    }
+
     fn reads_empty(editor: &Self::Editor<'_>) -> bool {
         editor.records.is_empty()
     }

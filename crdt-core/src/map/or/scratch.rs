@@ -8,7 +8,7 @@ use core::cell::{Cell, OnceCell};
 use core::fmt;
 use core::hash::Hash;
 
-use crate::view::Frozen;
+use crate::view::{Frozen, LocalDot};
 
 pub(super) type Scratches<K, S> = Frozen<K, KeyScratch<S>>;
 
@@ -24,6 +24,8 @@ pub(super) struct KeyScratch<S> {
     own: S,
     /// Replaces `own`, if the key got its first editor in a visit.
     adopted: OnceCell<Rc<S>>,
+    /// The dot of the key's new tombstone, if the edit has removed its record.
+    pub(super) tombstone: Cell<Option<LocalDot>>,
 }
 
 /// The visit of a stored key that has no scratch in the map.
@@ -76,9 +78,9 @@ impl<K, S> OrMapScratch<K, S> {
         self.keys.for_each(|key, scratch| each(key, scratch.get()));
     }
 
-    /// Passes every key and its scratch to `each`.
-    pub(super) fn drain(&mut self, mut each: impl FnMut(K, &mut S)) {
-        self.keys.drain(|key, scratch| each(key, scratch.get_mut()));
+    /// Passes every key, the dot of its tombstone and its scratch to `each`.
+    pub(super) fn drain(&mut self, mut each: impl FnMut(K, Option<LocalDot>, &mut S)) {
+        self.keys.drain(|key, scratch| each(key, scratch.tombstone.get(), scratch.get_mut()));
     }
 }
 
