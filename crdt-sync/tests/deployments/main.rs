@@ -31,6 +31,7 @@ mod seeds;
 mod service;
 mod shutdown;
 mod shutdown_result;
+mod site;
 #[path = "../size.rs"]
 mod size;
 mod startup;

@@ -1,79 +1,13 @@
 //! The situations of the readiness rule that the generated histories lack, for nodes and hosts with files as their stores.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use crdt_sync::store::RedbStore;
-use crdt_sync::{Host, Node};
-use tempfile::TempDir;
+use crdt_sync::Host;
 use tokio::time::sleep;
 
-use crate::model::App;
-use crate::network::{Network, simulate};
+use crate::network::simulate;
 use crate::pod::{address, identity, pass};
-
-const MINUTE: Duration = Duration::from_secs(60);
-
-struct Site {
-    network: Network,
-    has_hosts: bool,
-    folder: TempDir,
-}
-
-struct Pod {
-    host: Host,
-    document: Node<App>,
-}
-
-fn for_nodes_and_hosts(history: impl AsyncFn(&Site)) {
-    for has_hosts in [false, true] {
-        println!("hosts: {has_hosts}");
-        simulate(1, async |network| {
-            history(&Site { network, has_hosts, folder: TempDir::new().unwrap() }).await
-        });
-    }
-}
-
-impl Site {
-    fn path(&self, number: u8) -> PathBuf {
-        self.folder.path().join(format!("{number}.redb"))
-    }
-
-    async fn start(&self, number: u8, peers: &[u8]) -> Pod {
-        let identity = identity(&format!("pod-{number}"));
-        let peers = peers.iter().copied().map(address);
-        let store = RedbStore::open(self.path(number)).unwrap();
-        if self.has_hosts {
-            let host = Host::builder().listen(address(number)).identity(identity).peers(peers).store(store);
-            let host = host.keep_all().start().await.unwrap();
-            return Pod { document: host.open_draft("app").await.unwrap(), host };
-        }
-        let node = Node::builder().listen(address(number)).identity(identity).peers(peers).store(store);
-        let document = node.start().await.unwrap();
-        Pod { host: document.host(), document }
-    }
-
-    async fn stop(&self, pod: Pod) {
-        pod.host.shutdown().await;
-        self.network.simulation.unbind(pod.host.local_addr());
-    }
-}
-
-impl Pod {
-    fn add(&self, hits: u64) {
-        self.document.update(|app| app.hits.add(hits)).unwrap();
-    }
-
-    async fn hits_when_ready(&self) -> u128 {
-        self.host.wait_ready(MINUTE).await.unwrap();
-        self.document.read(|app| app.hits.value()).unwrap()
-    }
-
-    /// Checks that the pod is not ready for some time, and returns the reasons.
-    async fn obstacles(&self) -> String {
-        self.host.wait_ready(MINUTE / 3).await.unwrap_err().to_string()
-    }
-}
+use crate::site::{MINUTE, for_nodes_and_hosts};
 
 #[test]
 fn a_first_pod_that_started_alone_is_ready_with_its_list() {
