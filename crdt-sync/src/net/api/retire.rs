@@ -21,6 +21,9 @@ impl<T: Replicated> Node<T> {
     /// [`Reason::Split`](crate::Reason::Split) if it keeps enough links. The name cannot be reused: give the machine a
     /// new name and an empty store.
     ///
+    /// Peers also reject the member's store and its backups under another name. So after a restore, let each restored node
+    /// connect first, and then retire the former members on any node.
+    ///
     /// The member's [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights move to this node once all other
     /// members have completed a stability round. [`Status::blockers`](crate::status::Status::blockers) lists the members that
     /// block the round. They also block garbage collection of removed keys.
@@ -54,7 +57,7 @@ impl<T: Replicated> Node<T> {
     /// ```
     ///
     /// # Errors
-    /// If the member is linked to this node or unknown, or is this node itself, or if this node was shut down.
+    /// If the member is linked to this node or unknown, or is this node itself, or if this node was shut down or retired.
     /// Nothing has changed.
     #[doc(alias("decommission", "forget", "removenode"))]
     pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
@@ -76,7 +79,7 @@ impl<T: Replicated> Node<T> {
     pub fn retire_unlisted(&self, _: GoneForGood) -> Result<(), NodeError> {
         let hub = self.hub();
         let _guard = ReentrancyGuard::enter(&hub.root)?;
-        hub.check_running()?;
+        check_member(hub)?;
         hub.root.input(hub, |engine, now| engine.retire_unlisted(now));
         tracing::info!(node = %self.name(), "unlisted members retired");
         Ok(())
@@ -143,7 +146,7 @@ impl Host {
 
 fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
     let _guard = ReentrancyGuard::enter(&hub.root)?;
-    hub.check_running()?;
+    check_member(hub)?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
     let away = hub.read(Machine::unreachable_members);
     if !away.is_empty() {
@@ -156,6 +159,12 @@ fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
         );
     }
     Ok(())
+}
+
+/// A retired node reaches no member. It must not retire its own former name either, because peers would then accept its store.
+fn check_member(hub: &Hub) -> Result<(), NodeError> {
+    hub.check_running()?;
+    if hub.is_retired() { Err(NodeError::Retired) } else { Ok(()) }
 }
 
 fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
 use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
-use crate::proto::machine::{Content, Machine};
+use crate::proto::machine::{Content, Kind, Machine};
 use crate::proto::membership::absences::{Contact, Observation};
 use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::name_set::NameSet;
@@ -191,6 +191,10 @@ impl Machine {
         // A peer that lets this node only read accepts no roster from it.
         let is_supported = features & (KEEPS_ROSTER | READ_ONLY) == KEEPS_ROSTER;
         self.roster.on_hello(peer, name, is_supported, &self.config);
+        // The unnamed document decides whether peers accept the store. A named one can first be loaded long after that.
+        if self.kind != Kind::Named {
+            self.roster.announce_former_names(peer);
+        }
         self.check_stability_soon(now);
     }
 

@@ -1,11 +1,22 @@
-//! Renames: a store restarts under a new node name, and no current member has known the old one.
+//! Renames: a store restarts under a new node name, for example after a restore.
+//!
+//! The store keeps its former names until a peer has the same rows, so that peers can reject the store of a retired member.
 
 use super::{RESTORED, Roster, Row};
 use crate::proto::config::Config;
+use crate::proto::peer_id::PeerId;
 
 impl Roster {
+    /// Lets the first frame to a new peer list the former names. Later frames do not, because an operator can retire such
+    /// a name as soon as the peer has accepted the store.
+    pub(in crate::proto) fn announce_former_names(&mut self, peer: PeerId) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.former_names.extend(self.former_names.iter().cloned());
+        }
+    }
+
     /// Returns whether all names on the roster are those of this store, or retired.
-    pub(super) fn is_unshared(&self) -> bool {
+    fn is_unshared(&self) -> bool {
         self.rows.keys().all(|name| {
             *name == self.local_name
                 || name == RESTORED
