@@ -105,7 +105,7 @@ impl<N: DerefMut<Target: Context>> Escrow<N> {
             // This node was retired. Its successor takes these rights, so a takeover here would duplicate them.
             predecessor_ids.clear();
         } else if !predecessor_ids.is_empty() {
-            roster.adopt_former_ids(config);
+            roster.adopt_former_ids(&predecessor_ids, config);
         }
         escrow.inherited = Some(Box::new(PredecessorRights::new(predecessor_ids, transfer_id, is_only_copy)));
         self.register_ids();

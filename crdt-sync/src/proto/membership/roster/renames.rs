@@ -2,7 +2,9 @@
 //!
 //! The store keeps its former names until a peer has the same rows, so that peers can reject the store of a retired member.
 
-use super::{RESTORED, Roster, Row};
+use crdt_core::ReplicaId;
+
+use super::{MOVED, RESTORED, Roster, Row};
 use crate::proto::config::Config;
 use crate::proto::peer_id::PeerId;
 
@@ -12,6 +14,17 @@ impl Roster {
     pub(in crate::proto) fn announce_former_names(&mut self, peer: PeerId) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.former_names.extend(self.former_names.iter().cloned());
+        }
+    }
+
+    /// Moves the ids of this store's former names to this node, which inherits the rights of `inherited`.
+    pub(in crate::proto) fn adopt_former_ids(&mut self, inherited: &[ReplicaId], config: &Config) {
+        for name in self.former_names.clone() {
+            let Row { version, ids, .. } = self.rows.get(&name).cloned().unwrap_or_default();
+            // A copy inherits only from its own incarnations. The original's rights move when its name is retired.
+            if ids.is_empty() || inherited.iter().any(|id| ids.contains(id)) {
+                self.merge_row(&name, Row { version: version + MOVED, ..Row::default() }, None, config);
+            }
         }
     }
 
