@@ -33,7 +33,8 @@ impl<T: Replicated> Node<T> {
     /// `Host::begin_backup`.
     ///
     /// To restore a lost node, open a store from the file. The backup then moves to `NAME.backup`, and the node dials only its
-    /// configured peers. The store does not inherit this node's `BoundedCounter` escrow rights.
+    /// configured peers. Like a new node, it is [ready](Node::wait_ready) only with their data. The store does not inherit this
+    /// node's `BoundedCounter` escrow rights.
     ///
     /// To inspect a backup or to rehearse a restore, follow this example. The file keeps its name, and no member can connect.
     ///
@@ -213,7 +214,7 @@ async fn copy_to_file(hub: &Hub, file: &Path) -> Result<(), StoreError> {
     let file = file.to_owned();
     #[cfg(feature = "redb")]
     if let Some(backup) = try_stream_backup(hub).await? {
-        let saved = tokio::task::spawn_blocking(move || backup.save(file, |_| {}).map(drop)).await;
+        let saved = env::spawn_blocking(move || backup.save(file, |_| {}).map(drop)).await;
         return saved.unwrap_or_else(|_| Err(panic_error(&hub.store_handle.place)));
     }
     let copied = hub.store_handle.with(move |store| store.copy_to(&file)).await;

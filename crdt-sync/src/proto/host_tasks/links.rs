@@ -66,7 +66,7 @@ pub(crate) async fn record_readiness(host: &mut impl HostEffects, review: &Revie
     if is_new || review.view.dialling.awaits_root || !review.state.is_ready() {
         return;
     }
-    let is_complete = review.view.keeps_all && host.completeness(|ours| ours.is_complete());
+    let is_complete = host.completeness(|ours| ours.is_complete());
     let is_confirmed = is_complete && host.record(|record| record.was_complete());
     let mark = if is_confirmed { ReadinessMark::Complete } else { ReadinessMark::Ready };
     if host.root(Machine::readiness_mark) != Some(mark) && are_documents_stored(host).await {

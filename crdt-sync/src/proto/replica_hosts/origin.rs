@@ -4,7 +4,7 @@
 //!
 //! | | clause | failure that it prevents |
 //! |---|---|---|
-//! | 1 | its store has been ready before | a network fault keeps a cluster with all its data from restarting |
+//! | 1 | its store has been ready before; a restored backup or a copy has not | a network fault keeps a cluster with all its data from restarting |
 //! | 2 | it has the data of a [complete](super::bootstrap::Certainty) member | a stale address blocks each new pod |
 //! | 3 | every listed address has responded, it has the data that the linked members announced, and none of them is *held back* | new pods behind a blocked port become ready, and a deployment stops the others |
 //!
@@ -54,8 +54,9 @@ impl StoreOrigin {
             _ if self.is_confirmed => true,
             Some(ReadinessMark::Waiting) => false,
             Some(ReadinessMark::Ready) => true,
-            // The mark is that of the original. The copy would report each later document as missing.
-            _ if keeps_all && (self.is_copy || !self.is_new()) => false,
+            // The mark is that of the original. A copy would report each later document as missing, and a write from its stale
+            // data could bring back a removed key.
+            _ if self.is_copy || keeps_all && !self.is_new() => false,
             Some(ReadinessMark::Complete) => true,
             None => !self.is_empty && !self.is_joining && !self.awaits_updates,
         }

@@ -9,7 +9,7 @@ use redb::backends::FileBackend;
 use redb::{Database, Error, ReadableDatabase, WriteTransaction};
 
 use super::{SIGNATURE, encoding, is_backup};
-use crate::proto::membership::roster::stored::without_addresses;
+use crate::proto::membership::roster::stored::restored_roster;
 use crate::proto::{Batch, Snapshot};
 use crate::store::entry::{Entries, Entry};
 use crate::store::faults::{catch_panic, db_error, open_error, redb_error};
@@ -28,7 +28,7 @@ impl RedbStore {
     ///
     /// The file appears at `path` only once it is complete, verified and durable. On Unix, only its owner can read it.
     /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter). It has no
-    /// addresses of members, so its node dials only its configured peers.
+    /// addresses of members, so its node dials only its configured peers. Like a new node, it is ready only with their data.
     ///
     /// # Errors
     ///
@@ -100,18 +100,23 @@ pub(in crate::store) fn import_in_place(path: &Path) -> Result<(), StoreFault> {
 }
 
 fn import_backup(backup: impl Read, new: File) -> Result<(), StoreFault> {
-    let entries = encoding::read(backup)?.map(|entry| match entry? {
-        Entry::Members(roster) => Ok(Entry::Members(forget_addresses(roster))),
+    let mut document = String::new();
+    let entries = encoding::read(backup)?.map(move |entry| match entry? {
+        Entry::Document { name, info } => {
+            document.clone_from(&name);
+            Ok(Entry::Document { name, info })
+        }
+        Entry::Members(roster) => Ok(Entry::Members(restore_roster(roster, &document))),
         entry => Ok(entry),
     });
     import(Box::new(entries), new)
 }
 
-/// A node that inspects a backup or rehearses a restore must not join the live cluster. Its test writes would be real, and
-/// later removals would empty it.
-fn forget_addresses(roster: Vec<u8>) -> Vec<u8> {
+/// Drops the addresses, because a node that inspects a backup or rehearses a restore must not join the live cluster. Its test
+/// writes would be real, and later removals would empty it.
+fn restore_roster(roster: Vec<u8>, document: &str) -> Vec<u8> {
     // The start of a node reports a damaged roster.
-    without_addresses(&roster).unwrap_or(roster)
+    restored_roster(&roster, document).unwrap_or(roster)
 }
 
 /// Durably gives the backup a second name: `NAME.backup`, or `NAME.backup-2` and so on if that is taken.
@@ -148,7 +153,7 @@ fn copy_database(reader: &mut dyn Read, mut new: File) -> Result<(), StoreFault>
             return Err(StoreFault::BadBackup { reason });
         }
         let members = root::members(&database.begin_read().map_err(db_error)?, &Batch::default())?;
-        let batch = Batch { members: members.map(forget_addresses), ..Batch::default() };
+        let batch = Batch { members: members.map(|roster| restore_roster(roster, "")), ..Batch::default() };
         root::write(&database, &batch, commits, incarnations::mark_as_copy)?;
         database.close().map_err(open_error)
     });

@@ -27,7 +27,7 @@ const LONG_ROSTER_ROWS: usize = 256;
 pub(crate) enum ReadinessMark {
     Waiting = 2,
     Ready = 3,
-    /// The store is ready, keeps all documents, and is confirmed as complete. So an unconfirmed one with this mark is a copy.
+    /// The store is ready, and is confirmed as complete. So an unconfirmed one with this mark is a copy.
     Complete = 4,
 }
 
@@ -73,9 +73,11 @@ pub(in crate::proto) fn recorded_shape(bytes: &[u8]) -> &[u8] {
     if reader.u8() == Ok(VERSION) { reader.bytes().unwrap_or_default() } else { &[] }
 }
 
-/// Returns a stored roster without the addresses of its members. All other bytes stay, whatever the settings of its owner were.
+/// Returns a stored roster of a backup, for the restored store. It has no addresses of members. The roster of the unnamed
+/// document gets the mark `Waiting`, because the backup lacks all later updates. All other bytes stay, whatever the settings of
+/// its owner were.
 #[cfg(feature = "redb")]
-pub(crate) fn without_addresses(bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
+pub(crate) fn restored_roster(bytes: &[u8], document: &str) -> Result<Vec<u8>, FrameError> {
     let mut reader = Reader::new(bytes);
     let mut writer = Writer::default();
     let version = reader.u8()?;
@@ -89,19 +91,24 @@ pub(crate) fn without_addresses(bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
     writer.bytes(reader.bytes()?);
     writer.u8(reader.u8()?);
     write_names(read_names(&mut reader)?.iter(), &mut writer);
-    let rows = reader.number()?;
-    writer.number(rows);
-    for _ in 0..rows {
+    let marks = ReadinessMark::ALL.map(ReadinessMark::row);
+    let mut rows = Vec::from_iter(document.is_empty().then(|| ReadinessMark::Waiting.row()));
+    for _ in 0..reader.number()? {
         let bytes = reader.bytes()?;
         let mut record = Reader::new(bytes);
         match Row::decode(&mut record)? {
             Some((name, row)) if !record.is_empty() => {
                 read_names(&mut record)?;
                 // No addresses are a count of zero. The lag follows.
-                writer.bytes(&[&row.encode(&name), &[0][..], record.rest()].concat());
+                rows.push([&row.encode(&name), &[0][..], record.rest()].concat());
             }
-            _ => writer.bytes(bytes),
+            _ if marks.iter().any(|mark| mark == bytes) => {}
+            _ => rows.push(bytes.to_vec()),
         }
+    }
+    writer.count(rows.len());
+    for row in &rows {
+        writer.bytes(row);
     }
     writer.raw(reader.rest());
     Ok(writer.finish())
