@@ -12,6 +12,8 @@ pub(in crate::net) struct JoinObstacles {
     pub(in crate::net) rejecting: Vec<String>,
     /// The other configured addresses that the node waits for.
     pub(in crate::net) silent: Vec<String>,
+    /// The unreachable members without which no linked member is complete, such as the former members of a backup.
+    pub(in crate::net) absent: Vec<String>,
     /// The linked members that wait for an address or for data themselves.
     pub(in crate::net) held_back: Vec<String>,
     /// The unreachable members that may have the announced data.
@@ -37,6 +39,14 @@ impl fmt::Display for JoinObstacles {
                  `Parallel`), let UDP pass between them, remove former addresses, or start the first node of a new \
                  cluster without peers",
                 list(&self.silent)
+            )?;
+        }
+        if !self.absent.is_empty() {
+            write!(
+                f,
+                "; no linked member can vouch for the data without {}, so start these members, or `retire` those that are \
+                 permanently lost, such as the former members of a restored backup",
+                list(&self.absent)
             )?;
         }
         if !self.held_back.is_empty() {

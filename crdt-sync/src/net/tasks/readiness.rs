@@ -110,6 +110,9 @@ fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
             obstacles.silent.push(awaited.address);
         }
     }
+    if !obstacles.silent.is_empty() && review.view.has_unblocked_peer() {
+        obstacles.absent = hub.read(Machine::unreachable_members);
+    }
     if obstacles != JoinObstacles::default() || review.view.has_complete_peer() {
         return obstacles;
     }
