@@ -116,7 +116,7 @@ pub enum ReloadError {
     Stopped,
 }
 
-/// The reason why a node did not perform a call. Nothing was changed.
+/// The reason why a node did not perform a call. Nothing was changed, except after [`NotStored`](Self::NotStored).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -139,6 +139,11 @@ pub enum NodeError {
     /// The member was not retired.
     #[error("{0}")]
     Retire(#[source] RetireError),
+    /// The retirement applies and replicates, but a crash of this node can undo it until a store has it.
+    #[error(
+        "the retirement was applied but not stored: {0}; repair the disk, or repeat the call on another member"
+    )]
+    NotStored(#[source] StoreError),
     /// A peer has notified this node that an operator retired it. No write would reach the cluster.
     #[error(
         "this node was retired (permanently removed from the cluster); give it a new name and an empty store"

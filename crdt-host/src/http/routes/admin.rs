@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use crdt_sync::host::ReclaimReport;
-use crdt_sync::{GoneForGood, Host};
+use crdt_sync::{GoneForGood, Host, NodeError};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -97,8 +97,14 @@ impl Command {
 }
 
 pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result<Response, Problem> {
-    let retired = command.host().retire(&name, GoneForGood);
-    retired.map_err(|error| Problem::new(StatusCode::CONFLICT, error.to_string()))?;
+    let unavailable = |text: String| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
+    let host = command.host().clone();
+    let member = name.clone();
+    let retired = spawn_blocking(move || host.retire(&member, GoneForGood)).await;
+    retired.map_err(|error| unavailable(error.to_string()))?.map_err(|error| match error {
+        NodeError::NotStored(_) => unavailable(error.to_string()),
+        _ => Problem::new(StatusCode::CONFLICT, error.to_string()),
+    })?;
     Ok(command.finish(&format!(
         "{name} is retired; the other hosts will reject it as soon as the retirement reaches them"
     )))

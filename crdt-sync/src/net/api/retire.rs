@@ -1,5 +1,6 @@
 //! Permanent removal of members, and recovery of escrow rights from earlier incarnations.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::report::ReclaimReport;
+use crate::net::tasks::persist::roster;
 use crate::net::tasks::stock;
 use crate::proto::GoneForGood;
 use crate::proto::machine::Machine;
@@ -20,6 +22,9 @@ impl<T: Replicated> Node<T> {
     /// cluster restart, and send it the reason. The retired node then rejects writes, or reports
     /// [`Reason::Split`](crate::Reason::Split) if it keeps enough links. The name cannot be reused: give the machine a
     /// new name and an empty store.
+    ///
+    /// The call blocks until this node's store has the retirement, for one commit. The other members then learn of it from this
+    /// node. If this node and its store are lost before that, repeat the call on another member.
     ///
     /// Peers also reject the member's store and its backups under another name. So after a restore, let each restored node
     /// connect first, and then retire the former members on any node.
@@ -58,7 +63,7 @@ impl<T: Replicated> Node<T> {
     ///
     /// # Errors
     /// If the member is linked to this node or unknown, or is this node itself, or if this node was shut down or retired.
-    /// Nothing has changed.
+    /// Nothing has changed then. [`NodeError::NotStored`] if the store fails or hangs.
     #[doc(alias("decommission", "forget", "removenode"))]
     pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
         retire(self.hub(), member)
@@ -75,14 +80,15 @@ impl<T: Replicated> Node<T> {
     /// An unlisted node is not rejected if it rejoins, and its old writes can then resurrect removed keys.
     ///
     /// # Errors
-    /// If this node was shut down, or the call comes from within its own `update` or `read`.
+    /// If this node was shut down or retired, or the call comes from within its own `update` or `read`.
+    /// [`NodeError::NotStored`] if the store fails or hangs.
     pub fn retire_unlisted(&self, _: GoneForGood) -> Result<(), NodeError> {
         let hub = self.hub();
         let _guard = ReentrancyGuard::enter(&hub.root)?;
         check_member(hub)?;
         hub.root.input(hub, |engine, now| engine.retire_unlisted(now));
         tracing::info!(node = %self.name(), "unlisted members retired");
-        Ok(())
+        roster::store(hub).map_err(NodeError::NotStored)
     }
 
     /// Takes over the [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights that earlier incarnations of this
@@ -144,7 +150,7 @@ impl Host {
     }
 }
 
-fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
+fn retire(hub: &Arc<Hub>, member: &str) -> Result<(), NodeError> {
     let _guard = ReentrancyGuard::enter(&hub.root)?;
     check_member(hub)?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
@@ -158,7 +164,7 @@ fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
             "retirement waits for members that are away"
         );
     }
-    Ok(())
+    roster::store(hub).map_err(NodeError::NotStored)
 }
 
 /// A retired node reaches no member. It must not retire its own former name either, because peers would then accept its store.

@@ -92,15 +92,17 @@ impl StoreHandle {
         work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
     ) -> Option<R> {
         let this = self.clone();
-        let task = spawn_blocking(move || {
-            let mut store = this.store.lock().ok()?;
-            let store = store.as_mut()?;
-            let result = work(&mut **store);
-            let last = store.last_change();
-            this.last_change.send_if_modified(|known| std::mem::replace(known, last) != last);
-            Some(result)
-        });
-        task.await.ok().flatten()
+        spawn_blocking(move || this.with_blocking(work)).await.ok().flatten()
+    }
+
+    /// Like [`with`](Self::with), but on this thread.
+    pub(in crate::net) fn with_blocking<R>(&self, work: impl FnOnce(&mut dyn Store) -> R) -> Option<R> {
+        let mut store = self.store.lock().ok()?;
+        let store = store.as_mut()?;
+        let result = work(&mut **store);
+        let last = store.last_change();
+        self.last_change.send_if_modified(|known| std::mem::replace(known, last) != last);
+        Some(result)
     }
 
     /// Runs `finish` on the store, then closes it. A concurrent call blocks until then.

@@ -6,6 +6,7 @@
 //! - `deletions`: tombstones, and the removal of deleted documents
 //! - `named`: group commit of named documents
 //! - `close`: the final commits, even without a runtime
+//! - `roster`: the commit that a retirement waits for
 //! - `root`: the root document and the membership list
 
 mod checkpoint;
@@ -15,3 +16,4 @@ pub(in crate::net) mod data_loss;
 pub(in crate::net) mod deletions;
 mod named;
 pub(in crate::net) mod root;
+pub(in crate::net) mod roster;

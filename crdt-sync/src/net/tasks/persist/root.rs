@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::close::{CloseGuard, close};
 use super::commit::{RETRY_BACKOFF, commit, next_batch};
-use super::{deletions, named};
+use super::{deletions, named, roster};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env::{self, jitter, spawn_blocking};
 use crate::net::error::StartError;
@@ -147,11 +147,16 @@ async fn wait_for_batch(hub: &Hub, deadline: Instant) {
 async fn write_batches(hub: &Arc<Hub>, commits: &Notify) -> Result<usize, StoreError> {
     let mut batches = 0;
     // `next_batch` cannot fail here, because it waits for the lock of the root. Only named documents are stored with a hash.
-    while let Ok(Some((batch, _state_hash))) = next_batch(hub, &hub.root).await {
+    while let Ok(Some((mut batch, _state_hash))) = next_batch(hub, &hub.root).await {
         // `commit` passes the result to the engine. After a failure, the engine returns the same data again.
         let documents = vec![DocumentGuard::new(hub.root.clone())];
         commits.notify_one();
-        commit(hub, documents, move |store| store.commit(&batch)).await?;
+        let task_hub = hub.clone();
+        let write = move |store: &mut dyn Store| {
+            roster::refresh(&task_hub, &mut batch);
+            store.commit(&batch)
+        };
+        commit(hub, documents, write).await?;
         batches += 1;
         // A busy node has new updates after every commit. Without this exit, they would never be batched, and the disk
         // would write continuously.

@@ -112,6 +112,18 @@ impl Machine {
         self.roster.is_saved()
     }
 
+    /// Returns whether the roster has a change that is in no batch yet.
+    #[cfg(feature = "quic")]
+    pub(crate) fn has_roster_change(&self) -> bool {
+        self.roster.is_unsaved()
+    }
+
+    /// Returns the current roster for the store. It may be stored ahead of the updates.
+    #[cfg(feature = "quic")]
+    pub(crate) fn encode_roster(&self) -> Vec<u8> {
+        self.roster.encode()
+    }
+
     /// Returns the other members on the roster that are not retired, sorted. It includes the departed ones.
     pub(crate) fn other_members(&self) -> Vec<String> {
         let mut names = self.present_members();

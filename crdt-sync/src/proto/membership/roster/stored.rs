@@ -134,6 +134,11 @@ impl Roster {
         self.is_shape_unsaved = false;
         self.is_saving = true;
         self.addresses.is_changed = false;
+        Some(self.encode())
+    }
+
+    /// Returns the bytes for the store.
+    pub(in crate::proto) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(VERSION);
         writer.bytes(&self.shape);
@@ -172,7 +177,7 @@ impl Roster {
             write_ids(&self.clones.running, &mut writer);
             write_ids(&self.clones.ended, &mut writer);
         }
-        Some(writer.finish())
+        writer.finish()
     }
 
     /// Handles the completion of a write. After a failure, the roster counts as unsaved again.
