@@ -10,7 +10,7 @@ mod bulk;
 mod cluster;
 mod dials;
 #[path = "../store/disk.rs"]
-#[expect(dead_code, reason = "only power failures are injected here")]
+#[expect(dead_code, reason = "only some faults are injected here")]
 mod disk;
 mod eviction;
 mod expiry;
@@ -26,6 +26,7 @@ mod readiness_rule;
 mod ready;
 mod removals;
 mod replica_ids;
+mod restores;
 mod rotation;
 mod seeds;
 mod service;

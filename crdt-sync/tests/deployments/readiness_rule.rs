@@ -79,8 +79,7 @@ fn empty_pods_join_a_restored_backup_without_its_former_member() {
         std::fs::copy(backup, site.path(0)).unwrap();
 
         let restored = site.start(0, &[0, 1]).await;
-        // A host would report the documents that are newer than the backup as missing.
-        assert_eq!(restored.host.wait_ready(MINUTE / 3).await.is_ok(), !site.has_hosts);
+        assert!(restored.obstacles().await.contains("127.0.1.1:4433"));
         let empty = site.start(1, &[0, 1]).await;
         assert_eq!((empty.hits_when_ready().await, restored.hits_when_ready().await), (300, 300));
         // The restored pod does not vouch for the data of the former member.

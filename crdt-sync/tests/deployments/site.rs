@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::model::App;
 use crate::network::{Network, simulate};
-use crate::pod::{address, identity};
+use crate::pod::{address, identity, unseeded};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
@@ -39,17 +39,19 @@ impl Site {
     }
 
     pub(crate) async fn start(&self, number: u8, peers: &[u8]) -> Pod {
-        let identity = identity(&format!("pod-{number}"));
-        let peers = peers.iter().copied().map(address);
-        let store = RedbStore::open(self.path(number)).unwrap();
         if self.has_hosts {
-            let host = Host::builder().listen(address(number)).identity(identity).peers(peers).store(store);
-            let host = host.keep_all().start().await.unwrap();
+            let host = self.start_host(number, peers).await;
             return Pod { document: host.open_draft("app").await.unwrap(), host };
         }
-        let node = Node::builder().listen(address(number)).identity(identity).peers(peers).store(store);
-        let document = node.start().await.unwrap();
+        let node = unseeded(number).peers(peers.iter().copied().map(address));
+        let document = node.store(RedbStore::open(self.path(number)).unwrap()).start().await.unwrap();
         Pod { host: document.host(), document }
+    }
+
+    pub(crate) async fn start_host(&self, number: u8, peers: &[u8]) -> Host {
+        let host = Host::builder().listen(address(number)).identity(identity(&format!("pod-{number}")));
+        let host = host.peers(peers.iter().copied().map(address)).keep_all();
+        host.store(RedbStore::open(self.path(number)).unwrap()).start().await.unwrap()
     }
 
     pub(crate) async fn stop(&self, pod: Pod) {
