@@ -64,6 +64,8 @@ pub(super) struct Cluster {
     crashed: BTreeMap<String, Duration>,
     /// The pods that never return, with the time of their retirement.
     lost: BTreeMap<String, Instant>,
+    /// The names that each pod has retired.
+    retirements: BTreeMap<String, Vec<String>>,
     ticks: u64,
     started_at: Instant,
     steps: Vec<String>,
@@ -82,6 +84,7 @@ impl Cluster {
             joining: Vec::new(),
             crashed: BTreeMap::new(),
             lost: BTreeMap::new(),
+            retirements: BTreeMap::new(),
             ticks: 0,
             started_at: Instant::now(),
             steps: Vec::new(),
@@ -135,12 +138,20 @@ impl Cluster {
         self.network.simulation.unbind(pod.spec.address);
         self.crashed.insert(pod.spec.name.clone(), pod.spec.clock_ahead);
         let disk = pod.spec.disk.as_ref().map(|disk| disk.after_power_failure(&mut self.rng));
+        pod.node.abort();
         Spec { disk, ..pod.spec }
     }
 
     /// Lets an operator retire a stopped pod, when there is no partition.
     pub(super) fn give_up(&mut self, name: String) {
         self.lost.insert(name, Instant::now() + RETIRE_AFTER);
+    }
+
+    /// Lets the operator repeat the calls of a pod whose data is lost, because it may have had the only record of them.
+    pub(super) fn repeat_retirements_of(&mut self, pod: &str) {
+        for name in self.retirements.remove(pod).unwrap_or_default() {
+            self.give_up(name);
+        }
     }
 
     pub(super) fn correct_clocks(&mut self, ahead: Duration) {
@@ -227,10 +238,11 @@ impl Cluster {
         let due = self.lost.iter().filter(|(_, at)| **at <= Instant::now());
         for name in Vec::from_iter(due.map(|(name, _)| name.clone())) {
             self.lost.remove(&name);
-            // A pod can crash before it has stored or sent a retirement, so the operator tells each one.
-            let results = Vec::from_iter(self.pods.values().map(|pod| pod.node.retire(&name, GoneForGood)));
+            let node = &self.pods.values().next().unwrap().node;
+            let result = node.retire(&name, GoneForGood);
+            self.retirements.entry(node.name().to_owned()).or_default().push(name.clone());
             self.crashed.remove(&name);
-            self.log(format!("retire {name}: {results:?}"));
+            self.log(format!("retire {name}: {result:?}"));
         }
     }
 

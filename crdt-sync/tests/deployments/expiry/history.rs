@@ -164,6 +164,11 @@ impl History {
 
     async fn crash(&mut self, names: &[String]) {
         let former = names.iter().map(|name| self.cluster.crash(name)).collect();
+        if !self.settings.has_stores || !self.settings.keeps_names {
+            for name in names {
+                self.cluster.repeat_retirements_of(name);
+            }
+        }
         self.pause(MAX_TTL).await;
         self.replace(former).await;
     }
