@@ -37,8 +37,9 @@ use self::settings::{FirstStart, Settings};
 use crate::network::simulate;
 use crate::seeds;
 
-/// These seeds fail without the rules for readiness (14), alerts (5, 919) and warnings (4, 10, 13, 28, 113), or have hosts with stores (17).
-const SEEDS: &[u64] = &[4, 5, 10, 13, 14, 17, 28, 113, 919];
+/// These seeds fail without the rules for readiness (14), alerts (5, 919) and warnings (4, 10, 13, 28, 113), have hosts with stores (17),
+/// or move a single pod behind a stale DNS record (967).
+const SEEDS: &[u64] = &[4, 5, 10, 13, 14, 17, 28, 113, 919, 967];
 
 /// Plays a history, and returns the hash of its packets.
 fn play(seed: u64) -> u64 {

@@ -73,8 +73,11 @@ impl History {
         self.cluster.until("the rollout is complete", is_rolled_out).await;
         self.cluster.is_calm = false;
         self.cluster.run(Duration::from_secs(15)).await;
+        // The record of a single pod has one address, and only one of several silent addresses gets a grace period.
+        let has_one_address = self.cluster.desired.replicas == 1;
         let is_about_dns = |text: &String| {
             ["has no address", "reason=joining", "reason=isolated"].iter().any(|part| text.contains(part))
+                || has_one_address && text.contains("peer unreachable")
         };
         let mut warnings = self.cluster.warnings.all[earlier..].iter().map(ToString::to_string);
         let warning = warnings.find(|text| !(has_lost_dns.get() && is_about_dns(text)));
