@@ -38,9 +38,7 @@ impl Cluster {
         self.ledger.record_exit(&mut pod, Exit::Crash, &mut self.pods);
         pod.disk = pod.disk.map(|disk| disk.after_power_failure(&mut self.rng));
         pod.ready_at.take_if(|time| time.elapsed() < COMMIT_TIME);
-        if let Phase::Joining(join) = &pod.phase {
-            join.task.abort();
-        }
+        pod.abort();
         pod.phase = Phase::Crashed { until: Instant::now() + pause };
         self.pods.insert(name.to_owned(), pod);
         if self.settings.has_stores {

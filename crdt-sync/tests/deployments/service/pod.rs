@@ -107,6 +107,20 @@ impl Pod {
         }
     }
 
+    /// Ends the process without a shutdown.
+    pub(super) fn abort(&self) {
+        let host = match &self.phase {
+            Phase::Joining(join) => {
+                join.task.abort();
+                join.host.get().cloned()
+            }
+            _ => self.node().map(Node::host),
+        };
+        if let Some(host) = host {
+            host.abort();
+        }
+    }
+
     pub(super) fn is_running(&self) -> bool {
         !matches!(self.phase, Phase::Pending { .. } | Phase::Crashed { .. })
     }
