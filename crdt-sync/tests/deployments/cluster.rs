@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::fs::{self, File};
 use std::time::Duration;
 
 use crdt_sync::sim::SimRng;
+use crdt_sync::store::RedbStore;
 use crdt_sync::{GoneForGood, Node};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
+use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use crate::disk::Disk;
 use crate::model::{App, Edit, Model, WriteIds, has_garbage, journal};
 use crate::network::{Network, SERVICE};
 use crate::pod::Spec;
@@ -20,6 +24,8 @@ const KEYS: u8 = 4;
 const TICK: Duration = Duration::from_millis(20);
 /// The time limit for a recovery. Unreachable members share one dial in ten seconds.
 const LIMIT: Duration = Duration::from_secs(600);
+/// The drop of a simulated node cannot block, so its process lives this much longer. That covers the whole shutdown.
+const EXIT_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct Pod {
     pub(crate) spec: Spec,
@@ -37,6 +43,8 @@ pub(crate) struct Cluster {
     pub(crate) write_interval: Option<u32>,
     /// When the last DNS outage ends.
     pub(crate) dns_up_at: Instant,
+    /// During a restore, the writes of the backups. No pod may be ready without them.
+    pub(crate) restored_writes: WriteIds,
     /// The former pods that may block garbage collection.
     lost: BTreeSet<String>,
     starting: Vec<(Spec, JoinHandle<Pod>)>,
@@ -60,6 +68,7 @@ impl Cluster {
             pods: BTreeMap::new(),
             write_interval: None,
             dns_up_at: Instant::now(),
+            restored_writes: WriteIds::new(),
             lost: BTreeSet::new(),
             starting: Vec::new(),
             started_at: Instant::now(),
@@ -81,6 +90,7 @@ impl Cluster {
             // A restarted pod may serve its stored data.
             awaited.retain(|id| *id == 0);
         }
+        awaited.extend(&self.restored_writes);
         let listed = spec.clone();
         let pod = async move { Pod { node: spec.clone().start().await, spec, awaited: Some(awaited) } };
         self.starting.push((listed, tokio::spawn(pod)));
@@ -95,11 +105,7 @@ impl Cluster {
 
     /// Shuts these pods down at once, each just after a write. Returns their settings.
     pub(crate) async fn shut_down(&mut self, names: &[String]) -> Vec<Spec> {
-        for name in names {
-            let padding = if self.rng.random_ratio(1, 3) { 30_000 } else { 0 };
-            self.write(name, Edit::Hit(padding)).await;
-        }
-        let pods: Vec<Pod> = names.iter().map(|name| self.pods.remove(name).unwrap()).collect();
+        let pods = self.remove_after_write(names).await;
         let mut shutdowns = Vec::new();
         for pod in pods {
             let has_peer = self.has_healthy_peer(&pod);
@@ -126,6 +132,60 @@ impl Cluster {
         specs
     }
 
+    /// Shuts a pod down just after a write. Returns its settings if the operator must keep its store.
+    pub(crate) async fn scale_in(&mut self, name: &str) -> Option<Spec> {
+        let pod = self.remove_after_write(&[name.to_owned()]).await.remove(0);
+        let is_delivered = pod.node.host().shutdown().await;
+        self.log(format!("the shutdown of {name} returns {is_delivered}"));
+        self.network.simulation.unbind(pod.spec.address);
+        self.lost.insert(name.to_owned());
+        if !is_delivered && pod.spec.disk.is_none() {
+            self.excuse_loss(&pod);
+        }
+        (!is_delivered && pod.spec.disk.is_some()).then_some(pod.spec)
+    }
+
+    /// Lets the programs of these pods return from `main` just after a write. Returns their settings.
+    ///
+    /// The drop of a simulated node with a store only closes that store, so such a pod must restart.
+    pub(crate) async fn exit_without_shutdown(&mut self, names: &[String]) -> Vec<Spec> {
+        let mut specs = Vec::new();
+        for pod in self.remove_after_write(names).await {
+            let has_peer = self.has_healthy_peer(&pod);
+            self.log(format!("drop {}, with a healthy peer: {has_peer}", pod.spec.name));
+            if !has_peer && pod.spec.disk.is_none() {
+                self.excuse_loss(&pod);
+            }
+            specs.push(pod.spec);
+        }
+        self.run(EXIT_TIME).await;
+        for spec in &specs {
+            self.network.simulation.unbind(spec.address);
+        }
+        specs
+    }
+
+    /// Returns a new disk with the restored backup of a pod.
+    pub(crate) async fn back_up(&mut self, name: &str) -> Disk {
+        self.log(format!("back up {name}"));
+        let folder = TempDir::new().unwrap();
+        let [backup, store] = ["backup", "store"].map(|file| folder.path().join(file));
+        let node = &self.pods[name].node;
+        self.restored_writes = journal(node);
+        node.back_up(&backup).await.unwrap();
+        RedbStore::restore(File::open(backup).unwrap(), &store, |_| {}).unwrap();
+        Disk::from_bytes(fs::read(store).unwrap())
+    }
+
+    /// Crashes all pods forever. That excuses no loss, because the backups have all writes.
+    pub(crate) fn lose_all_disks(&mut self) {
+        let excused = self.model.may_be_lost.clone();
+        for name in self.pods.keys().cloned().collect::<Vec<_>>() {
+            self.crash(&name);
+        }
+        self.model.may_be_lost = excused;
+    }
+
     /// Cuts the power of a pod. Returns its settings, with the surviving part of its disk.
     pub(crate) fn crash(&mut self, name: &str) -> Spec {
         self.log(format!("crash {name}"));
@@ -133,10 +193,11 @@ impl Cluster {
         self.network.simulation.unbind(pod.spec.address);
         self.excuse_loss(&pod);
         let disk = pod.spec.disk.as_ref().map(|disk| disk.after_power_failure(&mut self.rng));
+        pod.node.host().abort();
         Spec { disk, ..pod.spec }
     }
 
-    /// Does the work of an operator for a cluster without eviction.
+    /// Retires the former pods, as an operator does.
     pub(crate) fn retire_lost(&mut self) {
         let host = self.pods.values().next().unwrap().node.host();
         for name in std::mem::take(&mut self.lost) {
@@ -229,6 +290,14 @@ impl Cluster {
             let edit = if pod.has_data() { Edit::random(&mut self.rng, KEYS) } else { Edit::Hit(0) };
             self.write(&pod.spec.name.clone(), edit).await;
         }
+    }
+
+    async fn remove_after_write(&mut self, names: &[String]) -> Vec<Pod> {
+        for name in names {
+            let padding = if self.rng.random_ratio(1, 3) { 30_000 } else { 0 };
+            self.write(name, Edit::Hit(padding)).await;
+        }
+        names.iter().map(|name| self.pods.remove(name).unwrap()).collect()
     }
 
     fn has_healthy_peer(&self, pod: &Pod) -> bool {

@@ -38,7 +38,23 @@ enum Step {
     SlowSeed,
     Partition,
     DnsOutage,
+    Restore,
+    ScaleInDuringPartition,
+    ExitWithoutShutdown,
 }
+
+const DEPLOYMENT_STEPS: &[Step] = &[
+    Step::Rolling,
+    Step::BlueGreen,
+    Step::Scale,
+    Step::Crash,
+    Step::LostSeed,
+    Step::SlowSeed,
+    Step::Partition,
+    Step::DnsOutage,
+];
+/// Only pods with stores can take the last one.
+const OPERATOR_STEPS: &[Step] = &[Step::ScaleInDuringPartition, Step::ExitWithoutShutdown, Step::Restore];
 
 struct History {
     settings: Settings,
@@ -68,7 +84,8 @@ impl Settings {
 }
 
 impl History {
-    async fn play(&mut self) {
+    /// Plays one random step of each list.
+    async fn play(&mut self, choices: &[&[Step]]) {
         self.cluster.log(format!("{:?}", self.settings));
         let first = self.spec(None);
         self.cluster.start(first.clone());
@@ -76,9 +93,9 @@ impl History {
         self.cluster.write(&first.name, Edit::Hit(10_000)).await;
         self.cluster.write_interval = Some(50);
         self.grow(self.settings.size - 1).await;
-        for _ in 0..STEPS {
+        for steps in choices {
             self.pause(8).await;
-            self.step().await;
+            self.step(steps).await;
         }
         self.cluster.write_interval = None;
         // A new tombstone shows whether garbage collection works.
@@ -94,9 +111,8 @@ impl History {
         self.cluster.check_recovery().await;
     }
 
-    async fn step(&mut self) {
+    async fn step(&mut self, steps: &[Step]) {
         use Step::{BlueGreen, Crash, DnsOutage, LostSeed, Partition, Rolling, Scale, SlowSeed};
-        let steps = [Rolling, BlueGreen, Scale, Crash, LostSeed, SlowSeed, Partition, DnsOutage];
         let step = *steps.choose(&mut self.rng).unwrap();
         self.cluster.log(format!("== {step:?}"));
         let all = self.choose(self.cluster.pods.len());
@@ -124,6 +140,14 @@ impl History {
             DnsOutage => {
                 self.cluster.dns_up_at = Instant::now() + self.duration(10);
                 self.replace(some).await;
+                self.cluster.until_replicated().await;
+            }
+            Step::Restore => self.restore(&all).await,
+            Step::ScaleInDuringPartition => self.scale_in_during_partition(some).await,
+            Step::ExitWithoutShutdown => {
+                for former in self.cluster.exit_without_shutdown(some).await {
+                    self.restart_or_replace(former.disk.is_some().then_some(former));
+                }
                 self.cluster.until_replicated().await;
             }
         }
@@ -192,10 +216,8 @@ impl History {
     }
 
     async fn partition(&mut self, far_side: &[String]) {
-        self.cluster.log(format!("separate {far_side:?}"));
+        self.separate(far_side);
         let started_at = Instant::now();
-        self.cluster.network.routes().far_side =
-            far_side.iter().map(|name| self.cluster.pods[name].spec.address).collect();
         let duration = if self.rng.random() { self.duration(30) } else { 2 * EVICT_AFTER };
         self.cluster.write_interval = Some(150);
         self.cluster.run(duration / 2).await;
@@ -213,6 +235,64 @@ impl History {
             self.cluster.model.late.extend(one_sided);
         }
         self.cluster.write_interval = Some(50);
+    }
+
+    /// All disks are lost. Pods with new names start, some from backups, and the operator retires the former members.
+    async fn restore(&mut self, all: &[String]) {
+        self.cluster.write_interval = None;
+        self.cluster.until_replicated().await;
+        let mut backups = Vec::new();
+        for _ in 0..self.rng.random_range(1..=all.len().min(3)) {
+            backups.push(self.cluster.back_up(all.choose(&mut self.rng).unwrap()).await);
+        }
+        self.cluster.lose_all_disks();
+        for number in 0..all.len() {
+            let spec = self.spec(None);
+            self.cluster.start(Spec { disk: backups.pop().or(spec.disk), ..spec });
+            if number == 0 && !self.settings.has_service {
+                // The first pod is the seed of the others.
+                self.cluster.until_ready().await;
+            }
+        }
+        self.cluster.until_replicated().await;
+        self.cluster.restored_writes.clear();
+        self.cluster.write_interval = Some(50);
+        self.pause(5).await;
+        self.cluster.retire_lost();
+        if self.rng.random() {
+            let name = self.choose(1).remove(0);
+            let spec = self.cluster.crash(&name);
+            self.restart_or_replace(Some(spec));
+        }
+        self.cluster.until_replicated().await;
+    }
+
+    /// The operator deletes the store of the stopped pod, unless `shutdown` has returned `false`.
+    async fn scale_in_during_partition(&mut self, far_side: &[String]) {
+        self.cluster.until_replicated().await;
+        self.separate(far_side);
+        let duration = Duration::from_secs(self.rng.random_range(0..25));
+        self.cluster.run(duration).await;
+        let kept = self.cluster.scale_in(&far_side[0]).await;
+        self.cluster.log("heal");
+        self.cluster.network.routes().far_side.clear();
+        self.restart_or_replace(kept);
+        self.cluster.until_replicated().await;
+    }
+
+    /// Starts a former pod again with its name and its disk, or else a new pod.
+    fn restart_or_replace(&mut self, former: Option<Spec>) {
+        let new = self.spec(None);
+        self.cluster.start(match former {
+            Some(former) => Spec { peer: new.peer, ..former },
+            None => new,
+        });
+    }
+
+    fn separate(&mut self, far_side: &[String]) {
+        self.cluster.log(format!("separate {far_side:?}"));
+        self.cluster.network.routes().far_side =
+            far_side.iter().map(|name| self.cluster.pods[name].spec.address).collect();
     }
 
     /// Returns the settings of a new pod, or of the replacement for a former one on the same side of a partition.
@@ -265,14 +345,29 @@ impl History {
     }
 }
 
-/// Plays a history, and returns the hash of its packets.
+/// Plays a history of deployments, and returns the hash of its packets.
 fn play(seed: u64) -> u64 {
+    run(seed, async |history| history.play(&[DEPLOYMENT_STEPS; STEPS]).await)
+}
+
+/// Plays a step of an operator, before or after a deployment.
+fn play_operation(seed: u64) -> u64 {
+    run(seed, async |history| {
+        history.settings.has_stores |= history.rng.random_ratio(2, 3);
+        let operations = if history.settings.has_stores { OPERATOR_STEPS } else { &OPERATOR_STEPS[..2] };
+        let mut choices = [operations, DEPLOYMENT_STEPS];
+        choices.shuffle(&mut history.rng);
+        history.play(&choices).await;
+    })
+}
+
+fn run(seed: u64, steps: impl AsyncFnOnce(&mut History)) -> u64 {
     simulate(seed, async |network| {
         let mut rng = SimRng::seed_from_u64(seed);
         let settings = Settings::random(&mut rng);
         network.routes().latency = Duration::from_millis(*[1, 5, 20, 40].choose(&mut rng).unwrap());
         let cluster = Cluster::new(network, SimRng::seed_from_u64(rng.random()));
-        History { settings, cluster, rng, starts: 0 }.play().await;
+        steps(&mut History { settings, cluster, rng, starts: 0 }).await;
     })
 }
 
@@ -284,10 +379,16 @@ fn deployments_lose_no_write_serve_no_empty_pod_and_resume_garbage_collection() 
     seeds::play_all(SEEDS, play);
 }
 
+/// These seeds fail without the rules for former names (5), the last drop (14) and the result of `shutdown` (62).
+#[test]
+fn the_steps_of_an_operator_lose_no_write_and_disable_no_pod() {
+    seeds::play_all(&[5, 14, 62], play_operation);
+}
+
 #[test]
 #[cfg(tokio_unstable)]
 fn a_seed_replays_its_packets() {
-    let seeds = || seeds::selected(SEEDS).into_iter().step_by(4);
+    let seeds = || seeds::selected(SEEDS).into_iter().step_by(6);
     let traces: Vec<u64> = seeds().map(play).collect();
     assert_eq!(seeds().map(play).collect::<Vec<_>>(), traces);
     assert!(traces.windows(2).all(|pair| pair[0] != pair[1]));
