@@ -146,7 +146,7 @@ impl serde::de::Error for DecodeError {
 ///
 /// - `Serialize` and `Deserialize` do not match, for example because of `skip_serializing_if` without `default`.
 /// - A value nests deeper than 64 levels.
-/// - A value would [lose a part](super#keys-and-values-that-change), as `Some(None)` does.
+/// - A value would [lose a part](super#keys-and-values-that-change), as `Some(None)` does, or a field that is renamed in one direction.
 /// - A key, or an element of a set, differs from its decoded form.
 ///
 /// A document with such a value cannot be saved until the value is replaced. [`checked_update`](super::checked_update)
@@ -199,6 +199,13 @@ impl EncodeError {
         let reason = "other replicas would read `None` in place of a `Some`, or another variant of an untagged enum; \
             use an enum with a tag";
         Self::not_read_back(type_name, reason)
+    }
+
+    pub(super) fn field_ignored(type_name: &str, field: &str) -> Self {
+        let reason = format!(
+            "the type writes the field `{field}`, but ignores that name when it reads; rename or skip the field in both directions"
+        );
+        Self::not_read_back(type_name, &reason)
     }
 
     fn not_read_back(type_name: &str, reason: &str) -> Self {

@@ -158,6 +158,9 @@
 //!
 //! - A key, or an element of a set, is not equal to its decoded form. Two keys could otherwise become one.
 //! - A `Some` would become `None`, because MessagePack writes `Some(None)` and `Some(())` like `None`.
+//! - A field would lose its value, because the type writes it under a name that it does not read. For example,
+//!   `rename_all(serialize = "camelCase")` renames in only one direction. Inside a flattened struct, or an internally tagged
+//!   or untagged enum, a field with `skip_deserializing` looks the same, so skip it in both directions.
 //! - A type that reads with `deserialize_any`, such as an untagged enum or a flattened struct, would lose a field or a
 //!   key, or change the kind of a part. For example, an integer would become a float.
 //!
@@ -187,9 +190,11 @@ mod initial;
 mod loss;
 mod migration;
 pub mod named;
+mod parts;
 mod path;
 mod pieces;
 mod probe;
+mod renamed;
 mod serde_impls;
 mod shape;
 mod texts;

@@ -11,6 +11,7 @@ mod inspection;
 mod observed;
 mod printed;
 mod registers;
+mod renamed;
 mod reused_keys;
 mod serialize;
 mod sets;

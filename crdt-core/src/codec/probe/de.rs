@@ -1,11 +1,11 @@
-//! Notices if a type guesses at its input.
+//! Notices if a type guesses at its input, or ignores a field.
 //!
 //! Untagged enums and flattened fields first buffer their input with `deserialize_any`. They then take the first
 //! variant that fits, or `None` after an error, and report no loss.
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::Cell;
+use core::cell::{Cell, RefCell};
 use core::fmt;
 
 use serde::de::{
@@ -16,20 +16,58 @@ use serde::de::{
 /// Deserialises like `V`.
 pub(in crate::codec) struct Probed<V> {
     pub(in crate::codec) value: V,
+    pub(in crate::codec) findings: Findings,
+}
+
+/// Describes how a type has read its input.
+pub(in crate::codec) struct Findings {
     /// Whether any part of the type has called `deserialize_any`.
     pub(in crate::codec) is_guessed: bool,
+    /// The ignored fields in the order of the input, except those in a buffer of `deserialize_any`.
+    pub(in crate::codec) ignored: Vec<IgnoredField>,
+}
+
+/// A field for which its struct has called `deserialize_ignored_any`.
+pub(in crate::codec) struct IgnoredField {
+    /// The memory address of its value in the input.
+    pub(in crate::codec) address: usize,
+    /// The names that the struct reads.
+    pub(in crate::codec) known_names: Names,
+}
+
+type Names = &'static [&'static str];
+
+/// The state that all probes of one value share.
+#[derive(Default)]
+struct State {
+    is_guessed: Cell<bool>,
+    ignored: RefCell<Vec<IgnoredField>>,
+    /// The memory address after the latest name of a field.
+    name_end: Cell<usize>,
+    /// The names of the innermost open struct.
+    known_names: Cell<Names>,
+}
+
+impl State {
+    fn in_struct<R>(&self, names: Names, read: impl FnOnce() -> R) -> R {
+        let outer = self.known_names.replace(names);
+        let result = read();
+        self.known_names.set(outer);
+        result
+    }
 }
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for Probed<V> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let is_guessed = Cell::new(false);
-        let value = V::deserialize(Probe(from, &is_guessed))?;
-        Ok(Self { value, is_guessed: is_guessed.get() })
+        let state = State::default();
+        let value = V::deserialize(Probe(from, &state))?;
+        let findings = Findings { is_guessed: state.is_guessed.get(), ignored: state.ignored.into_inner() };
+        Ok(Self { value, findings })
     }
 }
 
 /// Wraps a deserialiser, a visitor, a seed, or the access to a compound.
-struct Probe<'a, T>(T, &'a Cell<bool>);
+struct Probe<'a, T>(T, &'a State);
 
 macro_rules! forward_scalars {
     ($($method:ident),*) => {$(
@@ -59,8 +97,23 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Probe<'_, D> {
     type Error = D::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.1.set(true);
+        self.1.is_guessed.set(true);
         self.0.deserialize_any(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        let field = IgnoredField { address: self.1.name_end.get(), known_names: self.1.known_names.get() };
+        self.1.ignored.borrow_mut().push(field);
+        self.0.deserialize_ignored_any(visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: Names,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        self.1.in_struct(fields, || self.0.deserialize_struct(name, fields, Probe(visitor, self.1)))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -72,10 +125,11 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Probe<'_, D> {
         deserialize_i8, deserialize_i16, deserialize_i32, deserialize_i64, deserialize_i128,
         deserialize_u8, deserialize_u16, deserialize_u32, deserialize_u64, deserialize_u128,
         deserialize_str, deserialize_string, deserialize_bytes, deserialize_byte_buf,
-        deserialize_unit, deserialize_identifier, deserialize_ignored_any
+        deserialize_unit
     }
 
     forward_compounds! {
+        deserialize_identifier();
         deserialize_option();
         deserialize_unit_struct(name: &'static str);
         deserialize_newtype_struct(name: &'static str);
@@ -83,7 +137,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Probe<'_, D> {
         deserialize_tuple(len: usize);
         deserialize_tuple_struct(name: &'static str, len: usize);
         deserialize_map();
-        deserialize_struct(name: &'static str, fields: &'static [&'static str]);
         deserialize_enum(name: &'static str, variants: &'static [&'static str]);
     }
 }
@@ -115,6 +168,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Probe<'_, V> {
         self.0.visit_enum(Probe(variant, self.1))
     }
 
+    fn visit_borrowed_str<E: Error>(self, name: &'de str) -> Result<V::Value, E> {
+        self.1.name_end.set(name.as_bytes().as_ptr_range().end.addr());
+        self.0.visit_borrowed_str(name)
+    }
+
     // MessagePack describes itself, so the visitor of a compound can get any scalar.
     forward_visits! {
         visit_none();
@@ -134,7 +192,6 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Probe<'_, V> {
         visit_f64(value: f64);
         visit_char(value: char);
         visit_str(value: &str);
-        visit_borrowed_str(value: &'de str);
         visit_string(value: String);
         visit_bytes(value: &[u8]);
         visit_borrowed_bytes(value: &'de [u8]);
@@ -199,8 +256,11 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Probe<'_, A> {
         self.0.newtype_variant_seed(Probe(seed, self.1))
     }
 
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, A::Error> {
+        self.1.in_struct(fields, || self.0.struct_variant(fields, Probe(visitor, self.1)))
+    }
+
     forward_compounds! {
         tuple_variant(len: usize);
-        struct_variant(fields: &'static [&'static str]);
     }
 }
