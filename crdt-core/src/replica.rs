@@ -8,11 +8,13 @@
 //!
 //! An edit works on copies of both, and calls [`Replica::advance`] only if it succeeds.
 
+mod accounts;
 mod run_lengths;
 
 use alloc::boxed::Box;
 use core::fmt;
 
+pub(crate) use self::accounts::{Accounts, Bookings, Debits};
 pub(crate) use self::run_lengths::{RunEvent, RunLengths};
 #[cfg(feature = "std")]
 use crate::clock::SystemClock;
@@ -47,7 +49,7 @@ const MAX_STEP_BACK_MS: u64 = 60_000;
 ///
 /// # Copies and other documents
 /// One `Replica` can edit any number of clones, decoded copies and other documents. Edits of two copies merge as concurrent
-/// edits. **The exception is a [`BoundedCounter`](crate::BoundedCounter),** which it may change in only one copy.
+/// edits. A [`BoundedCounter`](crate::BoundedCounter#copies) also keeps them from spending the same rights.
 ///
 /// - Such a replica remembers its latest 1,048,576 counter entries, in about 34 bytes each and at most 48 MB. An addition
 ///   replaces one of these, if no other copy has replaced it. Otherwise the counter gets one more entry.
@@ -71,6 +73,11 @@ pub struct Replica {
     /// The lengths of its counter runs, so that only one copy of a document continues each. It is `None`
     /// until the replica edits a document that lacks one of its writes.
     pub(crate) run_lengths: Option<Box<RunLengths>>,
+    /// `None` until the replica changes a bounded counter.
+    pub(crate) accounts: Option<Box<Accounts>>,
+    /// Whether the replica edits only one copy of one document, as that of a node does. It then tracks no `accounts`.
+    #[doc(hidden)]
+    pub edits_one_copy: bool,
     /// Whether a host may validate the edits. It accepts a foreign replica id only if that is a hash of the content.
     #[doc(hidden)]
     pub may_be_validated: bool,
@@ -118,6 +125,8 @@ impl Replica {
             runs_closed_at: 0,
             last_ended: 0,
             run_lengths: None,
+            accounts: None,
+            edits_one_copy: false,
             may_be_validated: false,
             hlc: Hlc::default(),
             trusted_stamp: Stamp::default(),
@@ -202,6 +211,14 @@ impl Replica {
         // The replica is ahead if it has written to other documents. The document is ahead if another writer
         // has used this id, and its merge would ignore a new entry under a seen dot.
         self.next.max(last_seen + 1)
+    }
+
+    /// Records the changes that the latest edit has made to bounded counters.
+    pub(crate) fn commit_bookings(&mut self, bookings: &Bookings) {
+        if !bookings.debits.borrow().is_empty() {
+            let last = self.last();
+            self.accounts.get_or_insert_default().commit(bookings, self.id, last);
+        }
     }
 
     /// Marks sequence numbers below `next` and timestamps up to that of `hlc` as used.

@@ -15,6 +15,7 @@
 //! Here the totals are entries under dots, and a write supersedes the previous entry, so the common merge applies.
 //! Takeovers, corrections and the pool are extensions. They allow negative balances, but keep the sum.
 
+mod copies;
 mod corrections;
 #[cfg(feature = "derive")]
 mod pool;
@@ -34,9 +35,6 @@ use crate::dot::ReplicaId;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 
 /// A counter that never falls below zero, without coordination. A replica needs escrow rights to subtract.
-///
-/// **One [`Replica`](crate::Replica) must not change it in two copies of a document.** Both copies would spend the same
-/// rights, and their merge would lose additions and subtractions. In a database, lock the row from the load to the save.
 ///
 /// An addition creates rights for the adding replica. A subtraction uses rights of the subtracting replica.
 /// If its rights are too few, the subtraction fails, even if other replicas have more.
@@ -79,6 +77,16 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 /// # let mut stock = Doc::<OrMap<String, BoundedCounter>>::default();
 /// let _ = stock.update(&mut me, |stock| stock.remove("pen")); // there are rights out there
 /// ```
+///
+/// # Copies
+/// One [`Replica`](crate::Replica) can change the counter in several copies of a document, and their merge has all changes.
+/// A copy cannot spend the rights that the replica has spent in another one. For example, after `sub(80)` of 100 in one copy,
+/// `sub(30)` fails in the other. That also holds if you discard the first copy, so cancel an edit with
+/// [`try_update`](crate::Doc::try_update) instead.
+///
+/// The replica recognises a copy by the entries that give it rights, and remembers at least the latest 1,024 of them. An
+/// older copy can spend rights again, and so can one that has none of these entries. To rule that out, lock a database row
+/// from the load to the save.
 #[doc(alias("escrow", "stock", "non-negative counter"))]
 #[derive(Clone, Default)]
 pub struct BoundedCounter {
@@ -326,7 +334,7 @@ impl BoundedCounterEditor<'_> {
     /// Adds `amount` and creates the same number of rights for this replica. Zero sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        self.add_to_totals(None, Totals::added(amount.into()));
+        self.book(None, Totals::added(amount.into()));
     }
 
     /// Subtracts `amount`. This replica needs that many rights. Zero sends nothing.
@@ -343,7 +351,7 @@ impl BoundedCounterEditor<'_> {
             self.scratch.drawn.set(self.scratch.drawn.get().max(Some(shortfall)));
         }
         checked?;
-        self.add_to_totals(None, Totals::subtracted(amount.into()));
+        self.book(None, Totals::subtracted(amount.into()));
         Ok(())
     }
 
@@ -357,15 +365,16 @@ impl BoundedCounterEditor<'_> {
         self.check_rights(amount)?;
         if to != self.tx.replica() {
             self.scratch.transferred.set(self.scratch.transferred.get() || amount > 0);
-            self.add_to_totals(Some(to), Totals::added(amount.into()));
+            self.book(Some(to), Totals::added(amount.into()));
         }
         Ok(())
     }
 
-    /// Returns the rights of this replica, including the changes of this update.
+    /// Returns the rights of this replica, including the changes of this update. Rights that it has spent in
+    /// [other copies](BoundedCounter#copies) do not count.
     #[must_use]
     pub fn rights(&self) -> u128 {
-        self.corrected_lines().rights(self.tx.replica())
+        self.corrected_lines().rights(self.tx.replica()).saturating_sub(self.debits_elsewhere())
     }
 
     /// Returns the value, including the changes of this update.
@@ -386,18 +395,28 @@ impl BoundedCounterEditor<'_> {
         }
     }
 
-    /// Replaces the entries of one line of this replica. Zero totals get no entry, because a transfer of zero would be
-    /// read as the mark of a takeover.
+    /// Replaces the entries of one line of this replica.
     fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce(Totals) -> Totals) {
+        self.rewrite_line(Line { of: self.tx.replica(), to }, change);
+    }
+
+    /// Replaces the entries of a line of this replica or its side account. Zero totals get no entry, because a transfer of
+    /// zero would be read as the mark of a takeover.
+    fn rewrite_line(&self, line: Line, change: impl FnOnce(Totals) -> Totals) {
         let lines = self.live_lines();
-        let line = Line { of: self.tx.replica(), to };
         let totals = change(lines.totals(line));
         for record in lines.records.iter().filter(|record| record.line == line) {
             self.tx.supersede_total(record.dot);
             self.scratch.records.borrow_mut().remove(record.dot);
         }
         if totals != Totals::ZERO {
-            self.scratch.records.borrow_mut().add(Record { line, totals, dot: self.tx.mint() });
+            let dot = self.tx.mint();
+            self.scratch.records.borrow_mut().add(Record { line, totals, dot });
+            if let Some(bookings) = self.bookings()
+                && line.of != self.tx.replica()
+            {
+                bookings.side_seqs.borrow_mut().push(dot.seq());
+            }
         }
     }
 

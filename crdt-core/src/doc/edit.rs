@@ -260,8 +260,10 @@ impl<T: Crdt> Doc<T> {
         accepts: &mut dyn FnMut(&Delta<T>) -> bool,
     ) {
         let start = self.prepare_edit(me, observed);
+        let bookings = self.begin_bookings(me, start.first_seq);
         let mut scratch = T::Scratch::default();
         let mut tx = Tx::new::<T>(start, me);
+        tx.bookings = bookings.as_ref();
 
         let has_succeeded = edit(T::edit(Some(&self.root), &scratch, &tx));
         // Escrow rights are the units of a bounded counter that a replica may spend. Report them for a failed edit too:
@@ -276,6 +278,9 @@ impl<T: Crdt> Doc<T> {
 
         Self::move_new_entries(&mut scratch, &tx, delta);
         self.move_superseded_dots(&mut tx, delta);
+        if let Some(bookings) = &bookings {
+            delta.move_to_side_account(bookings);
+        }
         #[cfg(feature = "derive")]
         if !tx.json.conversions.get_mut().is_empty() {
             delta.add_conversions(tx.json.conversions.take());
@@ -283,6 +288,9 @@ impl<T: Crdt> Doc<T> {
         if accepts(delta) {
             // The delta can reach other replicas from now on, so its dots must never be used again (I7).
             tx.finish().apply(me);
+            if let Some(bookings) = &bookings {
+                me.commit_bookings(bookings);
+            }
         } else {
             // The next edit uses the same numbers, so the caller must not keep entries with these dots.
             *delta = Delta::default();

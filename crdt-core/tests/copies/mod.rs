@@ -1,5 +1,6 @@
 //! One replica edits clones, decoded copies and other documents.
 
+mod bounded;
 mod histories;
 mod old_rows;
 mod sizes;
