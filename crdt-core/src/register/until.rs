@@ -29,8 +29,8 @@ const MIN_REAL_MS: u64 = 1_000_000_000_000;
 ///
 /// # Units
 /// Times are milliseconds since the Unix epoch, and not durations. A Unix time in seconds also expires correctly: if one of
-/// two compared times is below 10¹⁰ and the other is at least 10¹², the first counts as seconds. Concurrent writes are
-/// ranked by their plain numbers, so all writers should use the same unit.
+/// two compared times is below 10¹⁰ and the other is at least 10¹², the first counts as seconds. Among concurrent writes, each
+/// deadline below 10¹² ranks as seconds, so the later one wins in either unit.
 #[doc(alias("deadline", "lease"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Until<V> {
@@ -59,7 +59,9 @@ impl<V> Ranked for Until<V> {
     type Rank = u64;
 
     fn rank(&self) -> u64 {
-        self.deadline_ms
+        // A rank has no second time to compare with. All small numbers get the same factor, so that they keep their order
+        // on a test clock that starts at zero.
+        if self.deadline_ms < MIN_REAL_MS { self.deadline_ms * 1000 } else { self.deadline_ms }
     }
 }
 

@@ -194,6 +194,34 @@ fn a_unix_time_in_seconds_expires_at_that_time() {
     }
 }
 
+/// Returns the values that two replicas show after concurrent writes.
+fn concurrent_winners(one: Until<u8>, other: Until<u8>) -> [Option<u8>; 2] {
+    let mut docs = [(); 2].map(|()| Doc::<RankedRegister<Until<u8>>>::default());
+    let first = docs[0].update(&mut replica(1), |register| register.set(one));
+    let second = docs[1].update(&mut replica(2), |register| register.set(other));
+    docs[0].merge(second);
+    docs[1].merge(first);
+    docs.map(|doc| doc.get().map(|until| until.value))
+}
+
+#[test]
+fn the_later_deadline_wins_in_any_unit() {
+    let seconds = [1_000_000_001, 1_800_000_000, 1_800_000_001, u64::from(u32::MAX), 9_999_999_999];
+    let real_times = seconds.map(|seconds| vec![seconds, seconds * 1000]);
+    let test_times = [0, 1, 30, 100, 200, 10_000].map(|days: u64| vec![days * 86_400_000]);
+    for ascending in [&real_times[..], &test_times[..]] {
+        for (index, earlier) in ascending.iter().enumerate() {
+            for later in ascending[index + 1..].iter().flatten().chain(&[u64::MAX]) {
+                for earlier in earlier {
+                    let (loser, winner) = (Until::new(*earlier, 0), Until::new(*later, 1));
+                    assert_eq!(concurrent_winners(loser, winner), [Some(1); 2], "{earlier} and {later}");
+                    assert_eq!(concurrent_winners(winner, loser), [Some(1); 2], "{later} and {earlier}");
+                }
+            }
+        }
+    }
+}
+
 #[test]
 fn a_clock_that_starts_at_zero_counts_milliseconds() {
     let times = [0, 1, 30, 100, 200, 10_000].map(|days: u64| days * 86_400_000);
