@@ -97,8 +97,9 @@ pub enum Blocker {
     /// In the second case, raise [`Config::max_members`](super::Config::max_members) on all nodes.
     Unlisted,
     /// A client replica with write access has connected to some node. It could send older writes of removed keys, so
-    /// their tombstones stay. See [`Config::free_beside_guests`](super::Config::free_beside_guests). This does not
-    /// block the takeover of a retired member's rights.
+    /// their tombstones stay. So could a node of the cluster whose newer counts came by [`import`](super::Engine::import). See
+    /// [`Config::free_beside_guests`](super::Config::free_beside_guests). This does not block the takeover of a retired
+    /// member's rights.
     Guests,
     /// The member's clock is more than a minute behind this node's. It can still extend keys that have expired here, so they
     /// stay. This blocks nothing else.
@@ -128,7 +129,9 @@ impl fmt::Display for Blocker {
             Self::Away { name } => write!(f, "{name:?} is unreachable"),
             Self::OldVersion { name } => write!(f, "{name:?} keeps no list of members"),
             Self::Unlisted => f.write_str("there may be members that are not listed"),
-            Self::Guests => f.write_str("client replicas may still send older writes to removed keys"),
+            Self::Guests => f.write_str(
+                "client replicas, or a node whose counts came by `import`, may still send older writes to removed keys",
+            ),
             Self::SlowClock { name } => write!(f, "the clock of {name:?} is behind this node's"),
         }
     }

@@ -110,6 +110,8 @@ fn a_removed_count_stays_removed_if_a_former_member_continues_it_by_import() {
     let (now, saved) = (lab.now, add_on_c(&mut lab, 2));
     lab.engine("b").import(now, saved).expect("a small import");
     assert_eq!(hits(&mut lab, "b"), Some(2));
+    let blockers = lab.engine("b").status().blockers;
+    assert!(matches!(&blockers[..], [blocker] if blocker.to_string().contains("`import`")), "{blockers:?}");
 }
 
 /// Runs both nodes for a minute, while `a` gets the flag of imports only if `keeps_flag`. Returns the bytes of the roster frames.
