@@ -3,7 +3,7 @@
 use redb::{Database, Error, ReadableDatabase, TableDefinition};
 
 use super::faults::{db_error, redb_error};
-use super::{StoreFault, named};
+use super::{StoreFault, named, root};
 
 /// Zeros that fill the free pages. The table exists only during a compaction.
 const PADDING: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("padding");
@@ -12,13 +12,15 @@ const PAGE_OVERHEAD: usize = 128;
 /// Further pages of zeros, because each transaction frees a few.
 const SPARE_PAGES: u64 = 16;
 
-/// Writes all named documents to new pages, without their removed values. See [`named::rewrite`].
-pub(super) fn rewrite_documents(database: &Database, is_in_use: bool) -> Result<(), StoreFault> {
+/// Writes all documents to new pages, without their removed values. Returns the result of [`root::rewrite`].
+pub(super) fn rewrite_documents(database: &Database, is_in_use: bool) -> Result<bool, StoreFault> {
     let read = database.begin_read().map_err(db_error)?;
     let mut write = database.begin_write().map_err(db_error)?;
     write.set_two_phase_commit(true);
     named::rewrite(&read, &write, is_in_use)?;
-    write.commit().map_err(db_error)
+    let has_history = root::rewrite(&read, &write, is_in_use)?;
+    write.commit().map_err(db_error)?;
+    Ok(has_history)
 }
 
 /// Overwrites the free pages of a file of `size` bytes. The database uses all of them before it grows the file.

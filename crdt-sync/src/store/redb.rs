@@ -96,7 +96,7 @@ pub struct RedbStore {
     recent_commits: u32,
     /// Whether this process has incremented the incarnation count of the file.
     is_registered: bool,
-    /// Whether this process has committed a named document, and so may be in the middle of a snapshot.
+    /// Whether this process has committed a named document or a piece of the unnamed one, and so may be in the middle of a snapshot.
     has_documents_in_use: bool,
     /// The replica ids that the next transaction registers, so that opening a document needs no separate transaction.
     pending_ids: PendingIds,
@@ -115,14 +115,16 @@ enum JournalUse {
     End,
 }
 
-/// The sizes of a file in bytes, from [`RedbStore::compact_file`].
+/// The result of [`RedbStore::compact_file`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Compacted {
-    /// The size before the compaction.
+    /// The size of the file before the compaction, in bytes.
     pub before: u64,
     /// The size after it.
     pub after: u64,
+    /// Whether the log of a [`Node`](crate::Node) remains, and can have removed values. See [`RedbStore::compact`].
+    pub has_history: bool,
 }
 
 impl fmt::Debug for RedbStore {
@@ -171,9 +173,12 @@ impl RedbStore {
     /// several times as long as writing the content, and the next state makes the file longer again. Use it
     /// before you copy the file, and not at every start.
     ///
-    /// The call also erases the removed and overwritten values of named documents, for which it needs space for a second
-    /// copy of them. The document of a [`Node`](crate::Node) is unreadable without its type, so it loses only the values
-    /// that were removed before its last [backup](crate::Node::back_up).
+    /// The call also erases removed and overwritten values, for which it needs space for a second copy of the documents.
+    /// That covers all named documents, and the document of a [`Node`](crate::Node) if it is a derived struct or `Json`.
+    ///
+    /// A node's document of another type, such as a bare `OrSet`, is unreadable without that type. So is one whose type the
+    /// store has not recorded. Its log then remains, and the call logs a warning. To drop that log, call
+    /// [`back_up`](crate::Node::back_up) before the node's shutdown.
     ///
     /// ```
     /// # use crdt_sync::store::{RedbStore, Store};
@@ -190,16 +195,29 @@ impl RedbStore {
     ///
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
+        self.erase_and_compact().map(|(has_moved, _)| has_moved)
+    }
+
+    /// Returns whether it has moved any data, and whether a log with removed values can remain.
+    fn erase_and_compact(&mut self) -> Result<(bool, bool), StoreError> {
         self.flush_journal()?;
         let compact = |database: &mut Database| database.compact().map_err(db_error);
         // A full disk can fail the rewrite, and then needs the compaction all the more.
         let is_in_use = self.has_documents_in_use;
         let rewritten = self.maintain(|database| erase::rewrite_documents(database, is_in_use));
         let has_moved = self.maintain(compact)?;
-        rewritten?;
+        let has_history = rewritten?;
+        #[cfg(feature = "quic")]
+        if has_history {
+            tracing::warn!(
+                file = self.place(),
+                hint = "the log is unreadable without its type; call `Node::back_up` before the shutdown, and compact again",
+                "compacted store can contain removed values"
+            );
+        }
         let size = self.file.path().metadata().map_or(0, |file| file.len());
         self.maintain(|database| erase::zero_free_pages(database, size))?;
-        self.maintain(compact).map(|_| has_moved)
+        self.maintain(compact).map(|_| (has_moved, has_history))
     }
 
     /// Compacts the file of a stopped node, like [`compact`](Self::compact). It works in place, so the file does not
@@ -219,8 +237,8 @@ impl RedbStore {
                 reason: "the file is a backup, which cannot be compacted".to_owned(),
             }));
         }
-        RedbOptions::default().open_existing(path)?.compact()?;
-        Ok(Compacted { before, after: size()? })
+        let (_, has_history) = RedbOptions::default().open_existing(path)?.erase_and_compact()?;
+        Ok(Compacted { before, after: size()?, has_history })
     }
 
     /// Opens the database with `open`, and replays the journal of a crashed process.
@@ -517,6 +535,7 @@ impl Store for RedbStore {
     }
 
     fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        self.has_documents_in_use |= batch.snapshot.is_some();
         if self.options.has_journal() && suits_journal(batch) {
             self.journal.widen_scope();
             if self.append(&[NamedBatch::new("", DocumentInfo::default(), batch.clone())]) {

@@ -12,6 +12,7 @@ use redb::{
 use super::entry::{Entries, Entry, table};
 use super::faults::{damaged, db_error, redb_error};
 use super::{DocumentInfo, StoreFault};
+use crate::proto::machine::{records_struct, without_removed};
 use crate::proto::{Batch, Record, Snapshot, Stored};
 
 /// By name: the version of the file format, and the number of batches written to the file.
@@ -194,6 +195,36 @@ pub(super) fn write_document(write: &WriteTransaction, batch: &Batch) -> Result<
         write.open_table(MEMBERS)?.insert(MEMBERS.name(), members.as_slice())?;
     }
     Ok(())
+}
+
+/// Writes the document to new pages, without its removed values if its type allows that. Returns whether its log can still
+/// have such values. If `is_in_use`, an engine may complete an unfinished snapshot, which needs the log.
+pub(super) fn rewrite(
+    read: &ReadTransaction,
+    write: &WriteTransaction,
+    is_in_use: bool,
+) -> Result<bool, StoreFault> {
+    // A new file must stay without tables until a commit has recorded its version.
+    if table(read, LOG)?.is_none() {
+        return Ok(false);
+    }
+    if is_in_use && table(read, UNFINISHED)?.is_some() {
+        return Ok(true);
+    }
+    let no_journal = Batch::default();
+    let roster = members(read, &no_journal)?.unwrap_or_default();
+    let mut stored = load(read, &no_journal)?;
+    let is_struct = records_struct(&roster);
+    if is_struct {
+        // Only a document without a recorded type needs the state hash.
+        stored = without_removed(stored, &roster, is_struct, 0);
+    }
+    let has_history = !is_struct && !stored.records.is_empty();
+    let snapshot = Snapshot { first: true, pieces: stored.state, keep_from: Some(0) };
+    write.delete_table(LOG).map_err(db_error)?;
+    let batch = Batch { snapshot: Some(snapshot), records: stored.records, members: None };
+    write_document(write, &batch).map_err(redb_error)?;
+    Ok(has_history)
 }
 
 /// Adds pieces to the incomplete state.

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use crdt_core::{Json, LwwMap, OrSet};
+use crdt_core::{Crdt, Json, LwwMap, OrSet, PnCounter, Text};
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{RedbStore, StoreFile};
-use crdt_sync::{Host, Node};
+use crdt_sync::{Host, Identity, Node, Replicated};
 
 use crate::net::documents::{self, Board};
 use crate::net::support::{self, LIMIT, Set};
@@ -60,6 +60,102 @@ async fn the_backup_of_a_node_has_no_removed_value() {
     }
     let reopened = node(&ca, &file).await;
     assert_eq!(reopened.read(|set| (set.len(), set.contains("later"))), Ok((2, true)));
+}
+
+#[derive(Crdt)]
+struct Account {
+    settings: LwwMap<u32, String>,
+    notes: Text,
+    logins: PnCounter,
+}
+
+async fn typed_node<T: Replicated>(identity: Identity, file: &Path) -> Node<T> {
+    let builder = Node::builder().listen(support::loopback()).identity(identity);
+    builder.store(RedbStore::open(file).unwrap()).start().await.unwrap()
+}
+
+/// With `is_in_snapshot`, the values reach the snapshot before their removal. Otherwise only the log has them.
+#[tokio::test]
+async fn the_compacted_file_of_a_struct_has_no_removed_value() {
+    let ca = Ca::generate("test").unwrap();
+    for (is_in_snapshot, keys) in [(false, 1), (true, 2_000)] {
+        let file = path(&format!("struct-{keys}"));
+        let first = typed_node::<Account>(ca.issue("a").unwrap(), &file).await;
+        for value in ["overwritten", REMOVED] {
+            let written = first.update(|account| {
+                (0..keys).for_each(|key| account.settings.insert(key, value.to_owned()));
+                account.notes.push_str(value);
+                account.logins.add(1);
+            });
+            first.durable(&written.unwrap().token, LIMIT).await.unwrap();
+        }
+        if is_in_snapshot {
+            first.back_up(path("backup")).await.unwrap();
+        }
+        let replace = |account: AccountEditor<'_>| {
+            account.settings.clear();
+            account.settings.insert(keys, KEPT.to_owned());
+            account.notes.clear();
+            account.notes.push_str("a note");
+        };
+        let token = first.update(replace).unwrap().token;
+        assert!(first.shutdown().await);
+        assert!(has_bytes(&file, REMOVED));
+        assert!(!RedbStore::compact_file(&file).unwrap().has_history);
+        assert_clean(&file);
+
+        // The second start also has a write that follows the compaction.
+        for logins in [2, 3] {
+            let node = typed_node::<Account>(ca.issue("a").unwrap(), &file).await;
+            node.wait_for(&token, LIMIT).await.unwrap();
+            let content = node.read(|it| {
+                (it.settings.len(), it.settings.get(&keys).cloned(), it.notes.to_string(), it.logins.value())
+            });
+            assert_eq!(content, Ok((1, Some(KEPT.to_owned()), "a note".to_owned(), logins)));
+            node.update(|account| account.logins.add(1)).unwrap();
+            assert!(node.shutdown().await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_compacted_file_of_a_json_node_has_no_overwritten_value() {
+    let (ca, file) = (Ca::generate("test").unwrap(), path("json"));
+    let first = typed_node::<Json>(ca.issue("a").unwrap(), &file).await;
+    for value in [REMOVED, KEPT] {
+        let written = first.try_update(|json| json.entry("email")?.set(value)).unwrap();
+        first.durable(&written.token, LIMIT).await.unwrap();
+    }
+    assert!(first.shutdown().await);
+    assert!(!RedbStore::compact_file(&file).unwrap().has_history);
+    assert_clean(&file);
+    let second = typed_node::<Json>(ca.issue("a").unwrap(), &file).await;
+    assert_eq!(second.read(|json| json.to_string()), Ok(format!(r#"{{"email":"{KEPT}"}}"#)));
+}
+
+#[tokio::test]
+async fn a_compaction_reports_the_log_of_a_bare_type_until_a_backup_has_dropped_it() {
+    let (ca, file) = (Ca::generate("test").unwrap(), path("bare"));
+    let first = node(&ca, &file).await;
+    support::add(&first, KEPT);
+    first.durable(&support::add(&first, REMOVED), LIMIT).await.unwrap();
+    first.update(|set| set.remove(REMOVED)).unwrap();
+    first.shutdown().await;
+    assert!(RedbStore::compact_file(&file).unwrap().has_history);
+
+    let second = node(&ca, &file).await;
+    assert_eq!(second.read(|set| (set.len(), set.contains(KEPT))), Ok((1, true)));
+    second.back_up(path("backup")).await.unwrap();
+    second.shutdown().await;
+    assert!(!RedbStore::compact_file(&file).unwrap().has_history);
+    assert_clean(&file);
+}
+
+#[test]
+fn a_new_store_opens_after_a_compaction() {
+    let file = path("new");
+    RedbStore::open(&file).unwrap().compact().unwrap();
+    assert!(!RedbStore::compact_file(&file).unwrap().has_history);
 }
 
 /// Writes documents of each stored kind: JSON with a text, another struct, and a plain type. Each step is its own commit.

@@ -1,7 +1,7 @@
-//! Replaces the stored history of a named document with one snapshot, so that no removed value stays in it.
+//! Replaces the stored history of a document with one snapshot, so that no removed value stays in it.
 
 use crdt_core::Json;
-use crdt_core::codec::Wire;
+use crdt_core::codec::{Shape, Wire};
 
 use crate::proto::config::Config;
 use crate::proto::document::Typed;
@@ -30,6 +30,14 @@ pub(crate) fn without_removed(stored: Stored, roster: &[u8], is_struct: bool, st
         load::<UntypedStruct>(&stored).and_then(|mut machine| snapshot(machine.erased_mut()))
     };
     state.map_or(stored, |state| Stored { state, ..Stored::default() })
+}
+
+/// Returns whether a stored roster records that its document is a struct or a [`Json`]. Only their entries always have a
+/// length, so the unnamed document of another type is unreadable without that type.
+pub(crate) fn records_struct(roster: &[u8]) -> bool {
+    // The last byte is the number of fields.
+    let empty_struct = Shape::of_fields(&[]).to_bytes();
+    recorded_shape(roster).starts_with(&empty_struct[..empty_struct.len() - 1])
 }
 
 /// Loads a document if it is a [`Json`]. Without the type, a text would lose its compact format, and take ten times the space.
