@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crdt_core::{Dot, GCounter, ReplicaId};
 use crdt_sync::certs::Ca;
-use crdt_sync::proto::{Batch, Record};
+use crdt_sync::proto::{Batch, Record, Stored};
 use crdt_sync::status::Health;
-use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFault};
+use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreError, StoreFault};
 use crdt_sync::{Host, Node, Notice, Replicated, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, add, builder, until};
@@ -95,6 +95,38 @@ async fn a_node_reports_the_loss_of_its_file_before_the_error_of_the_next_attemp
     })
     .await;
     until_replaced(notices).await;
+}
+
+/// A cache that a restart would not find.
+struct Cache;
+
+impl Store for Cache {
+    fn place(&self) -> String {
+        "cache".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(Stored::default())
+    }
+
+    fn commit(&mut self, _: &Batch) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn is_volatile(&self) -> bool {
+        true
+    }
+
+    fn check_presence(&mut self) -> Result<(), StoreError> {
+        Err(StoreError::new(self.place(), StoreFault::Replaced))
+    }
+}
+
+#[tokio::test]
+async fn a_volatile_store_never_counts_as_lost() {
+    let node = builder(&Ca::generate("test").unwrap(), "a").store(Cache).start().await.unwrap();
+    node.shutdown().await;
+    assert_eq!(node.host().health(), Health::Healthy);
 }
 
 #[test]

@@ -184,10 +184,11 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use crdt_core::{Doc, OrSet, Replica};
+    use crdt_core::{Doc, Dot, OrSet, Replica, ReplicaId};
 
     use super::*;
     use crate::proto::document::Typed;
+    use crate::proto::state::applied::Source;
 
     #[test]
     fn a_transfer_ends_with_its_peer_or_its_snapshot() {
@@ -204,6 +205,21 @@ mod tests {
         assert!(state.stop_outgoing(peer).is_some());
         while let SnapshotStep::Piece(_) = state.next_snapshot_step(&config) {}
         assert_eq!(typed.doc().transfers(), 0);
+    }
+
+    /// A store that began with an empty snapshot would lose the fragment.
+    #[test]
+    fn the_log_does_not_give_a_state_with_the_fragment_of_an_update() {
+        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16]));
+        let state: &mut State = &mut typed;
+        assert!(state.is_all_in_log());
+        let fragments = &[Dot::new(ReplicaId::from_u128(1), 1)].into_iter().collect();
+        state.applied.advance(Source::Transfer {
+            updates: &CausalContext::default(),
+            fragments,
+            has_changed: true,
+        });
+        assert!(!state.is_all_in_log());
     }
 
     #[test]

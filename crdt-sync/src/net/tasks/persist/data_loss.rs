@@ -35,7 +35,8 @@ async fn wait_for_interval(hub: &Hub) {
 
 /// Returns whether the store has lost its data, and reports a new loss.
 pub(in crate::net) async fn check(hub: &Hub) -> bool {
-    if !hub.store_handle.is_configured || hub.store_handle.is_volatile {
+    // Such a store promises nothing for a restart. That includes the one of a node without a configured store.
+    if hub.store_handle.is_volatile {
         return false;
     }
     let Some(Err(error)) = hub.store_handle.with(|store| store.check_presence()).await else { return false };
