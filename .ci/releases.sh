@@ -3,10 +3,8 @@
 
 # Programs, nodes, pages and clients of the last release keep working. Stored data needs no step here, because `.ci/run` opens
 # the committed files of all releases.
-readonly LAST=0.1.9
-# The newest release whose nodes are rejected.
-readonly REJECTED=0.1.6
-declare -rA COMMITS=([0.1.6]=1a589324 [0.1.9]=283c1174)
+readonly LAST=0.2.0
+declare -rA COMMITS=([0.2.0]=4c513ebd)
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
 
@@ -73,14 +71,6 @@ step_callers() {
     rm -rf target/releases/callers
     mkdir -p target/releases/callers
     python3 -B .ci/callers/check.py "$BUILT/$LAST/sources" target/releases/callers
-}
-
-# An older node or host is rejected with the upgrade step, and leaves no member entry.
-step_rejected() {
-    programs
-    debian_tool node nodejs
-    released_programs $REJECTED
-    timeout 600 node .ci/rejected.mjs "$BUILT/$REJECTED" target/debug
 }
 
 # Nodes of the last release and of this commit in one cluster, through an upgrade and back.
@@ -181,9 +171,7 @@ step_crossed() {
     python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
     rm -r "$folder/crdt-host/clients"
     cp -R crdt-host/clients "$folder/crdt-host"
-    # These cases expect a client to repeat a 409, or to drop its condition long before the 99th conflict.
-    CASES='^(?!an_update_ends_after_eight|an_update_keeps_other_changes|a_delete_removes_a_busy)' \
-        python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
+    python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
 }
 
 # A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a

@@ -13,11 +13,4 @@ class Break:
     programs: list[str]
 
 
-BREAKS: list[Break] = [
-    Break("`VersionVector`", "unresolved imports .*VersionVector", ["crdt-core/src/clock/vector.rs:27"]),
-    Break(
-        "returns a `Result`",
-        "E0283.* on the method `update`",
-        ["crdt-core/src/json/changes/patch.rs:64", "crdt-core/src/json/changes/touched.rs:50"],
-    ),
-]
+BREAKS: list[Break] = []

@@ -1,4 +1,4 @@
-# A tag such as v0.1.9 makes a draft of a release. Nothing goes to a registry.
+# A tag such as v0.2.0 makes a draft of a release. Nothing goes to a registry.
 name: Release
 
 on:
