@@ -146,7 +146,7 @@ impl Sketch {
         sums.collect::<Option<Vec<_>>>().filter(|sums| sums.len() == SUMS).map(Self)
     }
 
-    /// Encodes each sum plus one, so that none is 0. Hosts of 0.1.9 read this form.
+    /// Encodes each sum plus one, so that none is 0. Other hosts read this form.
     pub(super) fn encode(&self) -> Vec<u8> {
         self.0.iter().flat_map(|sum| (sum + 1).to_be_bytes().into_iter().skip(3)).collect()
     }

@@ -1,4 +1,4 @@
-//! Peers of a release that is too old, with the hello that release 0.1.6 sent.
+//! Peers of a release that is too old, with the hello that release 0.1.6 sent. Up to 0.1.9, it has the same versions.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::net::documents::{builder, host};
 use crate::net::raw::{Member, framed};
 use crate::net::support::{LIMIT, until};
 
-const UPGRADE_STEP: &str = "upgrade each node and page to 0.1.9 first";
+const UPGRADE_STEP: &str = "upgrade each node and page to 0.2.0 first";
+const TOO_OLD: PeerError = PeerError::Version { ours: (2, 2), theirs: (1, 1) };
 
 /// Returns the hello of the node `tokyo` in the cluster `released`.
 fn hello_of_0_1_6() -> Vec<u8> {
@@ -40,11 +41,33 @@ fn an_engine_rejects_0_1_6_with_a_text_that_a_page_can_display() {
     let mut lima = Engine::<Json>::new(config, [2; 32], now).unwrap();
     lima.connected(PeerId(0), "tokyo", now);
 
-    assert_eq!(lima.handle_frame(PeerId(0), &hello_of_0_1_6(), now), Err(PeerError::OldRelease));
+    assert_eq!(lima.handle_frame(PeerId(0), &hello_of_0_1_6(), now), Err(TOO_OLD));
     assert!(lima.members().iter().all(|member| member.name == "lima"));
 
-    let close_reason = PipeError::Refused(PeerError::OldRelease).to_string();
+    let close_reason = PipeError::Refused(TOO_OLD).to_string();
     assert!(close_reason.ends_with(UPGRADE_STEP) && close_reason.len() <= 123, "{close_reason}");
+}
+
+#[test]
+fn the_rejection_of_a_later_version_names_no_release() {
+    let text = PipeError::Refused(PeerError::Version { ours: (2, 2), theirs: (3, 4) }).to_string();
+    assert!(text.ends_with("2 to 2 here, 3 to 4 at the peer; upgrade the older node"), "{text}");
+    assert!(text.len() <= 123, "{text}");
+}
+
+/// Release 0.2.0 accepts the versions 1 to 2, and requires these features of a member.
+#[test]
+fn the_hello_of_a_member_passes_the_checks_of_0_2_0() {
+    const REQUIRED: u64 = 2 | 16 | 32 | 1 << 24 | 1 << 25;
+    let now = Now::default();
+    let mut lima = Engine::<Json>::new(Config::new("released"), [2; 32], now).unwrap();
+    lima.connected(PeerId(0), "tokyo", now);
+    let hello = lima.poll_transmit(PeerId(0), 16 << 10, now).unwrap();
+
+    assert!(matches!(hello[..], [..=2, 1, 2..=u8::MAX, ..]), "{hello:?}");
+    // The features start at byte 3, with seven bits in each byte.
+    let features = hello[3..7].iter().rev().fold(0, |bits, byte| bits << 7 | u64::from(byte & 0x7f));
+    assert_eq!(features & REQUIRED, REQUIRED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,7 +90,7 @@ async fn a_host_of_0_1_6_is_rejected_and_leaves_no_member_entry() {
     let ConnectionError::ApplicationClosed(close) = closed else { panic!("{closed:?}") };
     assert!(close.reason.ends_with(UPGRADE_STEP.as_bytes()), "{close:?}");
     let errors: Vec<_> = lima.status().peers.into_iter().filter_map(|peer| peer.last_error).collect();
-    assert_eq!(errors, [LinkError::Protocol(PeerError::OldRelease)]);
+    assert_eq!(errors, [LinkError::Protocol(TOO_OLD)]);
 
     // A later member proves that the store is up to date.
     let _oslo = host(&ca, "oslo", &[&lima]).await;

@@ -101,7 +101,7 @@ test("each document of a socket has its own token, refusal and deletion", async 
 test("a server without channels is rejected with the upgrade step", async (t) => {
   const Socket = sockets({ hidesChannels: true });
   const openings = ["plain/1", "plain/2"].map((name) => opened(t, host.url(name), { WebSocket: Socket }));
-  await Promise.all(openings.map((opening) => assert.rejects(opening, { code: 4400, message: /upgrade each node and page to 0\.1\.9 first/ })));
+  await Promise.all(openings.map((opening) => assert.rejects(opening, { code: 4400, message: /upgrade each node and page to 0\.2\.0 first/ })));
 });
 
 test("a small edit overtakes a large transfer on a slow link, in both directions", async (t) => {

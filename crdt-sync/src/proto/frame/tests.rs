@@ -104,7 +104,6 @@ fn golden() -> Vec<(Frame<'static>, String)> {
         ),
         (Frame::Clock { wall_ms: 300, response: &[1, 5, 7, 0] }, "0129ac0201050700".into()),
         (Frame::All { id: 300 }, "0116ac02".into()),
-        (Frame::Limits(config().peer_limits()), format!("0117{LIMITS}")),
         (Frame::Writer { id: ReplicaId::from_u128(2), leaving: false }, format!("0111{ID_2}00")),
         (Frame::Want(vec![(levels(1, 300), b"ab"), (levels(0, 9), b"")]), "01120201ac02026162000900".into()),
     ]
@@ -142,7 +141,7 @@ fn hello_encoding_is_stable() {
     let nonce = "09".repeat(16);
     let fingerprint = "05000000000000000000000000000000";
     let expected = format!(
-        "010102b2808008{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001",
+        "020102b2808008{}{nonce}{}{LIMITS}01{fingerprint}01{ID_1}010001",
         "0473686f70", "05746f6b796f"
     );
     assert_eq!(hex(&hello().encode(&config())), expected);
@@ -265,26 +264,11 @@ fn hello_with_unauthenticated_name_is_rejected() {
 #[test]
 fn hello_version_is_checked_first() {
     let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config());
-    assert_eq!(decode_hello(&[3, 1, 4]), Err(PeerError::Version { ours: (1, 2), theirs: (3, 4) }));
-    assert_eq!(decode_hello(&[0, 1, 0]), Err(PeerError::Version { ours: (1, 2), theirs: (0, 0) }));
+    assert_eq!(decode_hello(&[3, 1, 4]), Err(PeerError::Version { ours: (2, 2), theirs: (3, 4) }));
+    assert_eq!(decode_hello(&[1, 1, 1]), Err(PeerError::Version { ours: (2, 2), theirs: (1, 1) }));
     assert_eq!(decode_hello(&[3, 1, 2]), Err(FrameError::Value.into()));
-    for (oldest, newest) in [(1, 1), (1, 9), (2, 9)] {
+    for (oldest, newest) in [(1, 2), (1, 9), (2, 9)] {
         let overlapping = [&[oldest, 1, newest][..], &hello().encode(&config())[3..]].concat();
         assert_eq!(decode_hello(&overlapping), Ok(hello()), "versions {oldest} to {newest}");
     }
-}
-
-#[test]
-fn hello_needs_each_feature_of_the_baseline() {
-    let decode_hello = |features: u64| {
-        let bytes = Hello { features, ..hello() }.encode(&config());
-        Hello::decode(&bytes, "tokyo", &config()).map(|hello| hello.features)
-    };
-    let of_client = 2 | 16 | 32 | 1 << 24;
-    let of_member = of_client | PARKS | PULLS;
-    assert_eq!((decode_hello(of_client), decode_hello(of_member)), (Ok(of_client), Ok(of_member)));
-    for missing in [2, 16, 32, 1 << 24] {
-        assert_eq!(decode_hello(of_client & !missing), Err(PeerError::OldRelease), "without {missing}");
-    }
-    assert_eq!(decode_hello(of_member & !PULLS), Err(PeerError::OldRelease));
 }

@@ -200,7 +200,7 @@ impl PeerUpdates {
         }
     }
 
-    /// Returns a time of the peer's clock before which all its writes are listed here. Release 0.1.9 sends no clock.
+    /// Returns a time of the peer's clock before which all its writes are listed here.
     pub(in crate::proto) fn clock(&self) -> Option<Now> {
         self.clock
     }

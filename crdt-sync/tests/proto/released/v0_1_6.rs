@@ -5,16 +5,13 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_sync::proto::{Config, Engine, Now, PeerId};
 
+use super::frames;
+
 const NOW: Now = Now { mono: Duration::ZERO, wall_ms: 1_700_000_000_000 };
 
 /// Delivers the frames of a file, and drops the responses. Returns the document afterwards.
 fn replay(engine: &mut Engine<Json>, file: &[u8]) -> String {
-    let frames: Vec<(u64, Vec<u8>)> = rmp_serde::from_slice(file).expect("a list of frames");
-    for (sender, mut frame) in frames {
-        if frame.starts_with(&[1, 1]) {
-            // A member's hello must announce pulls. The features start at byte 3, with seven bits in each byte.
-            frame[6] |= 1 << (25 % 7);
-        }
+    for (sender, frame) in frames(file) {
         while engine.poll_transmit(PeerId(sender), 16 << 10, NOW).is_some() {}
         engine.handle_frame(PeerId(sender), &frame, NOW).expect("an honest frame");
     }

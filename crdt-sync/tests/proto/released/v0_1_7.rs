@@ -5,6 +5,8 @@ use std::time::Duration;
 use crdt_core::{GCounter, OrMap};
 use crdt_sync::proto::{Config, Engine, GoneForGood, Now, PeerError, PeerId};
 
+use super::frames;
+
 type Lima = Engine<OrMap<String, GCounter>>;
 
 const NOW: Now = Now { mono: Duration::ZERO, wall_ms: 1_700_000_000_000 };
@@ -28,10 +30,6 @@ fn start(peers: &[(PeerId, &str)]) -> Lima {
         sent(&mut lima, *peer);
     }
     lima
-}
-
-fn frames(file: &[u8]) -> Vec<(u64, Vec<u8>)> {
-    rmp_serde::from_slice(file).expect("a list of frames")
 }
 
 fn replay(lima: &mut Lima, file: &[u8]) {

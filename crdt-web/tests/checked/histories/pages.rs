@@ -185,16 +185,14 @@ impl History {
         let mut host = Engine::<Json>::new(config, self.cluster.seed(), now).unwrap();
         host.connected_checked(link, USERS[index], checks(u64::MAX), now);
         client.connected(NAMES[0], now);
-        let mut version = None;
         for _ in 0..4 {
             while let Some(message) = client.next_message(now) {
-                version = version.or(message.first().copied());
                 let _ = host.handle_message(link, &message, now);
             }
             for message in std::iter::from_fn(|| host.poll_message(link, MESSAGE_BYTES, now)).take(2) {
                 let _ = client.receive(&message, now);
             }
-            let _ = client.receive(&response_frame(version.unwrap_or(0), input), now);
+            let _ = client.receive(&response_frame(input), now);
             let _ = client.try_update(now, |doc| doc.set_at("/x", 1));
             now = now.after(Duration::from_secs(1));
             let _ = client.timeout(now);
@@ -203,7 +201,7 @@ impl History {
 }
 
 /// Returns an *answers* frame with one arbitrary response.
-fn response_frame(version: u8, input: &mut Input<'_>) -> Vec<u8> {
+fn response_frame(input: &mut Input<'_>) -> Vec<u8> {
     let number = input.pick::<&[u8]>(&[&[0], &[1], &[255, 255, 255, 255, 255, 255, 255, 255, 255, 1]]);
     let response = match input.below(7) as u8 {
         0 => [&[0, 1, b'u'], number].concat(),
@@ -212,5 +210,5 @@ fn response_frame(version: u8, input: &mut Input<'_>) -> Vec<u8> {
         5 => [&[5], number, &[input.byte() % 2]].concat(),
         _ => input.bytes(),
     };
-    [&[version, 31], &response[..]].concat()
+    [&[1, 31], &response[..]].concat()
 }

@@ -1,5 +1,4 @@
-//! Early data: updates that follow *open* before the peer has accepted the substream. Only peers that have announced
-//! support get them.
+//! Early data: updates that follow *open* before the peer has accepted the substream.
 
 use super::frame::Frame;
 use super::substream::HalfState;
@@ -17,9 +16,8 @@ impl<P: Clone> Mux<P> {
         let substream = self.substreams.get(name)?;
         let is_pending = (substream.ours, substream.theirs) == (HalfState::Open, HalfState::Unopened);
         let has_capacity = !substream.has_sent_early && self.outbox.bytes() < MAX_QUEUED;
-        let is_announced = self.notes.status.as_ref().is_some_and(|(theirs, _)| theirs.accepts_early_data);
         // Only terms with the deletions of the name protect the receiver (I45).
-        let is_accepted = is_announced && self.shares_deletions() && self.peer_accepts(name);
+        let is_accepted = self.shares_deletions() && self.peer_accepts(name);
         (is_pending && has_capacity && is_accepted).then_some(substream.number)
     }
 

@@ -32,7 +32,7 @@ pub(crate) enum Note {
     Status(StatusNote),
 }
 
-/// A host's status message: its clock, its capabilities and the completeness of its data.
+/// A host's status message: its clock and the completeness of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StatusNote {
     pub(crate) wall_ms: u64,
@@ -41,11 +41,6 @@ pub(crate) struct StatusNote {
     /// A hash of the names on the sender's roster.
     pub(crate) roster: u64,
     pub(crate) trust: Trust,
-    /// Whether the sender accepts the frame *early*. Always set, because 0.1.9 reads the flag.
-    pub(crate) accepts_early_data: bool,
-    /// Whether the sender takes escrow shares, and identifies a request by its key alone. Always set, because 0.1.9 reads
-    /// the flag.
-    pub(crate) takes_shares: bool,
 }
 
 /// How far other hosts can rely on the data of a host.
@@ -59,7 +54,7 @@ pub(crate) struct Trust {
     pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
-    /// Version 0.1.9 ignores this field, and announces none.
+    /// The reason why the host is not ready yet, if any.
     pub(crate) blocker: JoinBlocker,
     /// A hash of the retired hosts, from which it accepts no more data.
     pub(crate) retired: u32,
@@ -228,8 +223,9 @@ impl StatusNote {
             is_in_doubt,
             roster_in_doubt,
             has_fixed_peers,
-            &self.accepts_early_data,
-            &self.takes_shares,
+            // Release 0.2.0 sends early data and escrow shares only to a peer with these two flags.
+            &true,
+            &true,
             &(*blocker == JoinBlocker::Address),
             &(*blocker == JoinBlocker::Data),
         ];
@@ -264,20 +260,18 @@ impl StatusNote {
             retired,
             incomplete,
         };
-        Some(Self {
-            wall_ms,
-            times: Times { agreed_ms, covered_ms, purged_ms },
-            roster,
-            trust,
-            accepts_early_data: flags & 16 != 0,
-            takes_shares: flags & 32 != 0,
-        })
+        Some(Self { wall_ms, times: Times { agreed_ms, covered_ms, purged_ms }, roster, trust })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_status_has_the_two_flags_that_0_2_0_reads() {
+        assert_eq!(StatusNote::default().to_bytes()[5 * 8], 16 | 32);
+    }
 
     #[test]
     fn notes_round_trip() {
@@ -293,14 +287,7 @@ mod tests {
             Note::Placement("eu/ = paris oslo\n* = tokyo".parse().unwrap()),
             Note::Progress(Progress::Delivered),
             Note::Progress(Progress::Clear),
-            Note::Status(StatusNote {
-                wall_ms: 1,
-                times,
-                roster: 5,
-                trust,
-                accepts_early_data: true,
-                takes_shares: true,
-            }),
+            Note::Status(StatusNote { wall_ms: 1, times, roster: 5, trust }),
         ] {
             assert_eq!(Note::from_keys(&note.to_keys()), Some(note));
         }
