@@ -55,14 +55,14 @@ fn old_row<T: Sample>(criterion: &mut Criterion) {
                 let _ = edit(&mut other_row, &mut me);
             }
         }
-        let bytes = row.encode_named().expect("strings and numbers can be serialised");
+        let bytes = row.encode().expect("strings and numbers can be serialised");
         let load = || Doc::<T>::decode(black_box(&bytes), &Limits::default()).expect("a saved row loads");
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
                 let change = edit(&mut load(), &mut replica(0));
                 let mut row = load();
                 row.merge(change);
-                row.encode_named()
+                row.encode()
             });
         });
     }

@@ -30,7 +30,7 @@ pub(crate) fn converted_strings(costs: &mut Costs, strings: usize, _seed: u64) -
         }
         Ok(())
     })?;
-    costs.add("stored bytes", doc.encode_named()?.len() as u64);
+    costs.add("stored bytes", doc.encode()?.len() as u64);
     ensure(doc.to_string() == tasks(strings, &format!("!{NOTE}"), 0).to_string(), "a note is wrong")
 }
 
@@ -61,11 +61,11 @@ fn request_to_row(costs: &mut Costs, writers: usize, writes: usize) -> Result {
         }
     }
     ensure(row.stats().gaps == writers * (writes - 1), "the row lacks its gaps")?;
-    let stored = row.encode_named()?;
+    let stored = row.encode()?;
     let saved = costs.count_allocations(|| -> Result<_> {
         row = Doc::decode(&stored, &Limits::default())?;
         increment(&mut row, &mut replica(writers + 1));
-        Ok(row.encode_named()?)
+        Ok(row.encode()?)
     })?;
     costs.add("stored bytes", saved.len() as u64);
     ensure(row.value() == (writers * writes + 1) as i128, "the sum is wrong")

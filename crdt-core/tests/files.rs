@@ -73,12 +73,12 @@ struct Moved {
 fn each_way_to_save_a_document_detects_moved_fields() {
     #[derive(Serialize, Deserialize)]
     #[serde(bound = "")]
-    struct Row<T: Wire>(#[serde(with = "crdt_core::codec::named")] Doc<T>);
+    struct Row<T: Wire>(Doc<T>);
 
     let mut doc = Doc::<Forum>::new();
     let _ = doc.update(&mut Replica::random(), |forum| forum.banned.insert("spammer".into()));
     let limits = Limits::default();
-    for bytes in [doc.encode(), doc.encode_named(), doc.encode_compact()].map(Result::unwrap) {
+    for bytes in [doc.encode(), doc.encode_compact()].map(Result::unwrap) {
         assert!(matches!(Doc::<Moved>::decode(&bytes, &limits), Err(DecodeError::OtherType { .. })));
         assert!(matches!(Delta::<Moved>::decode(&bytes, &limits), Err(DecodeError::OtherType { .. })));
         assert!(Doc::<Forum>::decode(&bytes, &limits).unwrap().banned.contains("spammer"));

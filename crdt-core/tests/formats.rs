@@ -11,8 +11,6 @@ type Notes = LwwMap<String, String>;
 #[derive(Serialize, Deserialize)]
 struct Saved {
     doc: Doc<Notes>,
-    #[serde(with = "crdt_core::codec::named")]
-    named: Doc<Notes>,
     delta: Delta<Notes>,
     log: UndoLog<Notes>,
     observed: Observed,
@@ -26,8 +24,8 @@ fn check(round_trip: fn(&Saved) -> Saved) {
         let text = "x".repeat(bytes);
         let delta = log.update(&mut doc, &mut me, |notes| notes.insert("a".into(), text.clone()));
         assert!(doc.encode().unwrap().len() > bytes);
-        let mut loaded = round_trip(&Saved { named: doc.clone(), observed: doc.observe(), doc, delta, log });
-        for doc in [&loaded.doc, &loaded.named, &loaded.delta.into()] {
+        let mut loaded = round_trip(&Saved { observed: doc.observe(), doc, delta, log });
+        for doc in [&loaded.doc, &loaded.delta.into()] {
             assert!(doc.get("a") == Some(&text));
         }
         assert_eq!(loaded.observed, loaded.doc.observe());

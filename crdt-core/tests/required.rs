@@ -119,7 +119,7 @@ impl CountedTaskEditor<'_> {
 }
 
 fn load<A: Wire, B: Wire>(doc: &Doc<A>) -> Option<Doc<B>> {
-    Doc::decode(&doc.encode_named().ok()?, &Limits::default()).ok()
+    Doc::decode(&doc.encode().ok()?, &Limits::default()).ok()
 }
 
 #[test]

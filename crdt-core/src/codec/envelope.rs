@@ -361,14 +361,6 @@ impl<T: Wire> Doc<T> {
         Ok(Shape::of(self).to_file(&content))
     }
 
-    /// Returns the same bytes as [`encode`](Doc::encode).
-    ///
-    /// # Errors
-    /// As `encode`.
-    pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
-        self.encode()
-    }
-
     /// Encodes the document without its shape and its checksum. Equal documents have equal bytes.
     ///
     /// If the type can contain texts or lists, the document is written in version 4 or 6 of the [format](crate::codec),

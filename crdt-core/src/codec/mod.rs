@@ -189,7 +189,6 @@ mod hidden;
 mod initial;
 mod loss;
 mod migration;
-pub mod named;
 mod parts;
 mod path;
 mod pieces;

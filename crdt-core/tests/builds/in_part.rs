@@ -33,16 +33,11 @@ fn chunks<T: Wire>(doc: &Doc<T>) -> Vec<Delta<T>> {
 /// Passes a document through an older build, in each format and by each way. Returns it as that build has it.
 fn relay<N: Wire + PartialEq, O: Wire + Clone>(doc: &Doc<N>) -> Doc<O> {
     let forms = |doc: &Doc<O>| {
-        [
-            doc.encode_content(),
-            cross_schema::encode_doc(doc),
-            doc.encode_compact_content(),
-            doc.encode_named(),
-        ]
+        [doc.encode_content(), cross_schema::encode_doc(doc), doc.encode_compact_content(), doc.encode()]
     };
     let whole = doc.to_delta();
     for bytes in [
-        doc.encode_named(),
+        doc.encode(),
         cross_schema::encode_doc(doc),
         doc.encode_compact_content(),
         whole.encode(),

@@ -33,7 +33,7 @@ fn records_without_a_new_required_field_are_reported_and_kept() {
         [0, 9].iter().for_each(|key| cards.entry(key).views.add(1));
     });
     let _ = old.update(&mut me, |cards| cards.remove(&9));
-    let mut cards = load::<Cards>(&old.encode_named().unwrap());
+    let mut cards = load::<Cards>(&old.encode().unwrap());
     for _ in 0..2 {
         let hidden = HiddenRecords::of(&cards).unwrap();
         assert_eq!((hidden.records, hidden.fields.join(" ")), (3, "author".to_owned()));
@@ -43,7 +43,7 @@ fn records_without_a_new_required_field_are_reported_and_kept() {
             cards.set_from(&BTreeMap::<u8, u8>::new()).unwrap();
         });
         assert!(delta.is_empty());
-        cards = load(&cards.encode_named().unwrap());
+        cards = load(&cards.encode().unwrap());
     }
     let _ = cards.update(&mut me, |cards| {
         (0..2).for_each(|key| cards.entry(&key).author.set(7));
@@ -53,9 +53,9 @@ fn records_without_a_new_required_field_are_reported_and_kept() {
     assert!(HiddenRecords::of(&cards).is_none() && Shape::of(&cards) == Cards::shape());
 
     // A leftover of a removal is none of them.
-    let mut cards = load::<Cards>(&cards.encode_named().unwrap());
+    let mut cards = load::<Cards>(&cards.encode().unwrap());
     let _ = cards.update(&mut me, |cards| cards.entry(&2).title.set(5));
-    let mut cards = load::<Cards>(&cards.encode_named().unwrap());
+    let mut cards = load::<Cards>(&cards.encode().unwrap());
     assert!(HiddenRecords::of(&cards).is_none() && cards.leftovers().count() == 1);
     let _ = cards.update(&mut me, |cards| cards.drop_leftovers());
     assert_eq!(cards.leftovers().count(), 0);
@@ -72,7 +72,7 @@ fn an_older_build_keeps_the_texts_of_a_new_field_in_little_room() {
             (0..3).for_each(|_| page.insert(5, "x"));
         }
     });
-    let file = cards.encode_named().unwrap();
+    let file = cards.encode().unwrap();
     let mut old = load::<OldCards>(&file);
     assert!(old.stats().bytes < 20 * file.len(), "{} bytes", old.stats().bytes);
     cards.merge(pass(&old.update(&mut replica(2), |cards| {
@@ -83,7 +83,7 @@ fn an_older_build_keeps_the_texts_of_a_new_field_in_little_room() {
         let page = cards.entry(&2).pages.entry(&"k".repeat(1300));
         page.replace(100..200, "new");
     })));
-    let saved = old.encode_named().unwrap();
+    let saved = old.encode().unwrap();
     let back = load::<Cards>(&saved);
     assert!(saved.len() < file.len() && back == cards && *back == *cards);
 }

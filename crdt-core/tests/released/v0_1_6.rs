@@ -21,7 +21,7 @@ struct SwappedForum {
 
 #[derive(serde::Deserialize)]
 #[serde(bound = "")]
-struct Row<T: Wire>(#[serde(with = "crdt_core::codec::named")] Doc<T>);
+struct Row<T: Wire>(Doc<T>);
 
 #[test]
 fn a_string_that_both_versions_convert_appears_once() {

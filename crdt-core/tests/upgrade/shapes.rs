@@ -49,7 +49,7 @@ struct Moved {
 fn file() -> Vec<u8> {
     let mut note = Doc::<Note>::default();
     let _ = note.update(&mut replica(1), |note| note.title.set(7));
-    note.encode_named().unwrap()
+    note.encode().unwrap()
 }
 
 #[test]

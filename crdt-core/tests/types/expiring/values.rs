@@ -32,7 +32,7 @@ fn check<V: Wire + Reset, R: PartialEq + Debug>(
     here.merge(through_bytes(&edits));
 
     let shown = |map: &ExpiringMap<u8, V>| [1, 2, 3].map(|key| map.at(time(0)).get(&key).map(&read));
-    for bytes in [here.encode(), here.encode_compact(), here.encode_named(), here.encode_content()] {
+    for bytes in [here.encode(), here.encode_compact(), here.encode_content()] {
         let bytes = bytes.expect("plain values have bytes");
         let mut loaded =
             Doc::<ExpiringMap<u8, V>>::decode(&bytes, &Limits::default()).expect("own bytes decode");
