@@ -171,7 +171,11 @@ step_crossed() {
     python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
     rm -r "$folder/crdt-host/clients"
     cp -R crdt-host/clients "$folder/crdt-host"
-    python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
+    # Two cases of 0.2.0 expect its clients' header `crdt-key`, which no supported host needs. Their current forms run instead.
+    CASES='^(?!a_request_has_a_deadline_and_marks|only_a_random_key_is_marked)' \
+        python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$LAST/crdt-host" python typescript
+    CASES='^(a_request_has_a_deadline_and_marks|only_a_random_key_is_marked)' \
+        python3 -B crdt-host/tests/conformance/run.py "$BUILT/$LAST/crdt-host" python typescript
 }
 
 # A separate workspace. Its tests run every scenario with every crate, at a small size. Measure its times on a

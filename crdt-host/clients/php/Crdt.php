@@ -104,7 +104,7 @@ final class Crdt {
             int|string|null $expires = null, array|object|null $kinds = null, ?int $copies = null,
             ?string $commit = null, ?string $key = null): bool {
         $headers['idempotency-key'] = rawurlencode($key ?? bin2hex(random_bytes(16)));
-        if ($key !== null) $headers['crdt-key'] = 'lasting';
+        if ($key === null) $headers['prefer'] = 'key=short'; // only this call repeats a random key
         if ($kinds) $headers['crdt-kinds'] = self::json($kinds);
         $query += compact('expires', 'copies', 'commit');
         return $this->document($method, $name, $body, $headers, $query, 412)->status !== 412;
@@ -156,8 +156,7 @@ final class Crdt {
                 $repeat = ($hasAll = $unsure && $needsAll) || $unsure && $isSale ? ['crdt-after' => 'all'] : [];
                 if ($repeat && !$hasAll) $repeat['crdt-repeat'] = $headers['crdt-after'] ?: 'none';
                 $prefer = ['prefer' => $round->prefersLinked ? 'return=minimal, host=linked' : 'return=minimal'];
-                // Only this call repeats a random key.
-                if (isset($headers['idempotency-key']) && !isset($headers['crdt-key'])) $prefer['prefer'] .= ', key=short';
+                if (isset($headers['prefer'])) $prefer['prefer'] .= ', ' . $headers['prefer'];
                 $isBrief = !$writes && $round->prefersLinked && $round->away?->absent === 1; // this host can be the absent one
                 $seconds = min($end - microtime(true), $isBrief ? 3 : 12, 0.4 * $this->timeout);
                 $answer = $this->exchange($method, rtrim($url, '/') . $path, $body, $prefer + $repeat + $headers, $seconds);

@@ -198,12 +198,12 @@ def a_load_balancer_gets_attempts_until_the_right_host_answers(rig):
 
 
 @case()
-def a_request_has_a_deadline_and_marks_a_given_key(rig):
+def a_request_has_a_deadline_and_marks_a_random_key(rig):
     proxy = Proxy(rig.tokyo)
     db = rig.visitor(proxy, timeout=20)
     db.put("away/headers", 1)
     db.put("away/headers", 2, key="order-2")
-    equal([request.headers["crdt-key"] for request in proxy.seen], [None, "lasting"])
+    equal(["key=short" in request.headers["prefer"] for request in proxy.seen], [True, False])
     db.get("away/headers")
     assert all(0 < float(re.search(r"wait=([\d.]+)", request.headers["prefer"])[1]) <= 7 for request in proxy.seen)
 

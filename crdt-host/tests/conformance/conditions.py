@@ -141,5 +141,5 @@ def only_a_random_key_is_marked_as_short(rig: Rig) -> None:
             if not options:
                 db.update(f"{name}/increment", edit(("set", "m", 1)))
         writes = [request.headers for request in proxy.seen if request.method != "GET"]
-        marks = {("key=short" in headers["prefer"], headers["crdt-key"]) for headers in writes}
-        equal(list(marks), [(False, "lasting") if options else (True, None)])
+        marks = {"key=short" in headers["prefer"] for headers in writes}
+        equal(list(marks), [not options])

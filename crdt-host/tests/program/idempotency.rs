@@ -132,7 +132,10 @@ fn a_key_lasts_unless_its_request_prefers_a_short_one() {
     };
     let pay_all = || {
         pay_in_each_way("plain", "");
-        pay_in_each_way("marked", &format!("{SHORT}crdt-key: lasting\r\n"));
+        // A client of 0.2.0 sends this header with a key of its application.
+        pay_in_each_way("marked", "crdt-key: lasting\r\n");
+        let marked = json!({ "idempotency-key": "marked-alone", "crdt-key": "lasting" });
+        batch("another-batch", "", vec![item("/alone", marked)]);
         pay_in_each_way("short", SHORT);
     };
     let once = json!({ "single": 1, "first": 1, "later": 1, "own": 1 });
@@ -151,4 +154,5 @@ fn a_key_lasts_unless_its_request_prefers_a_short_one() {
     });
     let found = ["plain", "marked"].map(|kind| host.get(&format!("/documents/d?at=/{kind}")));
     assert_eq!(found, [once.clone(), once]);
+    assert_eq!(host.get("/documents/d?at=/alone"), 1);
 }

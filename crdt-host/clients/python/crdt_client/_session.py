@@ -366,8 +366,6 @@ def write(method: str, name: str, body: Any, headers: dict[str, str], options: O
     headers["prefer"] = "return=minimal"  # the host then need not hash the document
     if key is None:
         headers["prefer"] += ", key=short"  # only this call repeats a random key
-    else:
-        headers["crdt-key"] = "lasting"
     if kinds:
         headers["crdt-kinds"] = json.dumps(dict(kinds))
     parameters = {option: options.get(option) for option in ("expires", "copies", "commit")}

@@ -392,8 +392,7 @@ function write(
   const key = given ?? random();
   const headers: Record<string, string> = { ...own, "idempotency-key": encodeURIComponent(key) };
   headers["prefer"] = "return=minimal"; // the host then need not hash the document
-  if (key === given) headers["crdt-key"] = "lasting";
-  else headers["prefer"] += ", key=short"; // only this call repeats a random key
+  if (key !== given) headers["prefer"] += ", key=short"; // only this call repeats a random key
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);
   const path = address(name, { ...parameters, ...more });

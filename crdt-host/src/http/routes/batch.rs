@@ -38,7 +38,7 @@ use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
 use crate::http::write::acknowledgement::{PendingAck, PreparedAck};
 use crate::http::write::change::{self, ChangeHeader, KINDS};
-use crate::http::write::idempotency::{KEY, Key, LIFETIME};
+use crate::http::write::idempotency::{KEY, Key};
 use crate::json_text::push_field;
 
 const MAX_CHANGES: usize = 1_000;
@@ -60,7 +60,8 @@ const HEADERS: [&str; 11] = [
     SESSION,
     REPEAT,
     KEY,
-    LIFETIME,
+    // It has no effect, but a client of 0.2.0 sends it with its key.
+    "crdt-key",
     KINDS,
     seen::SEEN,
     PREFER,

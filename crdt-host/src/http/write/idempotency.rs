@@ -13,8 +13,6 @@ use crate::http::request::call::Call;
 use crate::http::request::session::REPEAT;
 
 pub(crate) const KEY: &str = "idempotency-key";
-/// With the value `lasting`, the document keeps the key for days. That is the default, except on a host of 0.1.9.
-pub(crate) const LIFETIME: &str = "crdt-key";
 const MAX_KEY_BYTES: usize = 255;
 /// The approximate storage cost of a key in a document.
 pub(crate) const STORED_KEY_BYTES: usize = 64;
@@ -54,15 +52,15 @@ impl RequestIdentity {
 /// The headers that qualify an idempotency key. The key itself may be inherited from a batch.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct KeyOptions {
-    /// The lifetime that the request names, if any.
-    lifetime: Option<Lifetime>,
+    lifetime: Lifetime,
     is_retry: bool,
 }
 
 /// How long a document keeps a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Lifetime {
     /// Days, because an application can repeat its own key much later.
+    #[default]
     Lasting,
     /// Minutes, with `Prefer: key=short`. This suits a random key that only the retries of one call use. It is a
     /// preference, because a host that does not know it must still accept the request.
@@ -71,19 +69,13 @@ enum Lifetime {
 
 impl KeyOptions {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
-        if headers.get_all(LIFETIME).iter().any(|value| value != "lasting") {
-            return Err(Problem::new(
-                StatusCode::BAD_REQUEST,
-                format!("the header {LIFETIME} can only be `lasting`"),
-            ));
-        }
         let lifetime = match preference(headers, "key") {
             Some(value) if value != "short" => {
                 let text = "`key` in the header Prefer can only be `short`";
                 return Err(Problem::new(StatusCode::BAD_REQUEST, text));
             }
-            _ if headers.contains_key(LIFETIME) => Some(Lifetime::Lasting),
-            short => short.map(|_| Lifetime::Short),
+            Some(_) => Lifetime::Short,
+            None => Lifetime::Lasting,
         };
         Ok(Self { lifetime, is_retry: headers.contains_key(REPEAT) })
     }
@@ -96,11 +88,11 @@ impl KeyOptions {
         method: &Method,
         body: &[u8],
     ) -> Result<Option<RequestIdentity>, Problem> {
-        if key.is_none() && (self.lifetime == Some(Lifetime::Lasting) || self.is_retry) {
-            let text = format!("a change with the header {LIFETIME} or {REPEAT} needs an Idempotency-Key");
+        if key.is_none() && self.is_retry {
+            let text = format!("a change with the header {REPEAT} needs an Idempotency-Key");
             return Err(Problem::new(StatusCode::BAD_REQUEST, text));
         }
-        Ok(key.map(|key| key.identify(call, method, body, self.lifetime != Some(Lifetime::Short))))
+        Ok(key.map(|key| key.identify(call, method, body, self.lifetime == Lifetime::Lasting)))
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
 
 /// Repeats the request while the host waits for its peer.
 pub(super) fn add(host: &Host, key: &str, (name, at): (&str, &str), amount: i64) -> (u16, Value) {
-    let headers = format!("Idempotency-Key: {key}\r\ncrdt-key: lasting\r\n");
+    let headers = format!("Idempotency-Key: {key}\r\n");
     let body = json!([{"op": "add", "at": at, "amount": amount}]);
     let mut answer = (503, Value::Null);
     until("an answer", || {
