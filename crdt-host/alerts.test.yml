@@ -139,6 +139,24 @@ tests:
             exp_annotations:
               summary: Some running nodes do not reach each other. Check the network and their credentials.
       - { alertname: ClusterSplit, eval_time: 90m }
+  # The scrape sets `node` to the machine, and both pods run on one.
+  - interval: 1m
+    input_series:
+      - series: crdt_sync_members_here{job="crdt-host",node="machine",exported_node="tokyo"}
+        values: 2x4 1x19 2x200
+      - series: crdt_sync_members_here{job="crdt-host",node="machine",exported_node="oslo"}
+        values: 2x4 1x19 2x200
+      - series: crdt_sync_members_here{job="crdt-host",node="machine",exported_node="oslo",service="a second scrape"}
+        values: 2x4 1x19 2x200
+    alert_rule_test:
+      - { alertname: ClusterSplit, eval_time: 4m }
+      - alertname: ClusterSplit
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { job: "crdt-host" }
+            exp_annotations:
+              summary: Some running nodes do not reach each other. Check the network and their credentials.
+      - { alertname: ClusterSplit, eval_time: 90m }
   - interval: 1m
     input_series:
       - series: crdt_sync_peer_lag_seconds_max{node="tokyo"}

@@ -45,8 +45,9 @@ groups:
         annotations:
           summary: No host reaches a member. Start it, or retire it.
       # It compares all nodes of a job, so give each cluster its own job. A node that is scraped twice counts once.
+      # If the scrape sets a label `node` for the machine, Prometheus renames that of the metric to `exported_node`.
       - alert: ClusterSplit
-        expr: min by (job) (crdt_sync_members_here) < count by (job) (count by (job, node) (crdt_sync_members_here))
+        expr: min by (job) (crdt_sync_members_here) < count by (job) (count by (job, node, exported_node) (crdt_sync_members_here))
         for: 10m
         annotations:
           summary: Some running nodes do not reach each other. Check the network and their credentials.

@@ -156,8 +156,9 @@ impl Series {
 
 fn parse_expression(expression: &str) -> Option<(&str, Condition)> {
     if let Some(rest) = expression.strip_prefix("min by (job) (") {
-        let (metric, counted) =
-            rest.strip_suffix("))")?.split_once(") < count by (job) (count by (job, node) (")?;
+        let (metric, counted) = rest
+            .strip_suffix("))")?
+            .split_once(") < count by (job) (count by (job, node, exported_node) (")?;
         return (metric == counted).then_some((metric, Condition::MinBelowCount));
     }
     let (left, rest) = expression.split_once(' ')?;
