@@ -1,4 +1,9 @@
 # Three hosts. docs/running/kubernetes.md makes the image and the Secrets.
+#
+# If the first deployment has a wrong image or setting, correct it, apply the file again, and delete all pods. The StatefulSet
+# replaces only one of them, which waits for the others:
+#
+#   kubectl delete pods -l app.kubernetes.io/name=crdt-host
 
 # This Service gives each pod a DNS name, such as crdt-host-0.crdt-host-peers.
 apiVersion: v1
@@ -75,8 +80,9 @@ spec:
             - name: CRDT_HOST_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
-            # List each pod, and edit this list together with `replicas`. An empty pod then waits for the data of the others,
-            # even if they are pending. The name of the Service would omit those.
+            # List each pod. An empty pod then waits for the data of the others, even if they are pending. The name of the
+            # Service would omit those. Extend the list together with `replicas`, but shorten it only after a removed pod has
+            # stopped, because the edit restarts another one. Then retire the name of the removed pod.
             - name: CRDT_HOST_PEER
               value: crdt-host-0.crdt-host-peers:4433,crdt-host-1.crdt-host-peers:4433,crdt-host-2.crdt-host-peers:4433
             - { name: CRDT_HOST_DATA, value: /data/host }

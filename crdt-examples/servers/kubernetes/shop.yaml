@@ -3,7 +3,18 @@
 #   kubectl create secret generic shop --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f shop.yaml
 #
-# To change the number of pods, edit `replicas` and SHOP_PEERS together, and apply the file again. A single pod lists only itself.
+# If the first deployment has a wrong image or setting, correct it, apply the file again, and delete all pods. The StatefulSet
+# replaces only one of them, which waits for the others:
+#
+#   kubectl delete pods -l app.kubernetes.io/name=shop
+#
+# To add pods, edit `replicas` and SHOP_PEERS together, and apply the file again. A single pod lists only itself.
+#
+# To remove a pod, take three steps. Both edits at once would stop that pod and restart another one at the same time.
+#
+#   1. Lower `replicas` by one, apply the file, and wait until the pod has stopped.
+#   2. Remove the pod from SHOP_PEERS, apply the file, and wait for the rollout.
+#   3. Retire its name.
 #
 # To retire a member that has stopped permanently, run the second command while the first one runs:
 #
