@@ -16,6 +16,10 @@ pub use text::ParseTokenError;
 /// token to a reader that must see at least as much, for example with a redirect to another data centre.
 /// Without a token, that reader can still have an earlier state.
 ///
+/// The [token of a write](Written::token) implies the writes of other nodes only if updates arrive in causal order. That needs
+/// streams that deliver each frame once and in order, as those of a `Node` do. If a custom transport can lose, repeat or reorder
+/// frames, pass the [token of the whole engine](super::Engine::token).
+///
 /// `to_string` and `parse` convert a token to and from a text that needs no escaping in a cookie, a header or a URL.
 /// All later versions will parse that text. The [token of a write](Written::token) has at most 48 bytes, so it fits a cookie. A
 /// token for all data of a node has about 30 bytes for each replica id that has ever written. The text is not signed, so a client
@@ -104,8 +108,8 @@ pub struct Written<R> {
     pub value: R,
     /// A node that covers this token shows the write, and everything that the writer had applied before.
     ///
-    /// The token names only the writer's own updates, because updates arrive in causal order. If the closure changed nothing, it
-    /// names all updates that the node has applied.
+    /// The token names only the writer's own updates, because updates arrive in causal order over [reliable streams](Token). If the
+    /// closure changed nothing, it names all updates that the node has applied.
     pub token: Token,
     /// The update id, or `None` if the closure changed nothing.
     pub update: Option<Dot>,
