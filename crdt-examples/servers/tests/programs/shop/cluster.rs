@@ -210,8 +210,10 @@ fn a_restored_cluster_serves_without_a_former_member_and_can_retire_it() {
     let retire = |name: &str| Reply::read(open(&admin, &format!("DELETE /members/{name}"), b"", "")).status;
     assert_eq!(pods[2].send("DELETE /members/shop-3", b"", "").status, 404, "clients lack the route");
     assert_eq!(["shop-1", "unknown", "shop-3"].map(retire), [409, 409, 200]);
-    let former = start_listed(old.path(), 3, &addresses);
+    let mut former = start_listed(old.path(), 3, &addresses);
     former.expect_log("retired");
+    // A rejection before the pod serves ends its process.
+    until("the former member is out of service", || former.has_failed() || former.is_unready_as("retired"));
 }
 
 /// Runs the manual's commands, but only records the variables of each `cargo run`, because their ports may be in use.

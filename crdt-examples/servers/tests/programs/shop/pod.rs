@@ -59,6 +59,22 @@ impl Pod {
         until("the pod is ready", || self.get("/ready").status == 200);
     }
 
+    /// Returns whether the process has exited with an error.
+    pub(super) fn has_failed(&mut self) -> bool {
+        self.process.try_wait().expect("the process is ours").is_some_and(|status| !status.success())
+    }
+
+    /// Returns whether `/ready` responds with 503 and this text. The process may exit during the request.
+    pub(super) fn is_unready_as(&self, text: &str) -> bool {
+        let mut response = String::new();
+        let exchange = TcpStream::connect(&self.http).and_then(|mut stream| {
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut response)
+        });
+        exchange.is_ok() && response.get(9..12) == Some("503") && response.contains(text)
+    }
+
     pub(super) fn terminate(&self) {
         let sent = Command::new("kill").args(["-s", "TERM", &self.process.id().to_string()]).status();
         assert!(sent.expect("there is kill").success());
