@@ -13,4 +13,8 @@ class Break:
     programs: list[str]
 
 
-BREAKS: list[Break] = []
+BREAKS: list[Break] = [
+    # No program of the release uses these names.
+    Break("`Doc::encode_named`", "no method named `encode_named`|could not find `named`", []),
+    Break("`PeerError::OldRelease`", "no variant .*`OldRelease`", []),
+]
