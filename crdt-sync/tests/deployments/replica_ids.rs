@@ -51,6 +51,22 @@ fn restarts_add_no_entry_to_a_counter_even_if_the_first_link_is_late() {
 }
 
 #[test]
+fn restarts_add_no_entry_to_a_counter_with_few_links() {
+    simulate(1, async |_| {
+        let seed = builder::<Site>(0).few_links().start().await.unwrap();
+        seed.update(|site| site.hits.entry(&0).add(1)).unwrap();
+        for number in 1..=6 {
+            let pod = builder::<Site>(number).few_links().start().await.unwrap();
+            pod.wait_ready(MINUTE).await.unwrap();
+            pod.update(|site| site.hits.entry(&0).add(1 << number)).unwrap();
+            assert!(pod.shutdown().await);
+        }
+        assert_eq!(seed.read(|site| site.hits[&0].value()), Ok(127));
+        assert_eq!(seed.read(Doc::live_len), Ok(2));
+    });
+}
+
+#[test]
 fn an_offline_start_waits_for_an_id_only_on_request() {
     simulate(1, async |_| {
         let started_at = Instant::now();

@@ -243,9 +243,8 @@ impl<T> Builder<T> {
     /// such an id, and an earlier write can cost a new one. So do a crash, and a shutdown without a peer. An id does not identify
     /// one node or one author.
     ///
-    /// This call also enables the reuse for a type without a counter, and with [`few_links`](Self::few_links). There, add it only
-    /// after all members have left version 0.1.9, unless they all have it. A type with `Json` or `BoundedCounter` reuses no ids,
-    /// and its start fails with this call. The named documents of [`Node::host`] reuse none either.
+    /// This call also enables the reuse for a type without a counter. A type with `Json` or `BoundedCounter` reuses no ids, and
+    /// its start fails with this call. The named documents of [`Node::host`] reuse none either.
     #[doc(alias("pruning", "handoff", "actor id"))]
     pub fn reuse_replica_ids(mut self) -> Self {
         self.settings.reuse_replica_ids = true;
@@ -311,9 +310,7 @@ impl<T: Replicated> Builder<T> {
     #[inline(never)]
     fn build_engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
         let mut config = self.settings.check()?;
-        // A collector of version 0.1.9 applies rule 5 of the stability round only if one of its peers reuses ids.
-        let reaches_collector = !config.few_links;
-        config.reuse_replica_ids |= reaches_collector && T::HAS_COUNTER && !T::HAS_RIGHTS && !T::GAINS_RIGHTS;
+        config.reuse_replica_ids |= T::HAS_COUNTER && !T::HAS_RIGHTS && !T::GAINS_RIGHTS;
         let engine = Machine::new(config, env::random(), Now::default())?;
         Ok(Arc::new(SharedMachine::new(engine)))
     }
