@@ -4,6 +4,7 @@
 mod undo;
 mod v0_1_6;
 mod v0_1_9;
+mod v0_2_0;
 
 use crdt_core::codec::{DecodeError, InitialError, Limits};
 use crdt_core::{Crdt, Delta, Doc, LwwRegister, PnCounter, Text};
