@@ -81,10 +81,6 @@ pub(crate) fn has_garbage(node: &Node<App>) -> bool {
 impl Model {
     pub(crate) fn write(&mut self, node: &Node<App>, edit: Edit, rng: &mut SimRng) {
         let id = self.writes.len();
-        let edit = match edit {
-            Edit::Unset(key) if !node.read(|app| app.settings.contains_key(&key)).unwrap() => Edit::Set(key),
-            edit => edit,
-        };
         self.writes.push(Write { edit, seen: journal(node) });
         let written = node.update(|app| {
             app.journal.insert(id);
