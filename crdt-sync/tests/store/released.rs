@@ -1,6 +1,8 @@
-//! The store that release 0.1.7 wrote, which `../proto/released/0.1.7/make.rs` describes. `nodes` has other releases.
+//! The store that release 0.1.7 wrote, which `../proto/released/0.1.7/make.rs` describes. The modules have other releases.
 
+mod expiring;
 mod nodes;
+mod readiness;
 
 use std::fs::File;
 use std::net::UdpSocket;

@@ -1,12 +1,12 @@
-//! Wrote each folder here, with `crdt-sync` of the release that the folder names. The commits are 1a589324 (0.1.6),
-//! 47cf3c39 (0.1.8) and 283c1174 (0.1.9). Never replace the files with those of a later commit.
+//! Wrote each folder with a version as its name, with `crdt-sync` of that release. The commits are 1a589324 (0.1.6),
+//! 47cf3c39 (0.1.8), 283c1174 (0.1.9) and 4c513ebd (0.2.0). Never replace the files with those of a later commit.
 //!
 //! The node is `oslo`, and its peer `lima` is away. `gzip -9n` has compressed the large files.
 //!
 //! - `oslo.redb`: the store after a crash
-//! - `oslo.redb.journal`: its journal, which alone has the last write; only 0.1.9 has one, in format version 4
+//! - `oslo.redb.journal`: its journal, which alone has the last write; only 0.1.9 and later have one, in format version 4
 //! - `backup`: a backup before the last 21 writes
-//! - `token.msgpack`, `token.txt`: the token of all writes; the text needs 0.1.9 and `--cfg token_text`
+//! - `token.msgpack`, `token.txt`: the token of all writes; the text needs 0.1.9 or later, and `--cfg token_text`
 
 use std::fs;
 use std::time::Duration;

@@ -4,13 +4,15 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use crdt_core::{Crdt, LwwMap, OrSet, PnCounter, Text};
-use crdt_sync::Token;
 use crdt_sync::proto::{Blocker, Config, Engine, Now};
 use crdt_sync::store::{RedbStore, Store};
+use crdt_sync::{Replicated, Token};
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
 
-const VERSIONS: [&str; 3] = ["0.1.6", "0.1.8", "0.1.9"];
+const VERSIONS: [&str; 4] = ["0.1.6", "0.1.8", "0.1.9", "0.2.0"];
+/// The versions with a journal, and with a text for tokens.
+const SINCE_0_1_9: [&str; 2] = ["0.1.9", "0.2.0"];
 
 #[derive(Crdt)]
 struct Shop {
@@ -20,21 +22,21 @@ struct Shop {
     note: Text,
 }
 
-fn released(version: &str, name: &str) -> PathBuf {
+pub(super) fn released(version: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("store/released").join(version).join(name)
 }
 
-fn unzip(version: &str, name: &str) -> impl std::io::Read {
+pub(super) fn unzip(version: &str, name: &str) -> impl std::io::Read {
     GzDecoder::new(File::open(released(version, &format!("{name}.gz"))).unwrap())
 }
 
-fn unpack(version: &str, name: &str, folder: &TempDir) -> PathBuf {
+pub(super) fn unpack(version: &str, name: &str, folder: &TempDir) -> PathBuf {
     let path = folder.path().join(name);
     std::io::copy(&mut unzip(version, name), &mut File::create(&path).unwrap()).unwrap();
     path
 }
 
-fn recover(path: &Path) -> Engine<Shop> {
+pub(super) fn recover<T: Replicated>(path: &Path) -> Engine<T> {
     let mut store = RedbStore::open(path).unwrap();
     let mut config = Config::new("released");
     config.name = "oslo".to_owned();
@@ -61,7 +63,7 @@ fn the_store_of_a_crashed_node_has_each_durable_write() {
     for version in VERSIONS {
         let folder = TempDir::new().unwrap();
         let path = unpack(version, "oslo.redb", &folder);
-        if version == "0.1.9" {
+        if SINCE_0_1_9.contains(&version) {
             assert!(RedbStore::open(&path).is_err(), "the store needs its journal");
             unpack(version, "oslo.redb.journal", &folder);
         }
@@ -87,8 +89,10 @@ fn the_backup_of_a_node_has_the_writes_before_it() {
 }
 
 #[test]
-fn the_text_of_a_token_of_0_1_9_names_the_same_writes() {
-    let text = fs::read_to_string(released("0.1.9", "token.txt")).unwrap();
-    assert_eq!(text.parse(), Ok(token("0.1.9")));
-    assert_eq!(token("0.1.9").to_string(), text);
+fn the_text_of_a_token_names_the_same_writes() {
+    for version in SINCE_0_1_9 {
+        let text = fs::read_to_string(released(version, "token.txt")).unwrap();
+        assert_eq!(text.parse(), Ok(token(version)), "{version}");
+        assert_eq!(token(version).to_string(), text, "{version}");
+    }
 }
