@@ -5,6 +5,7 @@ mod directories;
 mod v0_1_4;
 mod v0_1_5;
 mod v0_1_8;
+mod v0_2_0;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

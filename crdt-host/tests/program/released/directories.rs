@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{ALONE, released, unzip};
 use crate::{Dir, Host, expect, header, until};
 
-const VERSIONS: [&str; 4] = ["0.1.2", "0.1.6", "0.1.8", "0.1.9"];
+const VERSIONS: [&str; 5] = ["0.1.2", "0.1.6", "0.1.8", "0.1.9", "0.2.0"];
 
 fn board(visits: u64) -> Value {
     let cards = json!([{"id": 2, "name": "sow"}, {"id": 1, "name": "dig"}]);
@@ -28,7 +28,7 @@ fn unpack(version: &str) -> Dir {
     dir
 }
 
-fn restore(folder: &str) -> Dir {
+pub(super) fn restore(folder: &str) -> Dir {
     let dir = Dir::new();
     let download = Dir::new();
     unzip(&released(folder).join("backup.gz"), &download.0.join("backup"));

@@ -2,8 +2,8 @@
 //
 //   node make.mjs VERSION CRDT_HOST
 //
-// The commits are dc80eda2 (0.1.2), 1a589324 (0.1.6), 47cf3c39 (0.1.8) and 283c1174 (0.1.9). Never replace the files with those of
-// a later commit. The host is `oslo`, and its peer `lima` is away. The tokens are public, so use them only in tests.
+// The commits are dc80eda2 (0.1.2), 1a589324 (0.1.6), 47cf3c39 (0.1.8), 283c1174 (0.1.9) and 4c513ebd (0.2.0). Never replace the
+// files with those of a later commit. The host is `oslo`, and its peer `lima` is away. The tokens are public, so use them only in tests.
 //
 //   backup.gz                   an online backup, before the last changes
 //   documents.redb.gz           the store after a kill
