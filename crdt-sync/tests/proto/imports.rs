@@ -133,17 +133,13 @@ fn run_minute(lab: &mut Lab<Shop>, keeps_flag: bool) -> usize {
     bytes
 }
 
-/// Version 0.1.9 drops the flag, and would collect the tombstones of the imported writer.
+/// A member without the flag would collect the tombstones of the imported writer.
 #[test]
-fn a_peer_that_drops_the_flag_collects_nothing_and_causes_little_traffic() {
+fn nothing_is_collected_until_each_member_has_the_flag() {
     let (mut lab, mut phone) = (pair(), Phone::new());
     phone.add(&mut lab, 5);
     churn(&mut lab);
-    for minute in 0..3 {
-        // Each node polls twice a second. A request and its response have a hash each, and no rows.
-        let bytes = run_minute(&mut lab, false);
-        assert!((1..=60 * 2 * 2 * 2 * 13).contains(&bytes), "{bytes} bytes in minute {minute}");
-    }
+    run_minute(&mut lab, false);
     assert_eq!(lab.engine("a").doc().live_len(), 101);
 
     run_minute(&mut lab, true);

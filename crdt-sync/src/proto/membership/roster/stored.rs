@@ -5,7 +5,7 @@
 //!
 //! During a join, one more row has an empty name, and ends with the awaited updates. Another row marks a long
 //! roster as not truncated. Stores of version 0.1.6 and earlier ones have neither. The [`ReadinessMark`] is the version of a
-//! third row without a name, which version 0.1.9 skips.
+//! third row without a name.
 
 use crdt_core::clock::CausalContext;
 
