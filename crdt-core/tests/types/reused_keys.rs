@@ -1,4 +1,5 @@
 //! A new record does not inherit the late edits of a removed one, and an incomplete record keeps its fields.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
 

@@ -50,7 +50,7 @@ fn winner<T: Wire + Clone>(write: Edit<'_, T>, remove: Edit<'_, T>) -> Winner {
         [false, false] => Winner::Write,
         [true, true] => Winner::Removal,
         [true, false] => Winner::Later,
-        [false, true] => panic!("only the earlier removal wins"),
+        [false, true] => unreachable!("only the earlier removal wins"),
     }
 }
 
