@@ -214,10 +214,10 @@ impl Replica {
     }
 
     /// Records the changes that the latest edit has made to bounded counters.
-    pub(crate) fn commit_bookings(&mut self, bookings: &Bookings) {
+    pub(crate) fn commit_bookings(&mut self, bookings: &Bookings, first_seq: u64) {
         if !bookings.debits.borrow().is_empty() {
-            let last = self.last();
-            self.accounts.get_or_insert_default().commit(bookings, self.id, last);
+            let span = (first_seq, self.last());
+            self.accounts.get_or_insert_default().commit(bookings, self.id, span);
         }
     }
 

@@ -260,7 +260,8 @@ impl<T: Crdt> Doc<T> {
         accepts: &mut dyn FnMut(&Delta<T>) -> bool,
     ) {
         let start = self.prepare_edit(me, observed);
-        let bookings = self.begin_bookings(me, start.first_seq);
+        let first_seq = start.first_seq;
+        let bookings = self.begin_bookings(me, first_seq);
         let mut scratch = T::Scratch::default();
         let mut tx = Tx::new::<T>(start, me);
         tx.bookings = bookings.as_ref();
@@ -289,7 +290,7 @@ impl<T: Crdt> Doc<T> {
             // The delta can reach other replicas from now on, so its dots must never be used again (I7).
             tx.finish().apply(me);
             if let Some(bookings) = &bookings {
-                me.commit_bookings(bookings);
+                me.commit_bookings(bookings, first_seq);
             }
         } else {
             // The next edit uses the same numbers, so the caller must not keep entries with these dots.

@@ -1,7 +1,6 @@
 //! Lets an edit write entries under the id of a side account. `replica/accounts.rs` has the reason.
 
 use super::{Delta, Doc};
-use crate::clock::Intervals;
 use crate::dot::Dot;
 use crate::replica::{Bookings, Replica};
 use crate::sort;
@@ -17,8 +16,7 @@ impl<T: Crdt> Doc<T> {
         }
         let Some(accounts) = &me.accounts else { return Some(Bookings::default()) };
         let ids = (0..self.ids.next_position()).map(|position| self.ids.id(position));
-        let prefix = |id| self.seen_seqs(id).map_or(0, Intervals::prefix);
-        Some(accounts.begin(Dot::new(me.id(), first_seq), ids, prefix))
+        Some(accounts.begin(Dot::new(me.id(), first_seq), ids, |id| self.seen_seqs(id)))
     }
 }
 

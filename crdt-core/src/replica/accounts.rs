@@ -15,6 +15,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
 use super::{RunEvent, RunLengths};
+use crate::clock::Intervals;
 use crate::dot::{Dot, ReplicaId};
 
 /// The replica remembers the debits for at least this many of its latest entries.
@@ -23,8 +24,8 @@ const REMEMBERED_ENTRIES: usize = 1 << 10;
 /// The state that a replica keeps between its edits.
 #[derive(Default)]
 pub(crate) struct Accounts {
-    /// The last sequence number of the latest edit that used the replica's own account.
-    own_end: u64,
+    /// The first and the last sequence number of all edits that used the replica's own account.
+    own_span: Option<(u64, u64)>,
     /// The last sequence number of each side account, by the first one of the edit that opened it.
     side_ends: RunLengths,
     /// The debits by the dots of a counter's entries. A full table replaces `older`.
@@ -51,33 +52,34 @@ pub(crate) struct Bookings {
 }
 
 impl Accounts {
-    /// Chooses the account for an edit of `writer`. `ids` are the replicas of the document, and `prefix` tells up to which
-    /// number it has all dots of one.
-    pub(crate) fn begin(
+    /// Chooses the account for an edit of `writer`. `ids` are the replicas of the document, and `seen` returns the
+    /// numbers that it has of one.
+    pub(crate) fn begin<'a>(
         &self,
         writer: Dot,
         ids: impl Iterator<Item = ReplicaId>,
-        prefix: impl Fn(ReplicaId) -> u64,
+        seen: impl Fn(ReplicaId) -> Option<&'a Intervals>,
     ) -> Bookings {
-        if prefix(writer.replica) >= self.own_end {
+        let has_all = |(first, last)| seen(writer.replica).is_some_and(|seqs| seqs.covers(first, last));
+        if self.own_span.is_none_or(has_all) {
             return Bookings::default();
         }
         let base = side_base(writer.replica);
         let is_complete = |(id, end): &(ReplicaId, u64)| {
             u64::try_from(id.as_u128() ^ base).is_ok_and(|first| self.side_ends.may_continue(first, *end))
         };
-        let found = ids.map(|id| (id, prefix(id))).find(is_complete);
+        let found = ids.map(|id| (id, seen(id).map_or(0, Intervals::prefix))).find(is_complete);
         let new = (ReplicaId::from_u128(base ^ u128::from(writer.seq)), 0);
         Bookings { side: Some(found.unwrap_or(new)), ..Bookings::default() }
     }
 
-    /// Records a committed edit of the replica `writer`, whose last dot has the number `end`.
-    pub(crate) fn commit(&mut self, bookings: &Bookings, writer: ReplicaId, end: u64) {
+    /// Records a committed edit of the replica `writer`, whose dots have the numbers from `first` to `last`.
+    pub(crate) fn commit(&mut self, bookings: &Bookings, writer: ReplicaId, (first, last): (u64, u64)) {
         match bookings.side.zip(bookings.side_seqs.borrow().last()) {
             Some(((id, _), last)) => {
                 self.side_ends.record((id.as_u128() ^ side_base(writer)) as u64, RunEvent::Grew(*last));
             }
-            None => self.own_end = end,
+            None => self.own_span.get_or_insert((first, last)).1 = last,
         }
         if self.recent.len() >= REMEMBERED_ENTRIES {
             self.older = mem::take(&mut self.recent);
