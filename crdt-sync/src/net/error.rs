@@ -256,7 +256,7 @@ pub enum OpenError {
         /// The name of the document.
         name: String,
     },
-    /// The host was shut down, or its runtime is gone.
+    /// The host was shut down.
     #[error("{0}")]
     Host(#[from] NodeError),
     /// The node has [`evict_after`](crate::Builder::evict_after), which is not safe for named documents.

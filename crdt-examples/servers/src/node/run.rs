@@ -53,8 +53,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
         let session = Session { node: &node, settings, is_service };
         let ended = session.run(http_server, signals).await;
         if !node.shutdown().await {
-            let _ = session
-                .print("* stopped before all writes were stored and replicated to the connected nodes\n");
+            let _ = session.print("* stopped; no running node has confirmed the last writes\n");
         }
         ended
     });

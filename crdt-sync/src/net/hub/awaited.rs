@@ -90,10 +90,13 @@ impl Hub {
         links.live.iter().any(|(name, link)| link.since.elapsed() < max_age && !is_listed(name))
     }
 
-    /// Returns whether the node is the whole cluster: it knows no other member, and lists no other address.
+    /// Returns whether the node is the whole cluster: it knows no other member, and lists only itself and retired members.
     pub(in crate::net) fn is_alone(&self) -> bool {
-        let has_members = !self.read(Machine::other_members).is_empty();
-        !has_members && self.links().peers.numbered().all(|(_, target)| self.is_local(target))
+        let (others, retired) = self.read(|engine| (engine.other_members(), engine.retired()));
+        let links = self.links();
+        let is_retired = |target| links.peers.last_name_at(target).is_some_and(|name| retired.contains(name));
+        others.is_empty()
+            && links.peers.numbered().all(|(_, target)| self.is_local(target) || is_retired(target))
     }
 
     pub(in crate::net) fn lists_itself(&self, links: &Links) -> bool {
