@@ -54,8 +54,7 @@ impl Model {
                 Action::RemoveLine(item) => _ = reset_items.insert(item),
                 Action::RollOut { percent } => self.percent = percent,
                 Action::SetTheme(theme) => self.theme = Some(theme),
-                Action::RemoveTheme if before.theme.is_some() => self.theme = None,
-                Action::RemoveTheme => {}
+                Action::RemoveTheme => self.theme = None,
                 Action::LogIn { second } => self.last_login = self.last_login.max(Some(second)),
             }
         }

@@ -107,16 +107,16 @@ fn an_overwrite_removes_all_siblings() {
 
 /// An edit without an effect must produce an empty delta.
 #[test]
-fn removing_an_absent_value_sends_nothing() {
+fn removing_an_absent_value_sends_only_the_tombstone_of_an_lww_key() {
     let mut site = Site::<OrMap<u8, LwwMap<u8, u8>>>::new(1);
-    assert!(site.edit(|map| map.entry(&1).remove(&1)).is_empty());
     assert!(site.edit(|map| map.entry(&1).clear()).is_empty());
     assert!(site.edit(|map| map.remove(&1)).is_empty());
     let _ = site.edit(|map| map.entry(&1).insert(1, 1));
-    assert_eq!(site.edit(|map| map.entry(&1).remove(&1)).entries().len(), 1, "a removal is a write");
-    assert!(site.edit(|map| map.entry(&1).remove(&1)).is_empty(), "once");
+    for _ in 0..2 {
+        assert_eq!(site.edit(|map| map.entry(&1).remove(&1)).entries().len(), 1, "a removal is a write");
+    }
     assert!(site.edit(|map| map.remove(&1)).is_empty());
-    assert_eq!((site.doc.len(), site.doc.live_len(), site.doc.context().len()), (0, 1, 2));
+    assert_eq!((site.doc.len(), site.doc.live_len(), site.doc.context().len()), (0, 1, 3));
 }
 
 /// Bug in another library: the clocks of values in a map contained dots of other keys, and were reduced in

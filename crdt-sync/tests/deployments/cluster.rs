@@ -110,11 +110,17 @@ impl Cluster {
         for pod in pods {
             let has_peer = self.has_healthy_peer(&pod);
             self.log(format!("shut down {}, with a healthy peer: {has_peer}", pod.spec.name));
+            // A restarted peer is ready before its first link. An offline pod leaves its writes in its store, and reports that.
+            let is_offline = pod.spec.disk.is_some() && pod.node.host().status().links.is_empty();
             let simulation = self.network.simulation.clone();
             shutdowns.push(tokio::spawn(async move {
                 let is_delivered = pod.node.host().shutdown().await;
                 simulation.unbind(pod.spec.address);
-                assert!(is_delivered || !has_peer, "the shutdown of {} has returned false", pod.spec.name);
+                assert!(
+                    is_delivered || !has_peer || is_offline,
+                    "the shutdown of {} has returned false",
+                    pod.spec.name
+                );
                 (pod, has_peer)
             }));
         }

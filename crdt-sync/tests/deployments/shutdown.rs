@@ -310,7 +310,7 @@ fn an_unanswered_first_dial_delays_the_shutdown_of_a_node_with_a_store_by_two_se
         pass(1).await;
         laptop.update(|app| app.hits.add(1)).unwrap();
         let started = Instant::now();
-        assert!(laptop.shutdown().await);
+        assert!(!laptop.shutdown().await, "only the store has the write");
         assert!(started.elapsed() < Duration::from_millis(2_100), "{:?}", started.elapsed());
     });
 }
@@ -321,7 +321,7 @@ fn an_offline_node_with_a_store_shuts_down_at_once() {
         let laptop = builder::<App>(1).store(try_open(&Disk::default()).unwrap()).start().await.unwrap();
         laptop.update(|app| app.hits.add(1)).unwrap();
         let started = Instant::now();
-        assert!(laptop.shutdown().await);
+        assert!(!laptop.shutdown().await, "only the store has the write");
         assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
     });
 }

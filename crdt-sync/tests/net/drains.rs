@@ -61,11 +61,11 @@ async fn deletions_and_expiry_changes_count_as_lag_until_the_peer_stores_them() 
     until("the link is gone", || a.status().links.is_empty()).await;
     delete_and_clear_expiry(&a).await;
     assert_eq!(lag(&a, "b"), Some(2));
-    assert_eq!(drain(&a).await, (true, 2, 0));
+    assert_eq!(drain(&a).await, (false, 2, 0));
 
     let a = server(&ca, "a", &[], &disk_a).start().await.unwrap();
     assert_eq!(lag(&a, "b"), Some(2));
-    assert_eq!(drain(&a).await, (true, 3, 0), "no peer has reported anything since the start");
+    assert_eq!(drain(&a).await, (false, 3, 0), "no peer has reported anything since the start");
 
     let a = server(&ca, "a", &[], &disk_a).start().await.unwrap();
     let b = server(&ca, "b", &[&a], &disk_b).start().await.unwrap();
@@ -157,7 +157,7 @@ async fn a_peer_without_access_does_not_count_as_a_replica_of_a_deletion() {
     assert!(a.delete("secret").await.unwrap());
     assert_eq!(lag(&a, "b"), Some(0));
     delete_and_clear_expiry(&a).await;
-    assert_eq!(drain(&a).await, (true, 1, 0));
+    assert_eq!(drain(&a).await, (false, 1, 0));
 }
 
 #[tokio::test(start_paused = true)]

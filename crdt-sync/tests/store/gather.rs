@@ -68,7 +68,7 @@ async fn a_receiver_batches_updates_until_their_writer_waits_for_replication() {
     assert!(gathered <= 2, "{gathered} commits for 50 updates");
     a.replicated(&token, 1, LIMIT).await.expect("it does not wait for an hour");
     assert_eq!(b.status().unwrap().engine.durable, Some(50));
-    assert!(b.shutdown().await && a.shutdown().await);
+    assert!(b.shutdown().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

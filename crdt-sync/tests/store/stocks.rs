@@ -301,7 +301,8 @@ async fn a_volatile_document_passes_through_a_server_and_reaches_no_store() {
     until("the server is a member", || bob.members().iter().any(|member| member.name == "server")).await;
     bob.shutdown().await;
     let _alone = server.open::<OrSet<u64>>("volatile/room").await.unwrap();
-    assert!(server.shutdown().await, "volatile data does not count as lost");
+    let report = server.drain().await;
+    assert_eq!((report.only_here, report.unsaved), (1, 0), "the volatile room does not count as lost");
     for mut disk in disks {
         assert_eq!(disk.documents().unwrap().unwrap().into_keys().collect::<Vec<_>>(), ["room"]);
     }

@@ -141,9 +141,8 @@ fn edit(post: &mut Doc<Post>, me: &mut Replica, time: u32, choice: usize) -> (De
         } else {
             done.reset = post.views.value() as u64;
             post.views.reset();
-            if post.bookmarks.remove(&reader) {
-                done.writes.insert(time, (reader, None));
-            }
+            post.bookmarks.remove(&reader);
+            done.writes.insert(time, (reader, None));
         }
     });
     (change, done)

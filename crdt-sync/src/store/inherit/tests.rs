@@ -103,11 +103,14 @@ fn the_retirement_of_both_names_of_a_store_returns_its_rights_once() {
 /// Its successor gets these rights.
 #[test]
 fn a_store_that_knows_of_its_retirement_inherits_no_rights() {
-    let (mut new, mut disk, _) = renamed();
-    new.engine.retire("old", GoneForGood, new.now).unwrap();
-    new.save(&mut disk);
-    let restarted = Shop::recover("new", 4, &mut disk);
-    assert_eq!((restarted.engine.doc().value(), rights(&restarted)), (10, 0));
+    // Only the former name has ended, so the store stays valid under the new one.
+    for (name, expected) in [("old", 0), ("new", 10)] {
+        let (mut new, mut disk, _) = renamed();
+        new.engine.retire("old", GoneForGood, new.now).unwrap();
+        new.save(&mut disk);
+        let restarted = Shop::recover(name, 4, &mut disk);
+        assert_eq!((restarted.engine.doc().value(), rights(&restarted)), (10, expected), "{name}");
+    }
 }
 
 #[test]
