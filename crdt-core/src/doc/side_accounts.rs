@@ -10,8 +10,7 @@ impl<T: Crdt> Doc<T> {
     /// Chooses the escrow account for an edit, if its writer may edit other copies too.
     #[inline]
     pub(super) fn begin_bookings(&self, me: &Replica, first_seq: u64) -> Option<Bookings> {
-        // A browser client has no rights, and its module is smaller without this code.
-        if cfg!(crdt_guest) || !(T::HAS_RIGHTS || T::GAINS_RIGHTS) || me.edits_one_copy {
+        if !(T::HAS_RIGHTS || T::GAINS_RIGHTS) || me.edits_one_copy {
             return None;
         }
         let Some(accounts) = &me.accounts else { return Some(Bookings::default()) };
