@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crdt_sync::proto::Blocker;
-use crdt_sync::store::RedbStore;
+use crdt_sync::store::{FaultyStore, RedbStore};
 use crdt_sync::{Builder, Identity, NetConfig, Node};
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
@@ -232,4 +232,29 @@ fn a_thread_whose_mutex_blocks_a_value_watch_delivers_when_it_ends() {
     assert!(main.join().unwrap() < LIMIT);
     assert!(has(&server, "end"));
     store().expect("the store is closed");
+}
+
+/// The end of the program shows only as that of its runtime, or of its thread.
+#[test]
+fn the_store_and_a_peer_get_the_writes_of_a_handle_that_outlives_main() {
+    let server = server();
+    for (done, has_runtime) in [false, true].into_iter().enumerate() {
+        let disk = FaultyStore::default();
+        let tool = plain(&format!("tool-{done}")).store(disk.clone());
+        let main = async {
+            let tool = join(tool, &server).await;
+            // The store would otherwise commit the first update at once.
+            tool.durable(&add(&tool, "first"), LIMIT).await.unwrap();
+            write(&tool);
+            tool
+        };
+        let kept = if has_runtime {
+            runtime(true).block_on(main)
+        } else {
+            thread::scope(|scope| scope.spawn(|| block_on(main)).join().unwrap())
+        };
+        let status = kept.status().unwrap().engine;
+        assert_eq!((len(&server), status.durable), (1 + (done + 1) * WRITES, Some(status.updates)));
+        add(&kept, "first");
+    }
 }

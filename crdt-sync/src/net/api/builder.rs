@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tracing::Instrument;
 
+use super::exit;
 use super::host_guard::HostGuard;
 use super::node::Node;
 use crate::net::config::NetConfig;
@@ -370,6 +371,7 @@ impl Settings {
         Box::pin(async move {
             let runtime = NodeRuntime::select(self.borrows_runtime).map_err(StartError::Runtime)?;
             let hub = runtime.enter(self.start_hub(engine, has_root, runtime.clone())).await?;
+            exit::flush_at_exit(&hub);
             #[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
             crate::net::tasks::metrics::spawn(&hub);
             Ok(hub)

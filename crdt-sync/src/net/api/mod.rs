@@ -1,6 +1,8 @@
 //! The public handles and their builders.
 //!
 //! - `subscription`: events of a node
+//! - `blocking`: lets a thread of the application wait for a task
+//! - `exit`: flushes a host that outlives `main`
 //! - `host_guard`: shuts a host down when its last handle is dropped
 //! - `node`: `Node`, one document
 //! - `bulk`: edits of many items, in several updates
@@ -47,7 +49,9 @@ pub(super) mod ready;
 pub(super) mod undo;
 
 pub(super) mod backup;
+mod blocking;
 pub(super) mod deletion;
+mod exit;
 pub(super) mod feed;
 mod host_guard;
 mod host_internals;

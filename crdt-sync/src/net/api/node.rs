@@ -54,8 +54,9 @@ use crate::proto::{Now, Token, Written};
 /// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
 ///
 /// This type is a handle, and its clones refer to the same node. Dropping the last one runs [`shutdown`](Node::shutdown), and blocks
-/// until the writes are delivered and the port is free. So `main` can simply return. Rust never drops a static, so a node in a
-/// static needs `shutdown`. A signal or `process::exit` is a crash.
+/// until the writes are delivered and the port is free. So `main` can simply return. If a static or a detached thread
+/// still has a handle then, the store and a connected peer get the writes, but the members see a crash. Call `shutdown` to avoid that, and
+/// on a signal.
 ///
 /// # Threads
 /// All nodes of a process share a tokio runtime of the library, with one thread for each core, from two to eight. All calls work

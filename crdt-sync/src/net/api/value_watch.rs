@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
-use super::host_guard::MAX_CLOSURE_TIME;
+use super::blocking::MAX_CLOSURE_TIME;
 use super::node::Node;
 use super::subscription::Subscription;
 use crate::net::document::held_locks::{HeldLock, LockMode};

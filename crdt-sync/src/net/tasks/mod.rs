@@ -24,6 +24,7 @@
 //! - `stock`: rebalances, hands off and reclaims escrow rights
 //! - `survivors`: makes the links that a shutdown lacks
 //! - `shutdown`: graceful shutdown
+//! - `exit`: the last deliveries of a program that does not call `shutdown`
 //! - `collect_status`: builds the status
 //! - `readiness`: runs the health checks
 //! - `monitor`: logs problems, and monitors certificates and the socket
@@ -40,6 +41,7 @@ pub(super) mod documents;
 mod effects;
 pub(super) mod evict;
 pub(super) mod evicted;
+pub(super) mod exit;
 pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;

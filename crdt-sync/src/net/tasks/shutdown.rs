@@ -30,12 +30,6 @@ const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 /// The longest wait for the peers to confirm a departure, or the handoff of replica ids.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
-/// How long a drop waits for the lock of a document, only to count its writes.
-const LOCK_WAIT: Duration = Duration::from_millis(10);
-
-/// The time for the last packets, before the socket closes.
-const CLOSE_TIME: Duration = Duration::from_millis(20);
-
 /// Gracefully shuts down the host and all its documents. All callers get the same report.
 ///
 /// The shutdown runs in a task, so it goes on if the caller drops the future.
@@ -65,32 +59,6 @@ pub(in crate::net) fn abort(hub: &Hub, reason: &str) {
     if hub.store_handle.is_configured {
         hub.store_task.cancel();
     }
-}
-
-/// Shuts down a host whose last handle was dropped, and then frees its port.
-pub(in crate::net) fn release(hub: Arc<Hub>) -> impl Future<Output = ()> {
-    // A caller of `shutdown` has the report, and needs no warning.
-    let is_unreported = hub.shutdown.get().is_none();
-    // Count first, because the shutdown ends with no connected peer.
-    let writes = if is_unreported { undelivered_writes(&hub) } else { 0 };
-    let report = drain(&hub);
-    async move {
-        if !report.await.is_complete && writes > 0 {
-            tracing::warn!(
-                node = %hub.name,
-                writes,
-                hint = "no peer acknowledged them in time; a node with a store sends them after its next start",
-                "node dropped with undelivered writes"
-            );
-        }
-        within(CLOSE_TIME, hub.endpoint.wait_idle()).await;
-        hub.links().socket.close();
-    }
-}
-
-/// Counts the writes of this incarnation that no connected peer has acknowledged.
-fn undelivered_writes(hub: &Hub) -> u64 {
-    hub.loaded().iter().filter_map(|document| document.try_read(LOCK_WAIT, Machine::undelivered_writes)).sum()
 }
 
 async fn run(hub: &Arc<Hub>) -> DrainReport {
@@ -205,7 +173,7 @@ async fn wait_for_id_handoff(hub: &Hub) {
 /// Announces that peers need not wait for this host, which keeps no data and has delivered all that it had. Does nothing while
 /// the host holds or expects escrow rights.
 ///
-/// Returns `false` if the peers that stay still lack data after `limit`. `links_made` is the count before the shutdown.
+/// Returns `false` if the members that stay are unreachable, or still lack data after `limit`. `links_made` is the count before the shutdown.
 async fn depart(hub: &Hub, limit: Duration, links_made: u64) -> bool {
     if hub.loaded().iter().any(|document| {
         document.read(|engine| engine.escrow().holds_rights() || engine.escrow().awaits_rights())
