@@ -52,6 +52,27 @@ fn only_a_node_that_is_the_whole_cluster_needs_no_peer() {
 }
 
 #[test]
+fn nodes_without_stores_that_stop_together_fail_if_the_member_that_stays_is_unreachable() {
+    for is_partitioned in [false, true] {
+        simulate(1, async |network| {
+            let server = stored(builder(0)).await;
+            let b = builder::<App>(1).start().await.unwrap();
+            let c = builder::<App>(2).start().await.unwrap();
+            pass(10).await;
+            if is_partitioned {
+                network.routes().far_side.insert(address(0));
+            }
+            pass(20).await;
+            for pod in [&b, &c] {
+                pod.update(|app| app.hits.add(1)).unwrap();
+            }
+            assert_eq!(tokio::join!(b.shutdown(), c.shutdown()), (!is_partitioned, !is_partitioned));
+            assert_eq!(hits(&server), if is_partitioned { 0 } else { 2 });
+        });
+    }
+}
+
+#[test]
 fn the_last_node_of_a_cluster_must_keep_its_store() {
     simulate(1, async |_| {
         let pods = [stored(builder(0)).await, stored(builder(1)).await];

@@ -187,7 +187,8 @@ async fn depart(hub: &Hub, limit: Duration, links_made: u64) -> bool {
             within(MAX_DEPARTURE_TIME, announce_departure(hub)).await;
         }
     };
-    let is_delivered = within(limit, deliver).await.is_some() || !hub.read(Machine::are_survivors_behind);
+    within(limit, deliver).await;
+    let is_delivered = !hub.read(Machine::are_survivors_behind);
     // The hello on a new link revokes the departure, so the last announcement must follow the last link.
     hub.set_wants_links(false);
     let has_new_links = hub.links().counts.made > links_made;
