@@ -319,10 +319,23 @@ fn an_unanswered_first_dial_delays_the_shutdown_of_a_node_with_a_store_by_two_se
 fn an_offline_node_with_a_store_shuts_down_at_once() {
     simulate(1, async |_| {
         let laptop = builder::<App>(1).store(try_open(&Disk::default()).unwrap()).start().await.unwrap();
+        // The first dial fails meanwhile.
+        pass(6).await;
         laptop.update(|app| app.hits.add(1)).unwrap();
         let started = Instant::now();
         assert!(!laptop.shutdown().await, "only the store has the write");
         assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
+    });
+}
+
+#[test]
+fn a_job_with_a_store_that_ends_before_its_first_dial_delivers_its_writes() {
+    simulate(1, async |_| {
+        let seed = builder::<App>(0).start().await.unwrap();
+        let job = start_stored(builder(1), &Disk::default()).await;
+        job.update(|app| app.hits.add(1)).unwrap();
+        assert!(job.shutdown().await);
+        assert_eq!(seed.read(|app| app.hits.value()), Ok(1));
     });
 }
 

@@ -6,16 +6,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::effects::POLL_INTERVAL;
-use super::shutdown;
+use super::shutdown::{self, CLOSE_TIME};
 use super::wait::{flush_store, within};
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
 
 /// How long a drop waits for the lock of a document, only to count its writes.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
-
-/// The time for the last packets, before the socket closes.
-const CLOSE_TIME: Duration = Duration::from_millis(20);
 
 /// Shuts down a host whose last handle was dropped, and then frees its port.
 pub(in crate::net) fn release(hub: Arc<Hub>) -> impl Future<Output = ()> {

@@ -30,6 +30,9 @@ const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 /// The longest wait for the peers to confirm a departure, or the handoff of replica ids.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
+/// The time for the last packets, before the socket closes.
+pub(super) const CLOSE_TIME: Duration = Duration::from_millis(20);
+
 /// Gracefully shuts down the host and all its documents. All callers get the same report.
 ///
 /// The shutdown runs in a task, so it goes on if the caller drops the future.
@@ -120,6 +123,9 @@ async fn run(hub: &Arc<Hub>) -> DrainReport {
 ///
 /// QUIC would also wait three seconds for each unanswered dial, which has no peer to notify.
 fn close_timeout(hub: &Hub, flushed: bool) -> Duration {
+    if hub.links().live.is_empty() {
+        return CLOSE_TIME;
+    }
     let mut margin = Duration::ZERO;
     if flushed {
         hub.each_link(|link| margin = margin.max(link.activity.timeout_margin()));

@@ -61,7 +61,7 @@ pub(super) async fn deliver(hub: &Hub, is_delivered: fn(&Machine) -> bool) -> bo
 /// Makes the same links for a node with a store as for one without, until the caller ends the search.
 ///
 /// Makes none for named documents or escrow rights, because rights could move on a late link after their handover. Makes none for
-/// an offline node either, because closing an unanswered dial takes seconds.
+/// an offline node either, whose shutdown would wait for each unanswered dial.
 pub(super) async fn seek_copy(hub: &Arc<Hub>) -> Infallible {
     let has_rights = hub.read(|engine| engine.escrow().moves_rights() || engine.escrow().may_have_stock());
     let is_offline = hub.links().live.is_empty();
@@ -106,14 +106,11 @@ fn has_only_root(hub: &Hub) -> bool {
     hub.has_root && hub.documents.len() == 0
 }
 
-/// Returns whether the node has a link, or has begun to make one. It begins no dial for a shutdown alone, because closing an
-/// unanswered dial takes seconds.
+/// Returns whether the node has a link, is making one, or has yet to try a listed address.
 fn may_be_online(hub: &Hub) -> bool {
     let has_incoming = hub.handshake_gate.has_pending();
     let links = hub.links();
-    // A node with few links pauses between the addresses of a host name.
-    let has_next_dial = links.counts.dialled > 0 && links.untried() != Untried::None;
-    !links.live.is_empty() || has_incoming || links.counts.dialling > 0 || has_next_dial
+    !links.live.is_empty() || has_incoming || links.counts.dialling > 0 || links.untried() != Untried::None
 }
 
 /// Returns whether the node is still making its first link.
