@@ -382,7 +382,7 @@ fn deployments_lose_no_write_serve_no_empty_pod_and_resume_garbage_collection() 
 /// These seeds fail without the rules for former names (5), the last drop (14) and the result of `shutdown` (62).
 #[test]
 fn the_steps_of_an_operator_lose_no_write_and_disable_no_pod() {
-    seeds::play_all(&[5, 14, 62], play_operation);
+    seeds::play_all(&[5, 14, 62, 123], play_operation);
 }
 
 #[test]

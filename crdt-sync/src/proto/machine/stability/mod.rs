@@ -129,7 +129,10 @@ impl Machine {
         if self.stability.due.is_some_and(|due| due <= now.mono) {
             self.stability.idle_at = None;
             self.roster.check_pull(now.mono);
-            let delay = self.step_stability(now);
+            let mut delay = self.step_stability(now);
+            if self.roster.poll_former_names() {
+                delay = delay.min(POLL_INTERVAL);
+            }
             self.stability.due = Some(now.mono.saturating_add(delay));
         }
     }

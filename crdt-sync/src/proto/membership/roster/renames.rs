@@ -17,6 +17,20 @@ impl Roster {
         }
     }
 
+    /// Asks all peers for their hash while this store has former names. Returns whether it has asked.
+    ///
+    /// A peer that catches up later sends no hash by itself. The names would then stay until the next stability round.
+    pub(in crate::proto) fn poll_former_names(&mut self) -> bool {
+        let mut has_asked = false;
+        if !self.former_names.is_empty() {
+            for link in self.links.values_mut() {
+                link.request_hash = true;
+                has_asked = true;
+            }
+        }
+        has_asked
+    }
+
     /// Moves the ids of this store's former names to this node, which inherits the rights of `inherited`.
     pub(in crate::proto) fn adopt_former_ids(&mut self, inherited: &[ReplicaId], config: &Config) {
         for name in self.former_names.clone() {
