@@ -70,6 +70,7 @@ pub use api::watch::Watch;
 pub use config::{Congestion, NetConfig};
 pub use document::access::Access;
 pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
+pub use link::calls::{CallError, IncomingCall};
 pub use replicated::Replicated;
 #[cfg(feature = "sim")]
 pub use simulation::Simulation;

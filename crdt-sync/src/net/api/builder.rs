@@ -88,6 +88,7 @@ pub(in crate::net) struct Settings {
     /// The type for documents that only peers open, and whether it is a struct.
     pub(in crate::net) kept_type: Option<(DocumentFactory, bool)>,
     must_join: bool,
+    pub(in crate::net) decides_creations: bool,
     borrows_runtime: bool,
     pub(in crate::net) assumed_type: Option<Summaries>,
     pub(in crate::net) access: Option<AccessRule>,
@@ -422,7 +423,12 @@ impl Settings {
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         let has_peers = !self.peers.is_empty();
         let origin = StoreOrigin { must_join: self.must_join, has_peers, is_empty, ..StoreOrigin::default() };
-        let start = Startup { placement: self.placement, origin, ..Startup::default() };
+        let start = Startup {
+            placement: self.placement,
+            origin,
+            decides_creations: self.decides_creations,
+            ..Startup::default()
+        };
         recover_completeness(&hub, start, &history).await;
         hub.documents.register_stored(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.set_assumed_type(self.kept_type, self.value_check);

@@ -141,6 +141,13 @@ impl HostBuilder {
         self
     }
 
+    /// Announces that the program serves its [`incoming_calls`](Host::incoming_calls), so that it can own names.
+    #[doc(hidden)]
+    pub fn decide_creations(mut self) -> Self {
+        self.node.settings.decides_creations = true;
+        self
+    }
+
     /// Keeps a new host from forming a cluster alone: see [`Builder::must_join`].
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(self) -> Self {

@@ -29,6 +29,7 @@
 //! - `presence`: the presence of client replicas
 //! - `host_internals`: the methods of `Host` that only our other crates need
 //! - `node_internals`: the same for `Node`
+//! - `owners`: the same for the owners of names
 //! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
@@ -57,6 +58,7 @@ mod host_guard;
 mod host_internals;
 pub(super) mod keepers;
 mod node_internals;
+mod owners;
 pub(super) mod pass;
 pub(super) mod pipe;
 pub(super) mod placement;

@@ -31,6 +31,11 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update_if(now, Some(observed), edit, rule))??)
     }
 
+    /// Withholds the next update from peers until it is durable, so that a crash loses it everywhere or nowhere.
+    pub fn withhold_next_update(&self) -> Result<(), NodeError> {
+        self.write(|engine, _| engine.erased_mut().withhold_next_update())
+    }
+
     /// Writes initial content like [`initialize`](Node::initialize), if a rule accepts it.
     ///
     /// # Errors

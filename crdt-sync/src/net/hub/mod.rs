@@ -29,7 +29,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -46,6 +46,7 @@ use super::document::store::StoreHandle;
 use super::document::tombstones::SharedTombstones;
 use super::env;
 use super::error::NodeError;
+use super::link::calls::IncomingCall;
 use super::link::connection::Link;
 use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
@@ -117,6 +118,10 @@ pub(super) struct Hub {
     pub(super) few_links: bool,
     access: Option<AccessRule>,
     pub(super) placement: PlacementState,
+    /// Each running creation holds this lock for reading. A new link waits for them, because its peer can be their next owner.
+    pub(super) creations: tokio::sync::RwLock<()>,
+    /// Passes the calls of other hosts to the program.
+    pub(super) incoming_calls: Mutex<Option<mpsc::UnboundedSender<IncomingCall>>>,
     /// Whether a peer has rejected this node as retired.
     pub(super) rejected_as_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.
@@ -201,6 +206,8 @@ impl Hub {
             few_links,
             access,
             placement: PlacementState::default(),
+            creations: tokio::sync::RwLock::default(),
+            incoming_calls: Mutex::default(),
             rejected_as_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
             had_validated_clients: AtomicBool::new(false),

@@ -10,6 +10,7 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::calls::Calls;
 use super::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
@@ -54,6 +55,7 @@ pub(in crate::net) struct Link {
     pub(in crate::net) queued_bytes: AtomicUsize,
     /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
+    pub(in crate::net) calls: Calls,
     pub(in crate::net) activity: Arc<Activity>,
     /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
@@ -98,6 +100,7 @@ impl Link {
         Arc::new(Self {
             peer,
             substreams,
+            calls: Calls::default(),
             activity,
             name,
             incarnation,

@@ -5,8 +5,10 @@
 //! - `overload`: paces dials after slow handshakes
 //! - `substreams`: the named documents on one connection
 //! - `connection`: one connection to a peer
+//! - `calls`: requests between the programs of two hosts
 //! - `table`: all connections
 
+pub(super) mod calls;
 pub(super) mod connection;
 pub(super) mod outage;
 pub(super) mod overload;

@@ -15,6 +15,7 @@ use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::env::jitter;
 use crate::net::hub::{Hub, spawn};
+use crate::net::link::calls::IncomingCall;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
 use crate::net::transport::encoding::Encoding;
@@ -37,6 +38,7 @@ const DELETED: &str = "the document was deleted; give this host a store that kee
 /// Exchanges the named documents with a peer until the connection ends.
 pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
     hub.review();
+    drop(hub.creations.write().await);
     let connection = &link.connection;
     let opened = if link.dialled { connection.open_bi().await } else { connection.accept_bi().await };
     let Ok((send, receive)) = opened else { return };
@@ -134,6 +136,14 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
             return deliver(hub, link, &substream, &payload);
         }
         Action::Sync(number) => deletions::respond_to_sync(hub, link, number),
+        Action::Request(number, request) => {
+            let call = IncomingCall { request: request.to_vec(), number, link: link.clone() };
+            let program = hub.incoming_calls.lock().clone();
+            if program.is_none_or(|program| program.send(call).is_err()) {
+                link.substreams.mux().send_response(number, &[]);
+            }
+        }
+        Action::Response(number, response) => link.calls.complete(number, response),
         Action::Apply(Metadata::Horizon(_) | Metadata::Members(_)) => hub.placement.needs_review.notify_one(),
         Action::Apply(Metadata::Note(_)) => {
             hub.placement.changed.notify_one();

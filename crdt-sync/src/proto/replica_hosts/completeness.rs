@@ -27,6 +27,8 @@ pub(crate) struct Startup<'a> {
     pub(crate) few_links: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
+    /// Whether the host can be the [owner](super::owner) of a name.
+    pub(crate) decides_creations: bool,
     pub(crate) placement: Placement,
     /// The row at [`HISTORY_KEY`]. `None` if the store cannot keep it.
     pub(crate) history: Option<&'a [u8]>,
@@ -40,6 +42,7 @@ pub(crate) struct Completeness {
     pub(crate) keeps_all: bool,
     pub(super) few_links: bool,
     pub(super) has_fixed_peers: bool,
+    decides_creations: bool,
     /// Whether the host must join an existing cluster, and may not form a new one.
     pub(crate) must_join: bool,
     /// The blocker that the host announces.
@@ -87,6 +90,7 @@ impl Completeness {
             keeps_all: start.keeps_all,
             few_links: start.few_links,
             has_fixed_peers: start.has_fixed_peers,
+            decides_creations: start.decides_creations,
             must_join: start.origin.must_join && start.origin.needs_responses(start.keeps_all),
             blocker: JoinBlocker::None,
             current: Arc::new(earlier.pop().unwrap_or_default()),
@@ -210,6 +214,11 @@ impl Completeness {
         self.earlier.iter().chain([&*self.current]).all(|setting| setting.holders(name) == alone)
     }
 
+    /// Returns whether a placement in the history assigns a document to other hosts than the current one does.
+    pub(super) fn has_moved(&self, name: &str) -> bool {
+        self.earlier.iter().any(|earlier| earlier.holders(name) != self.current.holders(name))
+    }
+
     /// Returns the placements under which other hosts can have received documents. A new host knows only the current
     /// one.
     pub(crate) fn former_placements(&self) -> Vec<Placement> {
@@ -234,6 +243,7 @@ impl Completeness {
             is_in_doubt: self.is_in_doubt(),
             roster_in_doubt: self.bootstrap.roster_in_doubt(),
             has_fixed_peers: self.has_fixed_peers,
+            decides_creations: self.decides_creations,
             blocker: self.blocker,
             retired: self.admission.retired,
             incomplete: self.incomplete.iter().map(|prefix| prefix_hash(prefix)).collect(),

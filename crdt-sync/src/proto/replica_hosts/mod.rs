@@ -10,6 +10,7 @@
 //! - `review`: decides whether this host has all its data
 //! - `quorum`: whether this host has caught up with a majority of a document's replica hosts
 //! - `sole_holder`: whether this host is a document's only replica host
+//! - `owner`: the host that decides the creation of a name
 //! - `barrier`: waits until all replica hosts have acknowledged a sync
 //! - `absence`: fails a wait early if it depends on unreachable members
 //! - `lookup`: whether a request for one document must first sync with the peers
@@ -24,6 +25,7 @@ pub(crate) mod coverage;
 pub(crate) mod join;
 pub(crate) mod lookup;
 pub(crate) mod origin;
+pub(crate) mod owner;
 mod quorum;
 pub(crate) mod review;
 pub(crate) mod shares;

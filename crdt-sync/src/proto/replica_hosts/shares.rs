@@ -65,12 +65,10 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
 pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
     let view = ClusterView::capture(host);
-    let (epoch, _) = epoch(host, &view);
-    let is_admitted = host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The list ignores the access rule, because that can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
     let mut replicas: Vec<String> = Vec::new();
-    if is_admitted {
+    if is_admitted(host, &view) {
         replicas.extend(
             hosts.chain([&view.local_name]).filter(|member| view.placement.holds(member, name)).cloned(),
         );
@@ -78,6 +76,12 @@ pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     host.input(name, |engine, now| {
         engine.escrow_mut().take_shares(name, view.keeps_all.then_some(&replicas), now)
     });
+}
+
+/// Returns whether this host is admitted in the epoch of a view.
+pub(super) fn is_admitted(host: &mut impl HostContext, view: &ClusterView) -> bool {
+    let (epoch, _) = epoch(host, view);
+    host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused())
 }
 
 /// Returns whether a comparison has completed in which the peer had the same placement and the same hash of retired

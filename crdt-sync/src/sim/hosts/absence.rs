@@ -7,6 +7,7 @@ use crate::proto::Silent;
 use crate::proto::replica_hosts::absence::{self, AbsenceCheck, Obstacle};
 use crate::proto::replica_hosts::coverage::{Coverage, coverage};
 use crate::proto::replica_hosts::lookup::Lookup;
+use crate::proto::replica_hosts::owner::{self, Owner};
 use crate::proto::replica_hosts::view::ClusterView;
 
 #[doc(hidden)]
@@ -25,6 +26,15 @@ impl<T: Wire> Hosts<T> {
 
     pub fn look_up(&mut self, host: usize, lookup: &mut Lookup<'_>) -> Result<(), Silent> {
         self.drive(host, |host| lookup.poll(host))
+    }
+
+    pub fn owner(&mut self, host: usize, name: &str) -> Owner {
+        self.drive(host, |host| owner::find(host, name))
+    }
+
+    pub fn withhold_next_update(&mut self, host: usize, name: &str) {
+        _ = self
+            .drive(host, |host| host.write(name, |machine, _| machine.erased_mut().withhold_next_update()));
     }
 
     pub fn coverage(&mut self, host: usize, prefix: &str) -> Coverage {

@@ -36,6 +36,7 @@ impl<T: Wire> Host<T> {
         self.completeness = Completeness::new(Startup {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
+            decides_creations: self.settings.keeps_all,
             placement: self.settings.placement.clone(),
             history: Some(&history),
             origin: StoreOrigin {

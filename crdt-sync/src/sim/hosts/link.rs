@@ -179,6 +179,7 @@ impl<T: Wire> HostLink<'_, T> {
             }
             Action::Resume => _ = self.link().resume_at.get_or_insert(now + RESUME_AFTER),
             Action::Retry(name, _) => self.link().retries.push((now + RETRY_AFTER, name.to_string())),
+            Action::Request(..) | Action::Response(..) => unreachable!("simulated hosts run no program"),
             Action::Sync(number) => self.host.sync(self.to, number),
             Action::Apply(Metadata::Horizon(_) | Metadata::Members(_) | Metadata::Note(_))
                 if !self.host.is_clustered() => {}

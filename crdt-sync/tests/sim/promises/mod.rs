@@ -12,7 +12,8 @@
 //! - `ledger`, `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
 //! - `quorum`: the calls of a majority beside a bad member, and those of a host outside a majority
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
-//! - `creations`: partitioned hosts that create one name, with and without a TTL
+//! - `creations`: the TTL of a creation beside the first writes of partitioned hosts
+//! - `owners`: one creation of a name succeeds, while hosts fail, join and leave
 //! - `sessions`: the session token of a stored write after a crash
 //! - `written`: scripted histories for races that few seeds hit
 //! - `written_joins`: scripted joins of hosts that do not all list each other
@@ -27,6 +28,7 @@ mod ledger;
 mod life;
 mod oracle;
 mod outage;
+mod owners;
 mod plan;
 mod quorum;
 mod regions;

@@ -48,13 +48,15 @@ const MAX_RESTORED_BYTES: usize = 1 << 30;
 /// An upper bound on the encoded size of a run of removed dots, including its replica id.
 pub(super) const MAX_RUN_BYTES: usize = 64;
 
-/// The state of the repairs that this node writes by itself.
+/// The state of the edits, and of the repairs that this node writes by itself.
 #[derive(Default)]
 pub(super) struct Edits {
     /// The counts of retried requests and of conflicts when such requests were last deduplicated.
     last_dedup_counts: Option<(NonZeroU64, u64)>,
     /// Set if the application has run a migration.
     migrations: MemberOnly<MigrationRepair>,
+    /// Whether the next edit of the application reaches peers only once it is durable.
+    withholds_next: bool,
 }
 
 /// The origin of the data in an edit, which decides its size limit.
@@ -255,7 +257,7 @@ impl Machine {
         // This reads the staged delta, which the commit consumes.
         let needs_store = self.must_store_before_sending();
         let Some(update) = self.commit(demands, max_bytes, now)? else { return Ok(None) };
-        if needs_store {
+        if std::mem::take(&mut self.edits.withholds_next) || needs_store {
             self.storage.hold_back(self.state.log().end());
         }
         self.record_edited_shape();
@@ -338,6 +340,12 @@ impl Machine {
 }
 
 impl Machine {
+    /// Withholds the next update of the application from peers until it is durable (I18).
+    #[cfg(any(feature = "quic", feature = "sim"))]
+    pub(crate) fn withhold_next_update(&mut self) {
+        self.edits.withholds_next = true;
+    }
+
     /// Searches for duplicate requests and losing migrations, even if no update has hinted at them.
     pub(super) fn repeat_repairs(&mut self, now: Now) {
         self.edits.last_dedup_counts = None;

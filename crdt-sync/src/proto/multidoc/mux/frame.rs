@@ -34,6 +34,8 @@ pub(super) enum Frame<'a> {
     Sync(u64),
     Synced(u64),
     Early { number: u64, bytes: &'a [u8] },
+    Request { number: u64, bytes: &'a [u8] },
+    Response { number: u64, bytes: &'a [u8] },
 }
 
 /// The parameters that one side announces when it opens or accepts a substream.
@@ -142,6 +144,11 @@ impl<'a> Frame<'a> {
                 writer.number(*number);
                 writer.raw(bytes);
             }
+            Self::Request { number, bytes } | Self::Response { number, bytes } => {
+                writer.u8(if matches!(self, Self::Request { .. }) { 16 } else { 17 });
+                writer.number(*number);
+                writer.raw(bytes);
+            }
             Self::Tombstone(report) => write_tombstone(report, &mut writer),
             Self::Members(names) => {
                 writer.u8(12);
@@ -196,6 +203,8 @@ impl<'a> Frame<'a> {
             13 => Self::Sync(from.number()?),
             14 => Self::Synced(from.number()?),
             15 => Self::Early { number: from.number()?, bytes: from.rest() },
+            16 => Self::Request { number: from.number()?, bytes: from.rest() },
+            17 => Self::Response { number: from.number()?, bytes: from.rest() },
             other => return Err(FrameError::Kind(other).into()),
         };
         from.finish()?;
@@ -224,6 +233,8 @@ impl<'a> Frame<'a> {
             Self::Sync(_) => "sync",
             Self::Synced(_) => "synced",
             Self::Early { .. } => "early",
+            Self::Request { .. } => "request",
+            Self::Response { .. } => "response",
         }
     }
 }

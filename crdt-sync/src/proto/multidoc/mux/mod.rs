@@ -20,6 +20,8 @@
 //! | 13 | sync | number |
 //! | 14 | synced | the number of a *sync*. The store has all tombstones from before it |
 //! | 15 | [early] | number, new updates of the document |
+//! | 16 | request | the number of a call between the programs of two hosts, its bytes |
+//! | 17 | response | the number of that call, its result; no bytes if the program has not received it |
 //!
 //! The dialling side opens substreams with even numbers, and the other side with odd ones. If both open one
 //! about the same document, it has both numbers. Each side ends a substream with exactly one `close`, also if
@@ -137,6 +139,9 @@ pub(crate) enum MuxEvent<'a, P> {
     Tombstone(TombstoneReport),
     /// The driver stores all tombstones, and calls [`Mux::ack_sync`].
     Sync(u64),
+    /// The peer's program calls this one. The driver responds with [`Mux::send_response`].
+    Request(u64, &'a [u8]),
+    Response(u64, &'a [u8]),
     /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
     Opened(Arc<str>, SubstreamParams),
@@ -253,6 +258,21 @@ impl<P: Clone> Mux<P> {
         }
     }
 
+    /// Sends the request of a call. Returns `false` if too many frames are queued, because a full queue ends the link.
+    #[cfg(feature = "quic")]
+    pub(crate) fn send_request(&mut self, number: u64, bytes: &[u8]) -> bool {
+        let has_room = self.outbox.bytes() < MAX_OUTBOX_BYTES / 4;
+        if has_room {
+            self.send_express(&Frame::Request { number, bytes });
+        }
+        has_room
+    }
+
+    #[cfg(feature = "quic")]
+    pub(crate) fn send_response(&mut self, number: u64, bytes: &[u8]) {
+        self.send_express(&Frame::Response { number, bytes });
+    }
+
     fn send(&mut self, frame: &Frame<'_>) {
         let document = match frame {
             Frame::Open { number, .. }
@@ -359,6 +379,8 @@ impl<P: Clone> Mux<P> {
             Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
             Frame::Members(names) => Ok(MuxEvent::Members(names)),
             Frame::Sync(number) => Ok(MuxEvent::Sync(number)),
+            Frame::Request { number, bytes } => Ok(MuxEvent::Request(number, bytes)),
+            Frame::Response { number, bytes } => Ok(MuxEvent::Response(number, bytes)),
             Frame::Synced(number) => Ok(self.handle_synced(number)),
             Frame::Open { number, params, name } => self.handle_open(number, params, name),
             Frame::Accept { number, params } => {

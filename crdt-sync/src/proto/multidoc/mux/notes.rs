@@ -54,6 +54,8 @@ pub(crate) struct Trust {
     pub(crate) roster_in_doubt: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
+    /// Whether the host accepts forwarded creations, and so the frames *request* and *response*.
+    pub(crate) decides_creations: bool,
     /// The reason why the host is not ready yet, if any.
     pub(crate) blocker: JoinBlocker,
     /// A hash of the retired hosts, from which it accepts no more data.
@@ -214,6 +216,7 @@ impl StatusNote {
             is_in_doubt,
             roster_in_doubt,
             has_fixed_peers,
+            decides_creations,
             blocker,
             retired,
             incomplete,
@@ -228,6 +231,7 @@ impl StatusNote {
             &true,
             &(*blocker == JoinBlocker::Address),
             &(*blocker == JoinBlocker::Data),
+            decides_creations,
         ];
         let flags = flags.iter().enumerate().map(|(bit, is_set)| u64::from(**is_set) << bit).sum::<u64>();
         let flags = flags | u64::from(*retired) << 32;
@@ -241,8 +245,8 @@ impl StatusNote {
         let (numbers, hashes) = bytes.split_at_checked(6 * 8)?;
         let numbers: [[u8; 8]; 6] = numbers.as_chunks().0.try_into().ok()?;
         let [wall_ms, agreed_ms, covered_ms, purged_ms, roster, flags] = numbers.map(u64::from_le_bytes);
-        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers] =
-            [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let [is_complete, is_in_doubt, roster_in_doubt, has_fixed_peers, decides_creations] =
+            [1, 2, 4, 8, 256].map(|bit| flags & bit != 0);
         let blocker = match flags >> 6 & 3 {
             0 => JoinBlocker::None,
             1 => JoinBlocker::Address,
@@ -256,6 +260,7 @@ impl StatusNote {
             is_in_doubt,
             roster_in_doubt,
             has_fixed_peers,
+            decides_creations,
             blocker,
             retired,
             incomplete,
@@ -277,6 +282,7 @@ mod tests {
     fn notes_round_trip() {
         let trust = Trust {
             roster_in_doubt: true,
+            decides_creations: true,
             blocker: JoinBlocker::Address,
             retired: 7,
             incomplete: [prefix_hash("eu/")].into(),
